@@ -88,7 +88,7 @@ export const linearizabilityWithin = (maxCourses: number): Check => ({
       .filter((keys) => keys.length > 0 && keys.every(({ verdict }) => verdict.linearizable === "too many orders"))
       .map(
         ([first]) =>
-          `The calls on ${first!.key} can have happened in too many orders to look at them all, as many of them got no answer. So nobody knows whether their answers make sense.`,
+          `The calls on ${first!.key} can have happened in too many orders to look at them all, because many of them were under way at once. So nobody knows whether their answers make sense.`,
       )
       .slice(0, 1),
 });

@@ -85,10 +85,11 @@ export const MAX_COURSES = 50_000;
  * returns in the order of time, and follows all possible courses at once. When an operation returns, it must have taken effect:
  * courses in which it cannot have are dropped. If none is left, the history is not linearizable.
  *
- * Two things keep the number of courses small:
+ * Three things keep the number of courses small:
  * - An operation that changes nothing takes effect as soon as it is possible.
- * - Acquires without an answer, of which only the expiry is known, are interchangeable. So only their number matters, and not
- *   which of them took effect.
+ * - Acquires without an answer, of which only the earliest end is known, are interchangeable. So only their number matters, and
+ *   not which of them took effect.
+ * - Such an acquire can explain nothing but a refusal. So it takes effect only right before one.
  */
 export function linearize<Source>(
   operations: readonly ModelOperation<Source>[],
@@ -117,8 +118,9 @@ export function linearize<Source>(
 function interchangeable(operations: readonly ModelOperation[]): number[] {
   const heardOf = new Set<number>();
   const expiresNs = new Map<number, number>();
-  for (const { kind, hold, calledNs } of operations) {
-    if (kind === "expire") expiresNs.set(hold, Math.min(calledNs, expiresNs.get(hold) ?? calledNs));
+  for (const { kind, hold, calledNs, optional } of operations) {
+    const mayEnd = kind === "expire" || (kind === "release" && optional);
+    if (mayEnd) expiresNs.set(hold, Math.min(calledNs, expiresNs.get(hold) ?? calledNs));
     else if (kind !== "acquire") heardOf.add(hold);
   }
   const expiryOf = ({ hold }: ModelOperation) => expiresNs.get(hold) ?? Number.POSITIVE_INFINITY;
@@ -247,7 +249,8 @@ class Search {
     }
     if (state === FREE && taken < this.#called) {
       const { hold } = this.#operations[this.#interchangeable[taken]!]!;
-      steps.push(this.#read({ state: hold, done, taken: taken + 1 }));
+      const next = this.#read({ state: hold, done, taken: taken + 1 });
+      if (next.done.length > done.length) steps.push(next);
     }
     return steps;
   }

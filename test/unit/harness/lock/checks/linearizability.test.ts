@@ -173,11 +173,29 @@ describe("refusals", () => {
     expect(classes(attempt(1, [100, 101]))).toEqual(["refused while free"]);
   });
 
-  test("with very many calls without an answer, nobody knows, and the check says so", () => {
-    const calls = Array.from({ length: 30 }, (_, nth) => [
-      ...attempt(1, [10 * nth, 400 + 10 * nth], { outcome: "indeterminate", job: `lost${nth}` }),
-      ...execution({ worker: 3, job: `done${nth}`, acquire: [10 * nth + 2, 500 + 11 * nth], release: [900 + 7 * nth] }),
+  test.each([1, 5])("acquires without an answer do not keep a lock on %i servers from being judged", (nodes) => {
+    const calls = Array.from({ length: 200 }, (_, nth) => [
+      ...attempt(1, [20 * nth, 20 * nth + 5], { outcome: "indeterminate", job: `lost${nth}` }),
+      ...attempt(2, [20 * nth + 6, 20 * nth + 7], { job: `refused${nth}` }),
+      ...execution({
+        worker: 3,
+        job: `done${nth}`,
+        acquire: [20 * nth + 10, 20 * nth + 11],
+        release: [20 * nth + 14, 20 * nth + 15],
+      }),
     ]);
+    const sound = [ready(0, 1, { nodes }), ...calls.flat()];
+    expect(classes(sound)).toEqual([]);
+    expect(linearizability.doubts?.(runOf(sound))).toEqual([]);
+    const intruder = execution({ worker: 4, job: "second", acquire: [3992, 3993] });
+    expect(classes([...sound, ...intruder])).toHaveLength(1);
+  });
+
+  test("with very many calls at the same time, nobody knows, and the check says so", () => {
+    // All leases are over when the answers come, so every order of these grants is possible.
+    const calls = Array.from({ length: 30 }, (_, nth) =>
+      execution({ worker: 3, job: `late${nth}`, acquire: [nth, 5000 + nth] }),
+    );
     const run = runOf(calls.flat());
     expect(linearizability.check(run)).toEqual([]);
     expect(linearizability.doubts?.(run)).toEqual([expect.stringMatching(/^The calls on k1 .* too many orders/)]);
