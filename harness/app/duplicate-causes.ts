@@ -128,7 +128,7 @@ function explainRepetition(pair: Case, judged: Judged): Explained | string {
   if (isCalm && !isSameText(job, first, second)) {
     return `"${first.detail?.text}" and "${second.detail?.text}" count as the same job ${job}, though they say different things. Let --effect match one line for each job, and let the parentheses hold the whole name of the job.`;
   }
-  if (isCalm && isSameCopy(first, second) && laterNs < ONE_EFFECT_NS && !back) {
+  if (isCalm && isSameCopy(first, second) && laterNs < ONE_EFFECT_NS && !back && !wasTakenTwice(pair)) {
     return `Job ${job} showed twice within ${duration(laterNs)} in the calm phase, both times from ${who(first)}. Make --effect match one line for each job. These two matched: "${first.detail?.text}" and "${second.detail?.text}".`;
   }
   const shared = sharedLock([first, second], pair.moves, holds);
@@ -175,6 +175,12 @@ function explainRepetition(pair: Case, judged: Judged): Explained | string {
     evidence: evidenceOf([first, second], [], window ? [window] : []),
     clarity: window ? 2 : 0,
   };
+}
+
+/** Did Redis hand the job out for each of the two effects, by the same kind of command? */
+function wasTakenTwice({ first, second, moves }: Case): boolean {
+  const [one, other] = [takeOf(first, moves), takeOf(second, moves)];
+  return one !== undefined && other !== undefined && one !== other && wayOf(one) === wayOf(other);
 }
 
 /** Do two effects say the same after the name of the job, numbers left out? If this name has no number, the next word may be one. */

@@ -180,7 +180,7 @@ test.runIf(canBeAlone())(
     expect(refused).toMatchObject({ exitCode: 64, stderr: expect.stringMatching(/Redis with data runs at port 6379/) });
     for (const option of ["--listen=0", "--redis=redis://127.0.0.1:6379"]) {
       const passed = await harnessAlone(["app", ...work, option, ...program], home, beside);
-      expect(passed.exitCode, passed.stderr).toBe(0);
+      expect(passed.exitCode, passed.stdout + passed.stderr).toBe(0);
     }
   },
 );

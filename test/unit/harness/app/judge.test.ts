@@ -155,6 +155,12 @@ const restart = (atMs: number, worker: number) => [
 const back = (atMs: number, copy: string, job: string) =>
   command(atMs, copy, job, "RPOPLPUSH active waiting", { gets: true, atStart: true });
 
+test("a copy that gets a job from Redis twice does it twice, however soon: --effect is not to blame", () => {
+  const events = [take(90, "1.1", "7"), effect(100, 1, "7"), take(700, "1.1", "7"), effect(710, 1, "7")];
+  const { findings, doubts } = judgeApp(plan, [inOrder(1, [mark(0, "load-start"), ...events])]);
+  expect({ findings, doubts }).toMatchObject({ findings: [{ class: "without any fault" }], doubts: [] });
+});
+
 test("a copy that starts again takes back the jobs of others: the restart is the cause, and not a pause", () => {
   const { findings } = judge(
     ["7", "8"],
