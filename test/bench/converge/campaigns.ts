@@ -1,3 +1,4 @@
+import { setTimeout } from "node:timers/promises";
 import { execa } from "execa";
 import { builtFile } from "../../../harness/core/folders.ts";
 import type { ConvergeResult } from "../../../harness/results/converge-schema.ts";
@@ -6,32 +7,25 @@ import { bundleProgram } from "../../bundle.ts";
 import { type Benchmark, median } from "../figure.ts";
 import type { Shrunk } from "./shrink-program.ts";
 
-const ROUNDS = 4;
-const SECONDS = 7;
-/** In the first seconds, the compiler also runs. With one thread it has a core for itself, so these seconds do not count. */
-const WARM_UP_SLICES = 2;
+/** The speed of a virtual machine changes by a third from one second to the next. In short turns, this hits all sides alike. */
+const TURN_MS = 250;
+const SECONDS_EACH = 35;
+/** In the first seconds, the compiler also runs. With one thread it has a core for itself. */
+const WARM_UP_SECONDS = 5;
 
 export const convergeThreads: Benchmark = {
   name: "converge: threads",
-  method: `\`harness converge --time ${SECONDS}s\` runs with one thread, with two threads, and as two processes with one thread each, ${ROUNDS} times in turns. The first ${WARM_UP_SLICES} s of each run do not count. A pure computation, in one process and in two, shows what the machine can do. The values are medians of the ratios to one thread or process`,
+  method: `\`harness converge\` runs with one thread, with two threads, and as two processes with one thread each. They take turns of ${TURN_MS} ms, while the others are stopped, until each had ${SECONDS_EACH} s. The schedules of such a run of ${WARM_UP_SECONDS} s are subtracted, as the warm-up. The values are ratios to one thread`,
   async run() {
-    const rounds: Record<"threads" | "processes" | "machine", number>[] = [];
-    for (let round = 0; round < ROUNDS; round++) {
-      const pure = await computation();
-      const machine = sum(await Promise.all([computation(), computation()])) / pure;
-      const one = await campaign("1");
-      const threads = (await campaign("2")) / one;
-      const processes = sum(await Promise.all([campaign("1"), campaign("1")])) / one;
-      rounds.push({ threads, processes, machine });
-    }
-    const of = (what: keyof (typeof rounds)[number]) => median(rounds.map((round) => round[what]));
-    const ratios = rounds.map(({ threads }) => threads);
+    const warmUp = await schedulesInTurns(WARM_UP_SECONDS);
+    const all = await schedulesInTurns(SECONDS_EACH);
+    const ratio = (side: keyof typeof all) => (all[side] - warmUp[side]) / (all.one - warmUp.one);
     return [
       {
         name: "two threads against one",
-        measured: `${of("threads").toFixed(2)} x (${Math.min(...ratios).toFixed(2)} to ${Math.max(...ratios).toFixed(2)})`,
-        peer: `two processes ${of("processes").toFixed(2)} x, a pure computation ${of("machine").toFixed(2)} x`,
-        value: of("threads"),
+        measured: `${ratio("threads").toFixed(2)} x (${(all.threads / all.one).toFixed(2)} x with the warm-up)`,
+        peer: `two processes ${ratio("processes").toFixed(2)} x`,
+        value: ratio("threads"),
         unit: "x",
         goal: { atLeast: 1.8 },
       },
@@ -39,19 +33,38 @@ export const convergeThreads: Benchmark = {
   },
 };
 
-/** Schedules in a second, after the warm-up. */
-async function campaign(threads: string): Promise<number> {
-  const { crdts } = await harness("--time", `${SECONDS}s`, "--seed", "1", "--ops", "20", "--threads", threads);
-  const warm = crdts[0]!.speeds!.slice(WARM_UP_SLICES);
-  return sum(warm) / warm.length;
+async function schedulesInTurns(secondsEach: number) {
+  const sides = [[campaign("1")], [campaign("2")], [campaign("1"), campaign("1")]];
+  signal(sides.flat(), "SIGSTOP");
+  for (let spentMs = 0; spentMs < secondsEach * 1_000; spentMs += TURN_MS) {
+    for (const side of sides) {
+      signal(side, "SIGCONT");
+      await setTimeout(TURN_MS);
+      signal(side, "SIGSTOP");
+    }
+  }
+  signal(sides.flat(), "SIGINT");
+  signal(sides.flat(), "SIGCONT");
+  const [one, threads, processes] = (await Promise.all(sides.map(schedulesOf))) as [number, number, number];
+  return { one, threads, processes };
 }
 
-/** How often a loop over integers runs in a second. */
-async function computation(): Promise<number> {
-  const loop =
-    "let n = 0, x = 1; for (const end = performance.now() + 1000; performance.now() < end; n++) for (let i = 0; i < 1e5; i++) x = Math.imul(x ^ i, 16777619); console.log(n, x)";
-  const { stdout } = await execa(process.execPath, ["-e", loop]);
-  return Number(stdout.split(" ")[0]);
+/** It runs until it is interrupted. Only SIGKILL ends a stopped process, should the benchmark end first. */
+const campaign = (threads: string) =>
+  execa(process.execPath, commandOf("--time", "10m", "--seed", "1", "--ops", "20", "--threads", threads), {
+    reject: false,
+    killSignal: "SIGKILL",
+  });
+
+type Campaign = ReturnType<typeof campaign>;
+
+function signal(campaigns: readonly Campaign[], name: NodeJS.Signals): void {
+  for (const each of campaigns) each.kill(name);
+}
+
+async function schedulesOf(campaigns: readonly Campaign[]): Promise<number> {
+  const ended = await Promise.all(campaigns);
+  return sum(ended.map(({ stdout }) => (JSON.parse(stdout) as ConvergeResult).crdts[0]!.schedules));
 }
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((total, number) => total + number, 0);
@@ -153,8 +166,12 @@ function slope(values: readonly number[]): number {
   return rise / values.reduce((sum, _, at) => sum + (at - middle) ** 2, 0);
 }
 
-async function harness(...args: string[]): Promise<ConvergeResult> {
+function commandOf(...args: string[]): string[] {
   const out = ["--json", "--quiet", "--reporter", "html", "--out", "node_modules/.cache/holdfast-bench/results"];
-  const { stdout } = await execa(process.execPath, [builtFile("harness/cli/bin.js"), "converge", ...args, ...out]);
+  return [builtFile("harness/cli/bin.js"), "converge", ...args, ...out];
+}
+
+async function harness(...args: string[]): Promise<ConvergeResult> {
+  const { stdout } = await execa(process.execPath, commandOf(...args));
   return JSON.parse(stdout) as ConvergeResult;
 }
