@@ -33,6 +33,8 @@ const plannedArm = z.object({
   lock: moduleRef.extend({ options }),
   /** The options of the lock's library that differ from its defaults. */
   changedDefaults: z.array(changedDefaultSchema).readonly().exactOptional(),
+  /** The lease of a lock inside the queue, which the queue decides. Absent: the TTL of the plan. */
+  ttlMs: z.number().positive().optional(),
   /** True: after the grant, the worker asks the queue whether its delivery is still the latest. Reports call this the delivery check. */
   look: z.boolean(),
 });

@@ -4,7 +4,7 @@ import { pathToFileURL } from "node:url";
 import { MessageChannel } from "node:worker_threads";
 import type { CreateLock } from "../contracts/lock-adapter.ts";
 import { builtFile } from "../core/folders.ts";
-import { loadModule } from "../core/load-module.ts";
+import { exportedFunction, loadModule } from "../core/load-module.ts";
 import { randomStream } from "../core/random-stream.ts";
 import { createLockOf, jobOf, type Workloads } from "../lock/worker/lock-worker.ts";
 import { currentSimulation, setSimulation } from "./current-simulation.ts";
@@ -35,6 +35,13 @@ export async function resolve(specifier, context, next) {
   return { ...resolved, url: url + query.replace("&copy", "?copy") };
 }`;
 
+/** The paths of what a worker loads. Without a queue, it uses that of the simulation. */
+interface Paths {
+  lock: string;
+  job: string;
+  queue?: string | undefined;
+}
+
 /** Gives what a new process of a worker has loaded. */
 export type StartProcess = () => Promise<Workloads>;
 
@@ -51,19 +58,20 @@ const isOfJiti = (module: NodeJS.Module | undefined): boolean =>
 const CLIENTS = /[/\\]node_modules[/\\](@?redis|@?ioredis)[/\\]/;
 
 /**
- * Loads the lock and the job for each worker, with everything that they import. Real processes share no module state, so simulated ones must not
+ * Loads the lock, the job and the queue for each worker, with everything that they import. Real processes share no module state, so simulated ones must not
  * share it, either. To load a package takes long, so it is loaded once for each worker. The user's own modules are loaded anew for each process:
  * many keep their client in a variable. If that fails, a package keeps state, too, such as a list of metrics. Then all but the clients of Redis is loaded
  * anew.
  */
-export async function loadCopies(options: { lock: string; job: string; workers: number }): Promise<StartProcess[]> {
+export async function loadCopies(options: Paths & { workers: number }): Promise<StartProcess[]> {
+  const require = createRequire(import.meta.url);
   if (copies === 0) {
+    speedUpNodeRedis(require);
     register(`data:text/javascript,${encodeURIComponent(HAND_ON_THE_COPY)}`, {
       data: ofHook,
       transferList: [ofHook],
     });
   }
-  const require = createRequire(import.meta.url);
   const { cache } = require;
   const started: StartProcess[] = [];
   const before = currentSimulation();
@@ -79,7 +87,6 @@ export async function loadCopies(options: { lock: string; job: string; workers: 
     const copy = `?copy=${copies}`;
     const first = await load(options, copy);
     const packages = Object.entries(cache).filter(([file]) => isOfPackage(file));
-    for (const [file, module] of packages) if (module && CLASSES_OF_NODE_REDIS.test(file)) rememberAll(module.exports);
     let sharesPackages = true;
     const loadAnew = async (kept: typeof packages, query: string): Promise<Workloads> => {
       for (const file of Object.keys(cache)) delete cache[file];
@@ -89,7 +96,7 @@ export async function loadCopies(options: { lock: string; job: string; workers: 
       return next;
     };
     started.push(async () => {
-      if (isOfPackage(options.lock) && isOfPackage(options.job)) return first;
+      if ([options.lock, options.job, options.queue ?? []].flat().every(isOfPackage)) return first;
       if (sharesPackages) {
         starts += 1;
         try {
@@ -108,23 +115,35 @@ export async function loadCopies(options: { lock: string; job: string; workers: 
 }
 
 /** @param first what was loaded before: what comes from a package stays */
-async function load(
-  { lock, job }: { lock: string; job: string },
-  query: string,
-  first?: Workloads,
-): Promise<Workloads> {
+async function load({ lock, job, queue }: Paths, query: string, first?: Workloads): Promise<Workloads> {
   toHook.postMessage(query);
   return {
     createLock: first && isOfPackage(lock) ? first.createLock : createLockOf(await loadModule(lock, query), lock),
-    createConsumer: () => {
-      throw new Error("a simulation has a queue of its own");
-    },
+    createConsumer:
+      queue === undefined
+        ? noQueue
+        : first && isOfPackage(queue)
+          ? first.createConsumer
+          : exportedFunction(await loadModule(queue, query), "createConsumer", queue),
     job: first && isOfPackage(job) ? first.job : jobOf(await loadModule(job, query), job),
   };
 }
 
+function noQueue(): never {
+  throw new Error("this simulation has a queue of its own");
+}
+
 const CLASSES_OF_NODE_REDIS = /[/\\]@redis[/\\]client[/\\]dist[/\\]lib[/\\]single-entry-cache\.js$/;
 const MAX_REMEMBERED = 20;
+
+/** Changes each copy of node-redis when it loads. Some locks load it only when they connect. */
+function speedUpNodeRedis({ extensions }: NodeJS.Require): void {
+  const compile = extensions[".js"];
+  extensions[".js"] = (module, file) => {
+    compile(module, file);
+    if (CLASSES_OF_NODE_REDIS.test(file)) rememberAll(module.exports);
+  };
+}
 
 interface SingleEntryCache {
   get(options: unknown): unknown;

@@ -1,3 +1,4 @@
+import type { ModuleRef } from "../contracts/module-ref.ts";
 import type {
   Delivery,
   DeliveryHandler,
@@ -28,6 +29,9 @@ interface Consumer {
   startedAtNs: number;
   take(message: Message, attempt: number): void;
 }
+
+/** True: `SimulatedQueue` takes the place of this queue, since it is much faster. All others run their own code and scripts. */
+export const hasModel = ({ name }: ModuleRef): boolean => name === "streams";
 
 /**
  * The queue of a simulation. It delivers at least once, like the queue `streams`: if a message is not acknowledged

@@ -1,3 +1,4 @@
+import { AsyncLocalStorage } from "node:async_hooks";
 import childProcess from "node:child_process";
 import crypto from "node:crypto";
 import fs from "node:fs";
@@ -29,6 +30,7 @@ function replaceGlobals(): void {
   replaceThreadPool();
   replaceExit();
   refuseOtherProcesses();
+  endAsyncStorages();
   Object.assign(process, { getActiveResourcesInfo: openResources });
   Object.defineProperty(process, "pid", { configurable: true, get: () => now().current.pid });
   // Without this, `import { randomBytes } from "node:crypto"` would still give the true one.
@@ -99,6 +101,17 @@ function refuseOtherProcesses(): void {
   for (const name of ["spawn", "spawnSync", "exec", "execSync", "execFile", "execFileSync", "fork"] as const)
     Object.assign(childProcess, { [name]: refused(`child_process.${name}`, childProcess[name]) });
   Object.assign(workerThreads, { Worker: refused("new Worker", workerThreads.Worker as never) });
+}
+
+/** Each `AsyncLocalStorage` in use makes all promises slower. A real one ends with its process; these end with their simulation. */
+function endAsyncStorages(): void {
+  for (const name of ["run", "enterWith"] as const) {
+    const real = AsyncLocalStorage.prototype[name];
+    AsyncLocalStorage.prototype[name] = function (this: AsyncLocalStorage<unknown>, ...args: unknown[]) {
+      now().asyncStorages.add(this);
+      return Reflect.apply(real, this, args);
+    };
+  }
 }
 
 /** As in Node, a timer with a longer time, a negative one or none at all takes one millisecond. */

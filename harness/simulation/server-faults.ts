@@ -163,12 +163,11 @@ function canSimulate(name: string): boolean {
 const injectionOf = ({ name }: FaultDefinition) =>
   name in injections ? injections[name as ServerFaultName] : undefined;
 
-/** What of a plan cannot be simulated: `The queue bullmq`. Undefined: all of it can. */
-export function notSimulated({ rounds, topology, queue, load }: LockPlan): string | undefined {
+/** What of a plan cannot be simulated: `The topology sentinel`. Undefined: all of it can. */
+export function notSimulated({ rounds, topology, load }: LockPlan): string | undefined {
   const fault = rounds.flatMap(({ faults }) => faults).find(({ name }) => !canSimulate(name));
   if (fault) return `The fault ${fault.name}`;
   if (topology === "sentinel" || topology === "external") return `The topology ${topology}`;
-  if (queue.name !== "streams") return `The queue ${queue.name}`;
   return load.kind === "max" ? "The speed that --rate max measures" : undefined;
 }
 

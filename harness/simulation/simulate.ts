@@ -3,6 +3,7 @@ import { Redis } from "ioredis";
 import type { ArmRound, Check } from "../contracts/check.ts";
 import type { FaultEffects, PlannedFault } from "../contracts/fault.ts";
 import type { HistoryEvent } from "../contracts/history.ts";
+import type { LockNode } from "../contracts/lock-adapter.ts";
 import type { LockPlan, PlannedArm, PlannedRound } from "../contracts/lock-plan.ts";
 import { MUTEX_SERVER } from "../contracts/mutex-server.ts";
 import { topologyNamed } from "../core/config/topologies.ts";
@@ -20,11 +21,11 @@ import type { WorkerAssignment } from "../lock/messages.ts";
 import type { RunningTopology } from "../lock/redis/topologies/topology.ts";
 import { runArmRound } from "../lock/run/arm-round.ts";
 import { startMutexServer } from "../lock/run/mutex-server.ts";
-import { turnsOf } from "../lock/run/run.ts";
+import { type ConnectProducer, loadProducer, turnsOf } from "../lock/run/run.ts";
 import { createRoundWorkers } from "../lock/run/worker-process.ts";
 import type { Workloads } from "../lock/worker/lock-worker.ts";
 import { setSimulation } from "./current-simulation.ts";
-import { SimulatedQueue } from "./queue.ts";
+import { hasModel, SimulatedQueue } from "./queue.ts";
 import { simulatedFault } from "./server-faults.ts";
 import { nodeHandle, SimulatedServer } from "./servers.ts";
 import { VirtualNetwork } from "./sockets.ts";
@@ -79,18 +80,23 @@ export interface RoundToSimulate {
  * the one before them. The same input gives the same events, to the byte.
  */
 export async function streamRound(options: RoundToSimulate, onEvent: (event: HistoryEvent) => void): Promise<void> {
-  const processes = await startProcesses(options);
+  const connectProducer = hasModel(options.plan.queue) ? undefined : await loadProducer(options.plan);
+  let processes = await startProcesses(options);
   // The search for the lock's keys takes virtual time and draws random numbers. So it has a round of its own: each round is then the same,
   // whatever was played before it.
   if (options.plan.trace && !areKeysKnown(processes[0]![0]!)) {
-    await runInVirtualTime({ ...options, round: { ...options.round, arrivals: [], faults: [] }, processes }, () => {});
-    await runInVirtualTime({ ...options, processes: await startProcesses(options) }, onEvent);
-  } else await runInVirtualTime({ ...options, processes }, onEvent);
+    const round = { ...options.round, arrivals: [], faults: [] };
+    await runInVirtualTime({ processes, connectProducer, ...options, round }, () => {});
+    processes = await startProcesses(options);
+  }
+  await runInVirtualTime({ processes, connectProducer, ...options }, onEvent);
 }
 
 interface RoundOfProcesses extends Omit<RoundToSimulate, "startProcess"> {
   /** By worker, one after the other: the second takes the place of the first when a fault has ended it. */
   processes: readonly (readonly Workloads[])[];
+  /** Undefined: the model of a queue is used. */
+  connectProducer: ConnectProducer | undefined;
 }
 
 /** Loads what the processes of a round need. In virtual time it would take too long. */
@@ -152,7 +158,7 @@ interface World {
 const KEY_PREFIX = "holdfast:simulation:";
 
 async function buildWorldAndRun(
-  { plan, round, arm, seed, processes }: RoundOfProcesses,
+  { plan, round, arm, seed, processes, connectProducer }: RoundOfProcesses,
   { time, network, onEvent }: World,
 ) {
   const { nodes: count = 1, clientNodes = 1 } = topologyNamed(plan.topology) ?? {};
@@ -168,7 +174,9 @@ async function buildWorldAndRun(
   const outside = new VirtualProcess("outside of all faults", time);
   const enforceFencing = plan.fencing === "on";
   const witness = new SimulatedWitness(outside, network, { enforceFencing });
-  const queue = new SimulatedQueue(outside, network, plan.visibilityMs);
+  const model = new SimulatedQueue(outside, network, plan.visibilityMs);
+  const ownQueueNode = connectProducer && plan.queueOn === "own" ? startQueueServer(time, network) : undefined;
+  const producer = connectProducer?.(ownQueueNode ?? topology.nodes[0]!.direct, KEY_PREFIX) ?? model.producer;
   const mutex = arm.lock.name === MUTEX_SERVER ? await startMutexServer() : undefined;
   const lock = mutex ? { ...arm.lock, options: { ...arm.lock.options, address: mutex.address } } : arm.lock;
   const lockNodes = topology.clientNodes.map(({ address: { host, port, db } }) => ({ host, port, db }));
@@ -180,7 +188,7 @@ async function buildWorldAndRun(
     worker,
     incarnation,
     lockNodes,
-    queueNode: lockNodes[0]!,
+    queueNode: ownQueueNode ?? lockNodes[0]!,
     witnessNode: lockNodes[0]!,
     keyPrefix: KEY_PREFIX,
     startedAtMonotonicNs: "0",
@@ -195,6 +203,7 @@ async function buildWorldAndRun(
     });
   const workloadsOf = (worker: number, incarnation: number) =>
     processes[worker - 1]![incarnation - 1] ?? processes[worker - 1]!.at(-1)!;
+  const queue = connectProducer ? undefined : model;
   const world = { time, network, queue, witness, workloadsOf, journalOf, addressOf };
   const workers = createRoundWorkers({
     assignments: Array.from({ length: plan.workers }, (_, index) => assign(index + 1, 1)),
@@ -212,7 +221,7 @@ async function buildWorldAndRun(
       arm,
       round,
       workers,
-      queue: queue.producer,
+      queue: producer,
       witness: witness.reader,
       trace: plan.trace ? traceServers(servers, time.current) : undefined,
       startNs: 0n,
@@ -226,6 +235,12 @@ async function buildWorldAndRun(
     }),
   ]);
   await mutex?.close();
+}
+
+/** A server that no fault reaches. */
+function startQueueServer(time: VirtualTime, network: VirtualNetwork): LockNode {
+  const { port } = new SimulatedServer("queue", time, network, { port: network.freePort(), remembers: false });
+  return { host: "127.0.0.1", port, db: 0 };
 }
 
 const addressOf = (worker: number) => sourceAddress(`client:${worker}`);

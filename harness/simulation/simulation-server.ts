@@ -5,6 +5,7 @@ import type { LockPlan, PlannedArm } from "../contracts/lock-plan.ts";
 import { Channel, threadPort } from "../core/channel.ts";
 import { turnsOf } from "../lock/run/run.ts";
 import { loadCopies, type StartProcess } from "./load-copies.ts";
+import { hasModel } from "./queue.ts";
 import { streamRound } from "./simulate.ts";
 import { showPulseIn } from "./virtual-time.ts";
 
@@ -63,12 +64,13 @@ export class SimulationServer {
   private readonly copies = new Map<string, StartProcess[]>();
 
   /** Loads only the copies that are missing. The code of the others is already optimized. */
-  private async copiesFor({ workers, job }: LockPlan, { lock }: PlannedArm): Promise<StartProcess[]> {
-    const name = JSON.stringify([lock.path, job.path]);
+  private async copiesFor({ workers, job, queue }: LockPlan, { lock }: PlannedArm): Promise<StartProcess[]> {
+    const paths = { lock: lock.path, job: job.path, queue: hasModel(queue) ? undefined : queue.path };
+    const name = JSON.stringify(paths);
     const loaded = this.copies.get(name) ?? [];
     this.copies.set(name, loaded);
     const missing = workers - loaded.length;
-    if (missing > 0) loaded.push(...(await loadCopies({ lock: lock.path, job: job.path, workers: missing })));
+    if (missing > 0) loaded.push(...(await loadCopies({ ...paths, workers: missing })));
     return loaded;
   }
 }

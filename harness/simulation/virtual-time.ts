@@ -1,3 +1,4 @@
+import type { AsyncLocalStorage } from "node:async_hooks";
 import TinyQueue from "tinyqueue";
 import type { ClockChange } from "../lock/faults/fault.ts";
 
@@ -36,6 +37,8 @@ export class VirtualTime {
   nowNs: number;
   /** Its code runs now. */
   current: VirtualProcess;
+  /** Those that its code has used. */
+  readonly asyncStorages = new Set<AsyncLocalStorage<unknown>>();
   /** Nearly all events come soon, and a small heap is quick. Those that come later are mostly timers, which seldom fire. */
   private readonly soon = new TinyQueue<VirtualEvent>([], inOrder);
   private readonly later = new TinyQueue<VirtualEvent>([], inOrder);
@@ -107,6 +110,7 @@ export class VirtualTime {
       }
     } finally {
       process.off("unhandledRejection", crash);
+      for (const storage of this.asyncStorages) storage.disable();
     }
     pulse[0] = 0;
     if (this.failure) throw this.failure.error;

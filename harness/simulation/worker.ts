@@ -16,7 +16,8 @@ import type { SimulatedWitness } from "./witness.ts";
 export interface WorkerWorld {
   time: VirtualTime;
   network: VirtualNetwork;
-  queue: SimulatedQueue;
+  /** Undefined: workers use the queue that they have loaded. */
+  queue: SimulatedQueue | undefined;
   witness: SimulatedWitness;
   /** What a process of this worker has loaded: module state of its own. */
   workloadsOf(worker: number, incarnation: number): Workloads;
@@ -62,7 +63,7 @@ export function startSimulatedWorker(
     const workloads = world.workloadsOf(worker, incarnation);
     connected = await connectWorker(
       assignment,
-      { ...workloads, createConsumer: queue.createConsumer },
+      queue ? { ...workloads, createConsumer: queue.createConsumer } : workloads,
       {
         clock: { now: () => process.wallMs(), change: (change) => process.changeClock(change), uninstall() {} },
         journal,

@@ -158,6 +158,7 @@ async function planRun(
     locks: locks.map(({ found, changedDefaults }) => ({
       ...found.ref,
       options: found.options,
+      ttlMs: queueOfLock(found) === undefined ? undefined : Number(queue.options.lockDurationMs ?? values.visibility),
       ...(changedDefaults === undefined ? {} : { changedDefaults }),
     })),
     lockInQueue: locks.some(({ found }) => queueOfLock(found) !== undefined),

@@ -100,7 +100,7 @@ export function runChecks(run: CheckedRun, checks: readonly Check[] = checkRegis
 
 /** The run, divided by the TTL that its locks have: most have the one of the plan, and some choose another. */
 function byTtl({ plan, armRounds }: CheckedRun): CheckedRun[] {
-  const chosen = new Map<string, number>();
+  const chosen = new Map(plan.arms.map(({ name, ttlMs = 0 }) => [name, ttlMs]));
   for (const round of armRounds) {
     const ttlMs = chosenTtlMs(indexRound(round)) ?? 0;
     chosen.set(round.arm, Math.max(ttlMs, chosen.get(round.arm) ?? 0));

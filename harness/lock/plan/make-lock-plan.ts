@@ -100,6 +100,8 @@ function queuePlace(experiment: LockExperiment, faults: readonly PlannedFault[])
 type LockChoice = ModuleRef & {
   options: Readonly<Record<string, string | number | boolean>>;
   changedDefaults?: readonly ChangedDefault[];
+  /** Only a lock inside the queue has it. */
+  ttlMs?: number | undefined;
 };
 
 interface ArmShape {
@@ -128,9 +130,9 @@ function planArms({ ack, withControl, locks, control }: ArmShape): PlannedArm[] 
   return [...controls, ...locks.map((lock) => lockArm(lock, look))];
 }
 
-function lockArm({ changedDefaults = [], ...lock }: LockChoice, look: boolean): PlannedArm {
+function lockArm({ changedDefaults = [], ttlMs, ...lock }: LockChoice, look: boolean): PlannedArm {
   const changed = changedDefaults.length === 0 ? {} : { changedDefaults };
-  return { name: armName(lock), role: "lock", lock, ...changed, look };
+  return { name: armName(lock), role: "lock", lock, ...changed, ttlMs, look };
 }
 
 /** The lock's name with its options: `my-lock(retries=3)`. */

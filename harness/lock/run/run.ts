@@ -1,6 +1,7 @@
 import { setMaxListeners } from "node:events";
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
+import type { LockNode } from "../../contracts/lock-adapter.ts";
 import type { LockPlan, PlannedArm, PlannedRound, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { MUTEX_SERVER } from "../../contracts/mutex-server.ts";
 import type { QueueModule, QueueProducer } from "../../contracts/queue.ts";
@@ -243,7 +244,10 @@ const JOURNAL_AFTER_MS = 20;
 async function runTurn(turn: Turn, options: TurnOptions, onPhase: (phase: ArmRoundPhase) => void): Promise<void> {
   const { servers, witness, workers, folder, signal, startedAtMonotonicNs, breakOff } = options;
   const { plan, round, arm, armIndex } = turn;
-  const queue = plan.load.kind === "open" ? await createQueue(plan, servers, options.runId) : undefined;
+  const queue =
+    plan.load.kind === "open"
+      ? (await loadProducer(plan))(servers.queueNodeDirect, keyPrefixOf(options.runId))
+      : undefined;
   try {
     await unlessAborted(signal, workers.load());
     await unlessAborted(signal, Promise.all([servers.empty(), witness.empty()]));
@@ -313,16 +317,15 @@ const turnsOfPart = (plan: LockPlan): Turn[] =>
     round.order.map((armIndex) => ({ plan, round, arm: plan.arms[armIndex] as PlannedArm, armIndex })),
   );
 
-async function createQueue(plan: LockPlan, servers: RunServers, runId: string): Promise<QueueProducer> {
-  const module = await loadModule(plan.queue.path);
-  const create = exportedFunction<QueueModule["createProducer"]>(module, "createProducer", plan.queue.path);
-  const { options = {} } = plan.queue;
-  return create({
-    node: servers.queueNodeDirect,
-    keyPrefix: keyPrefixOf(runId),
-    visibilityMs: plan.visibilityMs,
-    options,
-  });
+/** Connects to the queue of a plan, to add jobs. */
+export type ConnectProducer = (node: LockNode, keyPrefix: string) => QueueProducer;
+
+export async function loadProducer({
+  queue: { path, options = {} },
+  visibilityMs,
+}: LockPlan): Promise<ConnectProducer> {
+  const create = exportedFunction<QueueModule["createProducer"]>(await loadModule(path), "createProducer", path);
+  return (node, keyPrefix) => create({ node, keyPrefix, visibilityMs, options });
 }
 
 function workersFor(
