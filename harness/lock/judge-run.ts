@@ -3,13 +3,20 @@ import type { LockPlan, PlannedArm, PlannedTrial } from "../contracts/lock-plan.
 import type { Scenario } from "../contracts/scenario.ts";
 import { builtFile } from "../core/folders.ts";
 import { groupByCause, tagOf, uniteFindings } from "../results/causes.ts";
-import type { ExploredLock, FaultRecord, TrialResult } from "../results/lock-schema.ts";
+import type { ExploredLock, FaultRecord, LockResult, TrialResult } from "../results/lock-schema.ts";
 import { loadStartNs } from "./checks/fault-windows.ts";
 import { chosenTtlMs, holdsOf, renewalOf } from "./checks/holds.ts";
 import { type CheckOutcome, classOf, gravestFirst, isTimed, runChecks, showHarm } from "./checks/registry.ts";
 import { indexRound, type RoundIndex } from "./checks/round-index.ts";
 import { excused, isLimit, nobodyRenews, unreached, whyTooLate } from "./matrix/judge-cell.ts";
-import { partOf } from "./result/assemble-result.ts";
+import {
+  assembleLockResult,
+  type LockRunMeta,
+  missingTraces,
+  partOf,
+  traceDelays,
+  traceGaps,
+} from "./result/assemble-result.ts";
 import { faultRecordsOf, type StyleOf } from "./result/fault-records.ts";
 
 export interface JudgedRun extends CheckOutcome {
@@ -22,6 +29,25 @@ interface JudgeOptions {
   checks?: readonly Check[] | undefined;
   /** What was found of the user's own locks in virtual time. */
   explored?: readonly ExploredLock[] | undefined;
+}
+
+/** Judges a run that has just ended, and makes its result. */
+export function resultOfRun(run: CheckedRun, meta: LockRunMeta, options: Omit<JudgeOptions, "styleOf">): LockResult {
+  const { plan, armRounds } = run;
+  const { findings, trials, ...checks } = judgeRun(run, { ...options, styleOf: meta.styleOf });
+  const ofTraces = [missingTraces, traceGaps, traceDelays].flatMap((warn) => warn(armRounds, plan));
+  const warnings = [...(meta.warnings ?? []), ...ofTraces];
+  const unknown = silences(armRounds);
+  return assembleLockResult({ plan, armRounds, findings, trials, meta: { ...meta, unknown, checks, warnings } });
+}
+
+/** Sentences about servers that did not answer after the faults were undone. */
+function silences(armRounds: readonly ArmRound[]): string[] {
+  return armRounds.flatMap(({ arm, round, events }) =>
+    events
+      .filter(({ op, outcome }) => op === "round" && outcome === "no-answer")
+      .map(({ detail }) => `After the faults of round ${round} of ${arm} were undone, ${detail?.error}.`),
+  );
 }
 
 /** Checks the comparison and each trial, each by its own plan. The findings of all of them become one list. */

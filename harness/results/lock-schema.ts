@@ -239,6 +239,8 @@ export const lockResultSchema = z.object({
   topology: z.string(),
   /** True: carried out in virtual time, with a model of Redis and of the network. Absent: on real processes. */
   simulated: z.literal(true).optional(),
+  /** A long run in virtual time has parts. Figures and findings are of all that are done; plan, history, rounds and faults are of the one that is shown. */
+  parts: z.object({ planned: z.int(), done: z.int(), shown: z.int() }).optional(),
   plan: z.object({
     file: z.string(),
     sha256: z.string(),

@@ -136,6 +136,15 @@ function uniteLock(runs: readonly [LockResult, ...LockResult[]]): LockResult {
         first,
       ),
     ),
+    ...addCounts(runs),
+    warnings: [...new Set(runs.flatMap(({ warnings }) => warnings))],
+  };
+}
+
+/** What several lock runs of one configuration show together. */
+export function addCounts(runs: readonly LockResult[]): Pick<LockResult, "power" | "bounds" | "removed"> {
+  const [first] = runs as [LockResult];
+  return {
     power: unitePower(runs.map(({ power }) => power)),
     bounds: first.bounds.map(({ arm }) =>
       uniteBounds(runs.flatMap(({ bounds }) => bounds.filter((one) => one.arm === arm))),
@@ -147,7 +156,6 @@ function uniteLock(runs: readonly [LockResult, ...LockResult[]]): LockResult {
         jobs: sum(runs, ({ removed }) => removed.byLock.find((one) => one.arm === arm)?.jobs ?? 0),
       })),
     },
-    warnings: [...new Set(runs.flatMap(({ warnings }) => warnings))],
   };
 }
 

@@ -1,9 +1,13 @@
 import { closeSync, openSync, writeSync } from "node:fs";
 import { parentPort, workerData } from "node:worker_threads";
-import type { HistoryHeader } from "../contracts/history.ts";
+import type { ArmRound } from "../contracts/check.ts";
+import type { HistoryEvent, HistoryHeader } from "../contracts/history.ts";
 import type { LockPlan, PlannedArm } from "../contracts/lock-plan.ts";
 import { Channel, threadPort } from "../core/channel.ts";
+import { styleOfFault } from "../lock/faults/registry.ts";
+import type { LockRunMeta } from "../lock/result/assemble-result.ts";
 import { turnsOf } from "../lock/run/run.ts";
+import type { LockResult } from "../results/lock-schema.ts";
 import { loadCopies, type StartProcess } from "./load-copies.ts";
 import { hasModel } from "./queue.ts";
 import { streamRound } from "./simulate.ts";
@@ -35,29 +39,53 @@ export class SimulationServer {
   /** Carries out a plan with its trials, and writes the history into a file, one round after the other. */
   async run(plan: LockPlan, file: string, header: HistoryHeader): Promise<void> {
     const descriptor = openSync(file, "w");
-    let [startNs, lastNs] = [0, 0];
+    // As text, since millions of objects keep the garbage collector busy. A round that is broken off is not written:
+    // half of one would accuse the lock.
+    const pages: string[] = [];
+    const lines: string[] = [];
+    const endPage = () => pages.push(lines.splice(0).join(""));
+    const onEvent = (event: HistoryEvent) => {
+      if (lines.push(`${JSON.stringify(event)}\n`) === LINES_A_PAGE) endPage();
+    };
     try {
       writeSync(descriptor, `${JSON.stringify(header)}\n`);
-      for (const [done, turn] of turnsOf(plan).entries()) {
-        const copies = await this.copiesFor(turn.plan, turn.arm);
-        const round = { ...turn, seed: plan.seed, startNs, startProcess: (worker: number) => copies[worker - 1]!() };
-        // As text, since millions of objects keep the garbage collector busy. A round that is broken off is not written:
-        // half of one would accuse the lock.
-        const pages: string[] = [];
-        let lines: string[] = [];
-        await streamRound(round, (event) => {
-          lastNs = Math.max(lastNs, event.atNs);
-          lines.push(`${JSON.stringify(event)}\n`);
-          if (lines.length < LINES_A_PAGE) return;
-          pages.push(lines.join(""));
-          lines = [];
-        });
-        for (const page of [...pages, lines.join("")]) writeSync(descriptor, page);
-        startNs = lastNs;
-        this.tellProgress(done + 1);
-      }
+      await this.playRounds(plan, onEvent, () => {
+        endPage();
+        for (const page of pages.splice(0)) writeSync(descriptor, page);
+      });
     } finally {
       closeSync(descriptor);
+    }
+  }
+
+  /** Carries out a plan without trials, and gives its result. The history is not kept. */
+  async judge(plan: LockPlan, meta: Omit<LockRunMeta, "styleOf">): Promise<LockResult> {
+    const armRounds: ArmRound[] = [];
+    const events: HistoryEvent[] = [];
+    await this.playRounds(
+      plan,
+      (event) => events.push(event),
+      (arm, round) => armRounds.push({ arm, round, events: events.splice(0).sort((a, b) => a.atNs - b.atNs) }),
+    );
+    const { resultOfRun } = await import("../lock/judge-run.ts");
+    return resultOfRun({ plan, armRounds }, { ...meta, styleOf: styleOfFault }, { scenarios: [] });
+  }
+
+  private async playRounds(
+    plan: LockPlan,
+    onEvent: (event: HistoryEvent) => void,
+    onRoundEnd: (arm: string, round: number) => void,
+  ): Promise<void> {
+    let lastNs = 0;
+    for (const [done, turn] of turnsOf(plan).entries()) {
+      const copies = await this.copiesFor(turn.plan, turn.arm);
+      const startProcess = (worker: number) => copies[worker - 1]!();
+      await streamRound({ ...turn, seed: plan.seed, startNs: lastNs, startProcess }, (event) => {
+        lastNs = Math.max(lastNs, event.atNs);
+        onEvent(event);
+      });
+      onRoundEnd(turn.arm.name, turn.round.round);
+      this.tellProgress(done + 1);
     }
   }
 

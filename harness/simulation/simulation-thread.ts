@@ -1,18 +1,14 @@
 import { Worker } from "node:worker_threads";
-import type { HistoryHeader } from "../contracts/history.ts";
-import type { LockPlan } from "../contracts/lock-plan.ts";
 import { Channel, threadPort } from "../core/channel.ts";
 import { UsageError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
 import type { SimulationListener, SimulationServer } from "./simulation-server.ts";
 
-/** A thread in which lock plans are carried out in virtual time, one after the other. */
-export interface SimulationThread {
-  /**
-   * Carries out a plan with its trials, and writes the history into a file, one round after the other.
-   * @throws UsageError when code under test never gives the thread back
-   */
-  run(plan: LockPlan, file: string, header: HistoryHeader): Promise<void>;
+/**
+ * A thread in which lock plans are carried out in virtual time, one after the other. Its functions throw a `UsageError` when code under
+ * test never gives the thread back.
+ */
+export interface SimulationThread extends Pick<SimulationServer, "run" | "judge"> {
   close(): Promise<void>;
 }
 
@@ -42,7 +38,7 @@ export function startSimulationThread({
   if (signal.aborted) abort();
   signal.addEventListener("abort", abort, { once: true });
 
-  /** Looks whether events happen while a plan is carried out. */
+  /** Looks whether events happen while a plan is carried out. Returns the function that ends this. */
   function watch(): () => void {
     let seen = pulse[0];
     let since = process.cpuUsage();
@@ -50,18 +46,15 @@ export function startSimulationThread({
       // 0 means that the thread loads modules or writes the history.
       if (pulse[0] === 0 || pulse[0] !== seen) since = process.cpuUsage();
       seen = pulse[0];
-      // This is the processor time of the whole process, whose other thread waits. So it does not matter how busy the
-      // machine is.
+      // This is the processor time of the whole process, so it does not matter how busy the machine is.
       if (process.cpuUsage(since).user > LONGEST_S * 1e6) end(new UsageError(NEVER_YIELDS, { code: "NEVER_YIELDS" }));
     }, LOOK_EVERY_MS);
     return () => clearInterval(timer);
   }
 
   return {
-    async run(plan, file, header) {
-      const unwatch = watch();
-      await channel.call("run", plan, file, header).finally(unwatch);
-    },
+    run: (plan, file, header) => channel.call("run", plan, file, header).finally(watch()),
+    judge: (plan, meta) => channel.call("judge", plan, meta).finally(watch()),
     async close() {
       signal.removeEventListener("abort", abort);
       await thread.terminate();

@@ -39,14 +39,14 @@ import {
 
 /** The report of `harness lock`: what went wrong, and the same jobs without and with the lock. */
 export function lockDocument(result: LockResult): ReportDocument {
-  const { status, plan, seed, durationMs, findings } = result;
+  const { status, plan, parts, seed, durationMs, findings } = result;
   const causes = causesOf(findings).map((cause) => ({ ...cause, faults: faultsNear(result, cause.findings[0]) }));
   const { worst, others } = causeBlocks(status, causes);
   const bars: Block = { picture: () => duplicateBars(result) };
   const faults = plan.profile === null ? "own faults" : `faults ${visible(plan.profile, 60)}`;
   return {
     kind: "lock report",
-    setting: `${plural(plan.rounds, "round")} of ${formatDuration(plan.roundMs)} each, ${faults}, seed ${seed}, ${formatLength(durationMs)}.`,
+    setting: `${plural(plan.rounds * (parts?.done ?? 1), "round")} of ${formatDuration(plan.roundMs)} each, ${faults}, seed ${seed}, ${formatLength(durationMs)}.${partsText(parts)}`,
     evidence: worst.length > 0 ? worst : [bars],
     sections: [
       others,
@@ -83,6 +83,13 @@ export function lockDocument(result: LockResult): ReportDocument {
       { id: "faults", title: "Plan and faults", blocks: planned(result) },
     ],
   };
+}
+
+function partsText(parts: LockResult["parts"]): string {
+  if (!parts) return "";
+  const { planned, done, shown } = parts;
+  const ran = done < planned ? `ended after part ${done} of ${planned}` : `had ${plural(done, "part")}`;
+  return ` The run ${ran}. Only part ${shown} is stored, and shown round by round.`;
 }
 
 /** The worst cause stands with the verdict if it is the reason for it. The others have a section. */

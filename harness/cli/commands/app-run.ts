@@ -6,7 +6,7 @@ import { troubleRound } from "../../app/judge.ts";
 import type { RoundPhase } from "../../app/round.ts";
 import type { PlannedFault } from "../../contracts/fault.ts";
 import { HarnessError } from "../../core/errors.ts";
-import { faultNamed } from "../../lock/faults/registry.ts";
+import { styleOfFault } from "../../lock/faults/registry.ts";
 import { JOURNALS_FOLDER, readStoredHistory, storeHistory } from "../../lock/history/stored.ts";
 import { faultRecordsOf } from "../../lock/result/fault-records.ts";
 import type { CommandIo } from "../command.ts";
@@ -71,11 +71,7 @@ export async function runApp(request: AppRequest, io: CommandIo): Promise<number
         ...run.envelope(redis),
         config: { ...request.config },
         replay: request.replay,
-        faults: faultRecordsOf(
-          trouble ? [trouble] : [],
-          planned,
-          (name) => faultNamed(name)?.style ?? { colour: "network", pattern: "solid" },
-        ),
+        faults: faultRecordsOf(trouble ? [trouble] : [], planned, styleOfFault),
         faultsReason,
         interrupted: run.interruption(),
       },

@@ -7,7 +7,7 @@ import { commonOptions } from "../../core/config/common-options.ts";
 import { baseFolder } from "../../core/config/config-file.ts";
 import { flag } from "../../core/config/option.ts";
 import { UsageError } from "../../core/errors.ts";
-import { faultNamed } from "../../lock/faults/registry.ts";
+import { styleOfFault } from "../../lock/faults/registry.ts";
 import { readStoredHistory, whatIsMissing } from "../../lock/history/stored.ts";
 import { assembleMatrixResult } from "../../lock/matrix/assemble-matrix.ts";
 import { recheckCells } from "../../lock/matrix/judge-stored.ts";
@@ -85,7 +85,7 @@ async function recheckAny(folder: string, io: CommandIo): Promise<AppResult | Lo
     return assembleAppResult({ plan, armRounds: history.armRounds, meta: { ...stored, interrupted } });
   }
   const { result, run } = await recheck(folder, {
-    styleOf: (name) => faultNamed(name)?.style ?? { colour: "network", pattern: "solid" },
+    styleOf: styleOfFault,
     scenarios: scenarioRegistry,
   });
   for (const { file: torn, line } of run.torn)

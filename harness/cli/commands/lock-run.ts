@@ -2,24 +2,17 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { armTitle } from "../../../reports/summary/lock.ts";
 import { scenarioRegistry } from "../../../workloads/scenarios/registry.ts";
-import type { ArmRound } from "../../contracts/check.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
 import { StorageError } from "../../core/storage-error.ts";
-import { faultNamed, faultRegistry } from "../../lock/faults/registry.ts";
+import { faultRegistry, styleOfFault } from "../../lock/faults/registry.ts";
 import { HISTORY_FILE, JOURNALS_FOLDER, readStoredHistory, storeHistory } from "../../lock/history/stored.ts";
-import { judgeRun } from "../../lock/judge-run.ts";
+import { resultOfRun } from "../../lock/judge-run.ts";
 import { faultsText, planNotes } from "../../lock/plan/make-lock-plan.ts";
 import type { RedisInstallation } from "../../lock/redis/find-system.ts";
 import type { RemoteHosts } from "../../lock/remote/hosts.ts";
 import { newToken } from "../../lock/remote/wire.ts";
-import {
-  assembleLockResult,
-  type LockRunMeta,
-  missingTraces,
-  traceDelays,
-  traceGaps,
-} from "../../lock/result/assemble-result.ts";
+import { assembleLockResult, type LockRunMeta } from "../../lock/result/assemble-result.ts";
 import { type LockProgress, startServersAndRun, turnsOf } from "../../lock/run/run.ts";
 import { prepareServerEnvironment, type ServerEnvironment } from "../../lock/run/run-servers.ts";
 import { WorkerRefusal } from "../../lock/run/worker-process.ts";
@@ -88,30 +81,37 @@ function withTrials(request: LockRequest, more: readonly PlannedTrial[]): LockRe
 
 /** The same in virtual time, without servers and processes. */
 async function recordSimulation(request: LockRequest, run: Run<"lock">, io: CommandIo): Promise<LockResult> {
-  const { plan } = request;
-  const { folder, startedAt } = run;
-  const storedPlan = folder.writePlan(plan);
-  const metaNow = (interrupted: string | undefined): LockRunMeta => {
-    const meta = metaOf(request, storedPlan);
-    const warnings = [SIMULATED, ...meta.warnings];
-    return {
-      ...run.envelope(),
-      ...meta,
-      warnings,
-      simulated: true,
-      ...(interrupted === undefined ? {} : { interrupted }),
-    };
-  };
+  const { plan, parts } = request;
+  const meta = metaOf(request, run.folder.writePlan(plan));
+  const metaNow = (interrupted?: string): LockRunMeta => ({
+    ...run.envelope(),
+    ...meta,
+    warnings: [SIMULATED, ...meta.warnings],
+    simulated: true,
+    interrupted,
+  });
   run.begin(plan.seed, unfinished(request, metaNow("It is running still, or was killed.")));
+  await storeSimulatedHistory(plan, run, io);
+  const first = await judge(request, run.folder, metaNow(run.interruption()));
+  if (!parts || io.signal.aborted) return first;
+
+  const { simulateParts, uniteParts } = await import("../../simulation/long-run.ts");
+  const { styleOf: _, ...sentMeta } = metaNow();
+  const onProgress = showSimulated(parts.count, "parts", io.progress);
+  const results = await simulateParts(first, parts, { meta: sentMeta, signal: io.signal, onProgress });
+  const whole = uniteParts(results, { plan, planned: parts.count, interrupted: run.interruption() });
+  if (whole.status !== "failed" || results.length === 1) return { ...whole, ...run.envelope() };
+
+  // The folder gets plan and history of the part that failed, so that `harness replay` and `harness check` show the failure.
+  const failed = parts.planOf(results.length);
+  const stored = metaOf({ ...request, plan: failed }, run.folder.writePlan(failed)).plan;
+  await storeSimulatedHistory(failed, run, io);
+  return { ...whole, ...run.envelope(), plan: { ...whole.plan, ...stored } };
+}
+
+async function storeSimulatedHistory(plan: LockPlan, { folder, startedAt }: Run<"lock">, io: CommandIo) {
   const { startSimulationThread } = await import("../../simulation/simulation-thread.ts");
-  const startedMs = performance.now();
-  const turns = turnsOf(plan).length;
-  const onProgress = (done: number) => {
-    const elapsedMs = performance.now() - startedMs;
-    const totalMs = (elapsedMs * turns) / Math.max(1, done);
-    io.progress.update({ phase: `simulating: ${done} of ${turns} rounds`, elapsedMs, totalMs });
-  };
-  onProgress(0);
+  const onProgress = showSimulated(turnsOf(plan).length, "rounds", io.progress);
   const thread = startSimulationThread({ signal: io.signal, onProgress });
   try {
     await thread.run(plan, join(folder.path, HISTORY_FILE), {
@@ -128,7 +128,18 @@ async function recordSimulation(request: LockRequest, run: Run<"lock">, io: Comm
   } finally {
     await thread.close();
   }
-  return await judge(request, folder, metaNow(run.interruption()));
+}
+
+/** Shows the progress of a simulation. Call the returned function with the number of rounds or parts that are done. */
+function showSimulated(count: number, unit: "rounds" | "parts", progress: Progress): (done: number) => void {
+  const startedMs = performance.now();
+  const show = (done: number) => {
+    const elapsedMs = performance.now() - startedMs;
+    const totalMs = (elapsedMs * count) / Math.max(1, done);
+    progress.update({ phase: `simulating: ${done} of ${count} ${unit}`, elapsedMs, totalMs });
+  };
+  show(0);
+  return show;
 }
 
 function metaOf({ plan, config, replay }: LockRequest, storedPlan: { file: string; sha256: string }) {
@@ -137,7 +148,7 @@ function metaOf({ plan, config, replay }: LockRequest, storedPlan: { file: strin
     replay,
     plan: { ...storedPlan, faultsText: faultsText(plan, faultRegistry) },
     warnings: planNotes(plan),
-    styleOf: (name: string) => faultNamed(name)?.style ?? ({ colour: "network", pattern: "solid" } as const),
+    styleOf: styleOfFault,
   };
 }
 
@@ -234,38 +245,14 @@ async function judge(
   explored: readonly ExploredLock[] = [],
 ): Promise<LockResult> {
   const { armRounds, torn } = await readStoredHistory(folder.path);
-  const { styleOf } = meta;
-  const options = { scenarios: scenarioRegistry, styleOf, explored };
-  const { findings, trials, ...checks } = judgeRun({ plan, armRounds }, options);
   const warnings = torn.map(
     ({ file, line }) => `The last line of ${file} (line ${line}) is incomplete, because its process was killed.`,
   );
-  return assembleLockResult({
-    plan,
-    armRounds,
-    findings,
-    trials,
-    meta: {
-      ...meta,
-      unknown: silences(armRounds),
-      checks,
-      warnings: [
-        ...(meta.warnings ?? []),
-        ...warnings,
-        ...missingTraces(armRounds, plan),
-        ...traceGaps(armRounds, plan),
-        ...traceDelays(armRounds, plan),
-      ],
-    },
-  });
-}
-
-/** Sentences about servers that did not answer after the faults were undone. */
-function silences(armRounds: readonly ArmRound[]): string[] {
-  return armRounds.flatMap(({ arm, round, events }) =>
-    events
-      .filter(({ op, outcome }) => op === "round" && outcome === "no-answer")
-      .map(({ detail }) => `After the faults of round ${round} of ${arm} were undone, ${detail?.error}.`),
+  const allWarnings = [...(meta.warnings ?? []), ...warnings];
+  return resultOfRun(
+    { plan, armRounds },
+    { ...meta, warnings: allWarnings },
+    { scenarios: scenarioRegistry, explored },
   );
 }
 

@@ -7,11 +7,12 @@ import type { JobTime, LockPlan } from "../../contracts/lock-plan.ts";
 import { commonOptions } from "../../core/config/common-options.ts";
 import { baseFolder, pathOf } from "../../core/config/config-file.ts";
 import { parseRecordedMs, type WrittenJobTime } from "../../core/config/job-time.ts";
-import { lockOptions, refuseImpossible } from "../../core/config/lock-options.ts";
+import { countParts, lockOptions, refuseImpossible } from "../../core/config/lock-options.ts";
 import { isGiven, type Resolved } from "../../core/config/resolve.ts";
 import { topologyNamed } from "../../core/config/topologies.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
+import { randomStream } from "../../core/random-stream.ts";
 import { parseRedisUrl } from "../../core/redis-url.ts";
 import { type FaultPlan, type PlanContext, resolveEntries } from "../../lock/faults/plan-language/fault-plan.ts";
 import { type FaultEntry, parseEntries } from "../../lock/faults/plan-language/parse.ts";
@@ -19,8 +20,14 @@ import { faultNamed, faultRegistry } from "../../lock/faults/registry.ts";
 import { refuseIfUnable } from "../../lock/faults/toxiproxy-api/toxiproxy-network.ts";
 import { planTrials } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
-import { defaultClaimIntervalMs, describePlan, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
+import {
+  defaultClaimIntervalMs,
+  describePlan,
+  type LockExperiment,
+  makeLockPlan,
+} from "../../lock/plan/make-lock-plan.ts";
 import { serializePlan } from "../../results/store.ts";
+import type { PlannedParts } from "../../simulation/long-run.ts";
 import { notSimulated } from "../../simulation/server-faults.ts";
 import { defineCommand } from "../command.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
@@ -60,6 +67,7 @@ export const command = defineCommand({
     const request = await makeLockRequest(options, { cwd: io.cwd, argv: io.argv, file });
     if (options.values.dryRun) {
       io.stdout(request.json ? serializePlan(request.plan) : `${describePlan(request.plan, faultRegistry)}\n`);
+      if (request.parts) io.stderr(`This is the first of ${request.parts.count} parts. The others have other seeds.\n`);
       return 0;
     }
     const { runLockCommand } = await import("./lock-run.ts");
@@ -72,6 +80,8 @@ export interface LockRequest extends ResolvedRequest {
   plan: LockPlan;
   /** True: servers, network and workers are simulated in virtual time. */
   virtual: boolean;
+  /** Only a long run in virtual time has parts. */
+  parts?: PlannedParts | undefined;
   /** The user's own locks, which are also tried in virtual time after the rounds. */
   ownLocks: readonly MatrixLock[];
   /** The servers of --redis. Empty: the run starts its own. */
@@ -89,7 +99,7 @@ export async function makeLockRequest(options: LockOptions, context: RequestCont
   const { values, origins } = options;
   refuseImpossible(values, origins);
   const seed = values.seed ?? randomInt(2 ** 32);
-  const { plan, tried } = await planRun(options, context, seed);
+  const { plan, parts, tried } = await planRun(options, context, seed);
   refuseEncrypted(plan, values.redis);
   if (values.virtual) refuseNotSimulated(plan);
   const request = await resolveRequest("lock", lockTable, options, context, { seed });
@@ -102,6 +112,7 @@ export async function makeLockRequest(options: LockOptions, context: RequestCont
     plan,
     config: { ...request.config, ...decidedValues(plan), faults: faultTexts(values) },
     virtual: values.virtual,
+    parts,
     ownLocks: values.virtual ? [] : tried.filter(({ family }) => family === "own"),
     redisUrls: values.redis,
     toxiproxyUrl: values.toxiproxy,
@@ -116,10 +127,11 @@ async function planRun(
   options: LockOptions,
   context: RequestContext,
   seed: number,
-): Promise<{ plan: LockPlan; tried: readonly MatrixLock[] }> {
+): Promise<Pick<LockRequest, "plan" | "parts"> & { tried: readonly MatrixLock[] }> {
   const { values, origins } = options;
   const folderOf = (key: keyof typeof lockTable) => baseFolder(origins[key], context);
-  const roundMs = Math.floor(values.duration / values.rounds);
+  const count = countParts(values, isGiven(origins.rounds));
+  const roundMs = Math.floor(values.duration / count / values.rounds);
   const shape = shapeOf(values);
   const faultContext: PlanContext = {
     faults: faultRegistry,
@@ -132,7 +144,7 @@ async function planRun(
   const faults = await readFaults(faultTexts(values), folderOf("faults"), faultContext, context.cwd);
   const time = readJobTime(values.jobTime, folderOf("jobTime"));
   const { locks, job, queue, ack } = await loadWorkloads(options, shape, folderOf);
-  const plan = makeLockPlan({
+  const experiment: LockExperiment = {
     settings: {
       seed,
       topology: shape.topology,
@@ -167,12 +179,19 @@ async function planRun(
     trace: values.trace,
     faults,
     faultContext,
-  });
+  };
+  const plan = makeLockPlan(experiment);
+  const parts = count === 1 ? undefined : { count, planOf: (part: number) => planPart(experiment, part) };
   const tried = hasTrials(options) ? locks.map(matrixLockOf) : [];
-  if (tried.length === 0) return { plan, tried };
+  if (tried.length === 0) return { plan, parts, tried };
   const toPlan = { scenarios: trialScenarios, locks: tried, seed, rounds: values.rounds };
   const trials = planTrials(toPlan, await matrixWorkloads());
-  return { plan: trials.length === 0 ? plan : { ...plan, trials }, tried };
+  return { plan: trials.length === 0 ? plan : { ...plan, trials }, parts, tried };
+}
+
+function planPart({ settings, ...experiment }: LockExperiment, part: number): LockPlan {
+  const seed = randomStream(settings.seed, "part", part).whole(0, 0x7fff_ffff);
+  return makeLockPlan({ ...experiment, settings: { ...settings, seed } });
 }
 
 /** Loads the locks, the job and the queue, and refuses them if they do not fit together. */

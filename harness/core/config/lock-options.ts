@@ -170,7 +170,7 @@ export const lockOptions = {
   virtual: flag({
     group: load,
     summary:
-      "Simulate servers, network and workers in virtual time. Hours take seconds, and the same seed gives the same run",
+      "Simulate servers, network and workers in virtual time. An hour takes about a minute, and the same seed gives the same run",
   }),
   preset: option({
     group: trouble,
@@ -249,6 +249,19 @@ const bytesPerJobRun = 8_000;
 /** Each job runs once with each lock, and twice without. */
 const controls = 2;
 
+/** A run in virtual time with more jobs than this is divided into parts. */
+const maxJobsInOnePart = 36_000;
+const jobsPerPart = 3_000;
+/** Faults need some seconds, also at a high rate. */
+const shortestPartMs = 15_000;
+
+/** Into how many parts a run is divided. If the user chose the number of rounds, there are no more than these. */
+export function countParts({ virtual, rate, duration }: LockValues, hasChosenRounds: boolean): number {
+  const jobs = rate === "max" ? 0 : (rate.perMinute * duration) / 60_000;
+  if (!virtual || hasChosenRounds || jobs <= maxJobsInOnePart) return 1;
+  return Math.max(1, Math.floor(Math.min(jobs / jobsPerPart, duration / shortestPartMs)));
+}
+
 /** Options without a meaning where servers, network and workers are simulated. */
 const onlyReal = ["redis", "redisBin", "runtime", "toxiproxy", "remoteWorkers", "queueOn"] as const;
 
@@ -301,16 +314,17 @@ const rules: readonly Rule[] = [
       ? `--duration ${formatDurationMs(duration)} over ${rounds} rounds leaves less than ${formatDurationMs(shortestRoundMs)} ` +
         `for a round. The shortest --duration for them is ${formatDurationMs(shortestRoundMs * rounds)}.`
       : undefined,
-  ({ rate, duration, lock }) => {
-    if (rate === "max") return undefined;
+  (values, given) => {
+    const { rate, duration, lock } = values;
+    if (rate === "max" || countParts(values, given("rounds")) > 1) return undefined;
     const jobsPerMs = (rate.perMinute / 60_000) * (lock.length + controls);
     const longestMs = getHeapStatistics().heap_size_limit / bytesPerJobRun / jobsPerMs;
     if (duration <= longestMs) return undefined;
     const asked = formatDurationMs(duration);
     return (
       `--duration ${asked} has more jobs than Node can check in its memory. Up to ${Math.floor(longestMs / 60_000)} min are ` +
-      `possible, or ${asked} with --rate ${Math.max(1, Math.floor((rate.perMinute * longestMs) / duration))}. Use several runs ` +
-      "with other seeds, or give Node more memory: NODE_OPTIONS=--max-old-space-size=16000 (in MB)."
+      `possible, or ${asked} with --rate ${Math.max(1, Math.floor((rate.perMinute * longestMs) / duration))}. ` +
+      "With --virtual and without --rounds, a run can have any length."
     );
   },
   ({ rate, faults }) =>

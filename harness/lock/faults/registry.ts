@@ -49,3 +49,6 @@ export const faultRegistry: readonly FaultDefinition[] = [
 export function faultNamed(name: string): FaultDefinition | undefined {
   return faultRegistry.find((fault) => fault.name === name || fault.aliases?.includes(name));
 }
+
+/** How charts draw a fault. A stored run may have a fault that this version does not know. */
+export const styleOfFault = (name: string) => faultNamed(name)?.style ?? { colour: "network", pattern: "solid" };

@@ -1,7 +1,6 @@
-import type { Finding } from "../../contracts/check.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { ENOUGH, powerOfCounts, sum } from "../../results/add-figures.ts";
-import { groupByCause, sentence, timesText } from "../../results/causes.ts";
+import { groupByCause, type ShownFinding, sentence, timesText } from "../../results/causes.ts";
 import type { Status } from "../../results/common-schema.ts";
 import type { ArmResult, Bounds, FaultRecord, Power, TrialResult } from "../../results/lock-schema.ts";
 import { upperBound95 } from "../../statistics/intervals.ts";
@@ -16,7 +15,7 @@ import type { RoundIndex } from "../checks/round-index.ts";
 interface StatusInput {
   plan: LockPlan;
   arms: readonly ArmResult[];
-  findings: readonly Finding[];
+  findings: readonly ShownFinding[];
   trials: readonly TrialResult[];
   faults: readonly FaultRecord[];
   power: Power | null;
@@ -42,7 +41,7 @@ export function statusOf(input: StatusInput): { status: Status; statusReason: st
   return { status: "passed", statusReason: passedReason(input) };
 }
 
-function listed(failures: readonly Finding[]): string {
+function listed(failures: readonly ShownFinding[]): string {
   return groupByCause(failures, classOf)
     .map((cause) => `${cause.arm}: ${cause.title}${timesText(cause)}.`)
     .join(" ");
@@ -66,7 +65,7 @@ function doubtOf({ plan, arms, trials, faults, power, notJudged, unknown }: Stat
   if (costOnly(plan)) return nothingMeasured(arms, plan);
   if (!arms.some(({ role }) => role === "lock")) return "Only controls ran, so there is no lock to judge.";
   if (!power)
-    return "The same jobs did not run without a lock. So it is not known whether these faults can make a job run twice. Add `--lock none`.";
+    return "The same jobs did not run without a lock. So it is not known whether these faults can make a job run twice. Leave out `--no-control`.";
   if (!power.enough) return powerReason(power, plan);
   // A mistake that was found in virtual time counts only if it also happened on real processes.
   const open = trials.filter(({ verdict, defect }) => verdict === "unknown" && defect === undefined);
@@ -123,7 +122,7 @@ export function costOnly({ rounds, load }: LockPlan): boolean {
   return load.kind === "max" || rounds.every(({ faults }) => faults.length === 0);
 }
 
-const windowsText = (count: number): string => `${count} fault window${count === 1 ? "" : "s"}`;
+const windowsText = (count: number): string => `${count.toLocaleString("en-US")} fault window${count === 1 ? "" : "s"}`;
 
 /** What the control showed: how often jobs ran twice at the same time, and during how many faults. */
 export function powerOf(control: readonly RoundIndex[]): Power {

@@ -24,6 +24,8 @@ const scheduleSchema = z.strictObject({
   workers: z.int().min(1).max(MAX_WORKERS),
   renewEveryMs: z.number().positive().optional(),
   commandTimeoutMs: z.number().positive().optional(),
+  /** Only a schedule whose faults do not fit into the usual round has it. */
+  roundMs: z.number().positive().optional(),
   /** Each job throws an error at its first try, after its work. */
   jobsThrow: z.literal(true).optional(),
   jobs: z
@@ -91,6 +93,7 @@ export interface Holder {
   commands: readonly string[];
 }
 
+const AT_THE_START: ScheduledFault = { plan: "at=0ms", told: "At the start" };
 /** Right after the grant. */
 const SOON: ScheduledFault = { plan: "at=100ms", told: "After 0.1 s" };
 /** Of commands with the same name, only the first ones get a fault of their own. */
@@ -98,7 +101,7 @@ const MAX_SAME_COMMANDS = 3;
 
 /**
  * The same schedule with one fault in it: for each command of the holder and each way in which a command can go wrong, and for each majority of the
- * servers that the holder may not reach.
+ * servers that the holder may not reach. With several servers, all of them answer late once, and one does not answer at all.
  */
 export function* withOneFault(schedule: Schedule, holder: Holder, nodes: number): Generator<Schedule> {
   const { worker, commands } = holder;
@@ -107,8 +110,12 @@ export function* withOneFault(schedule: Schedule, holder: Holder, nodes: number)
     { from: 1, to: size },
     { from: nodes - size + 1, to: nodes },
   ];
-  for (const majority of nodes > 1 ? majorities : [])
-    yield { ...schedule, faults: [cutOff({ ...majority, worker, forMs: 2 * TTL_MS, when: SOON })] };
+  if (nodes > 1) {
+    yield { ...schedule, faults: [slowReplies({ worker, forMs: LATE_MS, when: AT_THE_START })] };
+    for (const majority of majorities)
+      yield { ...schedule, faults: [cutOff({ ...majority, worker, forMs: 2 * TTL_MS, when: SOON })] };
+  }
+  if (nodes > 2) yield { ...schedule, roundMs: SILENCE_MS, faults: [silentServer(nodes)] };
   const sent = new Map<string, number>();
   for (const name of commands) {
     const nth = (sent.get(name) ?? 0) + 1;
@@ -146,6 +153,21 @@ function cutOff({
     told: `${when.told}, worker ${worker} did not reach ${which} for ${secondsOfMs(forMs)}.`,
   };
 }
+
+/** One late reply does not delay a lock that needs only a majority of its servers. */
+const slowReplies = ({ worker, forMs, when }: Pick<FaultDraw, "worker" | "forMs" | "when">): ScheduledFault => ({
+  plan: `latency(${when.plan}, target=client:${worker}, base=${forMs}ms, for=${forMs}ms)`,
+  told: `${when.told}, all replies to worker ${worker} began to come ${secondsOfMs(forMs)} late.`,
+});
+
+/** Longer than a call of a lock may take (`checks/hang.ts`). */
+const SILENCE_MS = 7_000;
+
+/** A lock has several servers so that it works while one of them does not answer. */
+const silentServer = (node: number): ScheduledFault => ({
+  plan: `redis-pause(at=0ms, target=node:${node}, for=${SILENCE_MS}ms)`,
+  told: `At the start, server ${node} stood still for ${secondsOfMs(SILENCE_MS)}.`,
+});
 
 const worker =
   (name: string, told: (forMs: number) => string, lasts = true): DrawFault =>
@@ -220,7 +242,7 @@ const usualFaults: readonly DrawFault[] = [
 ];
 
 const faultKindsOf = ({ capabilities: { nodes } }: ScenarioLock): readonly DrawFault[] =>
-  nodes > 1 ? [...usualFaults, cutOffFrom(nodes)] : usualFaults;
+  nodes > 1 ? [...usualFaults, cutOffFrom(nodes), slowReplies] : usualFaults;
 
 /** @param commands names of commands that the lock is known to send */
 export function drawSchedule(random: RandomStream, lock: ScenarioLock, commands: readonly string[] = []): Schedule {
@@ -313,18 +335,13 @@ export const withOwnKeys = (schedule: Schedule): Schedule => ({
 
 /** Schedules that are a little smaller: without a fault, a job, a worker, a setting. */
 export function* smallerThan(schedule: Schedule): Generator<Schedule> {
-  const { faults, jobs, workers, commandTimeoutMs, renewEveryMs, jobsThrow, seed } = schedule;
-  const settings = {
-    ...(commandTimeoutMs === undefined ? {} : { commandTimeoutMs }),
-    ...(renewEveryMs === undefined ? {} : { renewEveryMs }),
-    ...(jobsThrow ? { jobsThrow } : {}),
-  };
+  const { faults, jobs, workers } = schedule;
   for (const index of faults.keys()) yield { ...schedule, faults: faults.toSpliced(index, 1) };
   if (jobs.length > 1) for (const index of jobs.keys()) yield { ...schedule, jobs: jobs.toSpliced(index, 1) };
   if (workers > 2) yield { ...schedule, workers: workers - 1 };
-  for (const name of Object.keys(settings)) {
-    if (name === "renewEveryMs" && jobs.some(outlivesLease)) continue;
-    yield { seed, workers, jobs, faults, ...settings, [name]: undefined };
+  for (const name of ["commandTimeoutMs", "renewEveryMs", "jobsThrow"] as const) {
+    const isNeeded = name === "renewEveryMs" && jobs.some(outlivesLease);
+    if (schedule[name] !== undefined && !isNeeded) yield { ...schedule, [name]: undefined };
   }
 }
 
@@ -382,7 +399,7 @@ function drawMoment(random: RandomStream, { nth, atMs, ordinal, command }: Nth):
   if (command !== undefined && random.float() < 0.5)
     return { plan: `on=command(${command}), nth=${nth}`, told: `At the ${ordinal} ${command}` };
   if (random.float() < 0.4)
-    return { plan: `at=${atMs}ms`, told: atMs === 0 ? "At the start" : `After ${secondsOfMs(atMs)}` };
+    return atMs === 0 ? AT_THE_START : { plan: `at=${atMs}ms`, told: `After ${secondsOfMs(atMs)}` };
   const event = random.pick(["grant", "release", "effect"]);
   const afterMs = random.pick([0, 0, 20, 150]);
   return {
@@ -405,6 +422,7 @@ export const scenarioOf = ({
   renewEveryMs,
   commandTimeoutMs,
   jobsThrow,
+  roundMs = ROUND_MS,
 }: Schedule): Scenario => ({
   name: "explored",
   summary: "A situation that a search drew",
@@ -415,7 +433,7 @@ export const scenarioOf = ({
     ttlMs: TTL_MS,
     visibilityMs: Math.max(VISIBILITY_MS, ...jobs.map(({ forMs }) => forMs + 50)),
     claimIntervalMs: 50,
-    roundMs: ROUND_MS,
+    roundMs,
     ...(renewEveryMs === undefined ? {} : { renewEveryMs }),
     ...(commandTimeoutMs === undefined ? {} : { commandTimeoutMs }),
     ...(jobsThrow ? { job: "fails-once" } : {}),

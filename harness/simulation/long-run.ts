@@ -1,0 +1,107 @@
+import { availableParallelism } from "node:os";
+import type { LockPlan } from "../contracts/lock-plan.ts";
+import type { LockRunMeta } from "../lock/result/assemble-result.ts";
+import { statusOf } from "../lock/result/status.ts";
+import { addFigures } from "../results/add-figures.ts";
+import { uniteFindings } from "../results/causes.ts";
+import type { LockResult } from "../results/lock-schema.ts";
+import { addCounts } from "../results/unite-rounds.ts";
+import { startSimulationThread } from "./simulation-thread.ts";
+
+// The history of 72 hours has about 28 GB for each lock. So a long run consists of parts. Each part is a usual run with a seed of
+// its own. It is judged as soon as it ends, and only its figures are kept.
+
+export interface PlannedParts {
+  count: number;
+  /** The plan of a part, from 2 on. The first part has the plan of the run, with the trials. */
+  planOf(part: number): LockPlan;
+}
+
+interface PartsOptions {
+  meta: Omit<LockRunMeta, "styleOf">;
+  signal: AbortSignal;
+  onProgress(done: number): void;
+}
+
+/** Each thread needs some hundred MB. */
+const MAX_THREADS = 4;
+
+/**
+ * Simulates and judges the parts after the first, until a part fails or the signal aborts. Returns the results of all parts until then,
+ * in their order. The number of threads changes nothing in them.
+ */
+export async function simulateParts(
+  first: LockResult,
+  { count, planOf }: PlannedParts,
+  { meta, signal, onProgress }: PartsOptions,
+): Promise<LockResult[]> {
+  const results = [first];
+  if (first.status === "failed") return results;
+  const threads = Array.from({ length: Math.min(MAX_THREADS, availableParallelism()) }, () =>
+    startSimulationThread({ signal }),
+  );
+  try {
+    while (results.length < count) {
+      const running = threads
+        .slice(0, count - results.length)
+        .map((thread, index) => thread.judge(planOf(results.length + 1 + index), meta));
+      for (const result of await Promise.all(running)) {
+        if (result.status === "failed") return [...results, result];
+        results.push(withoutDetails(result));
+      }
+      onProgress(results.length);
+    }
+  } catch (error) {
+    if (!signal.aborted) throw error;
+  } finally {
+    await Promise.all(threads.map((thread) => thread.close()));
+  }
+  return results;
+}
+
+const withoutDetails = (result: LockResult): LockResult => ({
+  ...result,
+  faults: [],
+  arms: result.arms.map((arm) => ({ ...arm, rounds: [], series: [], acquires: undefined })),
+});
+
+interface WholeRun {
+  /** The plan of the first part. */
+  plan: LockPlan;
+  /** How many parts were planned. */
+  planned: number;
+  interrupted: string | undefined;
+}
+
+/**
+ * The result of a long run. Figures, findings and verdict are those of all parts. Rounds, faults and charts are those of the part that
+ * failed, or else of the first part.
+ */
+export function uniteParts(parts: readonly LockResult[], { plan, planned, interrupted }: WholeRun): LockResult {
+  const [first] = parts as [LockResult];
+  const shown = parts.find(({ status }) => status === "failed") ?? first;
+  const whole = {
+    ...shown,
+    ...addCounts(parts),
+    seed: plan.seed,
+    parts: { planned, done: parts.length, shown: parts.indexOf(shown) + 1 },
+    trials: first.trials,
+    findings: uniteFindings([shown, ...parts.filter((part) => part !== shown)].map(({ findings }) => findings)),
+    arms: shown.arms.map((arm, index) => {
+      const figures = parts.map(({ arms }) => arms[index]!);
+      return { ...arm, ...addFigures(figures, plan.seed) };
+    }),
+  };
+  // One part alone may have too few duplicates in its control. All other doubts about a part are doubts about the whole run.
+  const doubted = parts.find(
+    (part) => part.status === "unknown" && part.statusReason !== statusByFigures(part, plan).statusReason,
+  );
+  const unknown = doubted ? [`In part ${parts.indexOf(doubted) + 1}: ${doubted.statusReason}`] : [];
+  const wholePlan = { ...plan, rounds: parts.flatMap(() => plan.rounds) };
+  return { ...whole, ...statusByFigures(whole, wholePlan, unknown, interrupted) };
+}
+
+function statusByFigures(result: LockResult, plan: LockPlan, unknown: string[] = [], interrupted?: string) {
+  const { arms, findings, trials = [], power, bounds } = result;
+  return statusOf({ plan, arms, findings, trials, power, bounds, faults: [], notJudged: [], unknown, interrupted });
+}
