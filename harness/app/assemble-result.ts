@@ -123,7 +123,7 @@ function statusOf(
   };
 }
 
-/** Warns of a danger that did no harm in this run. If it did, a finding says so. */
+/** Warns of locks that are deleted without a check of the token. If this did harm, a finding reports it instead. */
 function unguardedLocks({ locks, findings }: AppJudgement): string[] {
   const unguarded = locks.filter((lock) => lock.ofJobs && lock.unguarded).map(({ name }) => name);
   if (unguarded.length === 0 || findings.some((finding) => /^lock (deleted|removed)/.test(finding.class))) return [];
@@ -142,7 +142,7 @@ function ignoredSigterm(armRounds: readonly ArmRound[]): string[] {
     : [];
 }
 
-/** Tells that copies ended although no fault ended them. */
+/** Warns of copies that crashed. */
 function crashes(armRounds: readonly ArmRound[]): string[] {
   const ends = armRounds.flatMap(({ events }) => events.filter(({ outcome }) => outcome === "crashed"));
   const [first] = ends;
@@ -158,7 +158,7 @@ function crashes(armRounds: readonly ArmRound[]): string[] {
   ];
 }
 
-/** Some queues give the job of a lost worker to another worker only after an hour. No run can wait so long. */
+/** Warns if the run skipped an hour. Some queues wait this long before they redeliver the job of a lost worker. */
 function passedTime(armRounds: readonly ArmRound[]): string[] {
   const passed = armRounds.flatMap(({ events }) => events.find(({ outcome }) => outcome === "hour-passed") ?? []);
   const keys = new Set(passed.flatMap(({ detail }) => (Array.isArray(detail?.kept) ? detail.kept : [])));

@@ -3,7 +3,7 @@ import type { HistoryEvent } from "../contracts/history.ts";
 import { type FaultWindow, faultWindows } from "../lock/checks/fault-windows.ts";
 import { duration } from "../lock/checks/findings.ts";
 import { indexRound } from "../lock/checks/round-index.ts";
-import type { Hold } from "./locks.ts";
+import type { SeenHold } from "./locks.ts";
 
 /** Why a job was done twice. */
 export interface Explained {
@@ -14,9 +14,9 @@ export interface Explained {
   clarity: number;
 }
 
-/** A fault, and which start of its worker it hit. A copy that ends by itself counts as a fault, too. */
+/** A fault, with the incarnation of the worker that it hit. The crash of a copy counts as a fault, too. */
 export interface CopyFault extends FaultWindow {
-  /** Undefined: it is not aimed at workers. */
+  /** Undefined: the fault does not target a worker. */
   incarnation?: number | undefined;
   /** The end of a copy that ended by itself. */
   crash?: HistoryEvent;
@@ -45,7 +45,7 @@ export function copyFaults(armRound: ArmRound): CopyFault[] {
   return [...faults, ...crashes].sort((a, b) => a.startNs - b.startNs);
 }
 
-/** Did the fault hit this copy, and not one that had its number before or after it? */
+/** Whether the fault hit this incarnation of the worker. */
 export const targets = (window: CopyFault, { worker, incarnation }: Pick<HistoryEvent, "worker" | "incarnation">) =>
   window.workers.includes(worker) && (window.incarnation ?? incarnation) === incarnation;
 export const who = ({ worker }: Pick<HistoryEvent, "worker">) => (worker === 0 ? "a copy" : `worker ${worker}`);
@@ -55,7 +55,7 @@ export function classOf({ effects }: FaultWindow): string {
   return effects.server === undefined ? "connection lost" : "Redis away";
 }
 
-/** A fault as a part of a sentence: `the test stopped worker 1 for 31 s`. */
+/** A fault as a part of a sentence: `the test paused worker 1 for 31 s`. */
 export function whatHappened({ effects, target, startNs, endNs, crash, params }: CopyFault): string {
   if (crash) return howEnded(crash);
   const lasted = duration(endNs - startNs);
@@ -84,7 +84,7 @@ export function exitText({ code, signal }: HistoryEvent["detail"] = {}): string 
 /** The events of one case, in the order of time. A grant also has the end of its lease. */
 export function evidenceOf(
   effects: readonly HistoryEvent[],
-  holds: readonly Hold[],
+  holds: readonly SeenHold[],
   windows: readonly FaultWindow[],
   others: readonly Evidence[] = [],
 ): Evidence[] {

@@ -27,7 +27,7 @@ export interface Copies {
   incarnationOf(worker: number): number;
   /** The last lines of the copy that has written last. */
   lastLines(): readonly string[];
-  /** Ends all of them, and starts them again. `meanwhile` happens in between, while no copy has a job. */
+  /** Ends all copies, and starts them again. `meanwhile` runs in between, while no copy has a job. */
   restart(graceMs: number, meanwhile: () => Promise<void>): Promise<void>;
   /** Ends all copies. Returns the numbers of the copies that did not end in time, and were killed. */
   end(graceMs: number): Promise<number[]>;
@@ -48,7 +48,7 @@ interface Copy {
   incarnation: number;
   program: Program;
   startedMs: number;
-  /** True: a fault ended it, or the end of the round. */
+  /** True: the run ends this copy on purpose. */
   isMeantToEnd: boolean;
 }
 
@@ -66,7 +66,7 @@ export function startCopies(options: CopiesOptions): Copies {
   });
   broken.catch(() => {});
 
-  const tell = ({ worker, incarnation }: Copy, outcome: string, detail: Record<string, unknown>) =>
+  const record = ({ worker, incarnation }: Copy, outcome: string, detail: Record<string, unknown>) =>
     journal.record({ op: "worker", phase: "info", outcome, worker, incarnation, detail });
 
   function start(worker: number, incarnation: number): Copy {
@@ -78,7 +78,7 @@ export function startCopies(options: CopiesOptions): Copies {
       cwd,
       onLine(line) {
         lastWriter = worker;
-        // The address of Redis is in the environment of the program, which may write it.
+        // The program may print its environment, which has the password of Redis.
         const kept = blankSecrets(line);
         keepLine(lines, kept);
         keepers[worker - 1]?.(kept);
@@ -87,7 +87,7 @@ export function startCopies(options: CopiesOptions): Copies {
     });
     const copy: Copy = { worker, incarnation, program, startedMs: performance.now(), isMeantToEnd: false };
     copies.set(worker, copy);
-    tell(copy, "started", { pid: program.pid ?? null });
+    record(copy, "started", { pid: program.pid ?? null });
     void program.exited.then((exit) => ended(copy, exit));
     return copy;
   }
@@ -96,7 +96,7 @@ export function startCopies(options: CopiesOptions): Copies {
     const { code, signal } = exit;
     const isPlanned = copy.isMeantToEnd || isEnding;
     const lines = linesOf.get(copy.worker) ?? [];
-    tell(copy, isPlanned ? "exited" : "crashed", {
+    record(copy, isPlanned ? "exited" : "crashed", {
       code,
       signal,
       planned: isPlanned,
@@ -125,7 +125,7 @@ export function startCopies(options: CopiesOptions): Copies {
     const copy = copyOf(worker);
     copy.isMeantToEnd = true;
     const atNs = nowNs();
-    tell(copy, outcome, {});
+    record(copy, outcome, {});
     await end(copy.program);
     await copy.program.exited;
     // Two faults may end the same copy. Only one of them starts it again.
@@ -153,7 +153,7 @@ export function startCopies(options: CopiesOptions): Copies {
       await Promise.all(
         all.map((copy) => {
           copy.isMeantToEnd = true;
-          tell(copy, "stopping", {});
+          record(copy, "stopping", {});
           return copy.program.end(graceMs);
         }),
       );
@@ -174,10 +174,10 @@ export function startCopies(options: CopiesOptions): Copies {
 
 const KEPT_CHARACTERS = 20e6;
 
-/** Writes lines to a file, until there are so many that they could fill the disk. */
+/** Writes lines to a file. It stops after `KEPT_CHARACTERS`, so that the disk does not fill up. */
 function lineKeeper(path: string): (line: string) => void {
   const file = createWriteStream(path);
-  // The journal is on the same disk, and tells that it is full.
+  // A full disk is reported by the journal, which is on the same disk.
   file.on("error", () => {});
   let left = KEPT_CHARACTERS;
   return (line) => {
@@ -187,7 +187,7 @@ function lineKeeper(path: string): (line: string) => void {
   };
 }
 
-/** These faults never get here, because they are refused when the plan is read. */
+/** For faults that act inside a worker. Never called, because a plan with such a fault is refused. */
 const refuseInside = () => Promise.reject(new Error("this fault works only with the workers of Holdfast"));
 
 function refusal(
@@ -217,7 +217,7 @@ function refusal(
   );
 }
 
-/** Keeps the last lines. The places of a stack trace are left out, because they would push out the error itself. */
+/** Keeps the last lines. Stack frames are left out, because they would push out the error itself. */
 export function keepLine(lines: string[], line: string): void {
   if (/^\s+(at|from) /.test(line)) return;
   lines.push(line);

@@ -16,7 +16,7 @@ import {
   who,
 } from "./cause-words.ts";
 import { explainByLock, laterLock, READ_LATE_NS, removedBetween, sharedLock } from "./lock-causes.ts";
-import { effectsOf, type Hold, lockName, seenLocks } from "./locks.ts";
+import { effectsOf, lockName, type SeenHold, seenLocks } from "./locks.ts";
 import {
   commandsByJob,
   endOf,
@@ -32,18 +32,21 @@ import {
 
 export interface JudgedRound {
   armRound: ArmRound;
-  /** The round without faults. It may be the same. */
+  /** The round without faults. It may be `armRound` itself. */
   calm: ArmRound | undefined;
-  /** Of the locks of jobs. */
-  holds: readonly Hold[];
+  /** Only the locks of jobs. */
+  holds: readonly SeenHold[];
   isCalm: boolean;
 }
 
-/** If one copy writes two such lines within this time, in ns, they are probably about one effect. */
+/** Two matching lines of one copy within this time, in ns, probably describe the same effect. */
 const ONE_EFFECT_NS = 1e9;
 /** The output of a copy may be read this much later than its next command, in ns. */
-const TOLD_LATE_NS = 10e6;
-/** Nobody takes a silent copy for dead sooner than this, in ns. A queue that takes its job back earlier does not ask whether it is alive. */
+const OUTPUT_DELAY_NS = 10e6;
+/**
+ * No queue declares a silent copy dead sooner than this, in ns. A queue that takes a job back earlier has not checked
+ * whether the copy is alive.
+ */
 const MIN_WAIT_NS = 1e9;
 
 /** Explains why each of these jobs was done twice. A text in place of an explanation says why the program may not be to blame. */
@@ -63,13 +66,13 @@ export function explainAll(repeated: readonly HistoryEvent[][], judged: JudgedRo
     }),
   );
   const windows = copyFaults(judged.armRound);
-  const asksNobody = cases
+  const takesBackBlindly = cases
     .flat()
     .some(({ back }) => back && isRestart(back) && (isAtWork(back, events, windows) || isSoon(back)));
   return cases.map((pairs) => {
-    const all = pairs.map((pair) => explain(pair, { ...judged, windows, asksNobody }));
-    const told = all.filter((one) => typeof one !== "string");
-    return told.toSorted((a, b) => b.clarity - a.clarity)[0] ?? (all[0] as string);
+    const all = pairs.map((pair) => explain(pair, { ...judged, windows, takesBackBlindly }));
+    const explained = all.filter((one) => typeof one !== "string");
+    return explained.toSorted((a, b) => b.clarity - a.clarity)[0] ?? (all[0] as string);
   });
 }
 
@@ -99,24 +102,25 @@ interface Case {
 
 interface Judged extends JudgedRound {
   windows: readonly CopyFault[];
-  /** Copies that are started take jobs back, and do not ask whether another copy works on them. */
-  asksNobody: boolean;
+  /** True: a starting copy takes jobs back without checking whether another copy works on them. */
+  takesBackBlindly: boolean;
 }
 
 function explain(pair: Case, judged: Judged): Explained | string {
   const explained = explainRepetition(pair, judged);
   const [one, other] = [pair.first, pair.second].map(({ detail }) => detail?.key);
   if (typeof explained === "string" || one === undefined || other === undefined) return explained;
-  // The receiver would have known the repetition by its key. So this is the cause, whatever led to the repetition.
+  // With the same key, the receiver would have ignored the repetition. So the new key is the main cause.
   return {
     ...explained,
     class: "new key",
     message: `${explained.message} The Idempotency-Key of the two requests was not the same (${shortKey(one)} and ${shortKey(other)}), so the receiver took them for two jobs.`,
-    clarity: explained.clarity + MORE_THAN_ALL,
+    clarity: explained.clarity + NEW_KEY_CLARITY,
   };
 }
 
-const MORE_THAN_ALL = 10;
+/** Greater than the clarity of every other cause. */
+const NEW_KEY_CLARITY = 10;
 const shortKey = (key: unknown) => (`${key}`.length > 20 ? `${`${key}`.slice(0, 8)}…` : `${key}`);
 
 function explainRepetition(pair: Case, judged: Judged): Explained | string {
@@ -160,7 +164,7 @@ function explainRepetition(pair: Case, judged: Judged): Explained | string {
     (window) => isInterruption(window) && window.startNs < second.atNs && window.endNs > first.atNs - READ_LATE_NS,
   );
   const window =
-    // What happened to the copy that did the job first.
+    // Prefer a fault that hit the copy that did the job first.
     between.find(
       (one) => one.effects.worker !== undefined && targets(one, first) && !hasFinished(first, pair.moves, one.startNs),
     ) ??
@@ -177,13 +181,16 @@ function explainRepetition(pair: Case, judged: Judged): Explained | string {
   };
 }
 
-/** Did Redis hand the job out for each of the two effects, by the same kind of command? */
+/** Whether Redis delivered the job once for each effect, by the same kind of command. */
 function wasTakenTwice({ first, second, moves }: Case): boolean {
   const [one, other] = [takeOf(first, moves), takeOf(second, moves)];
   return one !== undefined && other !== undefined && one !== other && wayOf(one) === wayOf(other);
 }
 
-/** Do two effects say the same after the name of the job, numbers left out? If this name has no number, the next word may be one. */
+/**
+ * Whether the effects have the same text after the name of the job. Numbers are ignored, with one exception: if the
+ * name has no digit, the next word must be equal, because it may be the real id.
+ */
 function isSameText(job: string, ...effects: readonly HistoryEvent[]): boolean {
   const texts = effects.map(({ detail }) => {
     const text = `${detail?.text}`;
@@ -195,7 +202,7 @@ function isSameText(job: string, ...effects: readonly HistoryEvent[]): boolean {
 }
 
 /** Mistakes by which two copies do one job although nobody took it back. */
-function explainMistake({ first, second, moves }: Case, holds: readonly Hold[]): Explained | undefined {
+function explainMistake({ first, second, moves }: Case, holds: readonly SeenHold[]): Explained | undefined {
   const { job } = first;
   const published = moves.find((event) => jobCommandOf(event).command === "PUBLISH");
   if (published) {
@@ -219,7 +226,7 @@ function explainMistake({ first, second, moves }: Case, holds: readonly Hold[]):
   const unclaimed = moves.find(
     (one) =>
       jobCommandOf(one).does === "nothing" &&
-      [first, second].some((effect) => isSameCopy(one, effect) && one.atNs < effect.atNs - TOLD_LATE_NS),
+      [first, second].some((effect) => isSameCopy(one, effect) && one.atNs < effect.atNs - OUTPUT_DELAY_NS),
   );
   if (unclaimed) {
     return {
@@ -250,7 +257,7 @@ function sameConsumer({ first, second, moves }: Case, events: readonly HistoryEv
 const isRestart = ({ by }: TakenBack) => (by.incarnation ?? 1) > 1 && jobCommandOf(by).atStart;
 const isSoon = ({ of, by, takes }: TakenBack) => by.worker !== of.worker && by.atNs - takes[0].atNs < MIN_WAIT_NS;
 
-/** Did the copy that had the job still run when the job was taken back, without a pause? */
+/** Whether the first copy was running, and not paused, when its job was taken back. */
 const isAtWork = (back: TakenBack, events: readonly HistoryEvent[], windows: readonly CopyFault[]) =>
   endBefore(back, events) === undefined && pauseOf(back, windows) === undefined;
 
@@ -272,7 +279,7 @@ const pauseOf = ({ of, by, takes }: TakenBack, windows: readonly CopyFault[]) =>
 function explainTakenBack(
   job: string,
   back: TakenBack,
-  { armRound: { events }, windows, isCalm, asksNobody }: Judged,
+  { armRound: { events }, windows, isCalm, takesBackBlindly }: Judged,
 ): Explained | string {
   const { of, again, takes, by, twiceWith } = back;
   const holder = who(of);
@@ -282,7 +289,7 @@ function explainTakenBack(
     : undefined;
   const end = endBefore(back, events);
   const note = by.worker === 0 ? "adds the job again" : "takes the job back";
-  const told = (faults: readonly CopyFault[] = []) =>
+  const evidenceWith = (faults: readonly CopyFault[] = []) =>
     evidenceOf(
       [of, again].toSorted((a, b) => a.atNs - b.atNs),
       [],
@@ -293,7 +300,7 @@ function explainTakenBack(
     );
   if (by.worker === 0) {
     const message = `Job ${job} was added to the queue twice (${textOf(by)}). So ${both}.`;
-    return { class: "added twice", message, evidence: told(), clarity: 4 };
+    return { class: "added twice", message, evidence: evidenceWith(), clarity: 4 };
   }
   if (twiceWith) {
     const takers =
@@ -301,31 +308,36 @@ function explainTakenBack(
         ? `${who(by)} took back job ${job} twice`
         : `${who(twiceWith)} and ${who(by)} both took back job ${job}`;
     const message = `${capital(takers)} (${textOf(by)}), so that it was in the queue twice. So ${both}.`;
-    return { class: "taken back twice", message, evidence: told(), clarity: 4 };
+    return { class: "taken back twice", message, evidence: evidenceWith(), clarity: 4 };
   }
   const took = `${who(by)}${restart ? ", started again," : ""} took it back (${textOf(by)}), and ${by.worker === again.worker ? "" : `${who(again)} `}did it again`;
   if (end?.outcome === "stopping" && end.atNs < of.atNs) {
     const gave = isSameCopy(by, of) ? `${holder} put job ${job} back` : `${who(by)} took back job ${job}`;
     const message = `${capital(howEnded(end))}. Then ${gave} (${textOf(by)}), but ${holder} did it all the same. ${capital(who(again))} did it again.`;
-    return { class: "given back", message, evidence: told(), clarity: 5 };
+    return { class: "given back", message, evidence: evidenceWith(), clarity: 5 };
   }
   if (end) {
     const message = `${capital(howEnded(end))} after it had done job ${job} and before Redis knew of it. ${capital(took)}.`;
-    return { class: "worker ended", message, evidence: told(), clarity: 3 };
+    return { class: "worker ended", message, evidence: evidenceWith(), clarity: 3 };
   }
   const pause = pauseOf(back, windows);
-  if (restart && (!pause || asksNobody)) {
+  if (restart && (!pause || takesBackBlindly)) {
     const still = pause ? "was only paused" : "still worked on it";
     const message = `${capital(who(by))} was started again, and took back job ${job} (${textOf(by)}), although ${holder} ${still}. So ${both}.`;
-    return { class: "taken back at a start", message, evidence: told(pause && [pause]), clarity: pause ? 5 : 6 };
+    return {
+      class: "taken back at a start",
+      message,
+      evidence: evidenceWith(pause && [pause]),
+      clarity: pause ? 5 : 6,
+    };
   }
   if (isSameCopy(by, of) && by.atNs < of.atNs) {
     const message = `${capital(holder)} gave up job ${job}, and put it back into the queue (${textOf(by)}). But ${duration(of.atNs - by.atNs)} later, it did the job all the same. ${capital(who(again))} did it again.`;
-    return { class: "given up", message, evidence: told(), clarity: 4 };
+    return { class: "given up", message, evidence: evidenceWith(), clarity: 4 };
   }
   if (isSameCopy(by, of)) {
     const message = `${capital(holder)} did job ${job}, but put it back into the queue (${textOf(by)}). ${capital(who(again))} did it again.`;
-    return { class: "put back", message, evidence: told(), clarity: 4 };
+    return { class: "put back", message, evidence: evidenceWith(), clarity: 4 };
   }
   const window =
     pause ??
@@ -334,10 +346,10 @@ function explainTakenBack(
     );
   if (window) {
     const message = `${capital(whatHappened(window))} while ${holder} had job ${job}. ${capital(took)}.`;
-    return { class: classOf(window), message, evidence: told([window]), clarity: pause ? 5 : 3 };
+    return { class: classOf(window), message, evidence: evidenceWith([window]), clarity: pause ? 5 : 3 };
   }
   const early = `${capital(who(by))} took back job ${job} (${textOf(by)}) ${duration(by.atNs - takes[0].atNs)} after ${holder} had got it, while ${holder} still worked on it.`;
   return isCalm && !isSoon(back)
     ? `${early} Nothing had gone wrong. Either a job can take longer than the queue waits, or this machine was too busy: run it again while the machine is quiet.`
-    : { class: "taken back too early", message: `${early} So ${both}.`, evidence: told(), clarity: 4 };
+    : { class: "taken back too early", message: `${early} So ${both}.`, evidence: evidenceWith(), clarity: 4 };
 }

@@ -18,11 +18,11 @@ export interface ExperimentOptions
       RoundOptions,
       "plan" | "folder" | "cwd" | "environment" | "startedAtMonotonicNs" | "onLine" | "tell" | "signal"
     > {
-  /** The faults that the user named, and how long they take in all, ms. Absent: they follow from the calm round. */
+  /** The faults that the user named, and their total duration in ms. Undefined: the calm round decides the faults. */
   given: { faults: readonly PlannedFault[]; lastsMs: number } | undefined;
-  /** A port at which the copies look for Redis whatever their environment says. */
+  /** An extra port of Redis, for programs with a hard-coded port. Undefined: 6379. 0: none. */
   listen: number | undefined;
-  /** Makes the faults of a text in the plan language explicit. */
+  /** Turns the text of a fault plan into planned faults. */
   expand(trouble: Trouble): Promise<readonly PlannedFault[]>;
   onPhase(round: number, phase: RoundPhase): void;
 }
@@ -40,7 +40,7 @@ const CALM_PATIENCE_MS = 15_000;
 /** The length of the first round, in ms, for a program that finds its work by itself and never ends. */
 const OPEN_END_MS = 8_000;
 
-/** A fault may hit a copy that has no job in hand. Then the round with faults is repeated, at most so many times. */
+/** How often the round with faults may be repeated. It is repeated if the faults hit only idle copies. */
 const MAX_REPEATS = 1;
 
 /**
@@ -83,7 +83,7 @@ export async function runAppExperiment(options: ExperimentOptions): Promise<Deci
 
     const calm = calmFacts(events);
     workLocks.clear();
-    // Who leads the others holds a lock all the time, with work or without.
+    // A leader holds its lock all the time, so this lock does not show that a job runs.
     for (const { name, ofJobs, granted } of calm.locks)
       if (ofJobs && !(calm.isLed && granted === 1)) workLocks.add(name);
     tell(`Without faults: ${calm.jobs} jobs in ${formatDurationMs(Math.round(calm.workedMs))}, none of them twice.`);

@@ -15,7 +15,7 @@ export interface CopyRequest {
   requests: readonly (readonly string[])[];
   /** The strings in the reply. */
   texts: readonly string[];
-  /** The reply, if it is a number or none. */
+  /** The reply, if it is a number, null or an error. */
   value?: number | "null" | "error" | undefined;
 }
 
@@ -32,7 +32,7 @@ export interface JobTrail {
 
 export type Followed = Pick<HistoryEvent, "round" | "arm"> & { job: string };
 
-/** With so many characters, the memory is full. The first half is then forgotten. */
+/** The size limit of the trail. Above it, the older half of the requests is dropped. */
 const MAX_CHARACTERS = 50e6;
 
 export function createJobTrail(): JobTrail {
@@ -52,7 +52,7 @@ export function createJobTrail(): JobTrail {
         if (!firstNs.has(kind)) firstNs.set(kind, request.atNs);
       }
       if (hadNoEffect(request, commands)) {
-        // If a copy asks for a job, does not get it, and still does it, this is a mistake of the program.
+        // A failed claim is kept. If the copy does the job anyway, this is a mistake of the program.
         const isClaim = commands.every((command) => command.does !== "reads" && !isNameless(command));
         if (!isClaim || request.value === "error") return;
         commands = commands.map((command) => ({ ...command, does: "nothing" }));
@@ -102,25 +102,25 @@ export function createJobTrail(): JobTrail {
   };
 }
 
-/** Did a copy get something by it that is now nowhere else? */
+/** Whether a copy received data by a command that also changes Redis, such as a pop. */
 const isFetch = ({ worker, texts, commands }: Noted): boolean =>
   worker > 0 && texts.length > 0 && commands.some(({ does }) => does === "moves");
 
 const isAdded = ({ worker, commands }: Noted): boolean => worker === 0 && commands.some(({ does }) => does === "moves");
 
-/** With what was added in place of what was got. */
+/** Treats the added values as the reply, so that job names are found in the same way. */
 const asReply = (added: Noted): Noted => ({ ...added, texts: added.commands.flatMap(({ values }) => values) });
 
-/** `/invoices/7` is `7` in Redis, if no command has the whole of it. */
+/** The longest suffix of a job's name that occurs in a command. For example, `/invoices/7` may be `7` in Redis. */
 function nameInRedis(job: string, byWord: ReadonlyMap<string, unknown>): string {
   const parts = [...job.matchAll(/[\p{L}\p{N}]+/gu)].map(({ index }) => job.slice(index));
   return [job, ...parts].find((part) => byWord.has(part)) ?? job;
 }
 
-/** Where the name of the job stands in a reply: in which text, and which of its words it is. -1: the whole text. */
+/** The position of a job's name in a reply: the index of the text, and of the word in it. Word -1: the whole text. */
 type Place = readonly [text: number, word: number];
 
-/** The place where the replies to this kind of command have the names of most jobs that were done. */
+/** The position at which these replies contain the most names of done jobs. */
 function placeOfName(fetches: readonly Noted[], done: ReadonlySet<string>): Place | undefined {
   const named = fetches.flatMap(({ texts }) =>
     texts.flatMap((text, at) =>
@@ -130,7 +130,7 @@ function placeOfName(fetches: readonly Noted[], done: ReadonlySet<string>): Plac
     ),
   );
   const places = [...groupBy(named, ({ place }) => String(place)).values()];
-  // Other numbers may look like names, too. But they are the same again and again.
+  // Other numbers may look like names, too. But they repeat, so only distinct words count.
   const different = (all: typeof named) => new Set(all.map(({ word }) => word)).size;
   const most = places.toSorted((a, b) => different(b) - different(a))[0] ?? [];
   return 2 * different(most) > fetches.length ? most[0]?.place : undefined;
@@ -145,7 +145,10 @@ const namesAt = (place: Place | undefined, fetches: readonly Noted[]): string[] 
         return (word < 0 ? text : wordsOf(text)[word]) || [];
       });
 
-/** The commands by each word in them or their replies, and those that move all jobs at once, such as a script or RENAME: these name only keys. */
+/**
+ * Indexes the requests by each word of their commands and replies. `nameless` has the requests that name only keys,
+ * such as RENAME. They may move all jobs at once.
+ */
 function indexOf(noted: readonly Noted[]): { byWord: Map<string, Set<Noted>>; nameless: Noted[] } {
   const byWord = new Map<string, Set<Noted>>();
   for (const each of noted) {
@@ -166,7 +169,7 @@ function indexOf(noted: readonly Noted[]): { byWord: Map<string, Set<Noted>>; na
 const isNameless = ({ keys, values }: Command): boolean =>
   values.every((value) => keys.includes(value) || IS_TIME.test(value));
 
-/** One copy, and a kind of command that it uses. */
+/** A map key for one copy and one kind of command. */
 const kindOf = (
   { worker, incarnation }: Pick<HistoryEvent, "worker" | "incarnation">,
   name: string,
@@ -201,22 +204,35 @@ const REMOVING = new Set([
   "ZREMRANGEBYSCORE",
   "GETDEL",
 ]);
-/** These answer 0 if they did nothing. Others also answer 0 if they only changed a value. */
+/** These commands reply 0 only if they did nothing. Other commands also reply 0 after they changed a value. */
 const ZERO_IS_NOTHING = new Set([...REMOVING, "SMOVE", "SETNX", "HSETNX", "MSETNX", "RENAMENX", "LPUSHX", "RPUSHX"]);
-/** These change nothing about where a job is. */
+/** Commands that write, but do not move a job. */
 const NEUTRAL = new Set(["EXPIRE", "PEXPIRE", "EXPIREAT", "PEXPIREAT", "PERSIST", "INCR"]);
-/** In s or ms since the epoch. */
+/** A timestamp in s or ms since the epoch. */
 const IS_TIME = /^\d{10,}(\.\d+)?$/;
 const SCRIPT = /^(EVAL|EVALSHA|FCALL)(_RO)?$/;
-/** Where the jobs are among the arguments. Other arguments that are only digits are numbers, such as a timeout. */
+/** The index of the first argument that may be a job. In other commands, any argument but a number may be a job. */
 const FIRST_VALUE: Readonly<Record<string, number>> = {
-  ...{ LPUSH: 1, RPUSH: 1, SADD: 1, SREM: 1, ZREM: 1, HDEL: 1, HGET: 1, HSET: 1, HSETNX: 1, HMGET: 1 },
-  ...{ LREM: 2, SMOVE: 2, ZADD: 2, ZINCRBY: 2, HINCRBY: 1 },
+  LPUSH: 1,
+  RPUSH: 1,
+  SADD: 1,
+  SREM: 1,
+  ZREM: 1,
+  HDEL: 1,
+  HGET: 1,
+  HSET: 1,
+  HSETNX: 1,
+  HMGET: 1,
+  LREM: 2,
+  SMOVE: 2,
+  ZADD: 2,
+  ZINCRBY: 2,
+  HINCRBY: 1,
 };
 
 function readCommand([word = "", ...args]: readonly string[], worker: number): Command {
   const name = word.toUpperCase();
-  // A copy may publish what it has done. Who adds jobs may send them to all copies in this way.
+  // A producer may publish jobs to all copies. A copy may publish what it has done, which is ignored.
   if (name === "PUBLISH")
     return { name, args, keys: args.slice(0, worker === 0 ? 1 : 0), values: args.slice(1), does: "moves" };
   const isScript = SCRIPT.test(name);
@@ -286,10 +302,10 @@ function namesOf(
   return new Set([text, ...[entry, id].filter((each) => each !== undefined), ...asked]);
 }
 
-/** So many commands after a script may be the next of the same copy. */
+/** How many requests after a script are searched for the id of the job. */
 const NEXT_COMMANDS = 1_000;
 
-/** A script that gives a job also gives its id. The next command of the copy has this id in one of its keys. */
+/** A script that returns a job also returns its id. A later command of the copy has this id in a key. */
 function idAfter(from: Noted, all: readonly Noted[]): string | undefined {
   if (!from.commands.some(({ name }) => SCRIPT.test(name))) return undefined;
   const ids = new Set(from.texts.filter((text) => /\d/.test(text)));
@@ -323,14 +339,14 @@ function eventOf({ round, arm, job }: Followed, noted: Noted, isGotten: boolean)
     commands.find(({ does }) => does === "moves") ?? commands.find(({ does }) => does === "removes") ?? commands[0];
   const { name = "", args = [], does = "reads" } = main ?? {};
   const keys = keysOf(noted);
-  const told: Omit<JobCommand, "atStart"> = {
+  const jobCommand: Omit<JobCommand, "atStart"> = {
     command: name,
     args: args.slice(0, MAX_ARGUMENTS).map((arg) => arg.slice(0, LONGEST_ARGUMENT)),
     keys,
     does,
     gets: isGotten,
   };
-  const detail = { kind: "command", node: 1, worker, client: "", physicalKey: keys[0] ?? "", ...told };
+  const detail = { kind: "command", node: 1, worker, client: "", physicalKey: keys[0] ?? "", ...jobCommand };
   return {
     atNs,
     round,
@@ -352,8 +368,8 @@ export interface Entry {
 }
 
 /**
- * Where Redis has each job. A place is a key and what is the same there for all jobs in the same state: `reports * {"state":"running"}`.
- * Programs keep there which jobs are open, beside their queue or in place of one.
+ * The places of each job in Redis. A place is the pattern of a key and of a value: `reports * {"state":"running"}`.
+ * Programs use such entries to track open jobs, in addition to a queue or instead of a queue.
  */
 type JobPlaces = ReadonlyMap<string, ReadonlySet<string>>;
 
@@ -371,7 +387,9 @@ function findPlaces(jobs: readonly string[], entries: readonly Entry[]): JobPlac
   return places;
 }
 
-/** An effect says `/reports/7`, and Redis has `7`. A word that several jobs have names none of them. */
+/**
+ * Maps each word to its job: an effect says `/reports/7`, and Redis has `7`. A word of several jobs maps to undefined.
+ */
 function jobsByWord(jobs: readonly string[]): ReadonlyMap<string, string | undefined> {
   const byWord = new Map<string, string | undefined>();
   for (const job of new Set(jobs)) {
@@ -381,13 +399,13 @@ function jobsByWord(jobs: readonly string[]): ReadonlyMap<string, string | undef
   return byWord;
 }
 
-/** What the round without faults shows: where jobs are only while they are open, and where they stay when they are done. */
+/** The places that the calm round shows: `open` has jobs only until they are done, and `done` keeps them afterwards. */
 export interface KnownPlaces {
   open: Set<string>;
   done: Set<string>;
 }
 
-/** @param during what Redis had while the jobs were done; `after`: when all were done, and the copies had ended */
+/** `during`: the entries of Redis while the copies worked. `after`: the entries after the copies ended. */
 export function learnPlaces(
   known: KnownPlaces,
   jobs: readonly string[],
@@ -398,14 +416,14 @@ export function learnPlaces(
     for (const place of places) if (!known.done.has(place)) known.open.add(place);
 }
 
-/** How Redis has the jobs of a round after its copies have ended. */
+/** The state of the jobs in Redis after the copies of a round have ended. */
 interface JobsLeft {
   /**
-   * Jobs that it has otherwise than jobs that are done, with their place. One that had its effect counts only if it is where open jobs were in the
-   * round without faults: the program may note other things about a job that was interrupted.
+   * Jobs in a place that is not a place of done jobs. A job that had its effect counts only in a known place of open
+   * jobs, because the program may store other notes about an interrupted job.
    */
   open: readonly (readonly [job: string, place: string])[];
-  /** Jobs without an effect that it has like jobs that are done. */
+  /** Jobs that had no effect, but are in a place of done jobs. */
   notedAsDone: readonly string[];
 }
 

@@ -5,7 +5,7 @@ import { type CopyFault, copyFaults, type Explained, targets } from "./cause-wor
 import { explainAll } from "./duplicate-causes.ts";
 import { appFindingTexts } from "./finding-texts.ts";
 import { stolenFinding } from "./lock-causes.ts";
-import { effectsOf, type Hold, holdsOf, lockName, repeatedJobs, type SeenLock, seenLocks } from "./locks.ts";
+import { effectsOf, holdsOf, lockName, repeatedJobs, type SeenHold, type SeenLock, seenLocks } from "./locks.ts";
 import { lostFindings, type Missing, missingJobs, whichJobs } from "./missing-jobs.ts";
 import type { AppPlan } from "./plan.ts";
 import { LONGEST_MS } from "./trouble.ts";
@@ -20,7 +20,7 @@ export interface AppJudgement {
   takeOvers: number;
   /** Sentences that say why the run has no verdict. */
   doubts: string[];
-  /** True: the faults came when they could do no harm. With another try they may. */
+  /** True: the faults were harmless only because of their timing. */
   isWorthAnotherTry: boolean;
 }
 
@@ -110,9 +110,9 @@ function findingsOf(explained: readonly Explained[]): Finding[] {
     });
 }
 
-/** Two names of jobs that begin with the same number, and then differ. They may be one job, and the rest a time. */
+/** Finds job names that begin with the same number and then differ. They may be one job with a timestamp after it. */
 function alikeNames({ work }: AppPlan, armRound: ArmRound | undefined): readonly string[] | undefined {
-  // The names of other jobs are known from the round without faults.
+  // If the run adds the jobs, it knows their names or their number.
   if (work.from !== "program") return undefined;
   const names = [...new Set(effectsOf(armRound?.events ?? []).map(({ job = "" }) => job))];
   const numberOf = (name: string) => /^\D*\d[\p{L}\p{N}_-]*/u.exec(name)?.[0] ?? name;
@@ -177,7 +177,7 @@ function doubtsOf(plan: AppPlan, { explained, missing, calm, judged, isCalm }: D
 /** Why the faults could do no harm to a program that uses locks. `isByChance`: they may do harm at other moments. */
 function whyHarmless(
   trouble: ArmRound,
-  holds: readonly Hold[],
+  holds: readonly SeenHold[],
   takeOvers: number,
 ): { doubt: string; isByChance: boolean } | undefined {
   if (holds.length === 0) return undefined;

@@ -3,20 +3,20 @@ import type { ArmedTrigger, TriggerEvent, TriggerLine } from "../lock/messages.t
 import type { LockStep } from "./lock-traffic.ts";
 import { lockName } from "./locks.ts";
 
-/** How long the first effect may take, on a machine with time for it, ms. */
+/** How long the first effect may take on an idle machine, ms. */
 export const FIRST_EFFECT_LIMIT_MS = 30_000;
-/** With nothing left to do, the last effects may still be on their way, ms. */
+/** How long to wait for the last effects when no work is left, ms. */
 const SETTLE_MS = 700;
 
-/** Without faults, a lock ends before its release only if its job takes longer. Such a job may go on for so long, ms. */
+/** In the calm round, a lock that expired without a release means a long job. The run waits this long for it, ms. */
 const OVERRUN_MS = 15_000;
 
 const HOUR_MS = 3_600_000;
 
-/** What a round must know of itself while it runs. */
+/** The state of a running round. */
 export interface LiveState {
   figures: { effects(): number; repeated(): number };
-  /** Gives true for the first effect of this identity. */
+  /** Returns true for the first effect of this identity. */
   noteEffect(identity: string, worker: number): boolean;
   /** @param incarnation which start of the copy sent the command */
   noteStep(step: LockStep, incarnation: number): void;
@@ -25,9 +25,11 @@ export interface LiveState {
   done(): number;
   /** When the last effect came or the last job was added, ms. */
   lastMs(): number;
-  /** How long nothing must happen before the work may be taken for done, ms. */
+  /** The quiet time after which the work counts as done, ms. */
   settleMs(): number;
-  /** Has everything been done that anybody knows of? Only the time since `sinceMs` counts. */
+  /**
+   * Whether no copy holds the lock of a job, and no effect has come for a while. Only the time since `sinceMs` counts.
+   */
   isIdle(sinceMs: number): boolean;
   isWork(key: string): boolean;
   /** Aborted when others have taken over, and released, every lock of a job that this copy holds now. */
@@ -105,7 +107,7 @@ export function liveState({ isCalm, workLocks }: { isCalm: boolean; workLocks: S
     },
   };
 
-  // Without locks, only the time tells that nobody works any more.
+  // Without locks, only a long quiet time shows that no copy works any more.
   function settleMs(): number {
     return SETTLE_MS + (workLocks.size === 0 ? 2 * longestGapMs : 0);
   }
@@ -131,9 +133,9 @@ type WorkInHand = "job" | "done job" | "none";
 
 /** The events for which faults wait, such as the third job of the second copy. */
 export interface Moments {
-  /** @param tell is called when the event of a fault happened; returns false if no fault waits for it any more */
-  arm(triggers: readonly (readonly ArmedTrigger[])[], tell: (line: TriggerLine) => boolean): void;
-  /** Says that something happened in a copy. */
+  /** @param onTrigger is called when the event of a fault happens; returns false if the fault no longer waits */
+  arm(triggers: readonly (readonly ArmedTrigger[])[], onTrigger: (line: TriggerLine) => boolean): void;
+  /** Reports an event of a copy. */
   come(worker: number, event: TriggerEvent): void;
 }
 
@@ -143,9 +145,11 @@ interface Waiting extends ArmedTrigger {
   isLooking: boolean;
 }
 
-/** A copy should be stopped before the effect of its job. After so many tries, it may also be stopped after the effect. */
+/**
+ * A copy should be stopped before the effect of its job. After this many tries, a stop after the effect is accepted.
+ */
 const TRIES_FOR_A_JOB = 5;
-/** Then it is stopped with nothing in hand. */
+/** After this many tries, a copy is stopped even if it has no job. */
 const MAX_TRIES = 50;
 
 /**
@@ -154,7 +158,7 @@ const MAX_TRIES = 50;
  */
 export function createMoments({ workers, workInHand }: MomentOptions): Moments {
   let waiting: Waiting[] = [];
-  let tell: (line: TriggerLine) => boolean = () => false;
+  let onTrigger: (line: TriggerLine) => boolean = () => false;
 
   async function stopAtWork(moment: Waiting): Promise<void> {
     const copy = workers()[moment.worker - 1];
@@ -166,7 +170,7 @@ export function createMoments({ workers, workInHand }: MomentOptions): Moments {
       const tries = moment.seen - moment.nth;
       if (inHand === "job" || tries >= (inHand === "none" ? MAX_TRIES : TRIES_FOR_A_JOB)) {
         waiting = waiting.filter((other) => other !== moment);
-        if (tell(lineOf(moment))) return;
+        if (onTrigger(lineOf(moment))) return;
       }
       await copy.resume();
     } catch {
@@ -177,8 +181,8 @@ export function createMoments({ workers, workInHand }: MomentOptions): Moments {
   }
 
   return {
-    arm(triggers, toTell) {
-      tell = toTell;
+    arm(triggers, listener) {
+      onTrigger = listener;
       waiting = triggers.flatMap((each, index) =>
         each.map((trigger) => ({ ...trigger, worker: index + 1, seen: 0, isLooking: false })),
       );
@@ -188,12 +192,12 @@ export function createMoments({ workers, workInHand }: MomentOptions): Moments {
         if (moment.worker !== worker || moment.event !== event) continue;
         moment.seen += 1;
         // If the targets of a fault are not copies, the run counts the events itself.
-        if (moment.nth === 0) tell(lineOf(moment));
+        if (moment.nth === 0) onTrigger(lineOf(moment));
         else if (moment.seen < moment.nth) continue;
         else if (moment.stopHere) void stopAtWork(moment);
         else {
           waiting = waiting.filter((other) => other !== moment);
-          tell(lineOf(moment));
+          onTrigger(lineOf(moment));
         }
       }
     },

@@ -5,7 +5,7 @@ import { isInterruption, reachesWorker } from "../lock/checks/fault-windows.ts";
 import { duration } from "../lock/checks/findings.ts";
 import { capital } from "../results/causes.ts";
 import { type CopyFault, classOf, type Explained, evidenceOf, targets, whatHappened } from "./cause-words.ts";
-import { copyOf, type Hold, lockName, partsOf } from "./locks.ts";
+import { copyOf, lockName, partsOf, type SeenHold } from "./locks.ts";
 import { hasFinished, takeOf } from "./taken-back.ts";
 
 /** The output of the program and its Redis commands are read separately. So an effect can be seen this much later than the release after it, in ns. */
@@ -13,10 +13,10 @@ export const READ_LATE_NS = 500e6;
 
 /** A lock that both copies held when they did the same job. */
 export interface SharedLock {
-  held: Hold;
+  held: SeenHold;
   /** The later hold. */
-  taken: Hold;
-  /** Its key. If the copies had several locks in common, and none is named after the job, it is what their keys have in common. */
+  taken: SeenHold;
+  /** The key of the lock. If several locks fit and none is named after the job, the pattern of the key. */
   name: string;
   isCertain: boolean;
 }
@@ -24,17 +24,17 @@ export interface SharedLock {
 export function sharedLock(
   effects: readonly [HistoryEvent, HistoryEvent],
   moves: readonly HistoryEvent[],
-  holds: readonly Hold[],
+  holds: readonly SeenHold[],
 ): SharedLock | undefined {
-  const pairs = new Map<string, readonly [Hold, Hold]>();
+  const pairs = new Map<string, readonly [SeenHold, SeenHold]>();
   for (const [key, ofKey] of groupBy(holds, (hold) => hold.key)) {
     const [one, other] = effects.map((effect) => holdsDuring(effect, ofKey, takeOf(effect, moves)));
     const found = one?.flatMap((a) =>
       (other ?? []).flatMap((b) =>
-        a === b ? [] : [[a, b].sort((x, y) => x.grant.atNs - y.grant.atNs) as [Hold, Hold]],
+        a === b ? [] : [[a, b].sort((x, y) => x.grant.atNs - y.grant.atNs) as [SeenHold, SeenHold]],
       ),
     );
-    // A lock did what it should if its holder released it itself, or had finished the job.
+    // A lock worked correctly if its holder released it, or had finished the job.
     const pair = found?.find(
       ([held, taken]) =>
         removedBetween({ held, taken }) || (!held.release && !hasFinished(held, moves, taken.grant.atNs)),
@@ -49,12 +49,12 @@ export function sharedLock(
   return { held, taken, name: certain ?? lockName(held.key), isCertain: certain !== undefined };
 }
 
-/** A lock that the first copy had released when the second got it. So the lock did what it should, and the job was still done twice. */
+/** Finds a lock that the first copy released before the second got it. This lock worked, but the job was done twice. */
 export function laterLock(
   effects: readonly [HistoryEvent, HistoryEvent],
   moves: readonly HistoryEvent[],
-  holds: readonly Hold[],
-): { held: Hold; taken: Hold } | undefined {
+  holds: readonly SeenHold[],
+): { held: SeenHold; taken: SeenHold } | undefined {
   for (const ofKey of groupBy(holds, (hold) => hold.key).values()) {
     const [[held] = [], [taken] = []] = effects.map((effect) => holdsDuring(effect, ofKey, takeOf(effect, moves)));
     const release = held?.release;
@@ -65,7 +65,7 @@ export function laterLock(
 }
 
 /** The holds in which the copy may have had this effect. Those that began closest to when it got the job come first. */
-function holdsDuring(effect: HistoryEvent, holds: readonly Hold[], take: HistoryEvent | undefined): Hold[] {
+function holdsDuring(effect: HistoryEvent, holds: readonly SeenHold[], take: HistoryEvent | undefined): SeenHold[] {
   const gotNs = take?.atNs ?? effect.atNs;
   return holds
     .filter(
@@ -79,9 +79,9 @@ function holdsDuring(effect: HistoryEvent, holds: readonly Hold[], take: History
     .sort((a, b) => Math.abs(a.grant.atNs - gotNs) - Math.abs(b.grant.atNs - gotNs));
 }
 
-/** The first hold from one to the other that another copy ended by deleting the lock. */
-export function removedBetween({ held, taken }: Pick<SharedLock, "held" | "taken">): Hold | undefined {
-  for (let hold: Hold | undefined = held; hold && hold !== taken; hold = hold.next) {
+/** The first hold between `held` and `taken` whose lock another copy deleted. */
+export function removedBetween({ held, taken }: Pick<SharedLock, "held" | "taken">): SeenHold | undefined {
+  for (let hold: SeenHold | undefined = held; hold && hold !== taken; hold = hold.next) {
     if (hold.release && hold.release.worker !== hold.worker) return hold;
   }
   return undefined;
@@ -135,11 +135,11 @@ export function explainByLock(
 }
 
 /** A finding for locks that were deleted by copies that had lost them, although no job was done twice for it in this run. */
-export function stolenFinding(holds: readonly Hold[], explained: readonly (Explained | string)[]): Finding[] {
+export function stolenFinding(holds: readonly SeenHold[], explained: readonly (Explained | string)[]): Finding[] {
   const stolen = holds.filter(({ isStolen }) => isStolen);
   const [one] = stolen;
-  const isTold = explained.some((each) => typeof each !== "string" && each.class === "lock removed by another");
-  if (!one?.release || isTold) return [];
+  const isReported = explained.some((each) => typeof each !== "string" && each.class === "lock removed by another");
+  if (!one?.release || isReported) return [];
   return [
     {
       check: "locks",
@@ -152,7 +152,7 @@ export function stolenFinding(holds: readonly Hold[], explained: readonly (Expla
   ];
 }
 
-function leaseOf({ grant }: Hold): string {
+function leaseOf({ grant }: SeenHold): string {
   const leaseMs = Number(grant.detail?.leaseMs);
   return Number.isFinite(leaseMs) ? ` (${duration(leaseMs * 1e6)})` : "";
 }

@@ -41,8 +41,9 @@ const LOCK_NAME = /lock|mutex|lease|semaphore/i;
  */
 export function createLockReader(): (command: SeenCommand) => LockStep[] {
   const keys = new Map<string, StandingKey>();
-  /** The keys that the present script has read, and those that a copy watches (WATCH): a transaction then fails if the key has changed. */
+  /** The keys that the current script has read. */
   const readByScript = new Set<string>();
+  /** The keys under WATCH, by copy. A transaction fails if such a key has changed. */
   const watched = new Set<string>();
 
   return ({ serverMs, db, worker, inScript, words: [name = "", ...args] }) => {

@@ -13,9 +13,9 @@ export interface SeenLock {
   refused: number;
   extended: number;
   released: number;
-  /** True: a copy deleted its lock without looking whose it was, in the same step. */
+  /** True: a copy deleted the lock without an atomic check of the token. */
   unguarded: boolean;
-  /** True: a copy holds it while it does a job. Other keys with a TTL say that a job is done, or when. */
+  /** True: a copy holds this lock while it does a job. Other keys with a TTL are markers, such as "job done". */
   ofJobs: boolean;
 }
 
@@ -43,9 +43,12 @@ const OWNERS: readonly (readonly [RegExp, string])[] = [
  * because the next job may follow at once, without a lock.
  */
 const JUST_RELEASED_NS = 100e6;
-/** A program may have several kinds of jobs, each with its own lock: that of a kind is taken for, and held at, this part of all effects. */
+/**
+ * A lock of jobs is acquired for, and held during, at least this share of all effects. The share is small, because a
+ * program may have several kinds of jobs, each with its own lock.
+ */
 const MIN_PART = 0.2;
-/** Who leads all copies may hold a lock all the time, and do jobs besides. It protects them if hardly any are done without it. */
+/** A leader acquires its lock only once. This lock counts as a lock of jobs if it covers this share of all effects. */
 export const LEADERS_PART = 0.9;
 
 /** All locks that were acquired in these events. Those that were acquired most often come first. */
@@ -108,7 +111,7 @@ export function repeatedJobs(events: readonly HistoryEvent[]): HistoryEvent[][] 
 }
 
 /** The time in which one copy had a lock. */
-export interface Hold {
+export interface SeenHold {
   key: string;
   worker: number;
   incarnation: number;
@@ -119,17 +122,17 @@ export interface Hold {
   /** True: another copy deleted the lock, and did not know whose it was. */
   isStolen?: boolean;
   /** The next hold of the key. */
-  next?: Hold;
+  next?: SeenHold;
 }
 
 export const copyOf = ({ worker, incarnation = 1 }: Pick<HistoryEvent, "worker" | "incarnation">) =>
   `${worker}.${incarnation}`;
 
-export function holdsOf(events: readonly HistoryEvent[]): Hold[] {
-  const latest = new Map<string, Hold>();
+export function holdsOf(events: readonly HistoryEvent[]): SeenHold[] {
+  const latest = new Map<string, SeenHold>();
   /** The last token with which each copy tried to get a lock, by its key. */
   const tried = new Map<string, string | undefined>();
-  const holds: Hold[] = [];
+  const holds: SeenHold[] = [];
   for (const event of events) {
     const { op, phase, key, worker, incarnation = 1, atNs, detail } = event;
     if (key === undefined) continue;
@@ -139,7 +142,7 @@ export function holdsOf(events: readonly HistoryEvent[]): Hold[] {
     const current = latest.get(key);
     const leaseEndNs = typeof detail?.leaseMs === "number" ? atNs + detail.leaseMs * 1e6 : Number.POSITIVE_INFINITY;
     if (op === "acquire") {
-      const hold: Hold = { key, worker, incarnation, grant: event, leaseEndNs };
+      const hold: SeenHold = { key, worker, incarnation, grant: event, leaseEndNs };
       if (current) current.next = hold;
       latest.set(key, hold);
       holds.push(hold);

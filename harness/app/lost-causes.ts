@@ -6,10 +6,13 @@ import { type CopyFault, howEnded, whatHappened, who } from "./cause-words.ts";
 import { effectsOf } from "./locks.ts";
 import { commandsByJob, endOf, isSameCopy, jobCommandOf, takeOf, textOf } from "./taken-back.ts";
 
-/** What became of a job that had no effect, as far as the commands of the copies tell. */
+/** What became of a job that had no effect, as far as the commands of the copies show. */
 export interface Fate {
   job: string;
-  /** `left`: its last copy ended with it. `forgotten`: its last copy runs on. `finished`: a copy finished it in Redis, without its effect. */
+  /**
+   * `left`: the last copy that got the job has ended. `forgotten`: this copy still runs. `finished`: a copy finished
+   * the job in Redis without its effect.
+   */
   end: "left" | "forgotten" | "finished";
   class: string;
   /** A sentence or two. */
@@ -17,12 +20,12 @@ export interface Fate {
   evidence: readonly Evidence[];
   /** Set if the copy did not learn that it had got the job. */
   lateReply?: string;
-  /** True: a copy had it for so long that it may have done it, and ended before it told of it. */
+  /** True: a copy may have done the job, and ended before it reported the effect. */
   mayBeDone: boolean;
 }
 
 export interface Seen {
-  /** Of the round. */
+  /** The events of the round. */
   events: readonly HistoryEvent[];
   windows: readonly CopyFault[];
   /** How long jobs take. */
@@ -35,7 +38,7 @@ interface JobDuration {
   maxNs: number;
 }
 
-/** Other jobs can be a little shorter than all that were measured, and much longer. */
+/** Margins: a job can be a little shorter than all measured jobs, or much longer. */
 const SHORTER = 0.8;
 const LONGER = 3;
 
@@ -56,7 +59,7 @@ interface Ending {
   end: HistoryEvent;
 }
 
-/** @param commands those about this job. Undefined: they do not show that any copy got it. */
+/** Finds the fate of a job in the commands about this job. Undefined: the commands show no copy that got it. */
 export function fateOf(job: string, commands: readonly HistoryEvent[], seen: Seen): Fate | undefined {
   const takes = commands.filter((one) => isTake(one, commands));
   const last = takes.at(-1);
@@ -85,7 +88,7 @@ export function fateOf(job: string, commands: readonly HistoryEvent[], seen: See
   };
 }
 
-type Told = Omit<Fate, "job" | "mayBeDone">;
+type FateDetails = Omit<Fate, "job" | "mayBeDone">;
 
 /** A copy ended with the job, and the next one finished it without its effect. */
 function takenForDone(
@@ -94,7 +97,7 @@ function takenForDone(
   last: HistoryEvent,
   finish: HistoryEvent,
   commands: readonly HistoryEvent[],
-): Told {
+): FateDetails {
   const note = commands.find((one) => {
     const { gets, does } = jobCommandOf(one);
     return isSameCopy(one, take) && one.atNs > take.atNs && !gets && does === "moves";
@@ -110,7 +113,7 @@ function takenForDone(
 }
 
 /** A copy got the job and did not finish it. */
-function unfinished(job: string, last: HistoryEvent, ended: Ending | undefined, seen: Seen): Told {
+function unfinished(job: string, last: HistoryEvent, ended: Ending | undefined, seen: Seen): FateDetails {
   const late = seen.windows.find(
     (window) =>
       isInterruption(window) &&
@@ -120,10 +123,10 @@ function unfinished(job: string, last: HistoryEvent, ended: Ending | undefined, 
       last.atNs <= window.endNs + AFTER_NS,
   );
   const holder = who(last);
-  // A copy that ended long after it had got the job did not know that it had it.
+  // If the reply was late and the copy ended much later, the late reply is the cause, and not the end.
   if (ended && !(late && ended.end.atNs - last.atNs > seen.duration.maxNs)) {
     const [got, end] = [`got job ${job} from Redis (${textOf(last)})`, howEnded(ended.end)];
-    // A copy that is told to end may already wait for the next job, and gets it.
+    // After SIGTERM, a copy can still get a job by a blocking command that it sent earlier.
     const because =
       ended.end.atNs < last.atNs
         ? `${capital(end)}. After that, ${holder} still ${got}. No other copy got the job.`
@@ -145,7 +148,9 @@ function unfinished(job: string, last: HistoryEvent, ended: Ending | undefined, 
   };
 }
 
-/** Did the copy get the job by this command? It may also see the job first, and then be the one who claims it or removes it from the queue. */
+/**
+ * Whether the copy got the job by this command. A claim or a removal after the copy has only read the job counts, too.
+ */
 function isTake(event: HistoryEvent, commands: readonly HistoryEvent[]): boolean {
   const { does, gets } = jobCommandOf(event);
   if (event.worker === 0 || does === "reads" || does === "nothing") return false;
@@ -154,16 +159,16 @@ function isTake(event: HistoryEvent, commands: readonly HistoryEvent[]): boolean
   return before.length > 0 && before.every((one) => jobCommandOf(one).does === "reads");
 }
 
-/** These take the job out of Redis. Others leave it where jobs are while they are done. */
+/** Whether the command takes the job out of Redis. Other commands keep it among the jobs in progress. */
 const isPop = (event: HistoryEvent) => {
   const { command, does } = jobCommandOf(event);
   return does === "removes" || /POP(MIN|MAX)?$/.test(command);
 };
 
-/** When Redis goes on, it first carries out the commands that have waited. */
+/** A fault still affects commands this long after its end, ns: Redis first executes the commands that have waited. */
 const AFTER_NS = 2e9;
 
-/** Does the command finish the job that this one took? It may also move it on, to where jobs are that were given up. */
+/** Whether `event` finishes the job that `take` took. A move to another key, such as the failed jobs, counts too. */
 function isFinish(event: HistoryEvent, take: HistoryEvent): boolean {
   const { does, gets, command, keys } = jobCommandOf(event);
   if (gets || does === "reads" || does === "nothing") return false;

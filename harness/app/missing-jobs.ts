@@ -4,14 +4,14 @@ import { groupBy } from "../lock/checks/collections.ts";
 import { capital } from "../results/causes.ts";
 import { copyFaults, howEnded } from "./cause-words.ts";
 import { wordsOf } from "./job-trail.ts";
-import { copyOf, effectsOf, type Hold, partsOf } from "./locks.ts";
+import { copyOf, effectsOf, partsOf, type SeenHold } from "./locks.ts";
 import { type Fate, fateOf, jobDuration } from "./lost-causes.ts";
 import type { AppPlan } from "./plan.ts";
 import { commandsByJob, endOf, jobCommandOf } from "./taken-back.ts";
 
 /** The jobs that should have been done, but were not. */
 export interface Missing {
-  /** How many there should have been; null: nobody knows. */
+  /** How many jobs should have been done. null: not known. */
   expected: number | null;
   /** Never done, and nobody will do them. */
   lost: number;
@@ -23,17 +23,20 @@ export interface Missing {
   neverDone: readonly string[];
   /** Jobs that were done, and that Redis still has as open. */
   doneButOpen: readonly (readonly [job: string, place: string])[];
-  /** `job 7`, `jobs 7, 8 and 2 more`, or `3 jobs` where nothing tells which. */
+  /** `job 7`, `jobs 7, 8 and 2 more`, or `3 jobs` if the names are not known. */
   which: string;
-  /** True: copies finished these jobs without an effect. A copy that was killed may have had that effect, and not told of it. */
+  /** True: copies finished the missing jobs, but no effect was seen. A killed copy may not have reported the effect. */
   mayBeDone: boolean;
-  /** Beside jobs that were surely lost: those that were finished without an effect, as above. */
+  /** The jobs that may be done in this way, if other jobs were certainly lost. */
   doubtful: readonly string[];
-  /** Why jobs were lost, where the commands of the copies tell. Together, they are at most as many as were lost. */
+  /** Why jobs were lost, as far as the commands of the copies show. The sum of the counts is at most `lost`. */
   causes: readonly LostCause[];
   /** Where the queue has jobs that it has given up. */
   givenUp: string;
-  /** So many more different effects than jobs were seen. Then their names hold more than the job, and hide what was done twice. */
+  /**
+   * The number of distinct effects beyond the number of jobs. Above 0, the names of effects contain more than the job,
+   * and this hides duplicates.
+   */
   surplus: number;
 }
 
@@ -41,7 +44,7 @@ export interface Missing {
 interface LostCause {
   class: string;
   jobs: readonly string[];
-  /** How many they are, also where their names are not known. */
+  /** The number of jobs, including those whose names are not known. */
   count: number;
   because: string;
   evidence: readonly Evidence[];
@@ -51,9 +54,9 @@ interface Rounds {
   plan: AppPlan;
   calm: ArmRound | undefined;
   judged: ArmRound;
-  /** Of the locks of jobs. */
-  holds: readonly Hold[];
-  allHolds: readonly Hold[];
+  /** Only the locks of jobs. */
+  holds: readonly SeenHold[];
+  allHolds: readonly SeenHold[];
 }
 
 export function missingJobs({ plan, calm, judged, holds, allHolds }: Rounds): Missing {
@@ -65,7 +68,7 @@ export function missingJobs({ plan, calm, judged, holds, allHolds }: Rounds): Mi
   const names = all.names.filter((job) => !later.includes(job));
   const missing = all.missing - later.length;
   const healedNs = judged.events.find(({ outcome }) => outcome === "healed")?.atNs ?? Number.POSITIVE_INFINITY;
-  // After the faults, a copy ends because the run is over, or because an hour is to pass. This is not why a job was lost.
+  // After the faults, the run ends copies only to finish or to skip an hour. These ends do not explain a lost job.
   const events = judged.events.filter(
     ({ op, outcome, atNs }) => op !== "worker" || outcome === "crashed" || atNs < healedNs,
   );
@@ -75,13 +78,13 @@ export function missingJobs({ plan, calm, judged, holds, allHolds }: Rounds): Mi
   const commands = commandsByJob(events);
   const seen = { events, windows: copyFaults(judged), duration: jobDuration((calm ?? judged).events) };
   const fates = names.flatMap((job) => fateOf(job, commands.get(job) ?? [], seen) ?? []);
-  // Only in its output, a copy that is killed may no longer tell of an effect.
-  const tellsItself = plan.effects.in === "output";
+  // A kill can hide an effect only if effects are read from the output.
+  const isReadFromOutput = plan.effects.in === "output";
   const noted = new Set(listOf(afterCopies(judged.events)?.notedAsDone));
   const silent = fates.filter(
-    (fate) => tellsItself && (noted.has(fate.job) || (fate.end === "finished" && fate.mayBeDone)),
+    (fate) => isReadFromOutput && (noted.has(fate.job) || (fate.end === "finished" && fate.mayBeDone)),
   );
-  const inSilence = tellsItself ? finishedInSilence(holds, events) : 0;
+  const inSilence = isReadFromOutput ? finishedInSilence(holds, events) : 0;
   const areAllSilent = missing <= Math.max(silent.length, fates.length === missing ? 0 : inSilence);
   const mayBeDone = isOver && missing > 0 && areAllSilent && givenUp === "";
   const causes = isOver
@@ -120,11 +123,13 @@ const endOfWork = (events: readonly HistoryEvent[]) =>
 const afterCopies = (events: readonly HistoryEvent[]) =>
   events.find(({ op, outcome }) => op === "round" && outcome === "copies-ended")?.detail;
 
-/** The jobs that Redis has otherwise than jobs that are done, with the place. */
+/** The jobs that are still open in Redis, each with its place. */
 const openJobs = (events: readonly HistoryEvent[]): ReadonlyMap<string, string> =>
   new Map((afterCopies(events)?.open ?? []) as [string, string][]);
 
-/** Did copies do jobs that they did not get from Redis? Then its being empty does not tell that all jobs are done. */
+/**
+ * Whether copies did jobs that they did not get from Redis. Then an empty Redis does not prove that all jobs are done.
+ */
 function keepsJobsElsewhere(calm: readonly HistoryEvent[]): boolean {
   const messages = afterCopies(calm)?.messages;
   const done = new Set(effectsOf(calm).map(({ job }) => job));
@@ -147,10 +152,10 @@ function causesOf(fates: readonly Fate[]): LostCause[] {
     });
 }
 
-/** The run waits for shorter locks, or makes Redis look as it will in an hour. */
+/** Only a lock that lasts longer than this blocks a job. For a shorter lock, the run waits or skips an hour. */
 const HOUR_NS = 3_600e9;
 
-const wasRefused = ({ key, grant }: Hold, events: readonly HistoryEvent[]): boolean =>
+const wasRefused = ({ key, grant }: SeenHold, events: readonly HistoryEvent[]): boolean =>
   events.some(
     ({ op, phase, atNs, ...event }) => op === "acquire" && phase === "fail" && event.key === key && atNs > grant.atNs,
   );
@@ -158,11 +163,11 @@ const wasRefused = ({ key, grant }: Hold, events: readonly HistoryEvent[]): bool
 interface Unfinished {
   missing: number;
   names: readonly string[];
-  holds: readonly Hold[];
+  holds: readonly SeenHold[];
   fates: readonly Fate[];
   /** The keys in which Redis still has work. */
   left: readonly string[];
-  /** Jobs that Redis has otherwise than jobs that are done. */
+  /** The jobs that are still open in Redis, each with its place. */
   open: ReadonlyMap<string, string>;
 }
 
@@ -177,7 +182,7 @@ function stuckJobs(
     const hold = holds.findLast(({ key }) => partsOf(key).includes(job));
     const end = hold && endOf(hold, events);
     const isForEver = hold?.leaseEndNs === Number.POSITIVE_INFINITY;
-    // A key with a TTL may only note something. It blocks the job only if other copies ask for it and do not get it.
+    // A key with a TTL may be only a marker. It blocks the job only if a later acquire was refused.
     const isLong =
       hold && !hold.release && hold.leaseEndNs - endNs > HOUR_NS && (isForEver || wasRefused(hold, events));
     return isLong && (end || fates.some((fate) => fate.job === job && fate.end === "forgotten"))
@@ -207,12 +212,12 @@ function stuckJobs(
   }
   const forgotten = fates.filter((fate) => fate.end === "forgotten" && !open.has(fate.job));
   const ends = events.filter(({ op, outcome }) => op === "worker" && outcome === "killed");
-  // The jobs of copies that ended were all done. So this queue does not just wait for longer than the run.
+  // The queue redelivered all jobs of the killed copies. So the forgotten jobs do not just wait for a long timeout.
   if (missing > 0 && forgotten.length === missing && ends.length > 0) return causesOf(forgotten);
   const queue = left.flatMap((key) => /^bq:(.+):active$/.exec(key)?.[1] ?? [])[0];
   const areAllOf = left.every((key) => key === `bq:${queue}:active` || key === `bq:${queue}:stalling`);
   if (queue === undefined || !areAllOf || missing === 0) return [];
-  // Bee-Queue itself looks once for each worker that starts. A call of checkStalledJobs looks at once, too.
+  // Bee-Queue checks for stalled jobs once when a worker starts. A second check shows a call of checkStalledJobs.
   const looks = [...calmEvents, ...events].filter(
     ({ op, key }) => op === "acquire" && key === `bq:${queue}:stallBlock`,
   );
@@ -238,8 +243,9 @@ interface Expected {
 }
 
 /**
- * Jobs that were added one by one are known by their numbers, where effects show these. A command adds the same jobs in both
- * rounds. If the effects have other names than the jobs, or random ones, they are counted, as long as each job had one in the calm round.
+ * Finds which jobs should have had an effect. Jobs that were added one by one are known by their numbers. A command
+ * adds the same jobs in both rounds. If the names of the effects do not match the jobs, the effects are only counted.
+ * This requires that each job had one effect in the calm round.
  */
 function expectedJobs({ work }: AppPlan, calm: ArmRound | undefined, judged: ArmRound): Expected {
   const named = (events: readonly HistoryEvent[], op: "arrive" | "effect" | "trace") =>
@@ -261,7 +267,7 @@ function expectedJobs({ work }: AppPlan, calm: ArmRound | undefined, judged: Arm
   const hasOneEach = isRepeated || named(calmEvents, "arrive").size === named(calmEvents, "effect").size;
   if (!hasOneEach || calmEvents.length === 0) return unknown;
   const missing = known.size - seen.size;
-  // In each round, the jobs have other names. Those of the missing are in the commands of the copies.
+  // The jobs have new names in each round. The names of the missing jobs are in the commands of the copies.
   const got = [...named(judged.events, "trace")].filter((job) => !seen.has(job));
   return {
     expected: known.size,
@@ -271,8 +277,8 @@ function expectedJobs({ work }: AppPlan, calm: ArmRound | undefined, judged: Arm
   };
 }
 
-/** How many jobs copies finished without an effect: locks of jobs that they released, less their effects. */
-function finishedInSilence(holds: readonly Hold[], events: readonly HistoryEvent[]): number {
+/** How many jobs were finished without an effect: for each copy, its releases of job locks minus its effects. */
+function finishedInSilence(holds: readonly SeenHold[], events: readonly HistoryEvent[]): number {
   const finished = groupBy(
     holds.filter(({ worker, release }) => release?.worker === worker),
     copyOf,

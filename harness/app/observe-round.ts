@@ -16,11 +16,11 @@ import type { RoundOptions } from "./round.ts";
 /** The name of the program in histories. The history of a lock run has the name of the lock there. */
 export const ARM = "app";
 
-/** So many commands of other clients are kept, to see which jobs were added twice. */
+/** The limit of kept commands of other clients. These commands show which jobs were added twice. */
 const MAX_FOREIGN_COMMANDS = 100_000;
-/** Of so many jobs that were never done, the commands are kept. */
+/** Commands are recorded for at most this many jobs that were never done. */
 const MAX_FOLLOWED = 50;
-/** Of so many jobs that were done once without faults, the commands are kept. */
+/** Commands are recorded for this many jobs of the calm round. */
 const SAMPLE = 50;
 
 /** What is seen of the copies from outside: their effects, and their commands to Redis. */
@@ -29,13 +29,13 @@ export interface Observation {
   /** From now on, effects count. Before that, copies do jobs that an earlier run left in a database. */
   startAdding(): void;
   hadEffects(): boolean;
-  /** Waits until all commands that Redis carried out before now are read. */
+  /** Waits until all commands that Redis has executed so far are read. */
   caughtUp(): Promise<void>;
   /** The names of the jobs that had no effect yet. */
   undone(): string[];
   /**
    * Records the jobs that are left, and the commands of those that were done twice or never.
-   * @param entries what Redis had while the jobs were done, and after the copies had ended
+   * @param entries what Redis had while the copies worked, and after they had ended
    */
   recordJobs(entries: { during: readonly Entry[]; after: readonly Entry[] }): void;
   close(): Promise<void>;
@@ -75,11 +75,11 @@ export async function observeRound(
       worker,
       incarnation: incarnationOf(worker),
       outcome: harmless ? "fenced" : live.noteEffect(identity, worker) ? "first" : "repeated",
-      detail: { text, ...(key === undefined ? {} : { key }) },
+      detail: { text, key },
     };
     seen.push(event);
     journal.record(event);
-    // Lines of a file have no name: they may be of any copy.
+    // A line of a file may come from any copy.
     for (const one of worker > 0 ? [worker] : anyWorker) moments.come(one, "effect");
   }
 
@@ -103,7 +103,7 @@ export async function observeRound(
       recordStep(journal, step, incarnation);
       if (step.step === "granted" && live.isWork(step.key)) moments.come(step.worker, "grant");
     },
-    onStranger(client, words) {
+    onUnknownClient(client, words) {
       if (foreign.length < MAX_FOREIGN_COMMANDS) foreign.push({ client, words, atNs: journal.now() });
     },
   }).catch(async (error: unknown) => {
@@ -166,11 +166,7 @@ function recordStep(journal: Journal, step: LockStep, incarnation: number): void
     token,
     worker,
     ...(worker > 0 ? { incarnation } : {}),
-    detail: {
-      ...(leaseMs === undefined ? {} : { leaseMs }),
-      ...(holder === undefined ? {} : { holder }),
-      ...(checked === undefined ? {} : { checked }),
-    },
+    detail: { leaseMs, holder, checked },
   });
 }
 
@@ -182,8 +178,10 @@ interface TrafficOptions {
   /** The copy with this connection. 0: another client. */
   workerAt(address: string): number;
   onStep(step: LockStep): void;
-  /** A command of a client that may be no copy. A connection of a copy gets known a little later than its first command. */
-  onStranger(client: string, words: readonly string[]): void;
+  /**
+   * A command of an unknown client. It may still be a copy: the proxy can report a connection after its first command.
+   */
+  onUnknownClient(client: string, words: readonly string[]): void;
 }
 
 /** Finds what the copies do with their locks. */
@@ -199,7 +197,7 @@ const ANSWER_LIMIT_MS = 1_000;
  * Reads the commands of a server with MONITOR, which also shows the commands of scripts.
  * @throws UnavailableError if the server does not allow it
  */
-async function watchTraffic({ address, admin, workerAt, onStep, onStranger }: TrafficOptions): Promise<Traffic> {
+async function watchTraffic({ address, admin, workerAt, onStep, onUnknownClient }: TrafficOptions): Promise<Traffic> {
   const readLocks = createLockReader();
   const markers = new Map<string, () => void>();
   /** The copy that sent the last script. The commands of the script follow. */
@@ -213,7 +211,7 @@ async function watchTraffic({ address, admin, workerAt, onStep, onStranger }: Tr
       const inScript = client === "lua";
       if (!inScript) {
         sender = workerAt(client);
-        if (sender === 0) onStranger(client, words);
+        if (sender === 0) onUnknownClient(client, words);
       }
       if (words[0]?.toLowerCase() === "echo") markers.get(words[1] ?? "")?.();
       for (const step of readLocks({ serverMs, db, inScript, words, worker: sender })) onStep(step);

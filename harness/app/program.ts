@@ -101,7 +101,7 @@ export function startProgram({ supervisor, command, cwd, env, onLine }: ProgramO
   };
 }
 
-/** A program may never end its line. What is longer than this, in characters, is cut. */
+/** A program may never end its line. So a line is split after this many characters. */
 const LONGEST_LINE = 1 << 20;
 
 /** Resolves at the end of the output. */

@@ -26,11 +26,11 @@ export interface RoundOptions {
   plan: AppPlan;
   /** 1: the round without faults. 2: the round with faults. */
   round: number;
-  /** How many jobs should be done; 0: nobody knows. While some are missing, their queue has time to give them to another copy. */
+  /** How many jobs should be done. 0: not known. While jobs are missing, the run waits for their redelivery. */
   awaited: number;
-  /** The names that their effects should have, where these are known. */
+  /** The expected names of the effects, if they are known. */
   known: readonly string[];
-  /** How many jobs are added, where they are added one by one, and the number of the first. */
+  /** How many jobs the run adds one by one. The first has the number `firstId`. */
   jobs: number;
   firstId: number;
   faults: readonly PlannedFault[];
@@ -52,7 +52,7 @@ export interface RoundOptions {
   cwd: string;
   environment: Readonly<Record<string, string | undefined>>;
   startedAtMonotonicNs: string;
-  /** A sentence that stays on the screen. */
+  /** Prints a sentence that stays on the screen. */
   tell(sentence: string): void;
   /** Shows what the copies write. */
   onLine?: ((worker: number, line: string) => void) | undefined;
@@ -67,20 +67,20 @@ export interface RoundPhase {
   activeFaults(): readonly string[];
 }
 
-/** How long a copy may take to connect to Redis, on a machine with time for it, ms. */
+/** How long a copy may take to connect to Redis on an idle machine, ms. */
 const CONNECT_LIMIT_MS = 30_000;
 /** After this time, jobs are added even if a copy has not connected, ms. */
 const CONNECT_SOON_MS = 5_000;
-/** How long copies that were started anew may take to look for the jobs of others. Celery first does so after 10 s, ms. */
+/** How long restarted copies may take to look for abandoned jobs, ms. Celery first looks after 10 s. */
 const RESTART_PATIENCE_MS = 30_000;
 /** How long a copy has to end its jobs after SIGTERM, ms. */
 const END_GRACE_MS = 10_000;
 /** How long a job may take in the round without faults, if Redis no longer has it, or a copy has its lock, ms. */
 const LONG_JOB_MS = 50_000;
-/** How much longer this takes now, because other programs use the processors too. */
+/** The factor for time limits on a busy machine, from 1 to 2. */
 const slowdown = () => Math.min(2, Math.max(1, (loadavg()[0] ?? 0) / availableParallelism()));
-/** The proxy may tell of a connection so much later than the program writes of its first job, ms. */
-const TOLD_LATE_MS = 200;
+/** The proxy may report a connection this long after the program has reported its first job, ms. */
+const PROXY_DELAY_MS = 200;
 const LOOK_EVERY_MS = 100;
 /**
  * Starts the copies, adds the jobs, lets the faults happen, waits until the work is done, and ends the copies. The journal has what happened.
@@ -146,7 +146,10 @@ interface Playing {
   undone(): string[];
 }
 
-/** Adds the jobs, lets the faults happen, and waits until the work is done. Returns what Redis had besides its queues when all jobs were added. */
+/**
+ * Adds the jobs, injects the faults, and waits until the work is done. In the calm round, it returns the entries that
+ * Redis had when all jobs were added.
+ */
 async function runWork(
   options: RoundOptions,
   { journal, copies, live, moments, undone }: Playing,
@@ -283,7 +286,7 @@ async function untilDone(
     if (isOpenEnd) {
       if (now - startedMs > openEndMs && live.figures.effects() > 0) return "drained";
     } else if (live.figures.effects() > 0 && idleMs > (isSure() ? live.settleMs() : patienceMs)) {
-      // Jobs that are still in Redis may be those of a copy that has ended. For them, the time can be changed there.
+      // Wait longer for a slow job, but not for jobs that are still in Redis: for these, the run can skip an hour.
       const isAtWork = round === 1 && idleMs < LONG_JOB_MS && (live.hasWork() || (depth === 0 && undone().length > 0));
       if (depth === 0 && !live.hasWork() && !isAtWork) return "drained";
       if (idleMs > patienceMs && !isAtWork) return "gave-up";
@@ -367,7 +370,7 @@ async function untilConnected(
   while (!signal.aborted && servers.connected.size < plan.workers && !servers.connected.has(0)) {
     if (servers.connected.size > 0 || !hasWorked()) aloneSinceMs = undefined;
     else aloneSinceMs ??= performance.now();
-    if (aloneSinceMs !== undefined && performance.now() > aloneSinceMs + TOLD_LATE_MS * slowdown()) {
+    if (aloneSinceMs !== undefined && performance.now() > aloneSinceMs + PROXY_DELAY_MS * slowdown()) {
       throw new UsageError(
         `${plan.command.join(" ")} did a job before it connected to the Redis of this run. So it uses another Redis, or none, and was ended. ` +
           `${WHERE_REDIS_IS}${quotedLines(copies.lastLines())}`,

@@ -32,32 +32,33 @@ export interface AppServers {
   proxy: FaultProxy;
   /** The address of Redis for a copy. */
   addressOf(worker: number): NodeAddress;
-  /** The environment by which the proxy knows the connections of a copy. 0: those of the command that adds the jobs. */
+  /**
+   * The variables by which the proxy recognises the connections of a copy. Worker 0 is the command that adds the jobs.
+   */
   sourceOf(worker: number): Record<string, string>;
-  /** Has all find it at this port too, for programs that have it in their code. */
+  /** Also serves Redis at this port, for programs with a hard-coded port. */
   serveAt(port: number): Promise<void>;
   /**
-   * Does this at port 6379, which many programs use whatever their environment says. If another Redis is there, other programs can
-   * be tested all the same.
-   * @throws UsageError if that Redis has data: a program that uses it would do the jobs in it
+   * Also serves Redis at port 6379, if the port is free. Many programs use it whatever their environment says.
+   * @throws UsageError if another Redis with data listens there, because the program might do the jobs in it
    */
   serveUsualPort(): Promise<void>;
   /** True: another program listens at port 6379. */
   readonly isUsualPortTaken: boolean;
-  /** Whose connection the server knows by this address; 0: nobody's who is known. */
+  /** The copy whose connection has this client address at the server. 0: not known. */
   workerAt(address: string): number;
   /** The copies that have connected since the last `empty`. */
   connected: ReadonlySet<number>;
   /** Calls back for each command of a copy, when the server has replied. Returns a function that stops this. */
-  onReply(tell: (worker: number, exchange: Exchange) => void): () => void;
+  onReply(onExchange: (worker: number, exchange: Exchange) => void): () => void;
   /** Removes all keys from the server, but only if the run started it. */
   empty(): Promise<void>;
   /**
-   * How much work waits or is under way, by its key: in lists, in groups of streams, and where queues keep jobs for later.
-   * While jobs are missing, also in sets that were not there when all was done: a queue that nobody here knows may keep them there.
+   * The number of waiting and running jobs, by key: in lists, in consumer groups, and among delayed jobs. While jobs
+   * are missing, sets that did not exist at `noteAllDone` count too, because an unknown queue may use them.
    */
   work(options: { areJobsMissing: boolean }): Promise<ReadonlyMap<string, number>>;
-  /** Tells that all work is done now. */
+  /** Remembers which sets exist now, when all work is done. */
   noteAllDone(): Promise<void>;
   /** The keys where queues put jobs that they have given up. */
   givenUp(): Promise<string[]>;
@@ -156,8 +157,8 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
       return isUsualPortTaken;
     },
     workerAt: (address) => owners.get(address) ?? 0,
-    onReply(tell) {
-      const listener = (exchange: Exchange) => tell(workerOf(exchange.source), exchange);
+    onReply(onExchange) {
+      const listener = (exchange: Exchange) => onExchange(workerOf(exchange.source), exchange);
       proxy.on("replied", listener);
       return () => proxy.off("replied", listener);
     },
@@ -208,7 +209,7 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
 
 const USUAL_PORT = 6_379;
 
-/** Did the user name the Redis at port 6379 of this machine? Then the program may do the jobs in it. */
+/** Whether `--redis` names port 6379 of this machine. Then the program is allowed to do the jobs there. */
 function isAtUsualPort({ owned, direct }: RedisNodeHandle): boolean {
   return !owned && direct.port === USUAL_PORT && /^(localhost|127\..*|::1)$/.test(direct.host);
 }
@@ -218,7 +219,7 @@ async function hasKeys(port: number): Promise<boolean> {
   try {
     return /^db\d+:keys=/m.test(await client.info("keyspace"));
   } catch (error) {
-    // It wants a password, which the program may know.
+    // The server requires a password, which the program may know.
     return /NOAUTH|NOPERM/.test(messageOf(error));
   } finally {
     client.disconnect();
@@ -230,13 +231,13 @@ const KEPT_FOR_LATER = /(^|:)(delayed|prioritized|retry|schedule|unacked|wip:[^:
 
 /** Failed and dead jobs, which only a person gives to a worker again: those of BullMQ, Bee-Queue and Resque; RQ; Sidekiq. */
 const GIVEN_UP = /(^|:)(failed|dead|failed:[^:]+)$/;
-/** Celery notes here which queues there are, also those of single workers. */
+/** Keys in which Celery lists its queues. They contain no jobs. */
 const NO_JOBS = /^_kombu\.binding\./;
-/** Where scores are times: RQ, until when a worker may have a job; Celery, when a worker took it; Sidekiq, when it is tried again. */
+/** Sorted sets whose scores are times. RQ: the deadline of a job. Celery: when it was taken. Sidekiq: its next try. */
 const KEPT_UNTIL = /(^rq:wip:[^:]+|unacked_index|^retry)$/;
 const HOUR_S = 3_600;
 
-/** An hour in the unit of this score: s or ms. Undefined: the score is no time of these days. */
+/** An hour in the unit of this score: s or ms. Undefined: the score is not a time within two days of now. */
 function hourOn(score: number): number | undefined {
   const isNear = (now: number, hour: number) => Math.abs(score - now) < 48 * hour;
   const nowMs = Date.now();
@@ -245,8 +246,8 @@ function hourOn(score: number): number | undefined {
 }
 
 /**
- * May this set or sorted set have jobs that are still to be done?
- * @param usualSets the names of those that there were when all jobs were done; undefined: only sets of known queues count
+ * Whether this set or sorted set may contain open jobs.
+ * @param usualSets the sets that existed when all jobs were done; undefined: only sets of known queues count
  */
 export function mayHaveWork(key: string, usualSets?: ReadonlySet<string>): boolean {
   if (GIVEN_UP.test(key) || NO_JOBS.test(key)) return false;

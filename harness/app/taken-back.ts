@@ -10,7 +10,7 @@ export interface JobCommand {
   keys: readonly string[];
   /** `reads`: it only looked. `removes`: it only took the job away from somewhere. `nothing`: it should have changed something, but did not. */
   does: "reads" | "moves" | "removes" | "nothing";
-  /** The copy got the job by it. */
+  /** True: the reply contained the job. */
   gets: boolean;
   /** The copy had not yet asked for work since it was started. */
   atStart: boolean;
@@ -31,9 +31,9 @@ export interface TakenBack {
   of: HistoryEvent;
   /** The effect of the copy that got it later. */
   again: HistoryEvent;
-  /** How they got it. */
+  /** The commands by which the two copies got the job. */
   takes: readonly [HistoryEvent, HistoryEvent];
-  /** The command by which it was taken back, or added again. */
+  /** The command that took the job back, or added it again. */
   by: HistoryEvent;
   /** Another such command before it. Together, they put the job into the queue twice. */
   twiceWith?: HistoryEvent;
@@ -47,24 +47,26 @@ export function takeOf(effect: HistoryEvent, commands: readonly HistoryEvent[]):
   return moving.findLast(getting) ?? moving[0] ?? own.findLast((one) => getting(one) && isQueue(one));
 }
 
-/** A copy may look at a single value for any reason. Only when it has started, this may be the job that it left undone. */
+/**
+ * Whether a read may deliver a job. The read of a single value counts only in a restarted copy, which may resume a job.
+ */
 const isQueue = (event: HistoryEvent) =>
   !/^(GET|MGET|HGET|HMGET)$/.test(jobCommandOf(event).command) || (event.incarnation ?? 1) > 1;
 
-/** Did the copy of this effect take the job away from where jobs are while they are done, before this moment? */
+/** Whether the copy removed the job from a key, such as its list of jobs in progress, before `beforeNs`. */
 export const hasFinished = (copy: Copy, commands: readonly HistoryEvent[], beforeNs: number): boolean =>
   commands.some((one) => jobCommandOf(one).does === "removes" && isSameCopy(one, copy) && one.atNs < beforeNs);
 
 /** A kind of command: its name and the patterns of its keys. */
 export function wayOf(event: HistoryEvent): string {
   const { command, keys, args } = jobCommandOf(event);
-  // A stream gives new entries after ">", and those that the copy has already after another id.
+  // With the id ">", XREADGROUP returns new entries. With another id, it returns the pending entries of the consumer.
   return [command, ...keys.map(lockName), ...(command === "XREADGROUP" ? [args.at(-1)] : [])].join(" ");
 }
 
 /**
- * Finds out why a second copy got a job that another had: somebody put it back into the queue, or the second copy took it from where jobs are
- * while they are done. Undefined: the commands do not tell.
+ * Finds out why a second copy got a job. Either the job was put back into the queue, or the second copy took it from
+ * the jobs in progress. Undefined: the commands do not show the reason.
  * @param commands the commands about this job, in the order of time, without those on locks
  * @param usual the kinds of commands by which copies get jobs when nothing is wrong
  */
@@ -106,7 +108,7 @@ export function takenBack(
   return last && lastButOne && { ...found, by: last, twiceWith: lastButOne };
 }
 
-/** A copy that has done a job may write to its hash. It puts the job back only with such a command. */
+/** Whether the command can put a job into a queue. Other writes, such as HSET, only store data about the job. */
 const isPut = (event: HistoryEvent) => /PUSH|MOVE|^[ZSX]ADD$|^EVAL|^FCALL/.test(jobCommandOf(event).command);
 
 /** The end of this copy. */

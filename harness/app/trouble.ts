@@ -6,7 +6,7 @@ import { duration } from "../lock/checks/findings.ts";
 import { quoteIfNeeded } from "../lock/faults/plan-language/parse.ts";
 import { faultNamed } from "../lock/faults/registry.ts";
 import { effectsOf, LEADERS_PART, lockName, marksALook, type SeenLock, seenLocks } from "./locks.ts";
-import { jobCommandOf, takeOf } from "./taken-back.ts";
+import { commandsByJob, jobCommandOf, takeOf } from "./taken-back.ts";
 
 /** What the first round, without faults, shows about a program. */
 export interface CalmFacts {
@@ -38,7 +38,7 @@ export function calmFacts(events: readonly HistoryEvent[]): CalmFacts {
     leaseMs: leases.length === 0 ? null : Math.max(...leases),
     isLed:
       locks.some(({ ofJobs, granted, refused }) => ofJobs && granted === 1 && refused >= MIN_JOBS) ||
-      (effects.length >= MIN_JOBS && mostOfOne(effects) >= LEADERS_PART * effects.length),
+      (effects.length >= MIN_JOBS && mostEffectsOfOneCopy(effects) >= LEADERS_PART * effects.length),
     recheckMs: Math.max(0, ...rechecks),
     fetch: fetchIn(events),
   };
@@ -47,14 +47,11 @@ export function calmFacts(events: readonly HistoryEvent[]): CalmFacts {
 /** With fewer jobs than this, one copy may get all of them by chance. With fewer tries than this, all tries to get a lock may fail by chance. */
 const MIN_JOBS = 5;
 
-const mostOfOne = (effects: readonly HistoryEvent[]): number =>
+const mostEffectsOfOneCopy = (effects: readonly HistoryEvent[]): number =>
   Math.max(0, ...[...groupBy(effects, ({ worker }) => `${worker}`).values()].map(({ length }) => length));
 
 function fetchIn(events: readonly HistoryEvent[]): CalmFacts["fetch"] {
-  const commands = groupBy(
-    events.filter(({ op, job }) => op === "trace" && job !== undefined),
-    ({ job = "" }) => job,
-  );
+  const commands = commandsByJob(events);
   const fetches = effectsOf(events).flatMap((effect) => {
     const take = takeOf(effect, commands.get(`${effect.job}`) ?? []);
     if (!take) return [];
@@ -79,14 +76,17 @@ const USUAL_MS = 10_000;
 /** The faults do not outlast a lease that is longer than this, in ms. */
 export const LONGEST_MS = 120_000;
 const MARGIN_MS = 1_000;
-/** How late a job comes to the copy that has asked for it, in ms. */
+/** How long a reply that contains a job is held back, in ms. */
 const LATE_MS = USUAL_MS + MARGIN_MS;
 
 /**
- * The faults that a program is put through when its user names none. One copy stands still with a job in hand until its lock has
- * run out and the queue has given the job to another; copies are killed after an effect, and within a job; one is restarted as in a
- * deployment; some replies are lost; Redis itself stands still for longer than the lease; and the reply with a job comes so late that
- * many clients have given up the command.
+ * The default faults:
+ * - One copy is paused in a job, until its lock has expired and another copy has the job.
+ * - Copies are killed after an effect, and within a job.
+ * - One copy is restarted as in a deployment.
+ * - Some replies are slow or lost.
+ * - Redis is paused for longer than the lease.
+ * - A reply that contains a job comes so late that many clients time out.
  */
 export function planTrouble(calm: CalmFacts, { workers, ownsRedis }: { workers: number; ownsRedis: boolean }): Trouble {
   const { jobs, workedMs, leaseMs, recheckMs, fetch } = calm;
@@ -100,9 +100,9 @@ export function planTrouble(calm: CalmFacts, { workers, ownsRedis }: { workers: 
   const nth = (share: number, of: number) => Math.max(1, Math.round((jobs * share) / of));
   const worker = (wanted: number) => `worker:${Math.min(wanted, workers)}`;
   const away = ownsRedis ? "redis-pause" : "partition";
-  // A fault right after an effect hits a copy between two jobs. One that waits for a part of the usual time of a job hits it in the next job. Most
-  // jobs have their effect at the end, so the later it comes, the likelier a job is in hand. The early one is for programs that take a job, and only
-  // then note down that they have it.
+  // A fault right after an effect hits a copy between two jobs. With a delay of a part of the usual job time, it hits
+  // the next job. Most jobs have their effect at the end, so a longer delay hits a job more often. The shortest delay
+  // is for programs that take a job first, and record their claim afterwards.
   const after = (part: number) => `after=${formatDurationMs(Math.ceil(part * jobMs))}`;
   const ofAll = [
     `worker-kill(on=effect, nth=${nth(0.1, workers)}, target=${worker(2)})`,
@@ -113,7 +113,7 @@ export function planTrouble(calm: CalmFacts, { workers, ownsRedis }: { workers: 
     `worker-terminate(on=${event}, nth=${nth(0.1, workers)}, ${after(0.5)}, grace=10s, target=${worker(3)})`,
     `worker-stop(on=${event}, nth=${nth(0.2, workers)}, for=${formatDurationMs(Math.ceil(stopMs))}, target=worker:1)`,
   ];
-  // Only the copy that leads has jobs, and nobody knows which one it will be. So each copy gets these faults, once it leads.
+  // Only the leader has jobs, and any copy may become the leader. So each copy gets these faults.
   const ofLeaders = Array.from({ length: workers }, (_, index) => `target=worker:${index + 1}`).flatMap((target) => [
     `worker-kill(on=${event}, nth=${nth(0.06, 1)}, ${after(0.5)}, ${target})`,
     `worker-terminate(on=${event}, nth=${Math.max(2, nth(0.12, 1))}, ${after(0.5)}, grace=10s, ${target})`,
@@ -124,7 +124,7 @@ export function planTrouble(calm: CalmFacts, { workers, ownsRedis }: { workers: 
     "reset-after-apply(probability=0.01, for=5s)",
     ...(calm.isLed ? ofLeaders : ofAll),
     `${away}(on=${event}, nth=${nth(0.4, 1)}, for=${formatDurationMs(Math.ceil(outageMs))})`,
-    // After the kills: a copy that starts again may look for the jobs that it had, and one that runs on may not.
+    // This fault comes after the kills. A restarted copy may recover its jobs, and that would hide a lost reply.
     ...(fetch
       ? [
           `pause-between(command=${quoteIfNeeded(fetch.command)}, key=${quoteIfNeeded(fetch.key)}, on=effect#${nth(0.7, 1)}, for=${formatDurationMs(LATE_MS)})`,
@@ -132,7 +132,7 @@ export function planTrouble(calm: CalmFacts, { workers, ownsRedis }: { workers: 
       : []),
   ];
   return {
-    // With one or two copies, some of them are the same.
+    // With one or two copies, some faults are identical.
     faults: [...new Set(faults)].join(", "),
     lastsMs: Math.ceil(stopMs + USUAL_MS + LATE_MS + workedMs),
     reason: reasonOf(calm, { outageMs, stopMs }),
@@ -155,6 +155,6 @@ function reasonOf(
     : `${ends} So a copy will stand still until another does its job, at most ${duration(stopMs * 1e6)}, and ${redis}.`;
 }
 
-/** Does this fault let a copy stand still for a while? */
+/** Whether this fault pauses a copy. */
 export const stopsACopy = (name: string, parameters: FaultParameters): boolean =>
   faultNamed(name)?.effects(parameters).worker === "stopped";

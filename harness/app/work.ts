@@ -51,7 +51,7 @@ export async function provideWork(options: WorkOptions): Promise<void> {
         ? queue?.add(work.queue, JSON.parse(work.data.replaceAll("{id}", id)))
         : runCommand(work.command.replaceAll("{id}", id), options);
     adding.push((added ?? Promise.resolve()).then(() => journal.record({ op: "arrive", phase: "ok", job: id })));
-    // The error is reported below, where all of them are awaited.
+    // `Promise.all` below reports the error.
     adding.at(-1)?.catch(() => {});
   }
   try {
