@@ -22,7 +22,7 @@ export function assertHolds(result: HoldResult, name?: string): void {
 }
 
 /**
- * The same for replicas: throws with the counterexample, unless they converged to the right value.
+ * Throws an `AssertionError` with the counterexample, unless the replicas converged to the right value.
  * @param name if the run had several data types: the type to judge
  * @throws UsageError if the value is not such a result
  */

@@ -371,7 +371,9 @@ function filled(adapter: CrdtAdapter, index: number): Replica {
   return replica;
 }
 
-/** Everything that a replica knows, in its first encoding that can send it: one message, or one for each operation. */
+/**
+ * The whole state of a replica as messages. It uses a `full` encoding if there is one, otherwise the first encoding.
+ */
 function messagesOf(adapter: CrdtAdapter, replica: Replica): unknown[] {
   const full = adapter.encodings.find(({ kind }) => kind === "full") ?? adapter.encodings[0];
   if (!full) throw new Error(`${adapter.name} has no encoding`);

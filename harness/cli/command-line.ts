@@ -71,7 +71,7 @@ async function unknownVariables(
   const commands = await Promise.all(commandIndex.map((entry) => entry.load()));
   const known = new Set(commands.flatMap(({ options }) => Object.keys(options).map(variableName)));
   const unknown = strange.filter((name) => !known.has(name)).sort();
-  const told = unknown.slice(0, MAX_VARIABLES).map((name) => {
+  const warnings = unknown.slice(0, MAX_VARIABLES).map((name) => {
     const nearest = nearestName(
       name.slice(PREFIX),
       [...known].map((one) => one.slice(PREFIX)),
@@ -79,8 +79,8 @@ async function unknownVariables(
     const hint = nearest === undefined ? "" : ` Did you mean HARNESS_${nearest}?`;
     return `Warning: the environment has ${name}, and no command reads it.${hint}`;
   });
-  const left = unknown.length - told.length;
-  return left > 0 ? [...told, `Warning: ${left} more such variables are not read either.`] : told;
+  const left = unknown.length - warnings.length;
+  return left > 0 ? [...warnings, `Warning: ${left} more such variables are not read either.`] : warnings;
 }
 
 const PREFIX = "HARNESS_".length;
@@ -133,8 +133,8 @@ export function parseArgv(command: Command, argv: readonly string[]): ParsedArgv
 }
 
 /**
- * A word in quotes can contain several options, such as one side of a comparison (`'--lock set-nx --ttl 2s'`). It begins like an option. With a mark
- * before it, the parser does not read it as one.
+ * A quoted word can contain several options, such as one side of a comparison (`'--lock set-nx --ttl 2s'`). A prefix
+ * keeps the parser from reading this word as an option.
  */
 const shield = (word: string): string => (/^--?[a-z][\w-]*\s/i.test(word) ? `${QUOTED}${word}` : word);
 const unshield = (word: unknown): string => String(word).replace(QUOTED, "");

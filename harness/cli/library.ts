@@ -62,6 +62,6 @@ export const compare: typeof import("./library/runs.ts").compare = async (base, 
 export const replay: typeof import("./library/runs.ts").replay = async (counterexample, options) =>
   (await import("./library/runs.ts")).replay(counterexample, options);
 
-/** Replicas in another language, for `createAdapter`; see `processAdapter` in the contract of the process. */
+/** Makes an adapter for replicas in another language, which run in a child process. Use it in `createAdapter`. */
 export const processAdapter = async (options: ProcessAdapterOptions): Promise<CrdtAdapter> =>
   (await import("../converge/adapter/process-adapter.ts")).processAdapter(options);

@@ -17,7 +17,8 @@ export async function main(argv: readonly string[]): Promise<number> {
 }
 
 async function runCommand(argv: readonly string[], streams: Streams): Promise<number> {
-  const { environment, cwd } = { environment: process.env, cwd: process.cwd() };
+  const environment = process.env;
+  const cwd = process.cwd();
   const releaseStdout = streams.keepStdout();
   const width = Math.min(process.stdout.columns ?? 100, 120);
   const [name = "", ...rest] = argv;
@@ -164,7 +165,7 @@ class Streams {
     if (!this.#stdoutGone) this.#write(text);
   };
 
-  /** Waits until stdout is written. Gives the error that prevented it, such as a full disk, but not a reader that went away. */
+  /** Waits until stdout is flushed. Returns the write error, such as a full disk. A closed pipe is not an error. */
   async stdoutFailure(): Promise<StorageError | undefined> {
     await new Promise<void>((resolve) => this.#write("", () => resolve()));
     // The stream reports an error only after it has called back the writer.
@@ -174,16 +175,16 @@ class Streams {
   }
 
   /**
-   * Keeps stdout for the command's data. What a user's module prints there, on this thread or on another, goes to stderr.
-   * Gives the function that ends this.
+   * Reserves stdout for the command's data. Output of a user's module, from any thread, goes to stderr instead. Returns
+   * a function that undoes this.
    */
   keepStdout(): () => void {
     const { write } = process.stdout;
     process.stdout.write = ((chunk: Uint8Array | string, ...rest: unknown[]): boolean => {
       if (!this.#stderrGone) process.stderr.write(chunk);
-      const told = rest.find((argument): argument is () => void => typeof argument === "function");
-      if (told) process.nextTick(told);
-      // True: a writer that waits for "drain" would wait for ever.
+      const callback = rest.find((argument): argument is () => void => typeof argument === "function");
+      if (callback) process.nextTick(callback);
+      // After false, the writer would wait for a "drain" event that never comes.
       return true;
     }) as typeof write;
     return () => {

@@ -17,15 +17,15 @@ import type { SentModule } from "../lock/remote/wire.ts";
 import type { CrdtRef } from "../results/converge-plan.ts";
 import { findWorkload } from "./workloads.ts";
 
-/** What hosts have to have beside this build: the user's own modules, by their path here. */
+/** The user's own modules that a remote host needs, by their local path. */
 export function sentModules({ arm, plan }: WorkerAssignment, cwd: string): Record<string, SentModule> {
   const own = [arm.lock, plan.queue, plan.job].filter(({ path }) => !path.startsWith(builtFile("workloads")));
   return Object.fromEntries(own.map(({ path }) => [path, { file: relative(cwd, path), sha256: hashOf(path) }]));
 }
 
 /**
- * A module of an assignment as it lies on this host: built in, or a file at the same place below the working folder.
- * @throws UnavailableError when it is not there, or is another one
+ * Finds a module of an assignment on this host. It is built in, or a file at the same relative path.
+ * @throws UnavailableError if the file is missing, or has other content
  */
 export function findSentModule(
   kind: "lock" | "queue" | "job",
@@ -45,16 +45,16 @@ export function findSentModule(
 
 const hashOf = (path: string): string => createHash("sha256").update(readFileSync(path)).digest("hex");
 
-/** The fingerprints of the modules that are no built-in ones, by how they are named. */
+/** The hashes of the user's own modules, by the name on the command line. */
 export function moduleHashes(crdts: readonly CrdtRef[]): Record<string, string> {
   const own = crdts.filter(({ name, argument }) => !isBuiltIn(argument ?? name));
   return Object.fromEntries(own.map((crdt) => [crdt.argument ?? crdt.name, hashOf(crdt.path)]));
 }
 
 /**
- * The data type of an order as it lies on this machine: built in, or a file at the same place below the working folder.
- * @throws UsageError when it is not there
- * @throws UnavailableError when the file is another one
+ * Finds the data type of a campaign on this agent. It is built in, or a file at the same relative path.
+ * @throws UsageError if the file is missing
+ * @throws UnavailableError if the file has other content
  */
 export function findHere(ref: CrdtRef, sha256: string | undefined, cwd: string): CrdtRef {
   const argument = ref.argument ?? ref.name;
@@ -80,7 +80,7 @@ interface AgentsQueue {
 }
 
 /**
- * BullMQ, and the Redis that its queue is on, tried once.
+ * Loads BullMQ, and checks that the Redis of the queue answers.
  * @throws UnavailableError when the package is not installed or the server does not answer
  */
 export async function openAgentsQueue(url: string): Promise<AgentsQueue> {
@@ -104,7 +104,7 @@ function loadBullmq(): Bullmq {
 
 async function tryServer(options: ReturnType<typeof clientOptions>, address: string): Promise<void> {
   const client = adminClient({ ...options, lazyConnect: true, retryStrategy: () => null });
-  // What connect() rejects with says only that there is no connection.
+  // The error of connect() has no reason. The "error" event has it.
   let cause: unknown;
   client.on("error", (error) => {
     cause ??= error;

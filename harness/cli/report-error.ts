@@ -11,8 +11,8 @@ interface ErrorReport {
 }
 
 /**
- * What to print about an error and with which code to end. Errors that were foreseen say all there is to say; for the
- * others the stack goes into a file, in the run folder if there is one by then.
+ * The message and the exit code for an error. An expected error needs only its message. For any other error, the stack
+ * is written to a file, in the run folder if it exists.
  */
 export function reportError(thrown: unknown, runFolder: string | undefined): ErrorReport {
   const known = thrown instanceof HarnessError ? thrown : machineErrorOf(thrown);
@@ -26,7 +26,7 @@ export function reportError(thrown: unknown, runFolder: string | undefined): Err
   };
 }
 
-/** A message may quote what a damaged file holds, which is nothing for a terminal to carry out. */
+/** Escapes control characters. A message may quote a damaged file, and the terminal must not interpret them. */
 function printable(text: string): string {
   // biome-ignore lint/suspicious/noControlCharactersInRegex: these are what is looked for
   return text.replace(/[\0-\x08\x0b-\x1f\x7f-\x9f]/g, (control) => {

@@ -19,9 +19,9 @@ export interface NamedReporter {
 }
 
 /**
- * The reporters of `--reporter`, by name or from a user's file. Throws `UsageError`, so that a wrong one is refused
- * before a run and not after it.
- * @param folder what relative paths count from
+ * Loads the reporters of `--reporter`, by name or from a user's file. Throws `UsageError`, so that a wrong reporter is
+ * refused before the run.
+ * @param folder the folder for relative paths
  */
 export async function loadReporters(names: readonly string[], folder: string): Promise<NamedReporter[]> {
   const loaded: NamedReporter[] = [];
@@ -87,7 +87,7 @@ export async function runReporters(result: AnyResult, options: ReportOptions): P
     io.stderr(
       "The run was complete and is stored; only its reports were interrupted: harness report makes them again.\n",
     );
-  if (!json) tellWritten(written, { reporters, folder, io });
+  if (!json) printWritten(written, { reporters, folder, io });
   return isWhole;
 }
 
@@ -110,7 +110,7 @@ function contextOf({ folder, json, io: { colour, width, environment, cwd } }: Re
 }
 
 /** Prints where the reports are. If there is a terminal report, it already names the page. */
-function tellWritten(
+function printWritten(
   written: readonly string[],
   { reporters, folder, io }: Pick<ReportOptions, "reporters" | "folder" | "io">,
 ): void {

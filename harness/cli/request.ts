@@ -17,7 +17,7 @@ export interface RequestContext {
   file: ConfigFile | undefined;
 }
 
-/** A run that is ready to start, as far as it is the same for every command. */
+/** The part of a checked request that all commands share. */
 export interface ResolvedRequest extends RunRequest {
   /** Every option as it was resolved, for the result; passwords are redacted. */
   config: Readonly<Record<string, string | readonly string[]>>;
@@ -27,7 +27,7 @@ export interface ResolvedRequest extends RunRequest {
 
 /**
  * Reads the options that every command with a result has. Starts nothing.
- * @param command with its arguments, as it is to stand in `replay`
+ * @param command the command with its arguments, for `replay`
  * @param decided values that were drawn or derived, such as the seed
  * @throws UsageError for a results folder that cannot be written to, and for a reporter that does not exist
  */
@@ -115,10 +115,7 @@ const aboutOutput = new Set([
   "joinToken",
 ]);
 
-/**
- * The command that does the same again, ready to paste where the package is installed in a project: every value that
- * differs from its default, wherever it came from.
- */
+/** The command that repeats this run. It has every value that the user set, from any source. */
 export function replayCommand<Table extends OptionTable>(
   command: string,
   table: Table,

@@ -13,11 +13,11 @@ import type { CommandIo } from "./command.ts";
 import { type NamedReporter, NOT_REPORTED, runReporters, tellBegin } from "./reporters.ts";
 import { codeFacts, toolFacts } from "./version.ts";
 
-/** What every command that makes a result is asked for, whatever else its own request holds. */
+/** The output options of every command that makes a result. */
 export interface RunRequest {
   /** The command line as given, without node and script; passwords are redacted. */
   argv: readonly string[];
-  /** Absolute path of the folder in which the run makes its own. */
+  /** The absolute path of the folder in which the run folder is created. */
   outFolder: string;
   reporters: readonly NamedReporter[];
   /** True: the result is the one document on stdout. */
@@ -28,7 +28,7 @@ interface RunOptions<Kind extends Result["kind"]> {
   kind: Kind;
   request: RunRequest;
   io: CommandIo;
-  /** Default: now. Results that are merged from parts began when their first part did. */
+  /** Default: now. A merged result starts with its first part. */
   startedAt?: Date;
   /** Default: a new folder in `request.outFolder`. */
   folder?: RunFolder;
@@ -95,7 +95,7 @@ export function exitCodeOf(status: Status, isReported: boolean): number {
 
 type ResultOf<Kind extends Result["kind"]> = Extract<Result, { kind: Kind }>;
 
-/** A run under way, as the command that carries it out sees it. */
+/** A run in progress. A command gets its folder, supervisor and Redis from here. */
 export class Run<Kind extends Result["kind"]> {
   readonly startedAt: Date;
   readonly #options: RunOptions<Kind>;
@@ -109,7 +109,7 @@ export class Run<Kind extends Result["kind"]> {
     this.startedAt = options.startedAt ?? new Date();
   }
 
-  /** The run's folder. It is made when it is first asked for, so that a request that is refused leaves none behind. */
+  /** The run's folder. It is created at the first use, so that a refused request leaves no folder. */
   get folder(): RunFolder {
     if (this.#folder === undefined) {
       const { kind, request, io, folder } = this.#options;
@@ -135,12 +135,12 @@ export class Run<Kind extends Result["kind"]> {
     });
   }
 
-  /** A folder for what the run needs only while it lasts. */
+  /** A folder that is removed at the end of the run. */
   async temporaryFolder(): Promise<string> {
     return makeOwnedFolder(await this.supervisor());
   }
 
-  /** The fields with which every result begins, as far as they do not depend on what the run found. */
+  /** The fields that every result has, and that do not depend on the findings. */
   envelope(redis?: RedisInstallation) {
     const { request, io } = this.#options;
     const code = codeFacts(request.argv, io);
@@ -163,13 +163,13 @@ export class Run<Kind extends Result["kind"]> {
     tellBegin({ kind, id, seed, argv }, { reporters, json, folder: path, io });
   }
 
-  /** Stores what is known by now. If that fails, the run goes on: its reports are made all the same. */
+  /** Stores the current result. If that fails, the run goes on, and still makes its reports. */
   store(result: ResultOf<Kind>): void {
     try {
       this.folder.writeResult(result);
     } catch (error) {
       if (!(error instanceof StorageError)) throw error;
-      // This matters more than another file that could not be written before.
+      // A lost result is worse than any earlier write error, so this error replaces it.
       this.#unstored = error;
     }
   }
@@ -203,7 +203,7 @@ export class Run<Kind extends Result["kind"]> {
     return reason === undefined ? undefined : withFullStop(messageOf(reason));
   }
 
-  /** The error with which the run ends. What breaks after a signal is no error of its own: the signal ended the run. */
+  /** The error with which the run ends. After a signal, only a storage error counts. */
   get error(): unknown {
     return (this.#options.io.signal.aborted ? undefined : this.#brokeOff) ?? this.#unstored;
   }

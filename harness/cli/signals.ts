@@ -13,8 +13,8 @@ interface SignalWatch {
 }
 
 /**
- * The first signal asks the command to end in good order. The second ends the process at once; the supervisor then ends
- * what the run had started.
+ * The first signal asks the command to shut down gracefully. The second ends the process at once, and the supervisor
+ * cleans up.
  */
 export function watchSignals(
   target: Pick<NodeJS.Process, "on" | "off">,

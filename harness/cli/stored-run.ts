@@ -67,13 +67,13 @@ export const namesFile = (path: string): boolean => basename(path).includes(".js
 
 export interface FoundResult {
   result: RunResult;
-  /** What people call it: as it was named, `latest` by the folder that it is. */
+  /** The name that the user gave. `latest` is replaced by the name of the run folder. */
   label: string;
 }
 
 /**
- * A stored result to compare: a run's folder, a result file, the name of a run in the folder for results, or `latest`,
- * the newest run there that is no comparison itself.
+ * Finds a stored result to compare. `named` is a run folder, a result file, or the name of a run. `latest` is the
+ * newest run that is not a comparison.
  */
 export function findResult(named: string, { cwd, out }: { cwd: string; out: string }): FoundResult {
   const path = placeOf(named, { cwd, out });

@@ -5,7 +5,7 @@ export interface ProgressState {
   /** How much is done, if this is not a time: `12 % of about 40,000 schedules`. */
   done?: string;
   elapsedMs: number;
-  /** Of the whole command, if it can be known. */
+  /** The duration of the whole command, if it is known. */
   totalMs?: number;
   rate?: { perSecond: number; unit: string };
   violations?: number;
@@ -143,8 +143,8 @@ export function table(rows: readonly Row[], width: number, column: number = colu
 }
 
 /**
- * Breaks text at spaces into lines of at most `width` characters; a longer word stands alone. Each command needs this at its start, and to load
- * a library for it would take a third of that time.
+ * Wraps text at spaces into lines of at most `width` characters. A longer word gets its own line. No library is used,
+ * because loading one would take a third of the start-up time.
  */
 export const wrap = (text: string, width: number): string[] =>
   text.split("\n").flatMap((paragraph) => {

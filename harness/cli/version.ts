@@ -35,9 +35,9 @@ export function toolFacts(): ToolFacts {
 }
 
 /**
- * The commit and branch by which people name a run: of the first module on its command line, such as the lock under test, or else of
- * the folder in which it was called. CI checks out a commit without a branch: the branch is
- * then one that ends with this commit, or what CI calls it, such as the number of the pull request.
+ * The commit and branch of the code under test. They come from the repository of the first module on the command line,
+ * or of the working directory. CI checks out a commit without a branch. Then the branch is the name that CI gives, such
+ * as the number of the pull request, or a remote branch at this commit.
  */
 export function codeFacts(
   argv: readonly string[],

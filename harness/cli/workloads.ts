@@ -45,7 +45,7 @@ export interface FoundWorkload {
  */
 export function findWorkload(kind: WorkloadKind, text: string, folder: string): FoundWorkload {
   const { place, isFile, options } = readText(kind, text);
-  // Names come first: those of broken CRDTs have a slash.
+  // Look in the registry first, because the names of broken CRDTs have a slash and look like paths.
   const entry = registries[kind].find(({ name }) => name === place);
   const versions = kind === "crdt" ? versionsOf(place) : undefined;
   if (versions) return versions;
@@ -69,10 +69,10 @@ export function findWorkload(kind: WorkloadKind, text: string, folder: string): 
 }
 
 /**
- * The data type of a counterexample: a module of the user's own by its way from the file, so that the file may be run from
- * any folder; else as it was named when it was found.
- * @param path where the file lies; undefined for one that came from code
- * @throws UsageError when it is in neither place
+ * Finds the data type of a counterexample. A user's module is first searched relative to the counterexample file, so
+ * that the file can be run from any folder. Otherwise the original `--crdt` argument is used.
+ * @param path the path of the counterexample file; undefined if it came from code
+ * @throws UsageError if the data type is not found
  */
 export function crdtOfCounterexample(
   { argument, module, options }: ReplayFile["crdt"],
@@ -90,7 +90,9 @@ export function crdtOfCounterexample(
   return { ...ref, argument, ...(options === undefined ? {} : { options }) };
 }
 
-/** Versions of a library that ships, `yjs@13.5.0,yjs@13.6.33`: one data type, of which each region has one version. */
+/**
+ * Reads versions of a built-in library: `yjs@13.5.0,yjs@13.6.33`. They form one data type, with one version per region.
+ */
 function versionsOf(text: string): FoundWorkload | undefined {
   const parts = text.split(",").map((part) => /^([a-z][\w-]*)@(.+)$/.exec(part.trim()));
   const entry = crdtRegistry.find(({ name, needsPackage }) => needsPackage !== undefined && name === parts[0]?.[1]);
@@ -182,7 +184,7 @@ export async function loadJob(found: FoundWorkload): Promise<Job> {
   );
 }
 
-/** @param known absent: what a user's own module understands, it says itself */
+/** @param known undefined for a user's module, which checks its options itself */
 function refuseUnknownOptions(
   kind: WorkloadKind,
   { ref, options }: FoundWorkload,
@@ -348,7 +350,7 @@ async function findMatrixLock(text: string, folder: string, named: boolean): Pro
   }
 }
 
-/** A lock as the user wrote it, with what its module says of it. */
+/** A lock as the user wrote it, with the capabilities that its module declares. */
 export interface LoadedLock extends Pick<LockModule, "capabilities" | "changedDefaults"> {
   text: string;
   found: FoundWorkload;

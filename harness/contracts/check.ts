@@ -56,19 +56,19 @@ export interface FindingClass extends FindingText {
   /** The findings of the same lock that can cause this one, such as `exclusion: expired hold`. `exclusion`: all classes of this check. */
   followsFrom?: readonly string[];
   /**
-   * True: it happens when the holder, Redis, or the network between them stands still for longer than the lease. No lock can prevent
-   * that.
+   * True: the finding occurs when the holder, Redis, or the network stands still for longer than the lease. No lock can
+   * prevent that.
    */
   outlivedLease?: true;
-  /** True: it does no harm if every write has a fencing token. The write of a late holder is then refused. */
+  /** True: the finding does no harm if every write has a fencing token. The write of a late holder is then refused. */
   harmlessWhenFenced?: true;
-  /** True: it can also happen because the machine is busy. Then it does not count there. */
+  /** True: a busy machine can cause this finding. So it does not count on a busy machine. */
   timed?: true;
   /** True: a call of the lock never returned. */
   hang?: true;
   /**
-   * True: it tells of a command that looks wrong, and not of harm. A lock of a new design may send such commands rightly. So a search goes on until it
-   * has seen harm. False: it counts also in a check whose other classes are suspicions.
+   * True: the finding shows a suspicious command, but no harm. In a lock of a new design, such a command may be
+   * correct. So a search goes on until it has seen harm. False: this class is an exception to `Check.suspicions`.
    */
   suspicion?: boolean;
 }

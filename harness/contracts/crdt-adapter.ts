@@ -18,7 +18,7 @@ import type { Field, Operation } from "./crdt-fields.ts";
 export interface CrdtAdapter<Message = unknown, Saved = unknown, Version = unknown> {
   /** The name in results. */
   name: string;
-  /** For which other regions a write has to wait, as a phrase for reports. Absent: for none. */
+  /** The other regions that a write waits for, as a phrase for reports. Absent: writes do not wait. */
   writesWaitFor?: string;
   style: "immutable" | "mutable";
   fields: readonly Field[];

@@ -53,7 +53,7 @@ export interface FaultEffects {
   server?: "out of service" | "gone";
   /** The servers and workers go on, and the network between them delays, loses or refuses commands or replies. */
   link?: "interrupted";
-  /** True: it hits a single command, and the next ones pass. */
+  /** True: the fault hits a single command, and later commands pass. */
   hitsOneCommand?: boolean;
   /** True: a reply can arrive long after the server has sent it. */
   holdsReplies?: boolean;
@@ -118,7 +118,10 @@ export type FaultTrigger =
       keyPattern?: string;
     };
 
-/** Does the fault start at a command that is seen on the network? Workers do not see it when a library renews its lock. */
+/**
+ * Whether the fault starts at a command that the proxy sees. This includes `extend`, because a worker does not see when
+ * a library renews its lock.
+ */
 export const awaitsCommand = ({ trigger }: Pick<PlannedFault, "trigger">): boolean =>
   trigger.kind === "on" && (trigger.event === "command" || trigger.event === "extend");
 

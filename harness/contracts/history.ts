@@ -65,7 +65,7 @@ export interface FaultDetail {
   plannedAtMs: number | null;
   /** False: the fault happens at one instant, so it has no `heal`. */
   lasts?: boolean;
-  /** For a fault of one instant: this instant was between the time of the event and this time, in ns since the start of the run. */
+  /** An instant fault happened between the time of the event and this time, in ns since the start of the run. */
   doneAtNs?: number;
   /** What the fault does to the servers, workers and clocks that a lock relies on. It is added when a history of an older version is read. */
   effects: FaultEffects;
@@ -176,7 +176,7 @@ export type TraceDetail =
       physicalKey: string;
     };
 
-/** A command that a Redis server carried out. */
+/** A command that a Redis server executed. */
 export type CommandDetail = Extract<TraceDetail, { kind: "command" }>;
 
 /** A longer argument, such as a token or the digest of a script, is cut to its first characters. The key is never cut. */

@@ -35,7 +35,7 @@ export interface SentinelAddress {
 export interface LockContext {
   /** One node, or the independent nodes of a quorum lock, in the order `node:1`, `node:2`, ... */
   nodes: readonly LockNode[];
-  /** Every key that the lock writes must contain this. On a server that the run does not own, it touches no other keys. */
+  /** Every key that the lock writes must contain this prefix. On an external server, the run touches no other keys. */
   keyPrefix: string;
   /** The wall clock of the worker. Faults can move it, and make it run faster or slower. */
   clock: Clock;
@@ -57,20 +57,22 @@ export interface LockCapabilities {
   /** `auto`: the lock renews itself. `manual`: it has `extend`. `none`: the lease ends after its TTL. */
   renewal: "auto" | "manual" | "none";
   /**
-   * When a lock ends that nobody releases. `ttl`, the default: after its TTL. `connection`: when the connection of the holder closes.
-   * `never`: it does not end. This is a mistake of the lock, and is judged like a TTL that the lock does not keep. `own`: after a TTL that the
-   * lock may choose itself.
+   * What ends a lock that is not released:
+   * - `ttl` (default): its TTL.
+   * - `connection`: the end of the holder's connection.
+   * - `never`: nothing. This is a mistake of the lock, and is judged like a TTL that the lock does not keep.
+   * - `own`: a TTL that the lock may choose itself.
    */
   lease?: "ttl" | "connection" | "never" | "own";
   /** `atomic`: one step grants the lock and makes the fencing token. `non-atomic`: these are two steps. `none`: it has no fencing token. */
   fencing: "atomic" | "non-atomic" | "none";
-  /** How many independent Redis servers it needs: 1, or more for a lock that needs a majority, such as 5. */
+  /** How many independent Redis servers the lock needs: 1, or more for a lock that needs a majority, such as 5. */
   nodes: number;
-  /** False: it always grants, because something else decides, such as a queue. So its answers are not judged. */
+  /** False: the lock always grants, because something else decides, such as a queue. Its answers are not judged. */
   decides?: boolean;
-  /** False: a release does not tell whether the worker still had the lock. It is so for `withLock(name, work)`. */
+  /** False: a release does not report whether the worker still had the lock. An example is `withLock(name, work)`. */
   tellsLoss?: boolean;
-  /** False: it does not store its locks in Redis, so faults of Redis commands do not affect it. */
+  /** False: the lock is not stored in Redis, so faults of Redis commands do not affect it. */
   usesRedis?: boolean;
   /** The client library and its major version: `ioredis 6`, `redis 5`. */
   client: string;
@@ -81,7 +83,7 @@ export interface LockCapabilities {
    * not write yet. `none`: the client has no such limit.
    */
   commandTimeout?: "full" | "unsent" | "none";
-  /** False: it cannot ask sentinels for the primary. It is then refused with the topology `sentinel`. */
+  /** False: the lock cannot ask sentinels for the primary. It is then refused with the topology `sentinel`. */
   sentinel?: boolean;
   /**
    * The longest time for one acquire, extend or release, in ms, with all retries, as the library documents it. Absent: an operation counts
@@ -262,7 +264,8 @@ interface RoutineLockModule {
 /** The error of a release, if the lock would have done the job twice. */
 export const CALLED_TWICE = "The lock called the function of a job a second time, although the job had not failed";
 
-interface Hold {
+/** A call of `work` that waits for `release`. */
+interface RunningRoutine {
   end(error?: unknown): void;
   /** Settles when `run` has settled, which is after the release. */
   over: Promise<unknown>;
@@ -285,17 +288,17 @@ function lockModuleOf({ using, capabilities: given }: RoutineLockModule): LockMo
 }
 
 function adapt(lock: RoutineLock, capabilities: LockCapabilities): Lock {
-  const holds = new Map<string, Hold>();
-  let tellLoss: LostListener | undefined;
+  const holds = new Map<string, RunningRoutine>();
+  let lostListener: LostListener | undefined;
   return {
     capabilities,
     onLost(listener) {
-      tellLoss = listener;
+      lostListener = listener;
     },
     acquire(key, ttlMs) {
       return new Promise<AcquireOutcome>((resolve) => {
         const token = crypto.randomUUID();
-        let hold: Hold | undefined;
+        let hold: RunningRoutine | undefined;
         const work = (signal?: AbortSignal) =>
           new Promise<void>((done, fail) => {
             if (hold) {
@@ -308,7 +311,7 @@ function adapt(lock: RoutineLock, capabilities: LockCapabilities): Lock {
             hold = { over, end, hasFailed: false, isRepeated: false };
             holds.set(token, hold);
             signal?.addEventListener("abort", () => {
-              if (holds.has(token)) tellLoss?.({ key, token, reason: String(signal.reason) });
+              if (holds.has(token)) lostListener?.({ key, token, reason: String(signal.reason) });
             });
             resolve({ outcome: "granted", token, watchesLease: signal !== undefined });
           });

@@ -44,7 +44,7 @@ export type DeliveryHandler = (delivery: Delivery) => Promise<void>;
 export interface QueueContext {
   node: LockNode;
   keyPrefix: string;
-  /** The name of the consumer. Each worker process has another one. */
+  /** The name of the consumer. It is different in each worker process. */
   consumer: string;
   /** If a message is not acknowledged after this time, in ms, the queue may deliver it again. */
   visibilityMs: number;

@@ -105,9 +105,7 @@ export class Channel<Theirs extends Functions<Theirs>, Ours extends Functions<Ou
   }
 }
 
-/**
- * The port to a child process that was started with an IPC channel. `name` is the subject of the reason when it ends.
- */
+/** The port to a child process with an IPC channel. `name` names the process in errors. */
 export function childProcessPort(child: ChildProcess, name: string): Port {
   return {
     send: (message) => child.send(message as object, () => {}),
@@ -128,7 +126,7 @@ export function parentProcessPort(): Port {
   };
 }
 
-/** The port to a thread, or of a thread to the one that started it. */
+/** The port to a worker thread, or from a worker thread to its parent. */
 export function threadPort(thread: Worker | MessagePort): Port {
   // Both have `on`, with different names of events: a worker ends with "exit", a message port with "close".
   const events = thread as Pick<Worker, "on">;

@@ -33,7 +33,7 @@ export function cacheFolder(env: NodeJS.ProcessEnv = process.env, temporary: str
   return isWritable(own) && isOurs(own) ? own : mkdtempSync(join(temporary, "holdfast-cache-"));
 }
 
-/** The same for files that can be made again quickly. Undefined if only a temporary folder is possible. */
+/** Like `cacheFolder`, but returns undefined instead of a temporary folder. For files that are quick to make again. */
 export function lastingCacheFolder(env: NodeJS.ProcessEnv = process.env): string | undefined {
   const wanted = wantedFolder(env);
   return wanted !== undefined && isWritable(wanted) ? wanted : undefined;

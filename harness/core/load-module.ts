@@ -35,7 +35,9 @@ export async function loadModule(path: string, query = ""): Promise<Record<strin
   return typeof inner === "object" && inner !== null ? { ...inner, ...loaded } : { ...loaded };
 }
 
-/** By the folder for translated files. To make one takes longer than to load a small module. */
+/**
+ * The loaders by their cache folder. They are kept, because creating a loader takes longer than loading a small module.
+ */
 const loaders = new Map<string | false, Promise<Jiti>>();
 
 async function createLoader(fsCache: string | false): Promise<Jiti> {
@@ -43,7 +45,7 @@ async function createLoader(fsCache: string | false): Promise<Jiti> {
   return createJiti(import.meta.url, { alias: { holdfast: builtFile("harness/cli/library.js") }, fsCache });
 }
 
-/** Only decorators of the present standard get such a context. */
+/** Recognises standard (TC39) decorators. Legacy decorators have no such context. */
 const STANDARD_DECORATOR = /\bClass(Method|Getter|Setter|Field|Accessor)?DecoratorContext\b/;
 
 /**

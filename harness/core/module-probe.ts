@@ -29,7 +29,7 @@ export interface ModuleProbe {
   /** A sentence that begins with the path: the module ends its process, or loading it never ends. */
   cannotLoad?: string;
   /** A sentence: the module was loaded, but its createLock does not return a lock. */
-  noLock?: string;
+  noLock?: string | undefined;
   /** The capabilities of the lock. Undefined: createLock returns no lock without a Redis. */
   capabilities?: LockCapabilities | undefined;
 }
@@ -41,8 +41,9 @@ interface ProbeOptions {
 }
 
 /**
- * This shell script runs the probe, prints its exit code, and keeps running. So the number of its process group stays valid until the group is
- * killed. This process kills it, or the script itself when this process is gone and standard input has ended.
+ * A shell script that runs the probe, prints its exit code, and keeps running. So the id of its process group stays
+ * valid until this process kills the group. If this process is gone, standard input ends, and the script kills the
+ * group itself.
  */
 const LEADER = `
 exec 4<&0
@@ -74,7 +75,7 @@ export function probeModule(path: string, { limits = LIMITS, lockOptions }: Prob
   return probe;
 }
 
-/** Says why a module cannot be loaded: it ends its process, or loading it never ends. Undefined: it can. */
+/** Why a module cannot be loaded: it ends its process, or never finishes loading. Undefined: it does neither. */
 export async function whyNotLoadable(path: string): Promise<string | undefined> {
   return (await probeModule(path)).cannotLoad;
 }
@@ -135,7 +136,7 @@ function startProbe(
           resolve({ noLock: `createLock of ${path} does not return: ${loop}` });
         } else {
           const { flaw: noLock, capabilities } = made;
-          resolve({ ...(noLock === undefined ? {} : { noLock }), ...(capabilities ? { capabilities } : {}) });
+          resolve({ noLock, capabilities });
         }
       }),
     );

@@ -14,7 +14,7 @@ export async function processState(pid: number): Promise<ProcessState> {
 /** The processor time that a process has used, in ms. Undefined: the process is gone. */
 export async function processorTimeMs(pid: number): Promise<number | undefined> {
   if (process.platform === "linux") {
-    // Fields 14 and 15 of the file, in hundredths of a second; the third is the first after the name.
+    // utime and stime, in hundredths of a second: fields 14 and 15 of the file. The array starts at field 3.
     const [user, system] = fieldsFromProc(pid)?.slice(11, 13) ?? [];
     return user === undefined ? undefined : (Number(user) + Number(system)) * 10;
   }

@@ -8,7 +8,7 @@ export interface RandomStream {
   float(): number;
   /** A whole number from `least` to `most`, both included. */
   whole(least: number, most: number): number;
-  /** Picks one of these. All have the same chance. Throws if the list is empty. */
+  /** Picks an item uniformly. Throws if the list is empty. */
   pick<Item>(items: readonly Item[]): Item;
 }
 
@@ -40,8 +40,8 @@ function mix(seed: number, text: string): number {
 }
 
 /**
- * Random numbers for schedules: sfc32 (Chris Doty-Humphrey, PractRand), seeded with 53 bits of seed and 53 of index, so
- * that any schedule of a campaign is made without the ones before it. Allocation-free, since it runs per schedule.
+ * Random numbers for schedules: sfc32 (Chris Doty-Humphrey, PractRand). The seed and the index have 53 bits each. So
+ * any schedule of a campaign can be made without the earlier schedules. For speed, the generator allocates nothing.
  */
 export class Random {
   private a = 0;

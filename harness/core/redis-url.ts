@@ -115,11 +115,11 @@ function decode(text: string, refuse: Refuse): string {
 /** Options whose values may hold a password. */
 const secretKeys: ReadonlySet<string> = new Set(["redis", "agents"]);
 
-/** The values of an option, fit for eyes, logs and results. */
+/** The values of an option without secrets, for output and results. */
 export const redactValues = (key: string, texts: readonly string[]): string[] =>
   texts.map((text) => (key === "joinToken" ? "***" : secretKeys.has(key) ? redactRedisUrl(text) : text));
 
-/** A command line without passwords: those of `--redis` and `--agents`, and of whatever else looks like a URL with one. */
+/** A command line without the join token, and without passwords in URLs. */
 export function redactArgv(argv: readonly string[]): string[] {
   return argv.map((word, index) => {
     if (argv[index - 1] === "--join-token") return "***";

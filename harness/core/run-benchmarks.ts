@@ -18,7 +18,7 @@ interface BenchRunOptions extends BenchPlan {
 interface Measured {
   benchmark: MicroBenchmark;
   /** The median of each round. */
-  middles: number[];
+  medians: number[];
   p99s: number[];
   samples: number;
 }
@@ -32,7 +32,7 @@ export async function runBenchmarks(
   benchmarks: readonly MicroBenchmark[],
   { rounds, timeMs, signal, onProgress }: BenchRunOptions,
 ): Promise<{ benchmarks: Benchmark[]; warnings: string[] }> {
-  const measured = benchmarks.map((benchmark): Measured => ({ benchmark, middles: [], p99s: [], samples: 0 }));
+  const measured = benchmarks.map((benchmark): Measured => ({ benchmark, medians: [], p99s: [], samples: 0 }));
   const prepared = new Map<MicroBenchmark, PreparedBenchmark>();
   try {
     for (const benchmark of benchmarks) prepared.set(benchmark, await benchmark.prepare());
@@ -48,7 +48,7 @@ export async function runBenchmarks(
     for (const { close } of [...prepared.values()].toReversed()) await close?.();
   }
   const warnings = [...prepared.values()].map(({ warning }) => warning?.()).filter((text) => text !== undefined);
-  return { benchmarks: toBenchmarks(measured.filter(({ middles }) => middles.length > 0)), warnings };
+  return { benchmarks: toBenchmarks(measured.filter(({ medians }) => medians.length > 0)), warnings };
 }
 
 interface Times {
@@ -88,27 +88,27 @@ async function timeOnce(
 }
 
 function record(measured: Measured, { p50, p99, samples }: Times): void {
-  measured.middles.push(p50);
+  measured.medians.push(p50);
   if (p99 !== undefined) measured.p99s.push(p99);
   measured.samples += samples;
 }
 
 function toBenchmarks(measured: readonly Measured[]): Benchmark[] {
-  const middlesOf = new Map(measured.map(({ benchmark, middles }) => [benchmark.name, middles]));
-  return measured.map(({ benchmark: { name, group, unit, ratioTo }, middles, p99s, samples }) => {
-    const peer = ratioTo === undefined ? undefined : middlesOf.get(ratioTo);
+  const mediansOf = new Map(measured.map(({ benchmark, medians }) => [benchmark.name, medians]));
+  return measured.map(({ benchmark: { name, group, unit, ratioTo }, medians, p99s, samples }) => {
+    const peer = ratioTo === undefined ? undefined : mediansOf.get(ratioTo);
     return {
       name,
       group,
       unit,
       samples,
-      p50: median(middles),
+      p50: median(medians),
       better: "lower",
-      p99: p99s.length === middles.length ? median(p99s) : null,
-      range: [Math.min(...middles), Math.max(...middles)],
-      ratioTo: ratioTo === undefined || peer === undefined ? null : { name: ratioTo, ...ratioOf(middles, peer) },
+      p99: p99s.length === medians.length ? median(p99s) : null,
+      range: [Math.min(...medians), Math.max(...medians)],
+      ratioTo: ratioTo === undefined || peer === undefined ? null : { name: ratioTo, ...ratioOf(medians, peer) },
       goal: null,
-      rounds: middles,
+      rounds: medians,
     };
   });
 }

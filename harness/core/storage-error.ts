@@ -19,8 +19,8 @@ const REFUSALS: Readonly<Record<string, string>> = {
   EIO: "the disk failed",
 };
 
-/** For these errors, the machine is always the cause, and never a program. */
-const OF_THE_MACHINE = new Set(["ENOSPC", "EDQUOT", "EROFS", "EMFILE", "ENFILE", "EIO"]);
+/** Errors that are always caused by the machine, and never by a program. */
+const MACHINE_ERRORS = new Set(["ENOSPC", "EDQUOT", "EROFS", "EMFILE", "ENFILE", "EIO"]);
 
 /** The code of a `StorageError`. An error from another process is recognised by it. */
 export const STORAGE = "STORAGE";
@@ -68,12 +68,12 @@ export function storageErrorOf(error: unknown, path: string, elsewhere?: string)
   return code !== undefined && code in REFUSALS ? notWritten(path, error, elsewhere) : error;
 }
 
-/** The same for an error without a known path. Only errors whose cause is always the machine become a `StorageError`. */
+/** Finds an error of the machine among the causes of this error, and returns it as a `StorageError`. */
 export function machineErrorOf(error: unknown): StorageError | undefined {
   for (let cause = error; cause instanceof Error; cause = cause.cause) {
     if (cause instanceof StorageError) return cause;
     const { code = "", path } = cause as NodeJS.ErrnoException;
-    if (OF_THE_MACHINE.has(code)) return notWritten(path ?? "A file", cause);
+    if (MACHINE_ERRORS.has(code)) return notWritten(path ?? "A file", cause);
   }
   return undefined;
 }

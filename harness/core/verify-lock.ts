@@ -38,7 +38,7 @@ export function capabilitiesOfLock({ capabilities, extend }: Lock): LockCapabili
   return isManual ? { ...capabilities, renewal: "manual" } : capabilities;
 }
 
-/** The run reads the keys when it begins. So wrong keys are refused before. */
+/** Checks the result of `redisKeys`, so that wrong keys are refused before the run begins. */
 function refuseStrangeKeys(lock: Lock, path: string): void {
   const keys: unknown = called(() => lock.redisKeys(PROBE_KEY), path);
   const refuse = (wanted: string): never => {

@@ -4,10 +4,10 @@ export const LATE = Symbol("late");
 const LOOK_EVERY_MS = 100;
 
 /**
- * The result, or LATE if this process has waited for it for `limitMs` in all.
+ * The result, or LATE if this process has been idle for `limitMs` in total while it waited.
  *
- * This is a time limit for code of a user. A busy machine does not make it stricter. On such a machine, it takes long to load a module or to
- * connect. So only the time counts in which the process had nothing to do but wait. The limit does not keep the process alive.
+ * This is a time limit for code of a user. Only idle time counts, so a busy machine does not make the limit stricter.
+ * The limit does not keep the process alive.
  */
 export async function withinWait<Value>(
   limitMs: number,
@@ -16,7 +16,7 @@ export async function withinWait<Value>(
 ): Promise<Value | typeof LATE> {
   let isOver = false;
   const late = async (): Promise<typeof LATE> => {
-    // If a look comes too late, it counts as one that came in time.
+    // One interval counts for at most LOOK_EVERY_MS, even if its timer was late.
     for (let totalMs = 0; totalMs < limitMs && !isOver; ) totalMs += Math.min(LOOK_EVERY_MS, await look());
     return LATE;
   };
@@ -25,7 +25,7 @@ export async function withinWait<Value>(
   });
 }
 
-/** Node has no longer timers. */
+/** The longest delay that Node's timers support. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /** The result, if it comes within `limitMs`. Otherwise `late` decides: it throws, or returns another result. */
@@ -54,7 +54,7 @@ export function sleepUnlessAborted(ms: number, signal: AbortSignal): Promise<voi
       signal.removeEventListener("abort", done);
       resolve();
     };
-    // Whole milliseconds, rounded down by the timer otherwise: never before its time.
+    // The timer would round down and fire too early.
     const timer = setTimeout(done, Math.ceil(ms));
     signal.addEventListener("abort", done, { once: true });
   });

@@ -1,9 +1,9 @@
 /**
- * Compares two clocks with the help of a third: both sides ask the same server for its time (Cristian 1989). The server's time lies between the
- * question and the answer. So each offset has a sure bound, and is not only an estimate.
+ * Compares two clocks with the help of a third: both sides ask the same server for its time (Cristian 1989). The server
+ * reads its clock between the request and the reply. So each offset has a guaranteed error bound.
  */
 
-/** One question for the server's time. All times are ns. Each clock has another start. */
+/** One request for the server's time. All times are ns. Each clock has its own origin. */
 export interface RoundTrip {
   /** By the clock of the side that asks. */
   sentNs: number;
@@ -13,7 +13,7 @@ export interface RoundTrip {
 }
 
 export interface Alignment {
-  /** Add this to a time of the other clock to get the time of the own clock, in ns. */
+  /** Add this to a time of the other clock to get the time of the local clock, in ns. */
   offsetNs: number;
   /** The greatest possible error of the offset, in ns. */
   boundNs: number;
@@ -38,14 +38,17 @@ function offsetOf({ sentNs, receivedNs, serverNs }: RoundTrip): Range {
 
 const roundTripNs = ({ sentNs, receivedNs }: RoundTrip): number => receivedNs - sentNs;
 
-/** The quickest question. Its answer is the most exact. */
+/** The shortest round trip, which is the most exact. */
 export function quickest(trips: readonly RoundTrip[]): RoundTrip | undefined {
   let best: RoundTrip | undefined;
   for (const trip of trips) if (!best || roundTripNs(trip) < roundTripNs(best)) best = trip;
   return best;
 }
 
-/** The own time minus the other's, from one question of each side. The bound grows with the time between the two questions. */
+/**
+ * The local time minus the other side's time, from one round trip of each side. The bound grows with the time between
+ * the two round trips.
+ */
 function difference(other: RoundTrip, own: RoundTrip): Range {
   const [there, here] = [offsetOf(other), offsetOf(own)];
   const driftNs = MAX_DRIFT * Math.abs(other.serverNs - own.serverNs);
@@ -53,8 +56,8 @@ function difference(other: RoundTrip, own: RoundTrip): Range {
 }
 
 /**
- * The offset of the clocks, from the last questions. Undefined if one side has not asked yet.
- * @param within older questions do not count, in ns of the server
+ * The offset of the clocks, from the recent round trips. Undefined if one side has none.
+ * @param within the greatest age of a round trip that counts, in ns of the server
  */
 export function align(other: readonly RoundTrip[], own: readonly RoundTrip[], within = 2e9): Alignment | undefined {
   const latest = Math.max(other.at(-1)?.serverNs ?? 0, own.at(-1)?.serverNs ?? 0);
@@ -66,13 +69,13 @@ export function align(other: readonly RoundTrip[], own: readonly RoundTrip[], wi
   return { offsetNs, boundNs: Math.ceil((highNs - lowNs) / 2) };
 }
 
-/** Questions that are further away than this, in ns, are not used, because the clocks may have drifted. */
+/** Round trips that are further away than this, in ns, are not used, because the clocks may have drifted. */
 const NEIGHBOURHOOD_NS = 5e9;
 
 /**
- * The greatest possible error of all times between two moments that were converted with one offset. Each question gives a range for the
- * difference of the clocks. This difference changes slowly, so a quick question makes the ranges of its neighbours smaller too. If the server's
- * clock jumps, the bound becomes greater.
+ * The greatest possible error when one offset converts all times between two moments. Each round trip gives a range for
+ * the difference of the clocks. This difference changes slowly, so a short round trip also narrows the ranges of its
+ * neighbours. If the server's clock jumps, the bound grows.
  */
 export function boundOver(
   other: readonly RoundTrip[],
@@ -109,8 +112,8 @@ interface KnownDifference extends Range {
 }
 
 /**
- * The difference, from the own questions before and after. If the server's clock jumped in between, only one of the two is right, and it is not
- * known which.
+ * The difference at one round trip of the other side, from the local round trips before and after it. The range covers
+ * both, because only one is right if the server's clock jumped in between.
  */
 function differenceAt(trip: RoundTrip, own: readonly RoundTrip[]): KnownDifference[] {
   const ranges = neighbours(own, trip.serverNs).map((neighbour) => difference(trip, neighbour));
@@ -142,7 +145,7 @@ function narrowed(differences: readonly KnownDifference[]): KnownDifference[] {
   return sweep(sweep(differences).reverse()).reverse();
 }
 
-/** The last question before a time of the server, and the first after it. */
+/** The last round trip before a time of the server, and the first after it. */
 function neighbours(trips: readonly RoundTrip[], serverNs: number): RoundTrip[] {
   const after = trips.findIndex((trip) => trip.serverNs >= serverNs);
   if (after < 0) return trips.slice(-1);

@@ -6,8 +6,8 @@ import { quantile, sorted } from "./quantiles.ts";
 type Interval = [lower: number, upper: number];
 
 /**
- * The one-sided 95 % upper bound of a rate. If the true rate were higher, so few cases would happen with a chance of less than 5 %. It is exact
- * (Clopper and Pearson 1934). With 0 cases, it is 1 - 0.05^(1/n). With n = 0, it is 1.
+ * The one-sided 95 % upper bound of a rate. With a higher true rate, the chance of at most `seen` cases is below 5 %.
+ * The bound is exact (Clopper and Pearson 1934). With 0 cases, it is 1 - 0.05^(1/n). With n = 0, it is 1.
  */
 export function upperBound95(seen: number, n: number): number {
   if (seen >= n) return 1;

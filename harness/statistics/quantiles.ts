@@ -5,7 +5,7 @@ export function quantile(sorted: ArrayLike<number>, share: number): number | nul
   return sorted[Math.min(rank, sorted.length) - 1]!;
 }
 
-/** The same, but null if no value is greater. For example, the P99 of two values would only be the greater one. */
+/** Like `quantile`, but null if there are too few values. For example, the P99 of two values is only their maximum. */
 export function tailQuantile(sorted: ArrayLike<number>, share: number): number | null {
   const beyond = sorted.length - Math.ceil(share * sorted.length - 1e-9);
   return beyond < 1 ? null : quantile(sorted, share);

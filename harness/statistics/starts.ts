@@ -22,7 +22,10 @@ const LATE_MS = 1;
 /** A job that is not added within this time, in ms, counts as dropped. */
 const DROPPED_MS = 1000;
 
-/** How well the load generator followed its plan. Late is the time at which a job was added, minus the planned time. */
+/**
+ * How well the load generator followed its plan. A job is late by the time at which it was added minus its planned
+ * time.
+ */
 export function startFigures(starts: readonly Start[]): StartFigures {
   const lateMs: number[] = [];
   let late = 0;

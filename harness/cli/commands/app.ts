@@ -189,7 +189,7 @@ function readEffects(
   let groups = 0;
   try {
     if (effectPattern(pattern).test("")) throw new Error("it matches every line");
-    // With an empty alternative, the pattern fits the empty text. The answer has one place for each group, and one for the whole.
+    // With an empty alternative, the pattern matches the empty text. The match has one entry for each group, plus one.
     groups = (effectPattern(`${pattern}|`).exec("")?.length ?? 1) - 1;
   } catch (error) {
     throw badValue("effect", pattern, messageOf(error));

@@ -54,8 +54,8 @@ export const command = defineCommand({
 });
 
 /**
- * The folder of the run to check: the named one, or the latest. If the latest run has no history, such as a comparison, it is the newest run that has
- * one, and a message says so.
+ * The folder of the named run, or of the latest run. If the latest run has no history, such as a comparison, the newest
+ * run with a history is used, and a message says so.
  */
 function runToCheck(named: string | undefined, { out: folder, io }: { out: string; io: CommandIo }): string {
   const found = findRunFolder(named, { cwd: io.cwd, out: folder });
@@ -72,7 +72,7 @@ function runToCheck(named: string | undefined, { out: folder, io }: { out: strin
   return other;
 }
 
-/** A run from its history, a matrix from those of its cells. */
+/** Checks a run again from its history, or a matrix from the histories of its cells. */
 async function recheckAny(folder: string, io: CommandIo): Promise<AppResult | LockResult | MatrixResult> {
   const stored = readResult(folder);
   if (stored.kind === "matrix") return await recheckMatrix(folder, stored);

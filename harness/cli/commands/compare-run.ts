@@ -108,7 +108,7 @@ async function refuseUnplannable(
   // This folder is never made, because --dry-run writes nothing.
   const folder = join(tmpdir(), "holdfast-planned");
   const plan = async (side: Side) =>
-    await planRound({ side: await equipped(side, context), seed: 1, roundMs, folder }, context);
+    await planRound({ side: await withoutControls(side, context), seed: 1, roundMs, folder }, context);
   const planned = await Promise.allSettled([plan(base), plan(head)]);
   for (const each of planned) if (each.status === "rejected") throw each.reason;
 }
@@ -226,13 +226,13 @@ export async function compareStored(request: CompareRequest, io: CommandIo): Pro
       config: { ...request.config },
       replay: request.replay,
       labels: { base: base.label, head: head.label },
-      warnings: [...shadowsOf("base", base), ...shadowsOf("head", head)],
+      warnings: [...warningsAbout("base", base), ...warningsAbout("head", head)],
     }),
   );
 }
 
 /** Warns if one of the results was interrupted or has no verdict, because it may lack findings. */
-function shadowsOf(side: "base" | "head", { result }: FoundResult): string[] {
+function warningsAbout(side: "base" | "head", { result }: FoundResult): string[] {
   if (result.status === "interrupted") return [`The ${side} was interrupted, so it may lack findings.`];
   if (result.status === "unknown") return [`The ${side} has no verdict: ${result.statusReason}`];
   return [];
@@ -271,7 +271,7 @@ async function* playPairs(
   plan: PairPlan,
   { folder, progress, startedMs, ...context }: PairContext,
 ): AsyncGenerator<PlayedPair> {
-  const [base, head] = [await equipped(plan.base, context), await equipped(plan.head, context)];
+  const [base, head] = [await withoutControls(plan.base, context), await withoutControls(plan.head, context)];
   for (let index = 0; index < plan.pairs && !context.signal.aborted; index++) {
     const number = plan.firstNumber + index;
     const results: Partial<PlayedPair> = {};
@@ -306,7 +306,7 @@ async function* playPairs(
   }
 }
 
-/** The same, but returns all pairs at the end. */
+/** Like `playPairs`, but returns all pairs at the end. */
 async function playAll(plan: PairPlan, context: PairContext): Promise<PlayedPair[]> {
   const played: PlayedPair[] = [];
   for await (const pair of playPairs(plan, context)) played.push(pair);
@@ -318,10 +318,13 @@ export function orderOf(number: number): readonly ("base" | "head")[] {
   return number % 2 === 1 ? ["base", "head"] : ["head", "base"];
 }
 
-/** Runs a side without its controls, if its version can do this. Controls take two thirds of the time, and do not show a difference between the sides. */
-async function equipped(side: Side, context: ProcessContext): Promise<Side> {
+/**
+ * Adds `--no-control` to a side if its build has this option. Controls take two thirds of the time, and do not show a
+ * difference between the sides.
+ */
+async function withoutControls(side: Side, context: ProcessContext): Promise<Side> {
   if (side.kind !== "lock") return side;
-  if (side.foreign && !(await knows(side, "--no-control", context))) return side;
+  if (side.foreign && !(await hasOption(side, "--no-control", context))) return side;
   return { ...side, args: [...side.args, "--no-control"] };
 }
 
@@ -354,7 +357,7 @@ async function runSide(order: RoundOrder, context: ProcessContext): Promise<Resu
 }
 
 /** Whether a build has an option. So an older version can be compared with a newer one. */
-async function knows(side: Side, flag: string, context: ProcessContext): Promise<boolean> {
+async function hasOption(side: Side, flag: string, context: ProcessContext): Promise<boolean> {
   const { stdout } = await run([side.bin, side.kind, "--help"], context);
   return stdout.includes(flag);
 }
@@ -362,7 +365,7 @@ async function knows(side: Side, flag: string, context: ProcessContext): Promise
 /** Lets a side make its plan with --dry-run. If its build does not have this option, nothing is checked. */
 async function planRound(order: RoundOrder, context: ProcessContext): Promise<void> {
   const { side } = order;
-  if (side.foreign && !(await knows(side, "--dry-run", context))) return;
+  if (side.foreign && !(await hasOption(side, "--dry-run", context))) return;
   const ended = await run([side.bin, side.kind, ...side.args, ...roundArgs(order), "--dry-run"], context);
   context.signal.throwIfAborted();
   if (ended.code !== 0) throw failureOf(side, ended.code, ended.stderr);

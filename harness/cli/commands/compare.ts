@@ -123,7 +123,7 @@ async function makeCompareRequest(
   };
 }
 
-/** The same for --run. */
+/** Checks the options of --run and --calibrate. */
 async function makeTurnsRequest(
   options: CompareFlags,
   sides: readonly string[],
@@ -218,7 +218,7 @@ export interface Side {
   kind: ComparedKind;
   /** The absolute path of the build's command. */
   bin: string;
-  /** True: it is not the build that runs this comparison. */
+  /** True: the user named a build for this side. */
   foreign: boolean;
   /** Its options, without those that the comparison decides. */
   args: readonly string[];
@@ -254,8 +254,8 @@ export function readSide(text: string, common: string | undefined, cwd: string):
 }
 
 interface Words {
-  bin?: string;
-  kind?: ComparedKind;
+  bin: string | undefined;
+  kind: ComparedKind | undefined;
   args: string[];
 }
 
@@ -274,11 +274,7 @@ function readWords(words: readonly string[], cwd: string): Words {
       { code: "BAD_VALUE" },
     );
   }
-  return {
-    ...(bin === undefined ? {} : { bin }),
-    ...(kind === undefined ? {} : { kind }),
-    args: [...(config === undefined ? [] : ["--config", config]), ...rest],
-  };
+  return { bin, kind, args: [...(config === undefined ? [] : ["--config", config]), ...rest] };
 }
 
 function buildAt(path: string): string | undefined {

@@ -10,7 +10,7 @@ interface CommandEntry {
   load(): Promise<Command>;
 }
 
-/** Forgets the types of the command's own options, so that all commands have one type. */
+/** Erases the types of the command's options, so that all commands have one type. */
 const loaded = async (module: Promise<{ command: unknown }>): Promise<Command> => (await module).command as Command;
 
 /** Every command, in the order of the start page. */

@@ -99,8 +99,8 @@ function canResolve(name: string, folder: string): boolean {
 }
 
 /**
- * Whether the package.json of a folder names this dependency, or is that of the dependency itself. A package that is only installed because another one
- * needs it can disappear with the next install.
+ * Whether the nearest package.json names this dependency, or belongs to the dependency itself. A transitive dependency
+ * is not enough, because it can disappear with the next install.
  */
 function isNamed(name: string, folder: string): boolean {
   const manifest = join(folder, "package.json");

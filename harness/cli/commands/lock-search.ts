@@ -13,9 +13,9 @@ import { gravestDefectsFirst, lockTextIn, subjectOf } from "./explore.ts";
 import type { LockRequest } from "./lock.ts";
 
 export interface Search {
-  /** What is to be played on real processes. Waits for the end of the search. */
+  /** Waits for the end of the search, and returns the trials to run on real processes. */
   trials(): Promise<readonly PlannedTrial[]>;
-  /** Ends the search, and gives what was found and played. */
+  /** Ends the search, and returns its findings and the trials that ran. */
   end(): Promise<Searched>;
 }
 
@@ -29,8 +29,8 @@ interface Searched {
 const SEARCH_GOES_ON_MS = 60_000;
 
 /**
- * Real processes pass through a few faults, and virtual time through hundreds. So beside the rounds, a user's own lock is searched in virtual time.
- * What is found there is played on the real servers at the end.
+ * Searches the user's own locks in virtual time while the rounds run. Real processes meet only a few faults, but the
+ * search tries hundreds. At the end, its findings are replayed on the real servers.
  */
 export function searchOwnLocks({ ownLocks, plan }: LockRequest, run: Run<"lock">, io: CommandIo): Search {
   const over = new AbortController();
@@ -75,19 +75,21 @@ const numbered = ({ plan, ...trial }: PlannedTrial, round: number): PlannedTrial
   plan: { ...plan, rounds: plan.rounds.map((each) => ({ ...each, round })) },
 });
 
-/** The search gets so much processor time: a part of the time of the rounds, but no less than this for each lock. */
+/**
+ * The processor time of the search: this share of the time of the rounds, but at least LEAST_SEARCH_MS for each lock.
+ */
 const SEARCH_PART = 1 / 6;
 const LEAST_SEARCH_MS = 5_000;
 /** How many defects of a lock are then played on real processes. Each takes a few seconds. */
 const MAX_PLAYED = 3;
 
 /**
- * The simplest locks do not look how long it took to get them, and a reply that is later than the lease is rare. So the result mentions this
- * mistake, but it does not fail the run. `harness explore` and the matrix do.
+ * A mistake that the result mentions, but that does not fail the run. The simplest locks do not check how long the
+ * acquire took, and a reply that comes after the lease is rare. `harness explore` and the matrix do count it.
  */
-const ONLY_TOLD = "validity: dead grant";
+const ONLY_MENTIONED = "validity: dead grant";
 
-/** A short search beside a run on real processes, and the plans that show there what it found. */
+/** Runs a short search, and returns the plans that reproduce its findings on real processes. */
 async function exploreShortly(
   lock: MatrixLock,
   {
@@ -121,6 +123,6 @@ async function exploreShortly(
       mistakes: [...mistakes.keys()],
       command: `npx harness explore --lock ${shellQuote(lockTextIn(lock, cwd))} --seed ${seed}`,
     },
-    trials: [...mistakes.values()].filter(({ defect }) => defect?.tag !== ONLY_TOLD).slice(0, MAX_PLAYED),
+    trials: [...mistakes.values()].filter(({ defect }) => defect?.tag !== ONLY_MENTIONED).slice(0, MAX_PLAYED),
   };
 }

@@ -198,7 +198,7 @@ export function cellsOfPlan(
   );
 }
 
-/** How often a cell of a self-test runs. A broken lock does not break in every run, but it must break in one of them. */
+/** The least number of runs of a broken lock's cell in a self-test. The lock must break in at least one run. */
 const BROKEN_REPEATS = 2;
 
 function isExpected(expectations: readonly Expectation[], { lock, scenario }: Cell): boolean {
@@ -336,7 +336,7 @@ function metaOf({ plan, config, replay, replayOf, failOn, locks, virtual }: Matr
   };
 }
 
-/** Shows how many cells are done, what broke last, and what runs. */
+/** Shows how many cells are done, how many broke, and what runs. */
 function showProgress(progress: Progress): (at: MatrixProgress) => void {
   const startedMs = performance.now();
   let broke = 0;

@@ -38,7 +38,7 @@ export function judgeHold(result: HoldResult, name?: string): Judgement {
 /** Results that say whether a lock holds. */
 export type HoldResult = LockResult | MatrixResult | ExploreResult;
 
-/** What `resultOf` must know of them. */
+/** The arguments of `resultOf` for a `HoldResult`. */
 export const holdResults = { kinds: ["lock", "matrix", "explore"], makers: "runLock, runMatrix or explore" } as const;
 
 /**
@@ -47,7 +47,7 @@ export const holdResults = { kinds: ["lock", "matrix", "explore"], makers: "runL
  */
 export function judgeConvergence(result: ConvergeResult, name?: string): Judgement {
   const crdts = result.crdts.filter((crdt) => name === undefined || crdt.name === name);
-  if (crdts.length === 0) return unknown(result, unheard(name, namesOf(result.crdts)));
+  if (crdts.length === 0) return unknown(result, notTested(name, namesOf(result.crdts)));
   if (result.mode === "zoo") return unknown(result, "a zoo shows what the oracles see, not that something converges");
   const broken = crdts.filter(({ failed }) => Object.keys(failed).length > 0);
   // Failures of other data types do not count.
@@ -67,7 +67,7 @@ export function judgeConvergence(result: ConvergeResult, name?: string): Judgeme
 function judgeLock(result: LockResult, name: string | undefined): Judgement {
   const arms = result.arms.filter(({ role }) => role === "lock");
   const names = namesOf(arms);
-  if (name !== undefined && !names.includes(name)) return unknown(result, unheard(name, names));
+  if (name !== undefined && !names.includes(name)) return unknown(result, notTested(name, names));
   const failures = result.findings.filter(
     ({ inherent, arm }) => inherent !== true && (name === undefined || arm === name),
   );
@@ -87,7 +87,7 @@ function judgeLock(result: LockResult, name: string | undefined): Judgement {
 
 function judgeExplored(result: ExploreResult, name: string | undefined): Judgement {
   const { lock, defects } = result;
-  if (name !== undefined && name !== lock) return unknown(result, unheard(name, [lock]));
+  if (name !== undefined && name !== lock) return unknown(result, notTested(name, [lock]));
   if (result.status !== "failed") return passedUnlessCutShort(result, `${lock} held`);
   const against = defects.filter(({ inherent }) => !inherent);
   const proof = renderCauses(
@@ -100,7 +100,7 @@ function judgeExplored(result: ExploreResult, name: string | undefined): Judgeme
 
 function judgeMatrix(result: MatrixResult, name: string | undefined): Judgement {
   const names = namesOf(result.locks);
-  if (name !== undefined && !names.includes(name)) return unknown(result, unheard(name, names));
+  if (name !== undefined && !names.includes(name)) return unknown(result, notTested(name, names));
   const cells = result.cells.filter(
     ({ lock, verdict }) => (name === undefined || lock === name) && verdict !== "not-applicable",
   );
@@ -152,7 +152,7 @@ function ending(result: Result): string {
   return folder === undefined ? again : `${again}\nStored:  ${shownFolder({ folder, cwd: process.cwd() })}`;
 }
 
-const unheard = (name: string | undefined, names: readonly string[]): string =>
+const notTested = (name: string | undefined, names: readonly string[]): string =>
   name === undefined ? "nothing was run" : `"${name}" was not under test; there was ${list(names)}`;
 
 const namesOf = (things: readonly { name: string }[]): string[] => things.map(({ name }) => name);
@@ -174,7 +174,7 @@ export function resultOf<Kind extends Result["kind"]>(
     const what = typeof kind === "string" ? `one of the kind ${kind}` : whatThisIs(received);
     throw new UsageError(`${judge} judges a result of ${makers}; this is ${what}.`, { code: "BAD_RESULT" });
   }
-  // A result of this process is taken as it is, so that its folder is known; others are read as files are.
+  // Return the same object and not the parsed copy, because `runFolder` finds the folder by the object.
   try {
     resultSchema.parse(received);
   } catch (error) {

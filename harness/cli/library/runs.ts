@@ -59,7 +59,7 @@ export async function runLock(given: LockRunOptions = {}): Promise<LockResult> {
 export interface ConvergeRunOptions extends RunOptions, CodeSection<typeof convergeOptions> {}
 
 /**
- * Runs `harness converge`: replicas through random schedules, or all short ones, judged after each step.
+ * Runs `harness converge`: plays random schedules, or all short schedules, and checks the replicas after each step.
  * Resolves with the result. Its `status` says whether they converged. Rejects with a `UsageError` if an option is wrong, and with an
  * `UnavailableError` if something is missing.
  */
@@ -75,13 +75,13 @@ export async function converge(given: ConvergeRunOptions = {}): Promise<Converge
 
 /** The options of `harness explore`. */
 export interface ExploreRunOptions extends RunOptions, CodeSection<typeof exploreOptions> {
-  /** One situation to play in place of a search, as the test of a defect names it. */
+  /** One schedule to play instead of a search. The generated test of a defect uses this. */
   readonly schedule?: Schedule | undefined;
 }
 
 /**
  * Runs `harness explore`: searches in virtual time for what breaks a lock. Needs no Redis.
- * Resolves with the result whatever was found. Rejects with `UsageError` for options that cannot be.
+ * Resolves with the result, even if the lock failed. Rejects with a `UsageError` if an option is wrong.
  */
 export async function explore(given: ExploreRunOptions = {}): Promise<ExploreResult> {
   const { cwd } = givenOptions(given, "explore");
@@ -101,8 +101,9 @@ export interface MatrixRunOptions extends RunOptions, CodeSection<typeof matrixO
 }
 
 /**
- * Runs `harness matrix`: locks x scenarios, and what holds.
- * Resolves with the table whatever broke. Rejects with `UsageError` or `UnavailableError` when it cannot start.
+ * Runs `harness matrix`: tests each lock in each scenario.
+ * Resolves with the table, even if locks broke. Rejects with a `UsageError` or an `UnavailableError` if it cannot
+ * start.
  */
 export function runMatrix(given: MatrixRunOptions = {}): Promise<MatrixResult> {
   return resultOfCommand(matrixCommand as unknown as Command, "matrix", { given, caller: "runMatrix" });
@@ -137,7 +138,7 @@ export async function compare(
   }
 }
 
-/** The kind is looked at by the command, which says which ones can be compared. */
+/** Checks only that the side is a result. The command checks whether its kind can be compared. */
 function comparedResult(side: unknown): Result {
   const { kind } = (side ?? {}) as { kind?: unknown };
   if (typeof kind === "string") return side as Result;
@@ -146,7 +147,7 @@ function comparedResult(side: unknown): Result {
   });
 }
 
-/** Where the command finds it: a result of this process lies in its folder; another is written to `file`. */
+/** The command's argument for a side. A result of this process has a folder. Any other result is written to `file`. */
 function sideText(side: ComparedSide, file: string): string {
   if (typeof side === "string") return side;
   const folder = runFolder(side);
@@ -185,7 +186,7 @@ async function resultOfCommand<Kind extends Result["kind"]>(
 
 const folders = new WeakMap<object, string>();
 
-/** Remembers where a result was stored. Gives the result. */
+/** Remembers where a result was stored, and returns the result. */
 function storedIn<Stored extends Result>(result: Stored, folder: string): Stored {
   folders.set(result, folder);
   return result;
@@ -232,8 +233,8 @@ const aboutTheCall: ReadonlySet<string> = new Set(["config", "cwd", "signal", "o
 const commandLineOnly: ReadonlySet<string> = new Set(["json", "dryRun", "quiet", "color", "printConfig"]);
 
 /**
- * What relative paths in the options of a call count from.
- * @throws UsageError when they are no object, such as `null`, a name, or a promise
+ * Checks the options of a call, and returns the folder for their relative paths.
+ * @throws UsageError if the options are not an object, such as `null`, a name, or a promise
  */
 function givenOptions(given: { readonly cwd?: string | undefined }, caller: string): { cwd: string } {
   const value: unknown = given;
@@ -250,8 +251,8 @@ interface ResolvedCode<Table extends OptionTable> {
 }
 
 /**
- * The options that code gave, then those of the file that it named, of a preset, and the defaults. Reports are HTML only
- * unless said otherwise. Throws `UsageError`.
+ * Resolves the options of a call, in this order: code, the named configuration file, the preset, the defaults. The
+ * default report is HTML only. Throws `UsageError`.
  * @param caller name of the function, for messages
  */
 export async function resolveCode<Table extends OptionTable>(
@@ -267,7 +268,7 @@ export async function resolveCode<Table extends OptionTable>(
   return { options: resolveOptions(table, [...sources, ...presetOf(table, sources), reports]), file };
 }
 
-/** The texts that the same options would be on the command line. */
+/** Converts options from code to their command-line texts. */
 function fromCode(table: OptionTable, given: Readonly<Record<string, unknown>>, caller: string): Given {
   const texts: Record<string, readonly string[]> = {};
   const options = Object.entries(table).filter(([key]) => !commandLineOnly.has(key));
@@ -306,8 +307,8 @@ function textOf(value: unknown, isDuration: boolean, name: string): string {
 const width = 100;
 
 /**
- * The world as a command sees it when it is called from code: silent, but for reports that were asked for and the
- * listener for progress; interrupted by the caller's signal and by no signal of the process.
+ * The I/O of a command that is called from code. Progress goes only to `onProgress`. Only the caller's signal
+ * interrupts the command, and signals of the process do not.
  */
 function codeIo({ signal, onProgress }: RunOptions, { cwd, argv }: Pick<CommandIo, "cwd" | "argv">): CommandIo {
   const environment = process.env;
@@ -335,7 +336,7 @@ function codeIo({ signal, onProgress }: RunOptions, { cwd, argv }: Pick<CommandI
   };
 }
 
-/** What came of a counterexample that was run again. */
+/** The result of replaying a counterexample. */
 export interface Replayed {
   /** Undefined: the schedule does not fail any more. */
   failure: Counterexample | undefined;
@@ -344,22 +345,22 @@ export interface Replayed {
 }
 
 export interface ReplayOptions extends RunReplayOptions {
-  /** What relative paths count from. Default: the working directory. */
+  /** The folder for relative paths. Default: the working directory. */
   cwd?: string;
 }
 
 /**
- * Runs a counterexample of `converge` again, against the type as it is now: what `--emit-test` writes calls this.
- * @param counterexample its content, or where its file lies
- * @throws UsageError when it is torn or of another version, or its type is not there any more, or has changed so much that
- *   the steps do not apply
+ * Runs a counterexample of `converge` against the current code of the type. The tests of `--emit-test` call this.
+ * @param counterexample its content, or the path of its file
+ * @throws UsageError if the file is incomplete or of another version, if the type is missing, or if the steps no longer
+ * apply to the type
  */
 export async function replay(counterexample: ReplayFile | string | URL, given: ReplayOptions = {}): Promise<Replayed> {
   const { cwd } = givenOptions(given, "replay");
   const { cwd: _, ...options } = given;
   const { stored, path } = read(counterexample, cwd);
-  const told = await runReplay(crdtOfCounterexample(stored.crdt, path, cwd), stored, options);
-  return told.oracle === "" ? { failure: undefined } : { failure: told, message: exampleSentence(told) };
+  const outcome = await runReplay(crdtOfCounterexample(stored.crdt, path, cwd), stored, options);
+  return outcome.oracle === "" ? { failure: undefined } : { failure: outcome, message: exampleSentence(outcome) };
 }
 
 function read(counterexample: ReplayFile | string | URL, cwd: string): { stored: ReplayFile; path?: string } {
@@ -387,7 +388,7 @@ function read(counterexample: ReplayFile | string | URL, cwd: string): { stored:
 const isContent = (value: unknown): value is ReplayFile =>
   typeof value === "object" && value !== null && !(value instanceof URL) && !("then" in value);
 
-/** A value that is not what was wanted, in words: `null`, `a string`, `a promise: await it`. */
+/** Describes a wrong argument for a message: `null`, `a string`, `a promise: await it`. */
 export function whatThisIs(value: unknown): string {
   if (value === null || value === undefined) return String(value);
   if (typeof value !== "object" && typeof value !== "function") return `a ${typeof value}`;

@@ -8,7 +8,7 @@ const work = "Work";
 const trouble = "Faults";
 const servers = "Redis";
 
-/** Options of `harness app`. The key is the key in the configuration file, the flag the same in kebab case. */
+/** Options of `harness app`. */
 export const appOptions = {
   workers: option({
     group: program,

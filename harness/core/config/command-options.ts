@@ -6,7 +6,7 @@ import { duration, oneOf, seed, shard, text, whole } from "./value-types.ts";
 const verdict = "Verdict";
 const runs = "Run in turns";
 
-/** A relative size from which a change of a metric counts: 0.1 for `acquire.p99=10`. */
+/** The smallest relative change of a metric that counts: 0.1 for `acquire.p99=10`. */
 export interface MetricThreshold {
   metric: string;
   share: number;
@@ -23,7 +23,7 @@ const metricThreshold: ValueType<MetricThreshold> = {
   },
 };
 
-/** Options of `harness compare`. The key is the key in the configuration file, the flag the same in kebab case. */
+/** Options of `harness compare`. */
 export const compareOptions = {
   threshold: listOption({
     group: verdict,
@@ -76,7 +76,7 @@ export const compareOptions = {
 
 const group = "Measurement";
 
-/** Options of `harness bench`. The key is the key in the configuration file, the flag the same in kebab case. */
+/** Options of `harness bench`. */
 export const benchOptions = {
   time: option({ group, type: duration(), default: "100ms", summary: "Time for each benchmark in each round" }),
   rounds: option({
@@ -88,7 +88,7 @@ export const benchOptions = {
   redisBin: lockOptions.redisBin,
 } as const;
 
-/** Options of `harness explore`. The key is the key in the configuration file, the flag the same in kebab case. */
+/** Options of `harness explore`. */
 export const exploreOptions = {
   lock: option({
     group: "Search",
@@ -109,7 +109,7 @@ export const exploreOptions = {
 const tested = "Under test";
 const course = "Course";
 
-/** Options of `harness matrix`. The key is the key in the configuration file, the flag the same in kebab case. */
+/** Options of `harness matrix`. */
 export const matrixOptions = {
   lock: listOption({
     group: tested,

@@ -13,7 +13,7 @@ import { didYouMean } from "./nearest.ts";
 import { fileKey, flagName, type Option, type OptionTable } from "./option.ts";
 import type { Given, Origin } from "./resolve.ts";
 
-/** The commands whose options may stand in a configuration file, under the name of the command. */
+/** The commands that have a section in the configuration file. */
 const sections: Readonly<Record<string, OptionTable>> = {
   lock: lockOptions,
   app: appOptions,
@@ -24,13 +24,13 @@ const sections: Readonly<Record<string, OptionTable>> = {
   bench: benchOptions,
 };
 
-/** The options that may stand at the top of the file, for every command. */
+/** The options at the top level of the file. They apply to every command. */
 const topOptions: OptionTable = { ...commonOptions, seed: lockOptions.seed };
 
 export interface ConfigFile {
-  /** Absolute path. Paths inside of it count from its folder. */
+  /** The absolute path of the file. Paths in the file are relative to its folder. */
   path: string;
-  /** What it gives for the options of one command. */
+  /** The values that the file has for one command. */
   given(section: string): Given;
 }
 
@@ -43,12 +43,13 @@ const fileNames = [
   "harness.config.json",
 ];
 
-/** Options about the configuration itself cannot stand in it. */
+/** Options that are not allowed in a configuration file. */
 const flagsOnly = new Set(["config", "printConfig"]);
 
 /**
- * Reads the configuration file: the one named, else the nearest from the working directory up to the folder that holds a
- * package.json or a repository. Throws `UsageError` for one that is missing, does not load or holds what is unknown.
+ * Reads the named configuration file, or else the nearest. The search goes up from the working directory, and ends at a
+ * package.json or the root of a repository. Throws `UsageError` if the named file is missing, or if the file does not
+ * load or has unknown keys.
  */
 export async function readConfigFile({
   named,
@@ -176,7 +177,7 @@ function explain(issue: z.core.$ZodIssue): string {
   return `${place} must be a text, a number, true or false${issue.code === "invalid_union" ? ", or a list of them" : ""}.`;
 }
 
-/** If an option stands at the wrong level, or is written like a flag, the message says where it belongs. */
+/** A hint for an option that is at the wrong level, or is written like a flag. */
 function elsewhere(key: string, section: OptionTable | undefined): string | undefined {
   for (const [name, table] of Object.entries(sections)) {
     const meant = Object.entries(table).find(([option]) => option === key || flagName(option) === key);
@@ -199,7 +200,9 @@ function textsOf(value: unknown, isMap = false): string[] {
   return values.map((one) => (typeof one === "object" ? JSON.stringify(one) : String(one)));
 }
 
-/** The folder that relative paths of an option count from: that of the file for what it gave, else the working directory. */
+/**
+ * The base of an option's relative paths: the folder of the configuration file that set it, or the working directory.
+ */
 export function baseFolder(origin: Origin | undefined, { file, cwd }: PathContext): string {
   return origin?.kind === "file" && file ? dirname(file.path) : cwd;
 }
@@ -209,11 +212,11 @@ interface PathContext {
   cwd: string;
 }
 
-/** The absolute path of a file that an option names; undefined where it names none. */
+/** The absolute path of the file that an option names, if any. */
 export const pathOf = <Path extends string | undefined>(path: Path, origin: Origin | undefined, context: PathContext) =>
   (path === undefined ? undefined : resolve(baseFolder(origin, context), path)) as Path;
 
-/** One value as it is written: words as they are, numbers also as text, all else (durations, rates) as on the command line. */
+/** The type of a value in the configuration. Numbers may be strings. Durations and rates are as on the command line. */
 type Written<Value> = Value extends boolean
   ? boolean
   : Value extends string
@@ -222,10 +225,10 @@ type Written<Value> = Value extends boolean
       ? number | string
       : string | number;
 
-/** Faults may be written as they stand in a YAML or JSON plan. */
+/** A fault is a string, or an object as in a YAML or JSON plan. */
 type WrittenFault = string | Readonly<Record<string, unknown>>;
 
-/** What may stand for the options of a table. */
+/** The configuration for one table of options. */
 export type Section<Table extends OptionTable> = {
   readonly [Key in Exclude<keyof Table, "config" | "printConfig">]?: Key extends "faults"
     ? WrittenFault | readonly WrittenFault[]

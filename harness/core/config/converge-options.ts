@@ -10,7 +10,7 @@ export const convergeBounds = {
   depth: { min: 1, max: 64 },
 } as const;
 
-/** What a plan leaves open is decided so. */
+/** The defaults of a plan. */
 export const convergeDefaults = {
   ops: 60,
   timeMs: 10_000,
@@ -25,7 +25,7 @@ const campaign = "Campaign";
 const search = "Exhaustive search";
 const agents = "Agents on other machines";
 
-/** Name of the queue between campaigns and agents, on either side. */
+/** The name of the queue. `harness converge` and `harness agent` both have this option. */
 export const agentQueue = option({
   group: agents,
   type: word,
@@ -33,7 +33,7 @@ export const agentQueue = option({
   summary: "Name of the queue, if several teams use one Redis",
 });
 
-/** Options of `harness converge`. The key is the key in the configuration file, the flag the same in kebab case. */
+/** Options of `harness converge`. */
 export const convergeOptions = {
   crdt: listOption({
     group: tested,

@@ -33,7 +33,7 @@ export const joinToken = option({
   summary: "Token that hosts need to join. Set it in HARNESS_JOIN_TOKEN, because others can see a command line",
 });
 
-/** Options of `harness lock`. The key is the key in the configuration file, the flag the same in kebab case. */
+/** Options of `harness lock`. A key is written like this in the configuration file, and in kebab case as a flag. */
 export const lockOptions = {
   workers: option({ group: load, type: whole({ max: 64 }), default: "4", summary: "Number of worker processes" }),
   rate: option({
@@ -240,11 +240,11 @@ export const lockOptions = {
 type LockValues = OptionValues<typeof lockOptions>;
 type Origins = Readonly<Record<string, Origin>>;
 
-/** A rule on values that exclude each other: gives what is wrong and what to do, or undefined. */
+/** A rule for values that exclude each other. Returns the error message, or undefined. */
 type Rule = (values: LockValues, given: (key: keyof LockValues) => boolean) => string | undefined;
 
 const shortestRoundMs = 200;
-/** How much memory the checks need for each run of a job, in bytes: 72,000 of them took a little more than 500 MB. */
+/** The memory that the checks need for one execution of a job, in bytes. 72,000 executions took just over 500 MB. */
 const bytesPerJobRun = 8_000;
 /** Each job runs once with each lock, and twice without. */
 const controls = 2;

@@ -1,6 +1,6 @@
 import { distance } from "fastest-levenshtein";
 
-/** The valid name nearest to what was written, or undefined if nothing is near enough to be meant. */
+/** The valid name that is most similar to `written`. Undefined: no name is similar enough. */
 export function nearestName(written: string, names: Iterable<string>): string | undefined {
   const wanted = written.toLowerCase();
   let best: string | undefined;
@@ -12,7 +12,7 @@ export function nearestName(written: string, names: Iterable<string>): string | 
   return best !== undefined && isNear(wanted, best.toLowerCase(), bestDistance) ? best : undefined;
 }
 
-/** ` Did you mean "x"?`, or the list of what there is. Starts with a space. */
+/** ` Did you mean "x"?`, or the list of valid names. Starts with a space. */
 export function didYouMean(written: string, names: Iterable<string>): string {
   const all = [...names];
   const nearest = nearestName(written, all);
@@ -20,7 +20,7 @@ export function didYouMean(written: string, names: Iterable<string>): string {
   return all.length > 0 ? ` There is: ${all.join(", ")}.` : "";
 }
 
-/** Up to a third of the letters wrong (one at least), letters swapped, or the same beginning. */
+/** Names are near if at most a third of the letters (or one) differ, if letters are swapped, or if they begin alike. */
 function isNear(written: string, name: string, steps: number): boolean {
   if (steps <= Math.max(1, Math.floor(Math.max(written.length, name.length) / 3))) return true;
   if (sortedLetters(written) === sortedLetters(name)) return true;

@@ -2,22 +2,22 @@ import { UnitError } from "./units.ts";
 
 /** How a value is written and read. `parse` throws `UnitError`. */
 export interface ValueType<Value> {
-  /** How the value stands in the help: `DURATION`, `N`, `NAME|FILE`. */
+  /** The placeholder in the help: `DURATION`, `N`, `NAME|FILE`. */
   argument: string;
   parse(text: string): Value;
-  /** The only values there are. */
+  /** The allowed values. */
   choices?: readonly string[];
 }
 
-/** What help, completion, documentation and the configuration's readers know of an option. */
+/** The description of an option, for help, completion, documentation and the configuration file. */
 export interface OptionData {
   /** One sentence, without a full stop at the end. */
   summary: string;
   /** Heading in the help. */
   group: string;
-  /** As a user would write it. Absent: there is none, or it depends on other options. */
+  /** The default, as a user would write it. Absent: there is no default, or it depends on other options. */
   default?: string | readonly string[];
-  /** What happens when it is not given, where that is no plain default: `drawn`, `own for redlock`. */
+  /** What happens without the option, if there is no plain default: `random`, `one for each core`. */
   whenAbsent?: string;
   examples?: readonly string[];
   argument?: string;
@@ -26,16 +26,16 @@ export interface OptionData {
   repeatable: boolean;
   /** Given without a value: `--quiet`, `--no-color`. */
   boolean: boolean;
-  /** In the configuration file it has another key, and its `name=value` pairs stand there as an object. */
+  /** Set if the option has another key in the configuration file. Its `name=value` pairs are an object there. */
   inFile?: { key: string; map: true };
 }
 
 /**
- * An option. Its key in the table is the key in the configuration file, in camel case; the flag is the same in kebab case,
- * the variable the same in capitals after `HARNESS_`.
+ * An option. Its key in the table is its key in the configuration file (`jobTime`). The flag (`--job-time`) and the
+ * environment variable (`HARNESS_JOB_TIME`) are derived from this key.
  */
 export interface Option<Value> extends OptionData {
-  /** Reads what was given, one text for each time; undefined if nothing was. Throws `UnitError`. */
+  /** Parses the option. `texts` has one entry for each occurrence, or is undefined. Throws `UnitError`. */
   read(texts: readonly string[] | undefined): Value;
 }
 
@@ -69,7 +69,7 @@ export function option<Value>({ type, ...data }: Definition<Value> & { default?:
 
 /**
  * An option that may be given several times, or as a comma list (commas inside parentheses do not count).
- * `split: false`: its values hold commas of their own.
+ * Use `split: false` if the values contain commas.
  */
 export function listOption<Value>({
   type,
@@ -104,7 +104,7 @@ export const variableName = (key: string): string => `HARNESS_${flagName(key).re
 /** The key of an option in the configuration file. */
 export const fileKey = (key: string, { inFile }: OptionData): string => inFile?.key ?? key;
 
-/** As it stands in the help: `--job-time`, and `--no-color` for what is on by default. */
+/** The flag as the help shows it: `--job-time`, or `--no-color` for a flag that is on by default. */
 export const flagText = (key: string, data: OptionData): string =>
   data.boolean && data.default === "true" ? `--no-${flagName(key)}` : `--${flagName(key)}`;
 

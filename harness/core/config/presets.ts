@@ -1,7 +1,7 @@
 import type { OptionTable } from "./option.ts";
 import { type Given, type Resolved, resolveOptions } from "./resolve.ts";
 
-/** A named set of values. They count after the configuration file, and before the defaults. */
+/** A named set of values. They override the defaults, and every other source overrides them. */
 interface Preset {
   name: string;
   summary: string;
@@ -25,7 +25,7 @@ export const lockPresets: readonly Preset[] = [
   },
 ];
 
-/** The values of `--preset`, if one of the sources names a preset. They count after these sources, and before the defaults. */
+/** The values of `--preset` as a further source, if one of these sources names a preset. */
 export function presetOf({ preset: option }: OptionTable, sources: readonly Given[]): Given[] {
   if (!option) return [];
   const { values }: Resolved<OptionTable> = resolveOptions({ preset: option }, sources);

@@ -2,7 +2,7 @@ import { messageOf, UsageError } from "../errors.ts";
 import { flagName, flagText, type OptionTable, type OptionValues, variableName } from "./option.ts";
 import { UnitError } from "./units.ts";
 
-/** Where a value comes from; the first of these that has one wins. */
+/** The sources of a value, in order of precedence. */
 export type OriginKind = "flag" | "code" | "environment" | "file" | "preset" | "default" | "derived";
 
 export interface Origin {
@@ -11,11 +11,11 @@ export interface Origin {
   detail: string;
 }
 
-/** Did somebody say so, or is it a default? */
+/** Whether the user set the value explicitly. */
 export const isGiven = (origin: Origin | undefined): boolean =>
   origin !== undefined && !["default", "derived", "preset"].includes(origin.kind);
 
-/** What was given by each source: one text for each time that an option was given, by the option's key. */
+/** The values of one source. `texts` has one entry for each occurrence of an option, by the option's key. */
 export interface Given {
   kind: OriginKind;
   /** Names an option in this source, for messages and origins. */
@@ -93,14 +93,13 @@ const strength: Readonly<Record<OriginKind, number>> = {
   default: 0,
 };
 
-/** Is one given, and by a stronger source than the other? */
+/** Whether the first source takes precedence over the second. */
 const isStronger = (one: Origin | undefined, other: Origin | undefined): boolean =>
   strength[one?.kind ?? "default"] > strength[other?.kind ?? "default"];
 
 /**
- * The options without those that a stronger source has put out of force, though it did not name them: a `time` of the
- * configuration file says nothing where the command line asks for a number of schedules. What comes from one and the same
- * source stays, to be refused or to count together.
+ * Resets the options that another option from a stronger source overrides. For example, `--schedules` on the command
+ * line resets `time` of the configuration file. Options from the same source do not override each other.
  */
 export function withoutOverridden<Table extends OptionTable>(
   table: Table,
@@ -110,14 +109,14 @@ export function withoutOverridden<Table extends OptionTable>(
   const values: Record<string, unknown> = { ...options.values };
   const texts = { ...options.texts };
   const origins = { ...options.origins };
-  for (const [key, victims] of Object.entries(overrides) as [string, readonly string[]][]) {
+  for (const [key, overriddenKeys] of Object.entries(overrides) as [string, readonly string[]][]) {
     if (values[key] === undefined || values[key] === false) continue;
-    for (const victim of victims) {
-      const option = table[victim]!;
-      if (origins[victim]?.kind === "default" || !isStronger(origins[key], origins[victim])) continue;
-      values[victim] = option.read(undefined);
-      texts[victim] = typeof option.default === "string" ? [option.default] : option.default;
-      origins[victim] = { kind: "default", detail: option.whenAbsent ?? "" };
+    for (const overridden of overriddenKeys) {
+      const option = table[overridden]!;
+      if (origins[overridden]?.kind === "default" || !isStronger(origins[key], origins[overridden])) continue;
+      values[overridden] = option.read(undefined);
+      texts[overridden] = typeof option.default === "string" ? [option.default] : option.default;
+      origins[overridden] = { kind: "default", detail: option.whenAbsent ?? "" };
     }
   }
   return { values: values as Resolved<Table>["values"], texts, origins };

@@ -3,10 +3,10 @@ import type { TopologyName } from "../../contracts/fault.ts";
 export interface TopologyShape {
   name: Exclude<TopologyName, "external">;
   summary: string;
-  /** Redis servers that locks or their replicas live on: `node:1`, `node:2`, ... */
+  /** The number of Redis servers, including replicas: `node:1`, `node:2`, ... */
   nodes: number;
   sentinels: number;
-  /** How many of the nodes a client is given: the independent nodes of a quorum, or the one that answers. */
+  /** How many nodes a client connects to: all nodes of a quorum, or only the primary. */
   clientNodes: number;
 }
 
@@ -18,7 +18,6 @@ export const topologies: readonly TopologyShape[] = [
   { name: "redlock", summary: "Five independent servers", nodes: 5, sentinels: 0, clientNodes: 5 },
 ];
 
-/** Their names, as options show them. */
 export const topologyNames = ["single", "replicated", "sentinel", "redlock"] as const;
 
 export const topologyNamed = (name: string): TopologyShape | undefined =>

@@ -28,17 +28,17 @@ const bytes: Readonly<Record<string, number>> = {
 const perMinute: Readonly<Record<string, number>> = { s: 60, sec: 60, min: 1, m: 1, h: 1 / 60 };
 
 /**
- * The longest duration that is taken, ms: 6 days. The sum of four of them, such as TTL + 2 x visibility + job time, is still
- * within what a timer takes, 2^31 - 1 ms.
+ * The longest allowed duration, ms: 6 days. A sum of four durations, such as TTL + 2 x visibility + job time, still
+ * fits into a timer (2^31 - 1 ms).
  */
 export const LONGEST_MS = 6 * 86_400e3;
 
-/** How far a clock may be moved, ms either way: ten years, within which every program's idea of a date still holds. */
+/** How far a clock may be moved in either direction, ms: ten years. Programs can still represent such dates. */
 const FURTHEST_MS = 3_650 * 86_400e3;
 
 const quantity = /^([+-]?)(\d+(?:\.\d+)?(?:e[+-]?\d+)?|\.\d+)\s*([a-zµ]*)$/iu;
 
-/** `250us`, `0.2ms`, `15s`, `72h` -> ms. A bare number is refused (but for 0), a sign only taken when `signed`. */
+/** `250us`, `0.2ms`, `15s`, `72h` -> ms. Every number except 0 needs a unit. A sign is allowed only with `signed`. */
 export function parseDurationMs(text: string, options: { signed?: boolean } = {}): number {
   const ms = readDurationMs(text, options);
   if (!options.signed && ms > LONGEST_MS) {
@@ -75,7 +75,7 @@ export function formatDurationMs(ms: number, { signed = false }: { signed?: bool
   for (const unit of ["h", "min", "s", "ms", "us"]) {
     const factor = milliseconds[unit] ?? 1;
     const count = unit === "us" ? absolute * 1e3 : absolute / factor;
-    // Hours and minutes only where they come out whole: 90s is read more easily than 1.5min.
+    // Use hours and minutes only for whole numbers: 90s is easier to read than 1.5min.
     if (count < (unit === "min" ? 2 : 1) || (factor >= 60e3 && !Number.isInteger(count))) continue;
     const text = `${String(count)}${unit}`;
     if (text.length <= 9 && readDurationMs(text) === absolute) return sign + text;
@@ -86,7 +86,7 @@ export function formatDurationMs(ms: number, { signed = false }: { signed?: bool
 /** Jobs per minute: 100,000 a second, more than one machine can send. */
 const HIGHEST_RATE = 6_000_000;
 
-/** Jobs per minute, or `max`: as fast as it goes. */
+/** Jobs per minute, or `max`: as fast as possible. */
 export type Rate = { perMinute: number } | "max";
 
 /** `1200` (a minute), `20/s`, `1200/min`, `72000/h`, `max`. */

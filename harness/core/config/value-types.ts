@@ -64,7 +64,7 @@ export const word: ValueType<string> = {
   },
 };
 
-/** The same, never shown. */
+/** A `word` that is blanked in all output. */
 export const secretWord: ValueType<string> = {
   ...word,
   parse(written) {

@@ -1,4 +1,5 @@
-// Loads one module, and says when this has ended, also if it failed. For the module of a lock, it also says what createLock returns.
+// Loads one module, and reports when loading has ended, even with an error. For the module of a lock, it also reports
+// what createLock returns.
 import { loadModule } from "../load-module.ts";
 import type { ProbeMessage } from "../module-probe.ts";
 import { LATE, withinWait } from "../waiting.ts";

@@ -99,7 +99,7 @@ export function realSystem(runId: string): CleanupSystem {
 /** What the supervisor cleans up at the end: processes, commands that undo something, and folders. */
 interface Register {
   processes: Map<number, ProcessIdentity>;
-  /** By their JSON text. */
+  /** The key is the command as JSON. */
   commands: Map<string, readonly string[]>;
   folders: Set<string>;
 }

@@ -10,7 +10,7 @@ for (const signal of IGNORED_SIGNALS) process.on(signal, () => {});
 // The process that runs the experiment may be gone, and with it the terminal. Writing to them must not throw.
 process.stdout.on("error", () => {});
 process.stderr.on("error", () => {});
-tell({ type: "ready" });
+send({ type: "ready" });
 
 const register = emptyRegister();
 let orderly = false;
@@ -21,10 +21,10 @@ for await (const line of createInterface({ input: process.stdin })) {
   else if (order) updateRegister(register, order);
 }
 const report = await cleanUp(register, realSystem(process.argv[2] ?? ""), orderly ? 1 : 4);
-if (orderly) tell({ type: "cleaned", report });
+if (orderly) send({ type: "cleaned", report });
 else for (const failure of report.failed) process.stderr.write(`holdfast: ${failure}\n`);
 
-function tell(notice: Notice): void {
+function send(notice: Notice): void {
   process.stdout.write(toLine(notice));
 }
 

@@ -66,7 +66,7 @@ export const RUN_ID_VARIABLE = "HOLDFAST_RUN_ID";
 export const markedProcesses = (runId: string): ProcessIdentity[] =>
   processesThat((pid) => hasVariable(pid, `${RUN_ID_VARIABLE}=${runId}`) || fileLocksOf(pid) === lockLimitOf(runId));
 
-/** Those of them that were started by `marked`, or by such a process. */
+/** The processes that `marked` started, and their descendants. */
 export const foreignProcesses = (runId: string): ProcessIdentity[] =>
   processesThat((pid) => fileLocksOf(pid) === lockLimitOf(runId));
 
@@ -93,8 +93,9 @@ const lockLimitOf = (runId: string): string =>
   String(Number.parseInt(createHash("sha256").update(runId).digest("hex").slice(0, 12), 16));
 
 /**
- * All processes that `start` starts get the number of this run as their limit of file locks, and hand it on to all that they start. A daemon
- * or a program with an empty environment has it too. Linux no longer enforces this limit. Without `prlimit`, nothing is marked.
+ * Marks the processes that `start` starts: their limit of file locks is a hash of the run id. All descendants inherit
+ * the limit, even daemons and programs with an empty environment. Linux no longer enforces this limit, so it does no
+ * harm. Without `prlimit`, nothing is marked.
  */
 export function marked<Result>(runId: string, start: () => Result): Result {
   if (process.platform !== "linux") return start();
@@ -110,8 +111,8 @@ export function marked<Result>(runId: string, start: () => Result): Result {
 }
 
 /*
- * The system uses the number of an ended process again, on many machines after 32,768 others. So before a signal is sent, the process must be
- * known to be the same. The number of a child is safe as long as its end was not collected.
+ * The system reuses process ids, on many machines after 32,768 processes. So a signal is sent only if the process is
+ * known to be the same. The id of a child is safe until the child is reaped.
  */
 
 /** Sends a signal to exactly this process, and to its group if it leads one. Another process with the same number gets no signal. */
