@@ -29,7 +29,7 @@ function entriesOf(result: AnyResult): BenchmarkEntry[] | undefined {
   }
 }
 
-/** Latencies and lost throughput of the lock arms. Percentiles come only from as many samples as carry them. */
+/** Latencies and lost throughput of the lock arms. A percentile is left out if it has too few samples. */
 export function lockEntries({ arms, environment, seed }: LockResult): BenchmarkEntry[] {
   const extra = `seed ${seed}, ${environment.cpu}, ${environment.cores} cores, Node ${environment.node}, Redis ${environment.redis?.version ?? "none"}`;
   return arms
@@ -70,7 +70,7 @@ const percentiles = [
   ["P99", "p99Ms", 1000],
 ] as const;
 
-/** Time a schedule takes, since smaller is better. */
+/** The time per schedule, because smaller must be better. */
 function convergeEntries(result: ConvergeResult): BenchmarkEntry[] {
   const { crdts, seed, environment } = result;
   return crdts

@@ -11,7 +11,7 @@ export interface ReportDocument {
   about?: string;
   /** One line on what was run. */
   setting: string;
-  /** What the verdict rests on. It stands beside the verdict. */
+  /** The evidence that is shown beside the verdict. */
   evidence: readonly Block[];
   /** A section without content is left out. */
   sections: readonly Section[];
@@ -35,7 +35,7 @@ export type Block =
   | { code: string }
   /** Folded on the page and in Markdown. The terminal leaves it out. */
   | { details: string; blocks: readonly Block[] }
-  /** Only for the page. The others show the second block in its place, if there is one. */
+  /** Only for the page. The other reports show `instead`, if it is set. */
   | { picture: () => Markup; instead?: Block };
 
 /** A cause with what this report adds to it. */
@@ -44,11 +44,11 @@ export interface ShownCause extends Cause {
   id?: string;
   /** The faults of that time, which the page draws beside the workers. */
   faults?: readonly FaultSpan[];
-  /** How it comes about, in sentences. The terminal shows them in place of the events. */
+  /** The steps that lead to the failure, as sentences. */
   steps?: readonly string[];
-  /** What shows it in place of the events. */
+  /** A counterexample, which is shown instead of the events. */
   example?: { picture: () => Markup; lines: (paint: Paint, width: number) => readonly string[] };
-  /** The command that shows it again. */
+  /** The command that reproduces the failure. */
   replay?: string;
   /** The file of a test that fails as long as this happens. */
   test?: string;
@@ -66,7 +66,7 @@ export type Cell =
   | {
       text: string;
       tone?: Tone;
-      /** Above a heading, or an explanation below a name. The terminal and Markdown show only those of headings. */
+      /** Small text above a heading, or below a name. The terminal and Markdown show it only for headings. */
       small?: string | undefined;
       /** An anchor on the page. */
       href?: string | undefined;
@@ -76,5 +76,5 @@ export type Tone = "plain" | "strong" | "good" | "bad" | "quiet";
 
 export const textOf = (cell: Cell = ""): string => (typeof cell === "string" ? cell : cell.text);
 
-/** Whether a text says a sentence already, which may begin with a small letter there. */
+/** Whether a text already contains a sentence, ignoring case. */
 export const says = (text: string, sentence: string): boolean => text.toLowerCase().includes(sentence.toLowerCase());

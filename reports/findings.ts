@@ -18,7 +18,7 @@ export function textOfFinding(finding: { check: string; class: string }): Findin
   return classOf(finding) ?? appFindingTexts[finding.class];
 }
 
-/** What a check watches, and what it saw: for those who meet its name in a report. */
+/** Explains the name of a check in a report: its rule, and the title of the finding. */
 export function meaningOf(finding: { check: string; class: string }): string | undefined {
   const rule = checkRegistry.find(({ name }) => name === finding.check)?.summary;
   const oracle = ORACLES.find(({ name }) => name === finding.check)?.summary;
@@ -28,7 +28,7 @@ export function meaningOf(finding: { check: string; class: string }): string | u
   return said.length === 0 ? undefined : said.join(" ");
 }
 
-/** What an oracle found, in a few words that go on from the name of the data type, and what helps. Undefined for a user's own. */
+/** The title and the fix of an oracle. The title follows the name of the data type. Undefined for a user's oracle. */
 export function textOfOracle(oracle: string): { title: string; fix: string } | undefined {
   const known = ORACLES.find(({ name }) => name === oracle);
   return known && { title: known.title, fix: known.fix };
@@ -40,12 +40,12 @@ export function fixOfFailure(failure: ConvergeFailure): string | undefined {
   const fixes: Readonly<Record<string, string>> = oracle?.fixes ?? {};
   const fix = oracle?.fixOf?.(failure) ?? fixes[failure.fieldType ?? ""] ?? oracle?.fix;
   const { eventsBefore, eventsAfter, shrinkingCutShort } = failure;
-  // What could not be made shorter at all, such as a hang, says nothing by its length.
+  // The length means nothing if the counterexample could not be shrunk, as with a hang.
   const isLong = eventsAfter >= MANY_STEPS && eventsAfter < eventsBefore && shrinkingCutShort !== true;
   return fix && isLong
     ? `It takes all of these ${eventsAfter} steps. So look for a limit first, such as a list that keeps only its newest entries, or a number in one byte. ${fix}`
     : fix;
 }
 
-/** Nearly all mistakes show in a dozen steps. One that needs so many comes from something that is full. */
+/** Nearly all mistakes show within a dozen steps. A mistake that needs this many suggests a size limit. */
 const MANY_STEPS = 50;

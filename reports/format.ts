@@ -1,4 +1,4 @@
-/** Numbers for people: thousands separated by commas, units always said, no figure pretended where there is none. */
+/** Shown in place of a missing figure. */
 
 export const nothing = "–";
 
@@ -30,10 +30,10 @@ export function formatMs(ms: number | null | undefined): string {
   return formatDuration(ms);
 }
 
-/** How many values it takes until one lies beyond a percentile. */
+/** The smallest number of values with which one value lies beyond the percentile. */
 const valuesFor = { p90Ms: 10, p99Ms: 100, p999Ms: 1000 } as const;
 
-/** A percentile in ms, where there are enough values for it: that of fewer is nothing but their maximum. */
+/** A percentile in ms, if there are enough values. With fewer values, it would only be the maximum. */
 export function formatPercentile<Key extends keyof typeof valuesFor>(
   latency: { count: number } & Record<Key, number | null>,
   percentile: Key,
@@ -125,8 +125,8 @@ const invisible =
   /[\u0000-\u001f\u007f-\u009f\u061c\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff]|[\ud800-\udbff](?![\udc00-\udfff])|(?<![\ud800-\udbff])[\udc00-\udfff]/g;
 
 /**
- * Shows characters that would otherwise do something (terminal escapes, line breaks, right-to-left overrides). Cuts a
- * text that is too long, and says how long it was. For every text that comes from outside.
+ * Escapes control characters, such as terminal escapes, line breaks and right-to-left overrides. Cuts a text that is
+ * too long, and adds its length. Use it for every text from outside.
  */
 export function visible(text: string, limit = 200): string {
   const cut = text.length > limit ? `${text.slice(0, limit).replace(/[\ud800-\udbff]$/, "")}…` : text;
@@ -138,7 +138,7 @@ export function visible(text: string, limit = 200): string {
   return text.length > limit ? `${shown} (${text.length.toLocaleString("en-US")} characters)` : shown;
 }
 
-/** Text inside a paragraph or a table cell of Markdown: no markup, HTML, mention, reference or link comes of it. */
+/** Escapes text for a paragraph or a table cell of Markdown, so that it cannot become markup, a mention or a link. */
 export function escapeMarkdown(text: string): string {
   return text
     .replace(/[\\`*_[\]|~]/g, (character) => `\\${character}`)

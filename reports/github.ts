@@ -37,7 +37,7 @@ function annotationsOf(result: AnyResult): Annotation[] {
   }
 }
 
-/** One for each cause; the verdict tells of the worst one of a run that failed. */
+/** One annotation for each cause. In a failed run, the annotation of the verdict already has the worst cause. */
 function causeAnnotations({ findings, status }: AnyResult): Annotation[] {
   return causesOf(findings)
     .slice(status === "failed" ? 1 : 0)

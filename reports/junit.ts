@@ -47,7 +47,7 @@ function appSuites(result: AppResult): TestSuite[] {
   return [{ name: "app", seconds: result.durationMs / 1000, cases }];
 }
 
-const checksSinceTheFirst = ["exclusion", "duplicates", "lost work"];
+const checksOfOldResults = ["exclusion", "duplicates", "lost work"];
 
 /** One case for each arm and check. */
 function lockSuites(result: LockResult): TestSuite[] {
@@ -59,10 +59,10 @@ function lockSuites(result: LockResult): TestSuite[] {
   }));
 }
 
-/** Of a control only lost work can be a finding. */
+/** The checks of an arm. A control is checked only for lost work. */
 function checksOf(result: LockResult, arm: string, role: "control" | "lock"): string[] {
   const found = result.findings.filter((finding) => finding.arm === arm).map(({ check }) => check);
-  const ran = role === "lock" ? (result.checks ?? checksSinceTheFirst) : ["lost work"];
+  const ran = role === "lock" ? (result.checks ?? checksOfOldResults) : ["lost work"];
   return [...new Set([...ran, ...found])];
 }
 

@@ -24,7 +24,7 @@ export const markdown: BuiltInReporter = {
   },
 };
 
-/** By this line, a workflow finds its own comment on a pull request again. */
+/** A marker with which a workflow finds its own comment on a pull request. */
 const commentMark = "<!-- holdfast compare -->\n";
 
 function renderDocument(result: AnyResult, { setting, evidence, sections }: ReportDocument): string {
@@ -51,15 +51,15 @@ function renderSection({ title, lead, blocks }: Section): string {
   return [`### ${inline(title)}`, ...(lead === undefined ? [] : [inline(lead, 600)]), ...shown].join("\n\n");
 }
 
-/** @param isTold true: the verdict says already why it happened and what helps */
-function renderBlock(block: Block, isTold = false): string {
+/** @param isInVerdict true: the verdict already says why it happened and what helps */
+function renderBlock(block: Block, isInVerdict = false): string {
   if (typeof block === "string") return inline(block, 1500);
   if ("list" in block) return renderList(block.list);
   if ("table" in block) return renderTable(block.table);
-  if ("causes" in block) return renderCauses(block.causes, isTold);
+  if ("causes" in block) return renderCauses(block.causes, isInVerdict);
   if ("code" in block) return codeBlock(visible(block.code, 2000), "sh");
-  if ("picture" in block) return block.instead ? renderBlock(block.instead, isTold) : "";
-  // A comment on GitHub has room for the evidence of some findings, and not of all.
+  if ("picture" in block) return block.instead ? renderBlock(block.instead, isInVerdict) : "";
+  // Folded causes have only their titles, because a comment on GitHub has a size limit.
   const content = block.blocks.map((one) =>
     typeof one === "object" && "causes" in one ? renderList(one.causes.map(titleOf)) : renderBlock(one),
   );
@@ -97,15 +97,15 @@ function renderCell(cell: Cell): string {
 const maxCauses = 10;
 
 /** Each cause with its evidence folded away. */
-function renderCauses(causes: readonly ShownCause[], isTold: boolean): string {
+function renderCauses(causes: readonly ShownCause[], isInVerdict: boolean): string {
   const left = causes.length - maxCauses;
   return [
-    ...causes.slice(0, maxCauses).map((cause) => renderCause(cause, isTold)),
+    ...causes.slice(0, maxCauses).map((cause) => renderCause(cause, isInVerdict)),
     ...(left > 0 ? [`${formatNumber(left)} more findings are in \`result.json\`.`] : []),
   ].join("\n\n");
 }
 
-function renderCause(cause: ShownCause, isTold: boolean): string {
+function renderCause(cause: ShownCause, isInVerdict: boolean): string {
   const { arm, title, why, fix, inherent, findings, steps = [], replay } = cause;
   const [shown] = findings;
   const limit = inherent ? " Every lock has this limit, and it does not fail the run." : "";
@@ -122,7 +122,7 @@ function renderCause(cause: ShownCause, isTold: boolean): string {
     `<sub>Seen by ${findings.map((found) => inline(tagOf(found), 120)).join(", ")}</sub>`,
   ];
   return [
-    ...(isTold ? [] : said),
+    ...(isInVerdict ? [] : said),
     ...(steps.length === 0 ? [] : [renderList(steps)]),
     renderDetails("Evidence", evidence.join("\n\n")),
   ].join("\n\n");
@@ -138,7 +138,7 @@ function inline(text: string, limit = 300): string {
   return escapeMarkdown(visible(text, limit));
 }
 
-/** A block of code that its contents cannot end. */
+/** A code block whose fence is longer than any run of backticks in the text. */
 function codeBlock(text: string, language = ""): string {
   const longest = Math.max(2, ...(text.match(/`+/g) ?? []).map((run) => run.length));
   const fence = "`".repeat(longest + 1);

@@ -16,7 +16,7 @@ export const builtInReporters: readonly BuiltInReporter[] = [
   benchmark,
 ];
 
-/** A built-in reporter behind the interface that a user's own has. */
+/** A built-in reporter, with the same interface as a user's reporter. */
 export function findReporter(name: string): Reporter<AnyResult> | undefined {
   const builtIn = builtInReporters.find((reporter) => reporter.name === name);
   return builtIn && { onResult: builtIn.report };

@@ -48,7 +48,7 @@ function propertyOf(value: unknown, name: string): unknown {
   return typeof value === "object" && value !== null ? Reflect.get(value, name) : undefined;
 }
 
-/** The run folder as its user would type it: from where the command was called, if it lies below. */
+/** The path of the run folder. It is relative if the folder is below the working directory. */
 export function shownFolder({ folder, cwd }: Pick<ReporterContext, "folder" | "cwd">): string {
   const base = cwd === undefined || cwd.endsWith("/") ? cwd : `${cwd}/`;
   return base !== undefined && folder.startsWith(base) && folder.length > base.length

@@ -17,7 +17,7 @@ import { type CompareOptions, judgeMetrics, type MetricPair, type SameOption } f
 import { comparedArms, seriesOf } from "./series.ts";
 import { conclude } from "./verdict.ts";
 
-/** What the command adds to what the comparison knows itself. */
+/** The fields of the result that the command provides. */
 export type CompareMeta = Pick<
   CompareResult,
   "id" | "startedAt" | "durationMs" | "argv" | "config" | "replay" | "tool" | "environment"
@@ -27,8 +27,8 @@ export type CompareMeta = Pick<
 };
 
 /**
- * Compares two results of one kind. Whether they may be compared is for the caller to decide, by `refusal(differences)`
- * of the result; results of two kinds are a TypeError.
+ * Compares two results of one kind. The caller decides with `refusal(differences)` whether they are comparable. Throws
+ * a TypeError if the kinds differ.
  */
 export function compareResults(
   base: RunResult,
@@ -84,7 +84,7 @@ function sideOf(result: RunResult, label: string): ComparedSide {
   };
 }
 
-/** Metrics of the same group and name; where each side has one group only, whatever its name. */
+/** Pairs the metrics with the same group and name. If each side has only one group, the group names may differ. */
 function pairsOf(base: RunResult, head: RunResult): MetricPair[] {
   const [before, after] = [seriesOf(base), seriesOf(head)];
   const groups = (series: typeof before) => new Set(series.map(({ group }) => group));
@@ -143,12 +143,12 @@ function byWeight(a: ComparedMetric, b: ComparedMetric): number {
  * Options that are not compared: the folder of the output; a preset, since its values are compared; the seed and the
  * faults, which are compared as they were in the run.
  */
-const aside = new Set(
+const notCompared = new Set(
   "out json reporter quiet color noColor printConfig dryRun config label preset seed faults".split(" "),
 );
 
 /** Options that may differ: what is under test, and how long. */
-const loose = new Set(
+const mayDiffer = new Set(
   "program env start effect effectFile effectHttp lock control sideBySide resume crdt scenario rounds duration time schedules repeat redisBin redis emitTest journal failOn shard".split(
     " ",
   ),
@@ -166,10 +166,10 @@ export function differencesOf(base: RunResult, head: RunResult, sameOption: Same
   note("seed", base.seed, head.seed, base.kind !== "app");
   for (const key of new Set([...Object.keys(base.config), ...Object.keys(head.config)])) {
     const [ours, theirs] = [base.config[key], head.config[key]];
-    if (aside.has(key) || sameOption(base.kind, key, ours, theirs)) continue;
+    if (notCompared.has(key) || sameOption(base.kind, key, ours, theirs)) continue;
     // Another part of a campaign has other schedules, just as another seed has.
     const isOfSchedules = key === "shard" && base.kind === "converge";
-    note(key, ours, theirs, isOfSchedules || !loose.has(key));
+    note(key, ours, theirs, isOfSchedules || !mayDiffer.has(key));
   }
   if (base.kind === "lock" && head.kind === "lock") {
     note("length of a round, ms", base.plan.roundMs, head.plan.roundMs, true);
@@ -190,7 +190,7 @@ export function differencesOf(base: RunResult, head: RunResult, sameOption: Same
   return list;
 }
 
-/** Why two results are refused, in one message; what it takes to compare them anyway. */
+/** The message that says why two results are not comparable. Undefined: they are comparable. */
 export function refusal(differences: readonly Difference[]): string | undefined {
   const blocking = differences.filter((difference) => difference.blocking);
   if (blocking.length === 0) return undefined;
@@ -209,7 +209,7 @@ function major(version: string | undefined): string | undefined {
   return /\d+/.exec(version ?? "")?.[0];
 }
 
-interface Fault {
+interface Failure {
   group: string;
   what: string;
   shown: string;
@@ -221,15 +221,15 @@ interface Fault {
  */
 function compareCorrectness(base: RunResult, head: RunResult): Correctness[] {
   if (base.kind === "lock" && head.kind === "lock")
-    return compareFaults(lockFaults(base, base), lockFaults(head, base));
-  if (base.kind === "app" && head.kind === "app") return compareFaults(appFaults(base), appFaults(head));
+    return compareFailures(lockFailures(base, base), lockFailures(head, base));
+  if (base.kind === "app" && head.kind === "app") return compareFailures(appFailures(base), appFailures(head));
   if (base.kind === "converge" && head.kind === "converge")
-    return compareFaults(convergeFaults(base), convergeFaults(head));
+    return compareFailures(convergeFailures(base), convergeFailures(head));
   if (base.kind === "matrix" && head.kind === "matrix") return compareCells(base, head);
   return [];
 }
 
-function compareFaults(base: Map<string, Fault>, head: Map<string, Fault>): Correctness[] {
+function compareFailures(base: Map<string, Failure>, head: Map<string, Failure>): Correctness[] {
   const keys = [...new Set([...base.keys(), ...head.keys()])];
   return keys.map((key) => {
     const [before, after] = [base.get(key), head.get(key)];
@@ -246,9 +246,12 @@ function compareFaults(base: Map<string, Fault>, head: Map<string, Fault>): Corr
   });
 }
 
-/** By the place of an arm, so that one lock can be compared with another. */
-function lockFaults(result: LockResult, names: LockResult): Map<string, Fault> {
-  const faults = new Map<string, Fault>();
+/**
+ * The failures of a lock run. If both sides have one arm, the keys use its name in `names`, so that different locks can
+ * be compared.
+ */
+function lockFailures(result: LockResult, names: LockResult): Map<string, Failure> {
+  const found = new Map<string, Failure>();
   const arms = comparedArms(result);
   const group = (arm: string) => {
     const place = arms.findIndex(({ name }) => name === arm);
@@ -257,7 +260,7 @@ function lockFaults(result: LockResult, names: LockResult): Map<string, Fault> {
   };
   for (const { arm, check, class: kind, count, inherent } of result.findings) {
     if (inherent === true) continue;
-    faults.set(`${group(arm)}\n${check}\n${kind}`, {
+    found.set(`${group(arm)}\n${check}\n${kind}`, {
       group: arm,
       what: textOfFinding({ check, class: kind })?.title ?? `${check}: ${kind}`,
       shown: count === 1 ? "once" : `${formatNumber(count)} times`,
@@ -266,7 +269,7 @@ function lockFaults(result: LockResult, names: LockResult): Map<string, Fault> {
   for (const { name, jobs } of result.arms) {
     const known = result.findings.some(({ arm, check }) => arm === name && check === "lost work");
     if (jobs.lost > 0 && !known)
-      faults.set(`${group(name)}\nlost work\n`, {
+      found.set(`${group(name)}\nlost work\n`, {
         group: name,
         what: "Jobs were lost",
         shown: formatNumber(jobs.lost),
@@ -279,17 +282,17 @@ function lockFaults(result: LockResult, names: LockResult): Map<string, Fault> {
     );
     const isLock = result.arms.find((arm) => arm.name === name)?.role === "lock";
     if (isLock && harmful > 0 && !known) {
-      faults.set(`${group(name)}\nduplicates\n`, {
+      found.set(`${group(name)}\nduplicates\n`, {
         group: name,
         what: "Jobs ran twice or more",
         shown: formatNumber(harmful),
       });
     }
   }
-  return faults;
+  return found;
 }
 
-function appFaults({ findings }: AppResult): Map<string, Fault> {
+function appFailures({ findings }: AppResult): Map<string, Failure> {
   return new Map(
     findings.map(({ check, class: kind, count }) => [
       `${check}\n${kind}`,
@@ -298,13 +301,13 @@ function appFaults({ findings }: AppResult): Map<string, Fault> {
   );
 }
 
-function convergeFaults({ crdts }: ConvergeResult): Map<string, Fault> {
-  const faults = new Map<string, Fault>();
+function convergeFailures({ crdts }: ConvergeResult): Map<string, Failure> {
+  const found = new Map<string, Failure>();
   for (const crdt of crdts) {
     const { name, failed, failures, mutant } = crdt;
     if (mutant !== undefined) {
       if (crdtVerdict(crdt) === "survived")
-        faults.set(`${name}\nsurvived`, {
+        found.set(`${name}\nsurvived`, {
           group: name,
           what: "Broken on purpose, and not found",
           shown: "survived",
@@ -312,19 +315,19 @@ function convergeFaults({ crdts }: ConvergeResult): Map<string, Fault> {
       continue;
     }
     for (const { oracle } of failures)
-      faults.set(`${name}\n${oracle}`, { group: name, what: oracleTitle(oracle), shown: "found" });
+      found.set(`${name}\n${oracle}`, { group: name, what: oracleTitle(oracle), shown: "found" });
     for (const [oracle, count] of Object.entries(failed)) {
-      faults.set(`${name}\n${oracle}`, {
+      found.set(`${name}\n${oracle}`, {
         group: name,
         what: oracleTitle(oracle),
         shown: `${formatNumber(count)} schedules`,
       });
     }
   }
-  return faults;
+  return found;
 }
 
-/** What broke in the base and was not run by the head: it neither remained nor vanished. */
+/** The cells that broke in the base and did not run in the head. */
 function brokenAndNotRun(base: RunResult, head: RunResult): string[] {
   if (base.kind !== "matrix" || head.kind !== "matrix") return [];
   const run = new Set(head.cells.map(({ lock, scenario }) => `${lock}\n${scenario}`));

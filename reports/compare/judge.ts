@@ -22,7 +22,7 @@ export interface MetricPair {
 
 interface Judged {
   metrics: ComparedMetric[];
-  /** Rounds or pairs that were compared: the fewest of the gated metrics. */
+  /** How many rounds or pairs were compared. This is the minimum over the gated metrics. */
   rounds: { base: number; head: number; needed: number };
 }
 
@@ -67,7 +67,7 @@ function withoutEchoes(metrics: readonly ComparedMetric[]): ComparedMetric[] {
   );
 }
 
-/** The fewest rounds a side with which any of the gated metrics could come out significant. */
+/** The smallest number of rounds per side with which a gated metric can be significant. */
 function roundsNeeded(gated: number, paired: boolean): number {
   if (gated === 0) return 0;
   if (paired) return roundsForComparison(gated);
@@ -100,7 +100,7 @@ function measure(pair: MetricPair, { paired, warmupRounds = 0 }: CompareOptions)
   };
 }
 
-/** None at all, such as no job done in a whole round, counts as next to none: its logarithm is a number too. */
+/** Zero, such as a round without a done job, counts as a tiny value, so that the logarithm is finite. */
 const logOf = (value: number): number => Math.log(Math.max(value, 1e-9));
 
 function judge(
@@ -149,7 +149,7 @@ function whyNotJudged(pair: MetricPair): string {
   return `not judged: ${formatNumber(requests.perRound)} requests a round, and it takes ${requests.needed}`;
 }
 
-/** Those of the side that has fewer. */
+/** The request counts of the side with fewer requests. */
 function fewerRequests({ base, head }: MetricPair): MetricSeries["requests"] {
   return [base.requests, head.requests].toSorted((a, b) => (a?.perRound ?? 0) - (b?.perRound ?? 0))[0];
 }
@@ -192,23 +192,23 @@ function verdictOf(
 
 export const tooNoisy = "too noisy to tell";
 
-/** Which metric a threshold is for: `acquire.p99`, or `p99` for those of every latency. */
+/** Thresholds by metric: `acquire.p99`, or `p99` for the P99 of every latency. */
 export type Thresholds = Readonly<Record<string, number>>;
 
 export interface CompareOptions {
-  /** True: rounds with one number were run side by side (`compare --run`), else two stored results. */
+  /** True: rounds with the same number ran in turns (`compare --run`). False: two stored results. */
   paired: boolean;
   /** Rounds to leave out at the start of both, as warm-up. */
   warmupRounds?: number;
-  /** Relative sizes from which a change counts, 0.05 for 5 %; laid over the defaults. */
+  /** The smallest relative changes that count, 0.05 for 5 %. They override the defaults. */
   thresholds?: Thresholds;
   /** Lets unpaired results fail on performance. */
   gateUnpaired?: boolean;
-  /** True: inconclusive is no success. */
+  /** True: an inconclusive comparison does not pass. */
   strict?: boolean;
   /** Compares although the results are not comparable. */
   force?: boolean;
-  /** Do two texts of an option, as they stand in the results, mean the same? Absent: only where they read the same. */
+  /** Whether two stored values of an option mean the same. Absent: the texts must be equal. */
   sameOption?: SameOption;
 }
 
@@ -230,13 +230,13 @@ export const thresholdNames: readonly string[] = [
   ...["acquire", "response"].flatMap((kind) => ["p50", "p90", "p99"].map((percentile) => `${kind}.${percentile}`)),
 ];
 
-/** A change of a latency below this is no change that matters, ms. */
+/** A smaller change of a latency is ignored, ms. */
 export const latencyFloorMs = 0.05;
 
-/** Level of the tests, over all gated metrics together. */
+/** The significance level, over all gated metrics together. */
 const level = 0.05;
 
-/** The threshold of a metric: the fullest name that is set wins. */
+/** The threshold of a metric. The user's thresholds come first, and `acquire.p99` comes before `p99`. */
 export function thresholdOf(metric: string, own: Thresholds = {}): number {
   const last = metric.split(".").at(-1) ?? metric;
   return own[metric] ?? own[last] ?? defaultThresholds[metric] ?? defaultThresholds[last] ?? 0.05;

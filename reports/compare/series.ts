@@ -5,7 +5,7 @@ import { medianOf, SAMPLES_FOR } from "../../harness/statistics/significance.ts"
 import type { RunResult } from "../reporter.ts";
 import { latencyFloorMs } from "./judge.ts";
 
-/** One metric of one result, a value for each round: the round is the sample, never the request. */
+/** One metric of one result, with a value for each round. The statistical sample is a round, and never a request. */
 export interface MetricSeries {
   group: string;
   metric: string;
@@ -14,7 +14,7 @@ export interface MetricSeries {
   better: "lower" | "higher";
   /** False: shown, but never a reason to fail. */
   gated: boolean;
-  /** Requests of the middle one of the rounds, and how many it takes to judge this percentile of them. */
+  /** The median number of requests per round, and the number that this percentile needs. */
   requests?: { perRound: number; needed: number } | undefined;
   /** Changes smaller than this do not count, in the unit. */
   floor: number;
@@ -93,7 +93,7 @@ function latencySeries(
   });
 }
 
-/** Of an open loop the share of the offered jobs that was done, of a closed loop its speed. */
+/** The throughput: the share of done jobs in an open loop, or the cycles per second in a closed loop. */
 function rateSeries(arm: ArmResult): MetricSeries[] {
   const base = { group: arm.name, better: "higher", gated: true, floor: 0 } as const;
   const cycles = new Map<number, number>();

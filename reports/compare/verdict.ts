@@ -15,7 +15,7 @@ interface Compared {
 
 type Conclusion = Pick<CompareResult, "verdict" | "status" | "statusReason">;
 
-/** Correctness first, then the gated metrics. Inconclusive fails only when asked to. */
+/** Judges correctness first, then the gated metrics. An inconclusive comparison passes, unless `strict` is set. */
 export function conclude({ metrics, correctness, rounds, head }: Compared, options: CompareOptions): Conclusion {
   const broken = correctness.filter(({ fails }) => fails);
   const gated = metrics.filter((metric) => metric.gated);
@@ -60,7 +60,7 @@ const labelsOf = (metrics: readonly ComparedMetric[]): string[] => [
   ...new Set(metrics.map(({ name }) => name.slice(name.lastIndexOf(": ") + 1).trim())),
 ];
 
-/** The percentiles that the rounds had too few requests for, and what it takes to judge them. */
+/** Says which percentiles had too few requests, and how many they need. */
 function notJudged(metrics: readonly ComparedMetric[]): string {
   const tooFew = metrics.filter(({ gated, requests }) => !gated && requests !== undefined);
   const needs = [...new Set(tooFew.map(({ requests }) => requests?.needed ?? 0))].sort((a, b) => a - b);
@@ -108,12 +108,12 @@ function whyInconclusive(
   return sentences([...reasons, ...more]);
 }
 
-/** Does a comparison need a second batch before it may fail? Only a regression does; correctness never. */
+/** Only a regression needs a second batch before it fails the comparison. A correctness failure does not. */
 export function needsConfirmation({ verdict }: CompareResult): boolean {
   return verdict === "regressed";
 }
 
-/** A regression that a second batch does not show again is inconclusive. What broke in either batch is broken. */
+/** A regression counts only if the second batch repeats it. A correctness failure counts in either batch. */
 export function confirmComparison(first: CompareResult, second: CompareResult, options: CompareOptions): CompareResult {
   const metrics = first.metrics.map((metric) => {
     const again = second.metrics.find(({ name, metric: kind }) => name === metric.name && kind === metric.metric);

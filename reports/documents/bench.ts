@@ -55,7 +55,7 @@ export function benchHeadline({ benchmarks, status }: BenchResult): string {
   return `${missed.length} of ${plural(judged.length, "goal")} were missed: ${enumerate([...names, ...more])}.`;
 }
 
-/** The ratio with its interval, where the rounds carry one. */
+/** The ratio with its interval, if there are enough rounds. */
 export function ratioText({ ratioTo }: Benchmark): string {
   if (ratioTo === null) return "";
   const peer = visible(ratioTo.name, 60);

@@ -82,7 +82,7 @@ function changes(result: CompareResult): Block[] {
   ];
 }
 
-/** What a calibration is made for. */
+/** The result of a calibration: the noise of each metric, and the thresholds to use. */
 function noise(result: CompareResult): Block[] {
   const { calibration = [] } = result;
   const flags = thresholdFlags(result);
@@ -257,7 +257,7 @@ const worse = [0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 4, 9, 29, 99, 999];
 const better = [0.01, 0.02, 0.05, 0.1, 0.2, 0.33, 0.5, 0.75, 0.9, 0.99];
 const ticksApartPx = 52;
 
-/** Round changes to either side of none, from the outside in, as far as there is room for their labels. */
+/** Ticks at round percentages on both sides of zero. If labels would overlap, the outer tick stays. */
 function percentTicks(reach: number, scale: (harm: number) => number): { harm: number; label: string }[] {
   const candidates = [
     { harm: 0, label: "0" },

@@ -118,7 +118,7 @@ const typeTable = (crdts: readonly ConvergeCrdt[]): Table => ({
   ]),
 });
 
-/** Of data types that are broken on purpose. */
+/** The table of the data types that are broken on purpose. */
 const mutantTable = (crdts: readonly ConvergeCrdt[]): Table => ({
   head: ["Broken on purpose", "Verdict", "Oracle", "Schedules until found", "Shrunk to"],
   align: "lltrr",
@@ -165,7 +165,7 @@ function coverage(result: ConvergeResult): Block[] {
   ];
 }
 
-/** @param inText the terminal and Markdown have the numbers, too: they say what a pass is worth */
+/** @param inText true: the terminal and Markdown show the counts too, because they say how much a pass proves */
 function countsOf({ name, sometimes, histogram }: Counted, index: number, inText: boolean): Block[] {
   const met = Object.entries(sometimes);
   const kinds = Object.entries(histogram).map(([kind, count]) => [kindWords[kind] ?? kind, count] as const);
@@ -220,7 +220,7 @@ function together(crdts: readonly ConvergeCrdt[]): Counted {
 
 const maxSteps = 30;
 
-/** The last steps of a counterexample beside the lines of its replicas: one of them is the one that failed. */
+/** The last steps of a counterexample as text, with a column for each replica. The failed step is marked. */
 function exampleLines(crdt: ConvergeCrdt, failure: ConvergeFailure, paint: Paint, width: number): string[] {
   const ids = regionIdsOf(crdt, failure).map((id) => visible(id, 8));
   const laneWidth = Math.max(4, ...ids.map(columns)) + 2;

@@ -3,7 +3,7 @@ import type { ReportDocument, ShownCause } from "../document.ts";
 import { causesOf } from "../findings.ts";
 import { formatDuration, formatNumber, interruptedHeadline, plural, visible } from "../format.ts";
 
-/** The report of `harness explore`: each defect with the steps that it takes, and what the lock stands. */
+/** The report of `harness explore`: each defect with its steps, and the faults that the lock tolerates. */
 export function exploreDocument(result: ExploreResult): ReportDocument {
   const { lock, ttlMs, durationMs, defects, margins } = result;
   const worst = worstDefect(result);
@@ -39,11 +39,11 @@ export function exploreHeadline(result: ExploreResult): string {
   return `${causeOfDefect(result, worst).title}.${others}`;
 }
 
-/** The first defect that speaks against the lock. */
+/** The first defect that counts against the lock. */
 export const worstDefect = ({ defects }: ExploreResult): ExploredDefect | undefined =>
   defects.find(({ inherent }) => !inherent);
 
-/** How much was tried: without it, "nothing found" says nothing. */
+/** Says how much was tried. Without this, "nothing found" has no meaning. */
 function triedSentence({ tried }: ExploreResult): string {
   const { schedules, takeOverOrders, lastNewOrder } = tried;
   return (
@@ -61,7 +61,7 @@ export function causeOfDefect({ findings }: ExploreResult, defect: ExploredDefec
   return { ...cause!, steps: [...steps, foundSentence(defect)], replay, ...(inherent ? {} : { test }) };
 }
 
-/** How sure it is, and how hard to find. */
+/** Says how many faults the defect needs, and how long the search took. */
 function foundSentence({ steps, faultsBefore, foundAfter, foundAfterMs }: ExploredDefect): string {
   const needed =
     steps.length === 0

@@ -85,20 +85,20 @@ export function lockDocument(result: LockResult): ReportDocument {
   };
 }
 
-/** The worst cause stands with the verdict if it is the reason for it. The others have a section. */
+/** If the worst cause failed the run, it is shown beside the verdict. The other causes have a section. */
 export function causeBlocks(status: Status, causes: readonly ShownCause[]): { worst: Block[]; others: Section } {
-  const told = status === "failed" && causes[0]?.inherent === false ? 1 : 0;
+  const withVerdict = status === "failed" && causes[0]?.inherent === false ? 1 : 0;
   return {
-    worst: told > 0 ? [{ causes: causes.slice(0, told) }] : [],
+    worst: withVerdict > 0 ? [{ causes: causes.slice(0, withVerdict) }] : [],
     others: {
       id: "findings",
-      title: told > 0 ? "What else happened" : "What happened",
-      blocks: [{ causes: causes.slice(told) }],
+      title: withVerdict > 0 ? "What else happened" : "What happened",
+      blocks: [{ causes: causes.slice(withVerdict) }],
     },
   };
 }
 
-/** The terminal has no room for it. */
+/** The advice is only on the page and in Markdown, because the terminal has no room for it. */
 function advice(result: LockResult): Block[] {
   const list = adviceSentences(result).map(({ topic, text }) => `${topic}: ${text}`);
   return [
@@ -229,11 +229,11 @@ export function faultDetails(faults: readonly FaultRecord[]): Block[] {
 
 interface Measure {
   label: string;
-  /** What the label means, for those who ask. */
+  /** An explanation of the label. */
   hint?: string;
   /** True: part of the row above. */
   part?: boolean;
-  /** True: what the run is about. */
+  /** True: the central figure of the run, shown in bold. */
   key?: boolean;
   /** True: one of the few figures that a reader wants first. */
   main?: boolean;
@@ -268,7 +268,7 @@ function tableOf(arms: readonly ArmResult[], all: readonly Measure[], withArticl
     ],
     align: `l${"r".repeat(arms.length + 1)}`,
     rows: rows.map(({ label, hint, part, key, cell, article: quoted = "" }) => [
-      // A part of the row above stands further to the right.
+      // Indent a row that is a part of the row above.
       { text: part ? `\u00a0\u00a0${label}` : label, small: hint, tone: key ? "strong" : "plain" },
       ...arms.map(cell),
       ...(withArticle ? [{ text: quoted, tone: "quiet" as const }] : []),
@@ -396,7 +396,7 @@ const outsideFaults: Measure[] = [
   },
 ];
 
-/** What becomes of those who ask for a key that is held, and what a hold costs its servers. */
+/** How long workers wait for a held key, and how many commands a hold costs. */
 const contention: Measure[] = [
   {
     label: "Waited for the lock, P50 / max",

@@ -117,7 +117,7 @@ const summaries = (what: string, all: readonly { name: string; summary: string }
 
 const maxCells = 1_000;
 
-/** Scenarios down, locks across. A phone has room for one lock at a time: there each lock opens a list of its own. */
+/** A grid with a row for each scenario and a column for each lock. On a phone, each lock has a list instead. */
 function matrixGrid(result: MatrixResult, locks: readonly Lock[]): Markup {
   const head = html`<tr><th scope="col">Scenario</th>${locks.map(({ name: lock }) => html`<th scope="col"><span>${name(lock, 40)}</span></th>`)}</tr>`;
   const groups = [...scenariosByCause(result, locks)].map(
@@ -139,7 +139,7 @@ function gridRow(result: MatrixResult, locks: readonly Lock[], scenario: Scenari
   return html`<tr${verdicts.size < 2 && html` class="alike"`}><th scope="row">${name(scenario.name)}</th>${cells.map((cell) => html`<td>${cell && mark(result, cell)}</td>`)}</tr>`;
 }
 
-/** What broke in a scenario, for most locks, in plain words; those in which nothing broke stand last. */
+/** Groups the scenarios by their most frequent cause. Scenarios without a finding come last. */
 function scenariosByCause(result: MatrixResult, locks: readonly Lock[]): Map<string, Scenario[]> {
   const groups = new Map<string, Scenario[]>();
   for (const scenario of result.scenarios) {
@@ -158,7 +158,7 @@ function scenariosByCause(result: MatrixResult, locks: readonly Lock[]): Map<str
 
 const nothingBroke = "No finding";
 
-/** A sign of one size for every verdict; it opens the evidence, where there is any. */
+/** The sign of a cell's verdict. It links to the evidence, if there is any. */
 function mark(result: MatrixResult, cell: MatrixCell): Markup {
   const { sign, word } = verdictWords[cell.verdict];
   const content = html`<span aria-hidden="true">${sign}</span><span class="sr">${name(cell.lock)} in ${name(cell.scenario)}: ${word} ${cellDetail(cell)}</span>`;
@@ -183,7 +183,7 @@ function opens(cell: MatrixCell): boolean {
   return cell.evidence.length > 0 || isBad(cell) || cell.verdict === "unknown";
 }
 
-/** Opened from the grid, a cell's evidence stands at the side of the window. */
+/** The evidence of the cells. A link in the grid opens it in a side panel. */
 function cellEvidence(result: MatrixResult): Markup {
   const shown = result.cells.flatMap((cell, index) => (opens(cell) && index < maxCells ? [{ cell, index }] : []));
   if (shown.length === 0) return html``;

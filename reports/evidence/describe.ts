@@ -15,7 +15,7 @@ interface DescribedEvent {
 }
 
 interface DescribedEvidence {
-  /** What every event that names it has in common: round, job, key. */
+  /** The round, job and key, if all events agree on them. */
   common: string[];
   events: DescribedEvent[];
 }
@@ -43,7 +43,8 @@ export function describeEvidence(evidence: readonly Evidence[]): DescribedEviden
 }
 
 /**
- * False: Redis never saw this token. A lock that runs a function does not tell its own, and a reader would look for the one in the history in vain.
+ * False if the commands in the evidence do not contain this token. A lock that runs a function hides its real token.
+ * The history then has a substitute, which would only confuse the reader.
  */
 function isTokenOfRedis({ token = "" }: Evidence, evidence: readonly Evidence[]): boolean {
   const words = evidence.flatMap(({ detail }) => [detail?.args ?? [], detail?.scriptArgs ?? []].flat()).map(String);
@@ -168,7 +169,7 @@ function describeTrace(detail: TraceDetail | undefined): string {
   }
 }
 
-/** All keys of a run begin with its name, which tells a reader nothing: `holdfast:lock-20260131T120005Z-k3xq9a:`. */
+/** Removes the prefix that all keys of a run share: `holdfast:lock-20260131T120005Z-k3xq9a:`. */
 const withoutRun = (text: string): string => text.replace(/holdfast:[\w-]+:/g, "");
 
 function byPhase(event: Evidence, invoke: string, ok: string, fail: string, info: string): string {

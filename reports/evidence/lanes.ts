@@ -7,11 +7,11 @@ export interface Span {
   toMs: number;
 }
 
-export interface Hold extends Span {
+export interface LaneHold extends Span {
   key: string | undefined;
   /** Until when the library had promised the lock, ms; absent where it promised nothing. */
   claimEndsMs: number | undefined;
-  /** True: nothing says when it ended. `toMs` is then the last moment that it can have lasted to, or the excerpt's end. */
+  /** True: the end of the hold is not known. `toMs` is then its latest possible end, or the end of the excerpt. */
   open: boolean;
 }
 
@@ -20,21 +20,21 @@ export interface LaneMark {
   kind: "grant" | "refused" | "effect" | "release" | "lost" | "ack" | "other";
   /** Number of the event in the excerpt, from 1. */
   number: number;
-  /** The Redis command that it is: `DEL`. */
+  /** The Redis command of the event: `DEL`. */
   command: string | undefined;
 }
 
 export interface Lane {
   worker: number;
   execution: string | undefined;
-  holds: Hold[];
+  holds: LaneHold[];
   marks: LaneMark[];
 }
 
 export interface FaultSpan extends Span {
   name: string;
   target: string;
-  /** Worker that it hits; absent: it hits everyone. */
+  /** The worker that the fault hits. Undefined: it hits all workers. */
   worker: number | undefined;
 }
 
@@ -65,7 +65,7 @@ export function laneDiagram(evidence: readonly Evidence[]): LaneDiagram {
   return { startMs: 0, endMs, lanes: all, faults: faultSpans(evidence, ms, endMs), overlaps: overlapsOf(all) };
 }
 
-/** What a process did outside any execution belongs to the first execution of its worker, if the excerpt has one. */
+/** Moves events without an execution into the first execution of their worker, if the excerpt has one. */
 function withoutStrays(lanes: readonly Lane[]): Lane[] {
   return lanes.filter((lane) => {
     const home = lanes.find((other) => other !== lane && other.worker === lane.worker && other.execution !== undefined);
@@ -104,13 +104,13 @@ function addToLane(lane: Lane, event: Evidence, atMs: number, number: number): v
   lane.marks.push({ atMs, number, kind: markKind(event, granted), command });
 }
 
-/** Is a hold over at this event, at the latest? */
+/** Whether a hold has ended by the time of this event. */
 function isOver({ op, outcome }: Evidence): boolean {
   if (op === "worker") return outcome !== undefined && /crash|exit|kill/.test(outcome);
   return op === "release" || op === "lost";
 }
 
-/** A death is seen later than it happens, and the answer to a release comes after its call. */
+/** Whether the event has the exact end of a hold. The death of a worker and the reply to a release are seen later. */
 const showsTheEnd = ({ op, phase }: Evidence): boolean => op === "lost" || (op === "release" && phase === "invoke");
 
 function claimEnd({ atNs, promiseEndsAtNs, validUntilMs, wallMs }: Evidence, atMs: number): number | undefined {
@@ -196,7 +196,7 @@ export function faultsNear(
   return cellFaultsNear(faults, { evidence });
 }
 
-/** The same of a cell of a matrix, whose faults stand beside its evidence. */
+/** The faults that overlap the evidence, in ms since its first event. */
 export function cellFaultsNear(faults: readonly CellFault[], { evidence }: Pick<Excerpt, "evidence">): FaultSpan[] {
   const [first] = evidence;
   if (first === undefined) return [];

@@ -14,9 +14,9 @@ interface Verdict extends SpokenVerdict {
   status: Status;
   /** One line on what was run. */
   setting: string;
-  /** Whom it is about, beside the word: the two sides of a comparison. */
+  /** Shown beside the status: the two sides of a comparison. */
   about?: string | undefined;
-  /** The worst of what happened, drawn. */
+  /** A drawing of the worst finding. */
   picture?: Fragment;
   /** The command that does it again; absent on a page of several results. */
   replay?: string;
@@ -32,7 +32,7 @@ export function verdictBanner(verdict: Verdict): Markup {
   return html`<div class="verdict is-${word === undefined ? status : "neutral"}">${say}${shown}<div class="verdict-do">${help}${again}<p class="small quiet">${setting}</p></div></div>`;
 }
 
-/** A command stands between backticks, as in the terminal. */
+/** Shows text between backticks as code. */
 const withCode = (text: string): Fragment =>
   text.split("`").map((part, index) => (index % 2 === 1 ? html`<code>${part}</code>` : part));
 
@@ -45,7 +45,7 @@ const wholeWords = (text: string): Fragment =>
 const sign = (shape: Markup) =>
   html`<svg viewBox="0 0 20 20" aria-hidden="true" fill="none" stroke="currentColor" stroke-width="2.2" stroke-linecap="round" stroke-linejoin="round">${shape}</svg>`;
 
-/** A shape for each status: it must not be known by its colour alone. */
+/** An icon for each status, so that colour is not the only signal. */
 const signs: Record<Status, Markup> = {
   passed: sign(html`<circle cx="10" cy="10" r="8.5"/><path d="M6 10.4l2.8 2.8L14.2 7.4"/>`),
   failed: sign(html`<path d="M6.3 1.5h7.4l4.8 4.8v7.4l-4.8 4.8H6.3l-4.8-4.8V6.3z"/><path d="M7 7l6 6M13 7l-6 6"/>`),
@@ -74,16 +74,16 @@ function card(cause: ShownCause, place: string, open: boolean): Markup {
 }
 
 /**
- * How a cause looked: the workers side by side, the events in order, and which checks saw it.
- * @param told what the reader knows already
+ * The evidence of a cause: the timeline, the events in order, and the checks that found it.
+ * @param alreadySaid the text that the reader has seen; it is not repeated
  */
-export function causePicture(cause: ShownCause, open: boolean, told: string): Markup {
+export function causePicture(cause: ShownCause, open: boolean, alreadySaid: string): Markup {
   const { findings, steps = [], replay, test } = cause;
   const [{ message }] = findings;
   const tags = findings.map((found) =>
     tag(found, html`${name(tagOf(found))}${found.count > 1 && html` <small>${formatNumber(found.count)} ×</small>`}`),
   );
-  return html`${!says(told, message) && html`<p class="case">${capital(message)}</p>`}${sentences(steps)}${proof(cause, open)}<ul class="tags" aria-label="Seen by these checks">${tags}</ul>${replay !== undefined && command(replay)}${test !== undefined && html`<p class="small">A test that fails until this is mended: <a href="${test}">${test}</a></p>`}`;
+  return html`${!says(alreadySaid, message) && html`<p class="case">${capital(message)}</p>`}${sentences(steps)}${proof(cause, open)}<ul class="tags" aria-label="Seen by these checks">${tags}</ul>${replay !== undefined && command(replay)}${test !== undefined && html`<p class="small">A test that fails until this is mended: <a href="${test}">${test}</a></p>`}`;
 }
 
 function proof({ title, findings, faults, example }: ShownCause, open: boolean): Markup {
@@ -133,7 +133,7 @@ export function disclosure(summary: Fragment, content: Fragment, open = false): 
   return html`<details${open && html` open`}><summary>${summary}</summary>${content}</details>`;
 }
 
-/** Several contents in one place, of which the reader chooses one; on paper all of them. At most six. */
+/** Tabs, at most six. In print, all contents are shown. */
 export function choice(id: string, all: readonly { title: string; content: Fragment }[]): Markup {
   const options = all.map(
     ({ title }, index) =>
@@ -158,7 +158,7 @@ export function facts(entries: readonly (readonly [string, Fragment])[]): Markup
 
 type Run = Pick<AnyResult, "argv" | "tool" | "environment" | "config">;
 
-/** On which machine it ran, and with which configuration: the end of every report. */
+/** The machine and the configuration of the run, at the end of every report. */
 export function runFacts(
   { argv, tool, environment, config }: Run,
   more: readonly (readonly [string, Fragment])[] = [],

@@ -42,13 +42,13 @@ export function numeric(data: string | null): Markup {
   return new Markup(data ?? "");
 }
 
-/** A label in a drawing, where there is room for so many characters and no more. */
+/** Cuts a label of a drawing to `most` characters. */
 export function clip(text: string, most: number): string {
   const shown = visible(text.slice(0, most * 2), most * 2);
   return shown.length > most ? `${shown.slice(0, Math.max(1, most - 1))}…` : shown;
 }
 
-/** A name within running text: shorter than a sentence may be. */
+/** A name from outside, made visible and cut to a short length. */
 export function name(text: string, limit = 60): string {
   return visible(text, limit);
 }

@@ -26,9 +26,9 @@ import { base, components, tokens } from "./style.ts";
 function renderDocument(result: AnyResult, { kind, about, setting, evidence, sections }: ReportDocument): string {
   const { status, replay, startedAt } = result;
   const verdict = spokenVerdict(result);
-  const told = [verdict.headline, verdict.reason].join(" ");
-  const shown = html`${evidence.map((block, index) => renderBlock(block, `evidence-${index}`, "The evidence", told))}`;
-  // How to read the drawings stands beside the first of them.
+  const verdictText = [verdict.headline, verdict.reason].join(" ");
+  const shown = html`${evidence.map((block, index) => renderBlock(block, `evidence-${index}`, "The evidence", verdictText))}`;
+  // The legend is shown with the first drawing.
   const legend = timelineLegend(shown);
   const banner = verdictBanner({
     ...verdict,
@@ -59,20 +59,20 @@ function renderSection({ id, title, lead, blocks }: Section, withLegend: boolean
 }
 
 /**
- * @param id what the anchors within the block begin with
- * @param title for those who hear the page
- * @param told what the verdict says, if the block stands beside it
+ * @param id the prefix of the anchors in the block
+ * @param title the label for screen readers
+ * @param verdictText the text of the verdict, if the block is shown beside it
  */
-function renderBlock(block: Block, id: string, title: string, told?: string): Markup {
+function renderBlock(block: Block, id: string, title: string, verdictText?: string): Markup {
   if (typeof block === "string") return html`<p>${unbroken(block)}</p>`;
   if ("list" in block) return sentences(block.list);
   if ("table" in block) return renderTable(title, block.table);
   if ("code" in block) return command(block.code);
   if ("picture" in block) return block.picture();
   if ("causes" in block)
-    return told === undefined
+    return verdictText === undefined
       ? causeCards(block.causes, id)
-      : html`${block.causes.map((cause) => causePicture(cause, false, told))}`;
+      : html`${block.causes.map((cause) => causePicture(cause, false, verdictText))}`;
   const { details, blocks } = block;
   return disclosure(details, html`${blocks.map((one, index) => renderBlock(one, `${id}-${index}`, details))}`);
 }
@@ -106,7 +106,7 @@ export interface PageSection {
 }
 
 interface Page {
-  /** Of the document: what a browser's tab shows. */
+  /** The title that the browser's tab shows. */
   title: string;
   /** Beside the product's name: "lock report". */
   kind: string;
@@ -141,7 +141,7 @@ function styleFor(page: string): string {
 
 const mark = html`<svg viewBox="0 0 20 20" aria-hidden="true"><path d="M3 17V7a4 4 0 0 1 8 0v6a3 3 0 0 0 6 0V3" fill="none" stroke="currentColor" stroke-width="2.6" stroke-linecap="round"/></svg>`;
 
-/** One self-contained document: nothing is loaded, and the policy in its head forbids that anything could be. */
+/** One self-contained document. Its content security policy forbids loading anything. */
 function renderPage(page: Page): string {
   const sections = page.sections.filter(({ content }) => render(content) !== "");
   const body = html`<a class="skip" href="#verdict">To the verdict</a>
@@ -193,7 +193,7 @@ export const htmlReporter: BuiltInReporter = {
 
 const pageOf = (result: AnyResult): string => renderDocument(result, documentOf(result));
 
-/** Several reports as one file: the verdict of all, and every report whole, to be opened below. */
+/** Several reports in one file: a common verdict, and below it each report, folded. */
 export function renderBundleHtml(results: readonly AnyResult[]): string {
   const [first] = results;
   const status = gravest(results.map((result) => result.status));
@@ -256,8 +256,8 @@ function row(result: AnyResult, index: number, openFailed: boolean): Markup {
 }
 
 /**
- * The contents of a page, its names made its own, so that several can stand in one document. What came from outside is escaped in a page, quotes
- * included, so that these patterns meet markup alone.
+ * The main content of a page, with a prefix on its ids, so that several pages fit into one document. The patterns match
+ * only markup, because text from outside is escaped, including its quotes.
  */
 function within(page: string, prefix: string): Markup {
   const main = /<main class="wrap">(.*)<\/main>/s.exec(page)?.[1] ?? "";

@@ -11,7 +11,7 @@ export function scriptFor(page: string): string {
   return `(function(){"use strict";\n${text.replace(/^ *(\/\/.*)?\n?/gm, "")}})();`;
 }
 
-/** The other theme. */
+/** Shared helpers, and the button that switches the theme. */
 const common = `
 var root=document.documentElement;
 root.classList.add("js");
@@ -58,7 +58,7 @@ function readout(figure){
   });
 }`;
 
-/** A timeline that zooms, goes by keys from event to event, and tells of each. */
+/** Zoom, keyboard navigation and tooltips for a timeline. */
 const timeline = `
 // A timeline gives every place as a part of its width. Zooming shows the parts from "from" to "to" over the whole of it.
 function timeline(box){
@@ -178,7 +178,7 @@ function timeline(box){
   draw();
 }`;
 
-/** The steps of a counterexample, that go by keys. */
+/** Keyboard navigation through the steps of a counterexample. */
 const steps = `
 // The steps of an example light up together in the drawing and in the text; arrow keys go from one to the next.
 function steps(box){
@@ -200,7 +200,7 @@ function steps(box){
   });
 }`;
 
-/** Evidence that enters the page when it is opened, and printing with all of it open. */
+/** Adds folded evidence to the page when it is opened, and opens everything for printing. */
 const evidence = `
 wake(document);
 // Without JavaScript, the contents of a noscript element are part of the page. With JavaScript, they are a text until

@@ -39,7 +39,7 @@ export function compareHeadline(result: CompareResult, withWord = true): string 
       if (looksWorse(result).length > 0)
         return `${withWord ? "Inconclusive: " : ""}${inBrief(looksWorse(result))}; ${result.paired ? "this looks worse, but it is not certain" : "but the rounds of both sides did not run in turns, so the machine may be the cause"}.`;
       if (nothingCompared(result)) return "Nothing was compared.";
-      return begin("Inconclusive", `${failuresNow(result)}, and ${untold(result)}.`, withWord);
+      return begin("Inconclusive", `${failuresNow(result)}, and ${unclearMetrics(result)}.`, withWord);
   }
 }
 
@@ -56,12 +56,12 @@ function begin(word: string, sentence: string, withWord: boolean): string {
   return withWord ? `${word}: ${sentence}` : capital(sentence);
 }
 
-/** Interrupted before both sides had played a round: neither figures nor the absence of violations say anything. */
+/** Whether the run was interrupted before both sides had played a round. */
 function nothingCompared({ status, rounds, metrics, correctness }: CompareResult): boolean {
   return status === "interrupted" && rounds.base + rounds.head + metrics.length + correctness.length === 0;
 }
 
-function untold({ metrics }: CompareResult): string {
+function unclearMetrics({ metrics }: CompareResult): string {
   const gated = metrics.filter((metric) => metric.gated);
   if (gated.length === 0) return "there was no metric to judge";
   const open = gated.filter(({ verdict }) => verdict === "inconclusive");
@@ -75,7 +75,7 @@ function failuresNow({ correctness }: CompareResult): string {
   return mended === 0 ? "no new failure" : `${plural(mended, "failure")} of the base did not occur again`;
 }
 
-/** How far the noisiest metric reaches when nothing changed. */
+/** Reports the noisiest metric of a calibration. */
 function calibrationHeadline({ calibration = [] }: CompareResult): string {
   const worst = calibration.toSorted((a, b) => b.noise - a.noise)[0];
   if (worst === undefined) return "too few rounds to tell the noise of this machine.";
@@ -110,8 +110,8 @@ export function compareSetting(result: CompareResult): string {
 }
 
 /**
- * The two sides as people know them: branch and commit where these differ, with a label that says more than they do. Two
- * configurations of one commit have only their labels.
+ * The names of the two sides. If the commits differ, a name is the branch (or the label) and the commit. Otherwise it
+ * is the label.
  */
 export function sideNames({ base, head }: Pick<CompareResult, "base" | "head">): [string, string] {
   const differ = commitOf(base) !== commitOf(head);
@@ -142,7 +142,7 @@ interface ChangeRow {
   values: string;
   /** The change with its 95 % interval; empty for failures. */
   change: string;
-  /** From which change on it fails the comparison; empty where nothing does. */
+  /** The threshold beyond which the comparison fails. Empty if there is none. */
   limit: string;
 }
 
@@ -179,14 +179,14 @@ export function changeRows(result: CompareResult): ChangeRow[] {
   return [...failures, ...metrics].sort((a, b) => order.indexOf(a.word) - order.indexOf(b.word) || size(b) - size(a));
 }
 
-/** The change is that within the pairs. The medians of all rounds can differ in the other direction, and then they only confuse. */
+/** Whether the medians of all rounds change in the opposite direction to the paired effect. They would then confuse. */
 const isContrary = ({ base, head, effect }: ComparedMetric): boolean =>
   base !== null && head !== null && effect !== null && (head - base) * effect < 0;
 
-/** Nobody waits longer for a comparison. */
+/** A longer comparison is not suggested. */
 const LONGEST_MS = 6 * 3_600_000;
 
-/** What it would take to settle what is unclear: the interval shrinks with the root of the number of pairs. */
+/** Estimates how many pairs would give a clear result. The interval shrinks with the square root of their number. */
 export function settleSentence({ metrics, rounds, paired, durationMs }: CompareResult): string | undefined {
   const open = metrics.filter(
     ({ gated, verdict, lo, hi }) => gated && verdict === "inconclusive" && lo !== null && hi !== null,
@@ -220,7 +220,7 @@ function stayed(judged: number): string {
     : `the ${judged} metrics that were judged stayed within their thresholds`;
 }
 
-/** The word for the verdict where the status would say too much: an inconclusive comparison passes, and shows nothing. */
+/** Replaces "passed" where it would mislead: an inconclusive comparison passes, but proves nothing. */
 export function verdictWord(result: CompareResult): string | undefined {
   if (result.calibration !== undefined) return "calibrated";
   return result.status === "passed" && result.verdict === "inconclusive" ? "inconclusive" : undefined;
@@ -239,7 +239,7 @@ function inBrief(metrics: readonly ComparedMetric[]): string {
   return `${sole ? `${visible(owner, 80)}, ` : ""}${enumerate(shorten(list))}`;
 }
 
-/** The names of metrics without the lock or data type that they are all of: "acquire P50". */
+/** The names of the metrics, without the lock or data type if all share it: "acquire P50". */
 export function shortNames(metrics: readonly ComparedMetric[]): string[] {
   const owners = new Set(metrics.map(({ name }) => ownerOf(name)));
   const [owner = ""] = owners;

@@ -10,7 +10,7 @@ import { enumerate, formatDuration, formatNumber, interruptedHeadline, plural, v
 
 type CrdtVerdict = "held" | "broke" | "killed" | "survived";
 
-/** What came of one data type; of one that is broken on purpose, whether that was seen. */
+/** The verdict of a data type. A mutant is `killed` if the oracles found its mistake. */
 export function crdtVerdict({ failures, failed, mutant }: ConvergeCrdt): CrdtVerdict {
   if (mutant !== undefined) return mutant.killed ? "killed" : "survived";
   return failures.length > 0 || Object.keys(failed).length > 0 ? "broke" : "held";
@@ -51,10 +51,10 @@ export function convergeHeadline(result: ConvergeResult): string {
   return sentences.join(" ") || "Nothing ran.";
 }
 
-/** What an oracle found, in plain words; of one that a user brought along, its name. */
+/** The title of an oracle. For a user's oracle, this is its name. */
 export const oracleTitle = (oracle: string): string => textOfOracle(oracle)?.title ?? visible(oracle, 60);
 
-/** The example that shows best what is wrong: of the failure that was seen most often. */
+/** The shortest counterexample of the most frequent failure. */
 export function worstExample(result: ConvergeResult): Example | undefined {
   const crdt = result.crdts.find((one) => one.mutant === undefined && crdtVerdict(one) === "broke");
   const [oracle] = (crdt && oracleCounts(crdt)[0]) ?? [];
@@ -64,7 +64,7 @@ export function worstExample(result: ConvergeResult): Example | undefined {
   return crdt && failure && { crdt, failure };
 }
 
-/** Who the names in an example are, and what happened. */
+/** Introduces the replicas of a counterexample, and says what happened. */
 export function explainExample(example: Example): string {
   const { failure } = example;
   return failure.steps.length === 0
@@ -88,7 +88,7 @@ export function exampleSentence({
   const step = steps[failedAt];
   if (steps.length === 0) return `Expected: ${visible(expected, 200)}. Shown: ${visible(actual, 200)}.`;
   if (step === undefined) {
-    // The laws of a merge are tried before the last exchange, and so are versions.
+    // The merge laws and the versions are checked before the final exchange.
     const when = steps.some(({ kind }) => kind === "exchange")
       ? "all replicas had exchanged everything"
       : "the last step";
@@ -152,8 +152,8 @@ const patternOf = ({ kind, region, text }: ConvergeStep): string | undefined =>
 export const valueText = (value: string | undefined): string => (value === undefined ? "nothing" : visible(value, 80));
 
 /**
- * How many schedules failed by which oracle, the most frequent first. If the type does not repeat itself, that stands
- * before everything else, because the rest may follow from it.
+ * How many schedules each oracle failed, the most frequent first. NOT-REPEATABLE always comes first, because it may
+ * cause the other failures.
  */
 function oracleCounts({ failed, failures }: ConvergeCrdt): [string, number][] {
   const isLast = (oracle: string) => Number(oracle !== NOT_REPEATABLE);
@@ -178,7 +178,7 @@ export interface Example {
   failure: ConvergeFailure;
 }
 
-/** The counterexamples worth seeing first, of every data type the first of each oracle, and the others. */
+/** Splits the counterexamples into the first of each data type and oracle, and all others. */
 export function counterexamplesOf(crdts: readonly ConvergeCrdt[]): { first: Example[]; others: Example[] } {
   const all = crdts.flatMap((crdt) => crdt.failures.map((failure) => ({ crdt, failure })));
   const isFirst = ({ crdt, failure }: Example) =>
@@ -190,12 +190,12 @@ export function counterexamplesOf(crdts: readonly ConvergeCrdt[]): { first: Exam
 export function convergeSetting(result: ConvergeResult): string {
   if (result.crdts.length === 0) return `${visible(result.mode, 40)}, seed ${result.seed}; no data type has run.`;
   const regions = [...new Set(result.crdts.map(({ regions }) => regions))].join(" or ");
-  // Where none is asked for, each random schedule has another number.
+  // Without --regions, the number of regions varies between random schedules.
   const most = result.config.regions === undefined && result.mode === "fuzz" ? "up to " : "";
   return `${visible(result.mode, 40)}, ${plural(result.crdts.length, "data type")}, ${most}${regions} regions, ${whoRan(result)}, seed ${result.seed}, ${formatDuration(result.durationMs)} in all.`;
 }
 
-/** Threads of one process; agents or shards, which had threads of their own, where there were several. */
+/** The number of threads, or of shards and agents if the run was distributed. */
 export function whoRan({ shards, threads }: Pick<ConvergeResult, "shards" | "threads">): string {
   if (shards === undefined) return plural(threads, "thread");
   const parts = plural(shards.length, "shard");
@@ -203,7 +203,7 @@ export function whoRan({ shards, threads }: Pick<ConvergeResult, "shards" | "thr
   return byAgents ? `${parts} on ${plural(new Set(shards.map(({ id }) => id)).size, "agent")}` : `merged from ${parts}`;
 }
 
-/** How a counterexample came to its size. */
+/** Says how far a counterexample was shrunk. */
 export function shrunkText({ eventsBefore, eventsAfter, shrinkingCutShort }: ConvergeFailure): string {
   const events = plural(eventsBefore, "event");
   if (shrinkingCutShort !== true) return `${events} shrunk to ${formatNumber(eventsAfter)}`;
@@ -211,7 +211,7 @@ export function shrunkText({ eventsBefore, eventsAfter, shrinkingCutShort }: Con
   return `${events} shrunk to ${formatNumber(eventsAfter)}, where shrinking was cut short`;
 }
 
-/** A pass means something only with coverage: what never happened, in one sentence for data types with the same gaps. */
+/** Names the situations that never occurred. Data types with the same gaps share one sentence. */
 export function neverMet(result: ConvergeResult): string[] {
   const gaps = new Map<string, string[]>();
   for (const { name, sometimes, mutant } of result.crdts) {
@@ -345,7 +345,7 @@ function readValue(text: string, path: readonly string[], entries: Map<string, s
   return rest.slice(1);
 }
 
-/** Up to the comma or the brace that ends it; what stands within quotes and brackets belongs to it. */
+/** The text up to the next comma or closing bracket, skipping quoted and bracketed parts. */
 function leafOf(text: string): string {
   let depth = 0;
   for (let index = 0; index < text.length; index += 1) {

@@ -42,7 +42,7 @@ function isIncident({ config }: LockResult): boolean {
   return config.preset === "incident";
 }
 
-/** What happened to whom, of the worst cause; how many locks failed where there are several. */
+/** The headline of a failed run: the worst cause, and how many locks failed if there are several. */
 function failure(result: LockResult): string {
   const causes = failuresOf(result);
   const [worst] = causes;
@@ -70,7 +70,7 @@ function failure(result: LockResult): string {
 
 const failuresOf = ({ findings }: LockResult): Cause[] => causesOf(findings).filter(({ inherent }) => !inherent);
 
-/** Why the worst thing happened, and what helps, with the lease and the job times of this run where they are the reason. */
+/** Explains the worst cause and its fix. If the lease was too short, the text has the lease and the job times. */
 export function explainFailure(result: LockResult): { why: string; fix: string | undefined } | undefined {
   const [worst] = failuresOf(result);
   if (worst === undefined) return undefined;
@@ -105,7 +105,7 @@ export function exploredSentences({ explored = [], trials = [] }: LockResult): s
   });
 }
 
-/** What no lock without fencing tokens can prevent, for those that a trial with a short lease has not broken. */
+/** Warns of the limit of locks that passed the short-lease trial without fencing tokens. */
 export function limitSentences({ status, trials = [], plan }: LockResult): string[] {
   const limited = trials.filter(({ scenario, fenced }) => scenario === "short-lease" && !fenced);
   if (status !== "passed" || limited.length === 0) return [];
@@ -124,7 +124,7 @@ const trialNames: Readonly<Record<string, (lease: string) => string>> = {
   "slow-network": (lease) => `Renewal of a lease of ${lease}`,
 };
 
-/** What the locks went through beside the comparison, a line for each trial, and for each lock that was tried in virtual time. */
+/** One line for each trial, and for each lock that was searched in virtual time. */
 export function trialSentences(result: LockResult): string[] {
   return [...realTrialSentences(result), ...(result.explored ?? []).map(exploredSentence)];
 }
@@ -136,7 +136,7 @@ function exploredSentence({ arm, schedules, mistakes, command }: ExploredLock): 
   return `Virtual time, ${visible(arm, 60)}: ${said}. For more: ${visible(command, 600)}`;
 }
 
-/** Did the run find on real processes, outside the trial of this defect, what the search had found in virtual time? */
+/** Whether a defect from virtual time was also found anywhere in the run on real processes. */
 function isSeenElsewhere({ findings }: LockResult, { arm, defect }: TrialResult): boolean {
   const isOverlap = defect?.tag.startsWith("exclusion") === true;
   return causesOf(findings).some(
@@ -216,7 +216,7 @@ function changed(jobs: number): string {
   return jobs > 0 ? `removed ${plural(jobs, "duplicate")}` : `added ${plural(-jobs, "duplicate")}`;
 }
 
-/** How far "none seen" reaches. The fault windows are the units that may be called independent. */
+/** The upper bounds of the duplicate rate. Fault windows count as independent samples, and jobs do not. */
 export function boundsSentences(result: LockResult): string[] {
   const locks = new Set(lockArms(result).map(({ name }) => name));
   return result.bounds.filter(({ arm }) => locks.has(arm)).map(boundsSentence);
@@ -346,7 +346,7 @@ function changedDefaultSentences(result: LockResult): string[] {
   });
 }
 
-/** How long the locks were without a server after faults that took one away, and until others granted again. */
+/** How long it took after a server fault until locks were granted again. */
 function recoverySentences({ arms, faults }: Pick<LockResult, "arms" | "faults">): { topic: string; text: string }[] {
   const locks = new Set(arms.filter(({ role }) => role === "lock").map(({ name: arm }) => arm));
   const groups = new Map<string, LockResult["faults"]>();
@@ -399,7 +399,7 @@ export function armTitle(arm: NamedArm): ArmTitle {
 /** With fewer jobs than this, a single job changes the result by more than one per cent. */
 const JOBS_FOR_PERCENT = 100;
 
-/** What the lock changed in jobs a minute, as a part of the control's. Undefined: a run that was short, or cut short, cannot tell. */
+/** The relative change of throughput against the control. Undefined if the run was too short or interrupted. */
 export function throughputChange(result: LockResult, arm: ArmResult): number | undefined {
   const control = mainControl(result);
   if (result.status === "interrupted" || arm.role !== "lock" || !control || control.throughputPerMin <= 0)

@@ -19,7 +19,7 @@ export function cellOf({ cells }: MatrixResult, lock: string, scenario: string):
   return cells.find((cell) => cell.lock === lock && cell.scenario === scenario);
 }
 
-/** The word for a verdict where "passed" would say too much: the run is complete, and not every lock was seen to hold. */
+/** Replaces "passed" where it would mislead: the run is complete, but not every lock was seen to hold. */
 export function matrixWord(result: MatrixResult): string | undefined {
   const open = result.cells.some(({ verdict }) => verdict !== "held" && verdict !== "not-applicable");
   return result.status === "passed" && (open || unjudgedLocks(result).length > 0) ? "finished" : undefined;
@@ -56,11 +56,11 @@ export function commonestCause(result: MatrixResult): Cause | undefined {
   return causes.toSorted((a, b) => times(b) - times(a))[0];
 }
 
-/** The locks that are broken on purpose: a cell of theirs that breaks is what must be seen, and is counted apart. */
+/** The locks that are broken on purpose. They are expected to break, so their cells are counted separately. */
 export const onPurposeOf = ({ locks }: Pick<MatrixResult, "locks">): ReadonlySet<string> =>
   new Set(locks.filter(({ brokenOnPurpose }) => brokenOnPurpose).map(({ name }) => name));
 
-/** How many cells of the locks that should hold came to which verdict: the one count that every report gives. */
+/** The number of cells with each verdict, without the locks that are broken on purpose. */
 function cellCounts(result: MatrixResult): Record<CellVerdict, number> {
   const onPurpose = onPurposeOf(result);
   const counts = { held: 0, broke: 0, hung: 0, unknown: 0, "not-applicable": 0 };
@@ -68,14 +68,14 @@ function cellCounts(result: MatrixResult): Record<CellVerdict, number> {
   return counts;
 }
 
-/** Of the locks that are broken on purpose and were judged, how many broke somewhere. */
+/** How many of the locks that are broken on purpose were judged, and how many broke. */
 function foundOut(result: MatrixResult): { found: number; judged: number } {
   const breaks = (is: (cell: MatrixCell) => boolean) =>
     [...onPurposeOf(result)].filter((lock) => result.cells.some((cell) => cell.lock === lock && is(cell))).length;
   return { found: breaks(isBad), judged: breaks(isJudged) };
 }
 
-/** Which lock to take, and how the others fared. */
+/** Says which locks held, and how often the others failed. Locks that are broken on purpose are left out. */
 function honestSentences(result: MatrixResult): string[] {
   const { cells, locks } = result;
   const onPurpose = onPurposeOf(result);
@@ -114,7 +114,7 @@ function honestSentences(result: MatrixResult): string[] {
 export const isBad = ({ verdict }: MatrixCell) => verdict === "broke" || verdict === "hung";
 export const isJudged = (cell: MatrixCell) => cell.verdict === "held" || isBad(cell);
 
-/** Locks that no cell says anything of. */
+/** The locks that have no verdict in any cell. */
 function unjudgedLocks({ cells, locks }: MatrixResult): { name: string }[] {
   return locks.filter(({ name }) => !cells.some((cell) => cell.lock === name && isJudged(cell)));
 }
@@ -135,9 +135,8 @@ function names(locks: readonly { name: string }[]): string {
 }
 
 /**
- * What a cell means for the status of the run, and so for its exit code: a matrix reports what it sees, and a cell that
- * broke fails it only under `--fail-on`; in a self-test it is the expectation that counts. `open`: it left the run without
- * a verdict.
+ * The effect of a cell on the status of the run. A broken cell `fails` the run only with `--fail-on`. In a self-test, a
+ * cell fails if its verdict is not the expected one. `open`: the cell leaves the run without a verdict.
  */
 export type CellWeight = "fails" | "open" | "counts not";
 

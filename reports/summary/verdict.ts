@@ -12,7 +12,7 @@ import { commonestCause, matrixSentences, matrixWord } from "./matrix.ts";
 
 /** The verdict as every report says it. */
 export interface SpokenVerdict {
-  /** Instead of the status, where that would say too much. */
+  /** Replaces the status where the status would mislead. */
   word: string | undefined;
   headline: string;
   /** Why; absent where the headline says it already. */
@@ -84,7 +84,7 @@ export function spokenVerdict(result: AnyResult): SpokenVerdict {
   }
 }
 
-/** For those who take the exit code for a verdict on the locks. */
+/** Readers might take exit code 0 to mean that all locks held. */
 const exitCodeSentence = "This does not fail the command. With `--fail-on`, it can.";
 
 /**

@@ -17,10 +17,7 @@ export const terminal: BuiltInReporter = {
   },
 };
 
-/**
- * What was run stands first, and the verdict with its evidence at the end: this is what the window of a terminal still shows when a run is
- * over.
- */
+/** The verdict and its evidence come last, so that they are still on the screen when the run is over. */
 function renderDocument(
   result: AnyResult,
   { setting, sections, evidence }: ReportDocument,
@@ -45,15 +42,16 @@ function renderSection({ title, lead, blocks }: Section, paint: Paint, width: nu
   return `${heading.join("\n")}\n${shown.join("\n\n")}`;
 }
 
-/** @param told what the verdict says, if the block stands beside it */
-function renderBlock(block: Block, paint: Paint, width: number, told?: string): string {
+/** @param verdictText the text of the verdict, if the block is shown beside it */
+function renderBlock(block: Block, paint: Paint, width: number, verdictText?: string): string {
   if (typeof block === "string") return paragraph(visible(block, 1500), width);
   if ("list" in block) return block.list.map((text) => paragraph(visible(text, 1500), width, "  ", "")).join("\n");
   if ("table" in block) return renderTable(block.table, paint, width);
-  // Only the worst is shown with its events. Those of the others are on the page.
-  if ("causes" in block) return renderCauses(block.causes, paint, width, { told, brief: told === undefined });
+  // Only the worst cause is shown with its events. The page has the events of all causes.
+  if ("causes" in block)
+    return renderCauses(block.causes, paint, width, { verdictText, brief: verdictText === undefined });
   if ("code" in block) return `  ${paint.link(visible(block.code, 2000))}`;
-  return "picture" in block && block.instead ? renderBlock(block.instead, paint, width, told) : "";
+  return "picture" in block && block.instead ? renderBlock(block.instead, paint, width, verdictText) : "";
 }
 
 /** The word, what happened, and why. */
@@ -66,7 +64,7 @@ function renderVerdict({ status }: AnyResult, { word, headline, reason }: Spoken
   ].join("\n");
 }
 
-/** What helps, how to do it again, and where more is to be seen, if there is a page. */
+/** The fix, the command that repeats the run, and the path of the page if there is one. */
 function renderEnding(
   { replay }: AnyResult,
   { fix }: SpokenVerdict,

@@ -100,7 +100,7 @@ export function renderTable({ head, align, rows }: Table, paint: Paint, width: n
     .join("\n\n");
 }
 
-/** The longest text gives way first. */
+/** Narrows the text columns until the table fits, the widest column first. */
 function shrinkTexts(widths: number[], align: string, width: number): void {
   const total = () => widths.reduce((sum, one) => sum + one + gap, -gap);
   while (total() > width) {
@@ -150,7 +150,7 @@ const maxCauses = 10;
 
 interface Shown {
   /** What the verdict says. It is not repeated. */
-  told?: string | undefined;
+  verdictText?: string | undefined;
   /** Without the events that prove it. */
   brief?: boolean;
 }
@@ -164,7 +164,7 @@ export function renderCauses(causes: readonly ShownCause[], paint: Paint, width:
   ].join("\n\n");
 }
 
-function renderCause(cause: ShownCause, paint: Paint, width: number, { told, brief = false }: Shown): string {
+function renderCause(cause: ShownCause, paint: Paint, width: number, { verdictText, brief = false }: Shown): string {
   const { arm, why, fix, inherent, findings, steps, example, replay, test } = cause;
   const [{ message }] = findings;
   const sign = inherent ? paint.quiet("•") : paint.tone("bad", "✗");
@@ -176,20 +176,20 @@ function renderCause(cause: ShownCause, paint: Paint, width: number, { told, bri
     `${sign} `,
   );
   const again = replay === undefined ? [] : [`  Again: ${paint.link(visible(replay, 1000))}`];
-  // Of other counterexamples the page has the steps, and what helps.
+  // A brief counterexample has no steps and no fix. The page has them.
   if (brief && example !== undefined) return [title, paragraph(visible(why, 1500), width, "  "), ...again].join("\n");
   const said = [
     ...(steps ?? []),
-    ...(told === undefined ? [`${why}${limit}`] : []),
-    ...(says(told ?? why, message) ? [] : [message]),
-    ...(told !== undefined || fix === undefined ? [] : [`Fix: ${fix}`]),
+    ...(verdictText === undefined ? [`${why}${limit}`] : []),
+    ...(says(verdictText ?? why, message) ? [] : [message]),
+    ...(verdictText !== undefined || fix === undefined ? [] : [`Fix: ${fix}`]),
     ...(test === undefined ? [] : [`A test that fails until this is mended: ${test}, beside the report.`]),
   ];
   return [
     title,
     ...said.map((sentence) => paragraph(visible(sentence, 1500), width, "  ")),
-    // Of several defects with their steps, only the first one has its events, too.
-    ...(brief ? [] : proofLines(cause, paint, width, told !== undefined)),
+    // If several defects have steps, only the first defect also shows its events.
+    ...(brief ? [] : proofLines(cause, paint, width, verdictText !== undefined)),
     paint.quiet(paragraph(`Seen by ${findings.map((found) => visible(tagOf(found))).join(", ")}`, width, "  ")),
     ...again,
   ].join("\n");

@@ -27,7 +27,7 @@ export function duplicateBars(result: LockResult): Markup {
 const maxRows = 60;
 const rowHeight = 40;
 
-/** The figures of one group that share a unit and a direction: the best first, each with how far its rounds reach. */
+/** Plots the benchmarks with the same unit and direction, the best first. Each has the range of its rounds. */
 export function benchmarkDots(benchmarks: readonly Benchmark[]): Markup {
   const [first] = benchmarks;
   const alike = benchmarks

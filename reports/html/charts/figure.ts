@@ -13,7 +13,7 @@ export interface Size {
 interface ChartTable {
   head: readonly string[];
   rows: readonly (readonly string[])[];
-  /** Of a timeline: the moment of each row, ms from its start. */
+  /** For a timeline: the time of each row, in ms from the start. */
   atMs?: readonly number[];
 }
 
@@ -27,14 +27,14 @@ export interface Figure {
   title: string;
   note?: string | undefined;
   legend?: readonly LegendEntry[];
-  /** Width of the drawing on a desk, px of its own coordinates. */
+  /** The width of the drawing on a desktop, in SVG units. */
   width?: number;
   draw(size: Size): Markup;
   /** The chart's numbers. */
   table?: ChartTable;
 }
 
-/** A chart drawn twice, for desk and phone, with its legend and with its numbers in a table. */
+/** A chart drawn twice, for desktop and phone, with its legend and a table of its numbers. */
 export function figure({ id, title, note, legend = [], width = 1040, draw, table }: Figure): Markup {
   return html`<figure${table === undefined ? "" : html` data-rows="${id}-numbers"`}><figcaption>${title}${note === undefined ? "" : html`<small>${note}</small>`}</figcaption>${legendList(legend)}
 <div class="wide">${draw({ width, compact: false })}</div><div class="narrow">${draw({ width: 343, compact: true })}</div>${
@@ -157,7 +157,7 @@ export function fillOf(style: FaultStyle): { className: string; fill: string } {
   return { className: `f-${colour}`, fill: `url(#p-${colour}-${shape})` };
 }
 
-/** What the drawings of a page refer to: the fills of fault windows, which differ in black and white as well, and the shapes of events. */
+/** The SVG definitions that a page uses: the shapes of events, and the fill patterns of fault windows. */
 export function definitionsFor(page: string): Markup {
   const fills = colours
     .flatMap((colour) => shapes.map((shape) => ({ colour, shape })))

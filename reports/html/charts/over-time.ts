@@ -15,7 +15,7 @@ import {
 } from "./figure.ts";
 import { type Place, placeOf } from "./timeline.ts";
 
-/** What the chart needs of a lock's arm, or of somebody's program. */
+/** What the chart needs of an arm, or of a user's program. */
 type Timed = Pick<ArmResult, "name" | "series" | "seriesStepMs" | "role" | "acquires"> & {
   jobs: Pick<JobCounts, "offered" | "duplicated">;
 };
@@ -71,10 +71,10 @@ export function runOverTime(arms: readonly TimedArm[], faults: readonly FaultRec
 
 interface RunTime {
   rounds: readonly number[];
-  /** From the start of a round's load until its last job was done, of the longest round. */
+  /** The length of the longest round, from the start of its load until its last job was done. */
   roundMs: number;
   place: Place;
-  /** The rounds stand one after the other. */
+  /** The time on the common axis, on which the rounds follow each other. */
   at(round: number, ms: number): number;
 }
 
@@ -96,7 +96,7 @@ interface Panel {
   bottom: number;
 }
 
-/** What moves when the drawing is zoomed, and what stays: names and values. */
+/** `moving` follows the zoom. `fixed` has the labels and the value axis. */
 interface Drawn {
   moving: Markup;
   fixed: Markup;
@@ -179,7 +179,7 @@ function dotsOf({ acquires }: Timed): { outcome: Outcome; points: readonly [numb
 const dot = (className: Outcome | "again"): Markup =>
   html`<svg viewBox="0 0 26 12" class="s1" aria-hidden="true"><path class="call ${className}" d="M13 ${className === "granted" ? "6v0" : "1v9"}"/></svg>`;
 
-/** A fault in force. One that lasts for the whole round is a strip, so that the others can be seen. */
+/** The window of a fault. A fault that lasts the whole round is a thin strip, so that it hides no other fault. */
 function drawWindow(fault: FaultRecord, time: RunTime, { top, bottom }: Panel): Markup {
   const { injectedAtMs, healedAtMs, round, look } = fault;
   if (injectedAtMs === null || !time.rounds.includes(round)) return html``;

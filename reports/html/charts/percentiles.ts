@@ -123,7 +123,7 @@ function fromHistogram(hdr: string, shares: readonly number[]): CurvePoint[] | u
   }
 }
 
-/** Of points of one height the first and the last are enough. */
+/** Keeps only the first and the last of consecutive points with the same value. */
 function withoutRepeats(curve: readonly CurvePoint[]): CurvePoint[] {
   return curve.filter(
     ({ ms }, index) =>

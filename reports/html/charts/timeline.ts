@@ -1,6 +1,13 @@
 import { scaleLinear } from "d3-scale";
 import type { Evidence } from "../../../harness/contracts/check.ts";
-import { type FaultSpan, type Hold, type Lane, type LaneMark, laneDiagram, type Span } from "../../evidence/lanes.ts";
+import {
+  type FaultSpan,
+  type Lane,
+  type LaneHold,
+  type LaneMark,
+  laneDiagram,
+  type Span,
+} from "../../evidence/lanes.ts";
 import { formatDuration } from "../../format.ts";
 import { clip, html, type Markup } from "../markup.ts";
 
@@ -11,15 +18,17 @@ const laneHeight = 56;
 const faultRowHeight = 16;
 
 /**
- * The workers of an excerpt, one below the other: who held the lock, who stood still and who wrote, and when. Places
- * are parts of the width, so that one drawing fits every window. The page's script zooms by changing them.
- * @param near faults of the same time, from what the run knows of them
+ * The workers of an excerpt, one below the other: who held the lock, who was paused and who wrote, and when. Positions
+ * are percentages of the width, so that one drawing fits every window. The page's script zooms by changing them.
+ * @param near the faults that the run recorded for the same time
  */
 export function eventTimeline(evidence: readonly Evidence[], label: string, near: readonly FaultSpan[] = []): Markup {
   const diagram = laneDiagram(evidence);
   // Where nobody asks for a lock or does a job, the list of events says more than a drawing.
-  const isTelling = diagram.lanes.some(({ marks }) => marks.some(({ kind, command }) => kind !== "other" || command));
-  if (!isTelling || diagram.endMs <= 0) return html``;
+  const isWorthDrawing = diagram.lanes.some(({ marks }) =>
+    marks.some(({ kind, command }) => kind !== "other" || command),
+  );
+  if (!isWorthDrawing || diagram.endMs <= 0) return html``;
   const lanes = diagram.lanes.slice(0, maxLanes);
   const left = diagram.lanes.length - lanes.length;
   // The run knows the whole fault. The evidence may hold only its end.
@@ -36,7 +45,7 @@ export function eventTimeline(evidence: readonly Evidence[], label: string, near
   return html`<figure class="timeline" data-end="${diagram.endMs}"><svg height="${bottom + 20}" role="img" aria-label="Timeline: ${label}">${drawn}</svg>${left > 0 && html`<p class="small quiet">${left} more executions are in the list below.</p>`}</figure>`;
 }
 
-/** Moments and lengths as parts of the width. A mark at the very edge would be cut. */
+/** Converts times and durations to percentages of the width. A margin keeps marks at the edge from being cut off. */
 export interface Place {
   endMs: number;
   at(ms: number): string;
@@ -70,7 +79,7 @@ function drawLane(lane: Lane, index: number, place: Place, y: number): Markup {
   return html`<g class="${colour}"><line class="lane" x1="0%" x2="100%" y1="${y}" y2="${y}"/>${lane.holds.map((hold) => drawHold(hold, place, y))}${marks}</g>`;
 }
 
-function drawHold({ fromMs, toMs, claimEndsMs, open }: Hold, place: Place, y: number): Markup {
+function drawHold({ fromMs, toMs, claimEndsMs, open }: LaneHold, place: Place, y: number): Markup {
   const inLease = Math.min(toMs, claimEndsMs ?? toMs);
   const lease = claimEndsMs === undefined ? "holds the lock" : `lease ${formatDuration(claimEndsMs - fromMs)}`;
   const leased = html`<rect class="hold${open && " open"}" x="${place.at(fromMs)}" y="${y - 8}" width="${place.length(fromMs, inLease)}" height="16"/>`;
@@ -80,7 +89,7 @@ function drawHold({ fromMs, toMs, claimEndsMs, open }: Hold, place: Place, y: nu
   return html`${named}<rect class="hold-past" x="${place.at(inLease)}" y="${y - 7.5}" width="${place.length(inLease, toMs)}" height="15"/>${within("still working, no lock", inLease, toMs, place, y, "on-past halo")}`;
 }
 
-/** What a bar means, where there is room for it on a phone too. */
+/** The label inside a bar, if it fits even on a phone. */
 function within(text: string, fromMs: number, toMs: number, place: Place, y: number, className: string): Markup | "" {
   const until = Math.min(toMs, place.endMs);
   const room = place.share(until) - place.share(fromMs);
@@ -104,10 +113,10 @@ const workerFaults: Readonly<Record<string, string>> = {
   "worker-terminate": "ended",
 };
 
-/** In its own lane a worker needs no name. Who sees the drawing first must not take the fault for an accident. */
+/** The label of a fault in a worker's lane. It says "by this test", so that nobody takes the fault for an accident. */
 const inLane = ({ name }: FaultSpan) => ({ name: `${workerFaults[name] ?? name} by this test`, target: "" });
 
-/** Written to the side that has room. */
+/** The label of a fault, on the side that has room. */
 function nameOf({ name, target, fromMs, toMs }: FaultSpan, place: Place, y: number, className: string): Markup {
   const atStart = place.share(fromMs) < 50;
   return html`<text class="${className}" x="${place.at(atStart ? fromMs : toMs)}" y="${y}" text-anchor="${atStart ? "start" : "end"}">${clip(`${name} ${target}`.trim(), 26)}</text>`;
@@ -142,7 +151,7 @@ const shapes: Readonly<Record<LaneMark["kind"], string>> = {
 /** The shapes of events, once a page. Their middle is at the moment of the event. */
 export const eventShapes: Markup = html`<path id="shape-grant" class="event" d="M-5 6L0 -5L5 6Z"/><path id="shape-release" class="event" d="M-5 -6L0 5L5 -6Z"/><circle id="shape-effect" class="effect" r="6"/><path id="shape-cross" class="event" d="M-5 -5L5 5M5 -5L-5 5"/><path id="shape-tick" class="event" d="M0 -5V5"/>`;
 
-/** How to read timelines: what the given drawings consist of, and no more. */
+/** The legend of the timelines. It has only the shapes that these drawings use. */
 export function timelineLegend({ text: drawings }: Markup): Markup {
   if (!drawings.includes('class="timeline"')) return html``;
   const entry = (shape: Markup, text: string) => {
