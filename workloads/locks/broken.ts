@@ -137,8 +137,8 @@ export default {
   }),
 
   /**
-   * The release leaves the timer alone, and the renewal is to notice that the key is gone. So it renews once more after every
-   * release. If the next holder was quicker, it renews that holder's key for ever.
+   * The release does not stop the timer, and relies on the renewal to notice that the key is gone. So one more renewal
+   * follows every release. If the next holder was quicker, its key is renewed for ever.
    */
   "broken-renewal-outlives-release": broken({
     capabilities: { renewal: "auto" },
@@ -263,10 +263,10 @@ return 1`,
    * nothing, and neither does a key that expires.
    */
   "broken-waits-for-release": broken({
-    // It says that it asks again as soon as the key is free.
+    // The lock claims that it asks again as soon as the key is free.
     capabilities: { budgetMs: 2_000 },
     scripts: {
-      /** Deletes the key if it is the caller's, and tells those who wait for that. ARGV: token, channel. */
+      /** Deletes the key if it is the caller's, and notifies the waiters. ARGV: token, channel. */
       releaseAndTell: {
         lua: `
 if redis.call("get", KEYS[1]) ~= ARGV[1] then return 0 end
@@ -282,7 +282,7 @@ return 1`,
 
       async function untilReleased(key: string, holder: string): Promise<void> {
         const channel = channelOf(holder);
-        const told = new Promise<void>((resolve) => {
+        const released = new Promise<void>((resolve) => {
           const hear = (heard: string) => {
             if (heard !== channel) return;
             listener.off("message", hear);
@@ -292,7 +292,7 @@ return 1`,
         });
         await listener.subscribe(channel);
         // The holder may have released before anyone listened.
-        if ((await client.get(redisKey(key))) === holder) await told;
+        if ((await client.get(redisKey(key))) === holder) await released;
         await listener.unsubscribe(channel);
       }
 
@@ -327,7 +327,7 @@ return 1`,
 } satisfies Record<string, LockModule>;
 
 interface Broken<Names extends string> {
-  /** Where they differ from those of `set-nx`. */
+  /** The capabilities that differ from those of `set-nx`. */
   capabilities?: Partial<LockCapabilities>;
   /** Further scripts of the client. */
   scripts?: Scripts<Names>;
@@ -346,7 +346,7 @@ function broken<Names extends string = never>(mistake: Broken<Names>): LockModul
   };
 }
 
-/** Renews each hold every third of its TTL, until its release. What comes of a renewal is ignored. */
+/** Renews each hold every third of its TTL, until its release. The result of a renewal is ignored. */
 function renewed(
   setNx: Lock,
   renew: (key: string, token: string, ttlMs: number) => Promise<unknown>,

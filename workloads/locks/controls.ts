@@ -59,7 +59,7 @@ const mutexServer: LockModule = {
     const held = new Map<string, string>();
     let lastId = 0;
     let rest = "";
-    let tellLost: LostListener = () => {};
+    let lostListener: LostListener = () => {};
 
     socket.setEncoding("utf8");
     socket.on("data", (chunk: string) => {
@@ -74,7 +74,7 @@ const mutexServer: LockModule = {
     socket.on("error", () => {});
     socket.on("close", () => {
       for (const [token, key] of held)
-        tellLost({ key, token, reason: "the connection to the mutex server was closed" });
+        lostListener({ key, token, reason: "the connection to the mutex server was closed" });
       for (const { reject } of waiting.values()) reject(new Error("the connection to the mutex server was closed"));
     });
 
@@ -112,7 +112,7 @@ const mutexServer: LockModule = {
         }
       },
       onLost(listener) {
-        tellLost = listener;
+        lostListener = listener;
       },
       redisKeys: () => [],
       async close() {

@@ -25,20 +25,20 @@ const optionShape = {
   nodeTimeoutMs: milliseconds.optional(),
   /** Attempts after the first. */
   retries: z.coerce.number().int().nonnegative().optional(),
-  /** Longest pause before another attempt; the pause is random, so that clients that split a vote part, ms. */
+  /** The longest pause before a retry, ms. The pause is random, so that clients do not split the vote again. */
   retryDelayMs: milliseconds.optional(),
 };
 
-/** A node gets a twentieth of the TTL to answer, within these bounds, so that a mute one cannot eat up the lease. */
+/** A node gets a twentieth of the TTL to answer, within these bounds, so that a silent node cannot use up the lease. */
 const NODE_TIMEOUT = { share: 1 / 20, minMs: 5, maxMs: 50 };
 
 const redlock: LockModule = { capabilities, createLock: (context) => createRedlock(context) };
 export default redlock;
 
 /**
- * The Redlock algorithm on independent nodes: the key on a majority of them, within a validity of TTL - elapsed - drift
- * allowance; when that fails, all nodes are unlocked, those too that said nothing. Time is measured on the monotonic
- * clock; only `validUntil` is told in the wall clock.
+ * The Redlock algorithm on independent nodes. A majority must set the key while TTL - elapsed - drift allowance is
+ * still positive. Otherwise the key is released on all nodes. Time is measured on the monotonic clock. Only
+ * `validUntil` uses the wall clock.
  * Source: redis.io, "Distributed Locks with Redis".
  */
 async function createRedlock(context: LockContext) {
@@ -66,7 +66,7 @@ async function createRedlock(context: LockContext) {
     if (outcome === "yes" && leftMs > 0) {
       return { outcome: "granted", token, validUntil: Math.floor(context.clock.now() + leftMs) };
     }
-    // All nodes: one that said nothing may have set the key, or may yet do so; the release follows it on its connection.
+    // Release on all nodes. A silent node may still set the key, and the release follows on the same connection.
     await Promise.all(nodes.map((node) => node.release(physical(key), token, limitMs(ttlMs))));
     if (outcome === "yes") {
       const error = new Error(`a majority agreed, but ${Math.ceil(-leftMs)} ms too late for a TTL of ${ttlMs} ms`);

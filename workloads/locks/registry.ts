@@ -93,7 +93,7 @@ const broken: readonly BrokenEntry[] = [
   },
 ];
 
-/** Locks that are wrong on purpose: each proves that its check finds what it is there for. */
+/** Locks that are wrong on purpose. Each proves that its check finds the mistake. */
 export const brokenLocks: readonly LockRegistryEntry[] = broken.map((entry) => ({
   ...entry,
   module: `locks/broken#${entry.name}`,

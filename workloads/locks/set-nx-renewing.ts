@@ -6,9 +6,9 @@ import { milliseconds, readOptions } from "./support.ts";
 const renewing: LockCapabilities = { ...capabilities, renewal: "auto" };
 
 /**
- * `set-nx`, renewed on a timer for as long as it is held: every `renewEveryMs`, a third of the TTL unless told. The
- * holder hears that the lock is lost when a renewal finds another owner, and when the lease ends before a renewal was
- * confirmed, whatever kept it: an error, a mute server, an event loop that was blocked.
+ * `set-nx`, renewed every `renewEveryMs` (default: a third of the TTL). The lock reports a loss when a renewal finds
+ * another owner, or when the lease ends before a renewal was confirmed. The cause may be an error, a silent server, or
+ * a blocked event loop.
  */
 const setNxRenewing: LockModule = {
   capabilities: renewing,
@@ -64,7 +64,7 @@ interface Renewals {
    * @param askedAtMs when the acquire was called: the lease cannot end earlier than its TTL from then
    */
   begin(hold: RenewedHold, options: { askedAtMs: number; everyMs: number }): void;
-  /** Renews no more. A renewal that is under way may still arrive at the server, before whatever is sent from now on. */
+  /** Stops renewing. A renewal in flight may still reach the server, but before any later command. */
   end(token: string): void;
   endAll(): void;
   onLost(listener: LostListener): void;
@@ -80,8 +80,8 @@ interface Renewed extends RenewedHold {
 }
 
 /**
- * Keeps holds alive on a timer and tells when one is lost: its key has another owner, or its lease ended before a renewal
- * was confirmed. An error is tried again until the lease ends, since the key is the holder's until then.
+ * Renews holds on a timer, and reports a lost hold: its key has another owner, or its lease ended before a renewal was
+ * confirmed. After an error, the renewal is retried until the lease ends.
  * @param renew gives whether the key was still the holder's; rejects when that is not known
  */
 export function createRenewals({
@@ -92,7 +92,7 @@ export function createRenewals({
   renew: (hold: RenewedHold) => Promise<boolean>;
 }): Renewals {
   const holds = new Map<string, Renewed>();
-  let tell: LostListener = () => {};
+  let lostListener: LostListener = () => {};
 
   function schedule(hold: Renewed): void {
     const waitMs = Math.max(0, Math.min(hold.everyMs, hold.leaseEndsAtMs - nowMs()));
@@ -127,7 +127,7 @@ export function createRenewals({
 
   function lose(hold: Renewed, reason: string): void {
     end(hold.token);
-    tell({ key: hold.key, token: hold.token, reason });
+    lostListener({ key: hold.key, token: hold.token, reason });
   }
 
   function end(token: string): void {
@@ -146,7 +146,7 @@ export function createRenewals({
       for (const token of holds.keys()) end(token);
     },
     onLost(listener) {
-      tell = listener;
+      lostListener = listener;
     },
   };
 }

@@ -137,11 +137,12 @@ if redis.call("GET", KEYS[1]) == ARGV[1] then return redis.call("DEL", KEYS[1]) 
 return 0`;
 
 /**
- * `set-nx` that remembers what was done: a release that says `done` leaves a mark for `horizonMs` in the same step as it
- * frees the lock, and every later acquire of the key is refused with the reason `done`. So a redelivery that comes
- * after the release finds the work done, whatever the order of acknowledgement. It learns of the end of a job from
- * its release alone: a holder that dies, or never learns that its acknowledgement arrived, leaves no mark. The key must
- * stand for one piece of work: jobs that share a key would take each other for done.
+ * `set-nx` that remembers finished jobs. A release with `done` frees the lock and sets a mark in one step. For
+ * `horizonMs`, every acquire of the key is then refused with the reason `done`. So a redelivery after the release is
+ * refused, whatever the order of acknowledgement.
+ *
+ * Only the release sets the mark. A holder that dies, or never learns that its acknowledgement arrived, leaves no mark.
+ * Each job needs its own key.
  */
 const setNxDoneMarker: LockModule = {
   capabilities: doneMarkerCapabilities,

@@ -54,8 +54,8 @@ export function connectNode(
 }
 
 /**
- * Has a client send what it is asked for in one turn of the event loop with one write. That is what auto-pipelining is
- * for, too; but that puts a pipeline and three more promises round each command, which cost more than the writes.
+ * Makes a client send all commands of one turn of the event loop in one write. The auto-pipelining of ioredis does this
+ * too. But it adds a pipeline and three promises to each command, which cost more than the writes.
  */
 export function batchWrites(client: Redis): void {
   const send = client.sendCommand.bind(client);
@@ -67,12 +67,12 @@ export function batchWrites(client: Redis): void {
   }
 
   client.sendCommand = (command, stream) => {
-    // Before the first connection there is none.
+    // There is no stream before the first connection.
     const connection: Redis["stream"] | undefined = client.stream;
     if (!corked && connection) {
       corked = connection;
       corked.cork();
-      // After everything that the replies of this turn have set going.
+      // Write after all callbacks of this turn's replies have sent their commands.
       process.nextTick(uncork);
     }
     return send(command, stream);
@@ -99,15 +99,15 @@ export async function releaseIfOwner(
   }
 }
 
-/** A token that no other hold has: 122 random bits, which Node draws ahead for many tokens at once. */
+/** A unique token with 122 random bits. This is fast, because Node buffers the random data. */
 export const newToken = (): string => randomUUID();
 
-/** The code of a server's error, as in `-READONLY You can't write against a read only replica.`, behind what libraries add. */
+/** Finds the code of a server error, such as `READONLY`, also after a prefix that a library added. */
 const SERVER_ERROR = /(?:^|: )[A-Z]{3,}[A-Z0-9_]* /;
 
 /**
- * Did the server itself refuse the command? Any other error, such as a lost connection or a time limit, leaves open
- * whether it was carried out. Libraries wrap errors and keep only the message: there the code tells.
+ * Whether the server itself refused the command. After any other error, such as a lost connection or a timeout, the
+ * command may have been executed. Some libraries keep only the message, so it is searched for an error code.
  */
 export function isServerRefusal(error: unknown): boolean {
   if (error instanceof ReplyError) return true;
@@ -115,7 +115,7 @@ export function isServerRefusal(error: unknown): boolean {
   return SERVER_ERROR.test(error.message) || (error.cause !== undefined && isServerRefusal(error.cause));
 }
 
-/** What an acquire that threw came to: not held for certain, or nobody knows. */
+/** The outcome of an acquire that threw: `failed` if the lock is certainly not held, otherwise `indeterminate`. */
 export function acquireError(error: unknown): { outcome: "failed" | "indeterminate"; error: unknown } {
   return { outcome: isServerRefusal(error) ? "failed" : "indeterminate", error };
 }
@@ -128,11 +128,11 @@ export function updateError(error: unknown): { outcome: "failed" | "unknown"; er
 /** A duration in whole milliseconds, as an option of a lock. */
 export const milliseconds = z.coerce.number().int().positive();
 
-/** Virtual time makes thousands of locks with the same options, and to read them takes longer than all else in it. */
+/** A cache. Virtual time makes thousands of locks with the same options, and parsing would take most of that time. */
 const optionsRead = new Map<string, unknown>();
 
 /**
- * The options of a lock, held against what it understands.
+ * Validates the options of a lock.
  * @throws Error that names the lock, the option and what it must be
  */
 export function readOptions<Shape extends z.ZodRawShape>(

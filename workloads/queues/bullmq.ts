@@ -78,7 +78,7 @@ interface Bullmq {
   Queue: new (name: string, options: { connection: IoredisOptions; prefix: string }) => BullmqQueue;
 }
 
-/** So often a job that was left comes again. */
+/** How often an unacknowledged job may be delivered: practically without limit. */
 const ATTEMPTS = 1_000_000;
 
 const bullmqChanges: readonly ChangedDefault[] = [
@@ -104,9 +104,9 @@ const bullmqChanges: readonly ChangedDefault[] = [
 ];
 
 /**
- * BullMQ 6 as it is used: real Workers, which lock a job while its processor runs, renew that lock, and give stalled jobs
- * to others. A job is acknowledged when its processor returns, and so never inside another lock; a job that its handler
- * left is a processor that threw, and is retried after the visibility timeout.
+ * BullMQ 6 with real Workers. They lock a job while its processor runs, renew this lock, and redeliver stalled jobs. A
+ * job is acknowledged when its processor returns, so never inside another lock. If the handler does not acknowledge a
+ * job, the processor throws, and BullMQ retries the job after the visibility timeout.
  */
 const bullmq: QueueModule = {
   createConsumer: createWorker,
@@ -168,7 +168,7 @@ function createWorker(context: QueueContext): QueueConsumer {
 }
 
 /**
- * What comes of the job once its processor has returned: the worker then moves it to completed, again and again while the
+ * Settles when the worker has moved the job to completed, or BullMQ has refused this. The worker retries while the
  * connection is down.
  */
 function completionOf(job: BullmqJob): Promise<void> {
@@ -181,7 +181,7 @@ function completionOf(job: BullmqJob): Promise<void> {
         return next;
       } catch (error) {
         const cause = goneOr(error);
-        // Any other error is one of the connection: the worker tries again.
+        // Any other error is a connection error, and the worker tries again.
         if (cause !== error) reject(cause);
         throw error;
       }
@@ -257,7 +257,7 @@ function createManualConsumer(context: QueueContext): QueueConsumer {
       lockKey: `${worker.toKey(job.id ?? "")}:lock`,
       ack() {
         acknowledged ??= complete().catch((error: unknown) => {
-          // An answer that got lost may be asked for again.
+          // Allow another call, because the reply may have been lost.
           acknowledged = undefined;
           throw error;
         });
@@ -319,7 +319,7 @@ const QUEUE_NAME = "jobs";
 /** BullMQ's own prefix below that of the run. */
 const bullmqPrefix = (keyPrefix: string) => `${keyPrefix}bull`;
 
-/** BullMQ's own: as many stalls as it forgives a job. */
+/** BullMQ's default: how often a job may stall. */
 const MAX_STALLED_COUNT = 1;
 
 const optionSchema = z.strictObject({
@@ -338,9 +338,9 @@ interface BullmqSettings {
 }
 
 /**
- * BullMQ's settings: the job's lock lasts as long as the visibility timeout, and stalls are looked for as often, which is
- * the proportion of BullMQ's defaults (30 s each).
- * @throws Error that names the option and what there is
+ * BullMQ's settings. By default, the lock duration and the stalled interval equal the visibility timeout. They are also
+ * equal in BullMQ's defaults (30 s each).
+ * @throws Error that names the wrong option and the valid options
  */
 export function bullmqSettings({
   visibilityMs,
@@ -362,7 +362,7 @@ class LeftJobError extends Error {
   override readonly name = "LeftJobError";
 }
 
-/** A delivery of a BullMQ job; how it is acknowledged is up to who fetched it. */
+/** A delivery of a BullMQ job. The caller provides `ack`. */
 function toDelivery(
   job: BullmqJob,
   token: string,
@@ -372,13 +372,15 @@ function toDelivery(
     ...job.data,
     id: job.id ?? "",
     attempt: job.attemptsStarted,
-    // BullMQ's own lock of the job tells whose it is.
+    // BullMQ's lock of the job shows which worker has it.
     look: async () => (await client.get(lockKey)) === token,
     ack,
   };
 }
 
-/** BullMQ's refusals carry a negative code: no lock, another's lock, not active any more. */
+/**
+ * Turns a refusal of BullMQ (no lock, wrong token, job not active) into DELIVERY_GONE. A refusal has a numeric code.
+ */
 function goneOr(error: unknown): unknown {
   if (!(error instanceof Error) || typeof (error as { code?: unknown }).code !== "number") return error;
   const gone = new Error(error.message, { cause: error }) as Error & Partial<DeliveryGoneError>;
@@ -386,17 +388,17 @@ function goneOr(error: unknown): unknown {
   return gone;
 }
 
-/** Passes on what the worker's events tell of stalls, lost locks and jobs that were given up. */
+/** Forwards the worker's events about stalled jobs, lost locks and failed jobs. */
 function forwardEvents(worker: BullmqWorker, onEvent: QueueContext["onEvent"]): void {
-  const tell = (event: QueueEvent) => onEvent?.(event);
-  worker.on("stalled", (job) => tell({ event: "stalled", job }));
+  const emit = (event: QueueEvent) => onEvent?.(event);
+  worker.on("stalled", (job) => emit({ event: "stalled", job }));
   worker.on("lockRenewalFailed", (jobs) => {
-    for (const job of jobs) tell({ event: "lock lost", job, message: "BullMQ could not renew the job's lock" });
+    for (const job of jobs) emit({ event: "lock lost", job, message: "BullMQ could not renew the job's lock" });
   });
   worker.on("failed", (job, { name, message }) => {
-    if (name !== "LeftJobError") tell({ event: "failed", ...(job?.id ? { job: job.id } : {}), message });
+    if (name !== "LeftJobError") emit({ event: "failed", ...(job?.id ? { job: job.id } : {}), message });
   });
-  worker.on("error", ({ message }) => tell({ event: "error", message }));
+  worker.on("error", ({ message }) => emit({ event: "error", message }));
 }
 
 /** Adds jobs to a BullMQ queue. The job's name is its id, so that BullMQ's events name it. */
@@ -416,7 +418,7 @@ function createProducer({ node, keyPrefix, visibilityMs }: QueueProducerContext)
           jobId: job,
           attempts: ATTEMPTS,
           backoff: { type: "fixed", delay: visibilityMs },
-          // Of the errors that say "left", one is enough.
+          // Each unacknowledged delivery adds a stack trace to the job. One is enough.
           stackTraceLimit: 1,
         },
       );
@@ -428,7 +430,7 @@ function createProducer({ node, keyPrefix, visibilityMs }: QueueProducerContext)
         paused = 0,
         active = 0,
         delayed = 0,
-      } = await queue.getJobCounts(...["wait", "prioritized", "paused", "active", "delayed"]);
+      } = await queue.getJobCounts("wait", "prioritized", "paused", "active", "delayed");
       return { waiting: wait + prioritized + paused, pending: active + delayed };
     },
     async close() {

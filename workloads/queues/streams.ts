@@ -13,16 +13,13 @@ import type {
 const GROUP = "workers";
 /** How long one blocking read waits on the server before it asks again, ms. */
 const BLOCK_MS = 1000;
-/**
- * Before the first true job, a producer sends jobs that nobody takes, so that its code is fast by then. This is how
- * often it does so, and how many jobs it sends each time.
- */
+/** The warm-up of a producer: how many batches it sends, and how many jobs a batch has. */
 const WARM_UP_TURNS = 20;
 const WARM_UP_JOBS = 10;
 
 /**
- * Claims messages that were delivered longer than the visibility timeout ago and gives each with its delivery count,
- * which XAUTOCLAIM alone does not tell. One script, so that nobody claims in between.
+ * Claims the messages whose visibility timeout has passed. It also returns their delivery counts, which XAUTOCLAIM does
+ * not. Both steps are in one script, so that no other worker claims in between.
  */
 const CLAIM = `
 local claimed = redis.call("XAUTOCLAIM", KEYS[1], ARGV[1], ARGV[2], ARGV[3], "0-0", "COUNT", ARGV[4])
@@ -121,7 +118,7 @@ function createConsumer(context: QueueContext): QueueConsumer {
     }, context.claimIntervalMs);
   }
 
-  /** Once: for a connection that is closed already ioredis would keep a timer of two seconds. */
+  /** Disconnects only once. For a connection that is already closed, ioredis would keep a timer of two seconds. */
   function endReader(): void {
     if (reading) reader.disconnect();
     reading = false;
@@ -157,7 +154,9 @@ function createProducer({ node, keyPrefix }: Pick<QueueContext, "node" | "keyPre
     await client.xadd(key, "*", "job", job.job, "key", job.key, "durationUs", job.durationUs);
   }
 
-  /** The first commands of a client are its slowest, and would make the first jobs late: they go elsewhere. */
+  /**
+   * The first commands of a client are slow, and would delay the first jobs. So dummy jobs go to another stream first.
+   */
   async function warmUp(): Promise<void> {
     const elsewhere = `${stream}:warm-up`;
     for (let turn = 0; turn < WARM_UP_TURNS; turn += 1) {
@@ -198,7 +197,7 @@ function connect(node: LockNode): QueueClient {
   return client;
 }
 
-/** After an error that the server answered with (a restart without its group, say) a short wait, so as not to spin. */
+/** Waits briefly after an error, such as a missing group after a restart, to avoid a busy loop. */
 async function untilReadable(reader: Redis, error: unknown): Promise<void> {
   if (reader.status === "end") throw error;
   await new Promise((resolve) => setTimeout(resolve, 50));

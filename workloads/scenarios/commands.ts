@@ -196,7 +196,7 @@ interface Forgotten {
   summary: string;
   fault: string;
   parameters?: readonly string[];
-  /** How long the job within which it happens takes, ms. */
+  /** The duration of the job during which the fault happens, ms. */
   forMs: number;
 }
 

@@ -192,7 +192,7 @@ const lateHolderPremises: readonly Premise[] = [
   { check: "late effects", class: "after a long stop", why: whyLateHolder },
   { check: "duplicates", class: "concurrent", why: whyLateHolder },
   { check: "duplicates", class: "sequential", why: whyLateHolder },
-  // A fence keeps a late writer out only after the next one has written.
+  // A fencing token stops a late writer only after the next holder has written.
   { check: "lost work", class: "lost update", why: whyLateHolder },
 ];
 

@@ -3,13 +3,13 @@ import type { ScenarioLock } from "../../harness/contracts/scenario.ts";
 /** Gives the reason why a scenario does not apply to a lock, or undefined if it does. */
 type Need = (lock: ScenarioLock) => string | undefined;
 
-/** Of a lock that runs a function, nobody knows before whether it renews itself. */
+/** A lock that runs a function counts too, because it may renew itself without declaring it. */
 export const needsRenewal: Need = ({ capabilities }) =>
   capabilities.renewal === "auto" || capabilities.tellsLoss === false
     ? undefined
     : "it is about locks that renew themselves";
 
-/** The same, and locks that their user renews. */
+/** For locks that renew themselves, or that their holder renews. */
 export const needsSomeRenewal: Need = (lock) =>
   lock.capabilities.renewal === "none" && needsRenewal(lock) !== undefined ? "nobody can renew it" : undefined;
 

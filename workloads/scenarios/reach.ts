@@ -2,10 +2,10 @@ import type { ArmRound } from "../../harness/contracts/check.ts";
 import type { HistoryEvent } from "../../harness/contracts/history.ts";
 import type { ReachCondition } from "../../harness/contracts/scenario.ts";
 
-// What must have happened in a run, or the scenario says nothing about the lock. First the conditions that several scenarios
-// share, then how the history is read.
+// Reach conditions: what must happen in a run, so that the scenario can judge the lock. The shared conditions come
+// first, then the functions that read the history.
 
-/** A fault of this name began while a lock was held, by the worker that the fault was aimed at if there is one. */
+/** A fault of this name began while a lock was held. If the fault targets a worker, this worker must be the holder. */
 export function faultWithinHold(fault: string): ReachCondition {
   return {
     name: `${fault} came within a hold`,
@@ -14,7 +14,7 @@ export function faultWithinHold(fault: string): ReachCondition {
 }
 
 /** Each fault of this name with each hold during which it began. */
-export function withinHold(round: ArmRound, fault: string): { window: Window; hold: Hold }[] {
+export function withinHold(round: ArmRound, fault: string): { window: Window; hold: HoldWindow }[] {
   const holds = holdsOf(round);
   return windowsOf(round, fault).flatMap((window) =>
     holds
@@ -81,14 +81,14 @@ export const faultHappened = (fault: string): ReachCondition => ({
 interface Window {
   startNs: number;
   endNs: number;
-  /** Number of the worker that it is about, if it is about one. */
+  /** The number of the affected worker, if there is one. */
   worker: number | undefined;
 }
 
-/** When the faults of this name were in force. A fault of an instant has no length. One that never ended lasts to the end. */
+/** When the faults of this name were active. An instant fault has no length. An unhealed fault lasts to the end. */
 export function windowsOf({ events }: ArmRound, name: string): Window[] {
   const windows = new Map<string, Window>();
-  // At the end of a round every lasting fault is healed. So a fault without a heal event was one of an instant.
+  // At the end of a round, every lasting fault is healed. So a fault without a heal event was instant.
   const healed = events.some(({ op, outcome }) => op === "round" && outcome === "healed");
   const endNs = events.at(-1)?.atNs ?? 0;
   for (const { op, detail, error, atNs } of events) {
@@ -109,7 +109,7 @@ export function windowsOf({ events }: ArmRound, name: string): Window[] {
 }
 
 /** The time in which a worker believes that it holds a lock: from its grant until it releases, hears of the loss, or ends. */
-interface Hold extends Window {
+interface HoldWindow extends Window {
   worker: number;
   key: string;
   execution: string;
@@ -117,9 +117,9 @@ interface Hold extends Window {
   askedNs: number;
 }
 
-export function holdsOf({ events }: ArmRound): Hold[] {
-  const holds: Hold[] = [];
-  const open = new Map<string, Hold>();
+export function holdsOf({ events }: ArmRound): HoldWindow[] {
+  const holds: HoldWindow[] = [];
+  const open = new Map<string, HoldWindow>();
   const asked = new Map<string, number>();
   const endNs = events.at(-1)?.atNs ?? 0;
   for (const { op, phase, execution = "", worker, key = "", token, atNs } of events) {

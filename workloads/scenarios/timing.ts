@@ -50,8 +50,8 @@ export function steadyJobs(times: { everyMs: number; untilMs: number; forMs: num
   return jobs;
 }
 
-// The Redis commands by which locks do their work. The proxy cannot tell a renewal from a release if both use EVAL: a
-// scenario says by the time which of them it means.
+// The Redis commands that locks use. The proxy cannot distinguish a renewal from a release if both use EVAL. So a
+// scenario selects the command by the time of its fault.
 
 export const ACQUIRE = "SET|SETNX|EVAL";
 export const RENEW = "EVAL|PEXPIRE|SET";

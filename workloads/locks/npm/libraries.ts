@@ -14,7 +14,7 @@ import { npmPackages } from "./registry.ts";
 
 // What the adapters of npm libraries share.
 
-/** One call that a library made to one of its nodes, and what came of it. */
+/** One call that a library made to one of its nodes, with its result. */
 export interface NodeCall {
   /** From 1. */
   node: number;
@@ -32,7 +32,9 @@ export interface NodeTape {
   record<Value>(operation: () => Promise<Value>): Promise<Value>;
 }
 
-/** What it means that a library could not extend or release a lock. After the error of a node, nobody knows whether the call had an effect. */
+/**
+ * The outcome of a failed extend or release. After the error of a node, it is not known whether the call had an effect.
+ */
 export function failureOf(
   tape: NodeTape,
   error: unknown,
@@ -46,7 +48,9 @@ export interface NodeLog {
   tape(): NodeTape;
 }
 
-/** The calls of the operation that runs. One storage for all locks: Node makes every promise slower with each further one. */
+/**
+ * The calls of the current operation. All locks share this storage, because each further storage slows every promise.
+ */
 const current = new AsyncLocalStorage<NodeCall[]>();
 
 /**
@@ -97,7 +101,7 @@ function firstErrors(calls: readonly NodeCall[]): NodeError[] {
 export interface IoredisNodes {
   clients: Redis[];
   log: NodeLog;
-  /** The key under which a lock's name is given to the library. */
+  /** The name that the library gets for this key. */
   keyOf(key: string): string;
   /** The same physical key on every node. */
   everywhere(physical: string): PhysicalKey[];
@@ -124,8 +128,8 @@ export function connectIoredisNodes(context: LockContext, lock: string): Ioredis
 }
 
 /**
- * What "could not acquire" of a library means, by the answers of its nodes. Indeterminate: so many nodes did not answer
- * that a majority may have set the key. Failed: without the nodes that failed there is no majority. Refused: all else.
+ * The outcome of a failed acquire, from the answers of the nodes. Indeterminate: a majority did not answer, and may
+ * have set the key. Failed: the nodes without an error are no majority. Refused: all other cases.
  */
 export function notGranted(
   error: unknown,
@@ -160,8 +164,8 @@ interface NodeRedis {
 const CONNECT_LIMIT_MS = 2_000;
 
 /**
- * A client of node-redis 5 with its defaults. Its command timeout ends when the command is written: a server that does
- * not answer is waited for without end.
+ * A client of node-redis 5 with its defaults. Its command timeout ends when the command is written. So the client waits
+ * for ever for a server that does not answer.
  */
 export async function connectNodeRedis(
   { host, port, tls, tlsServerName, db, username, password }: LockNode,

@@ -114,7 +114,7 @@ const murlock: LockModule = {
 
 export default murlock;
 
-/** Its storage is not exported, since NestJS wires it. */
+/** Builds the service by hand. The library does not export its storage classes, because NestJS injects them. */
 function makeService(options: object): { service: MurLockService; storage: AsyncStorage } {
   const wanted = npmPackages.murlock;
   const { MurLockService } = loadPackage<{

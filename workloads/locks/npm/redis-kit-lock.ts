@@ -10,7 +10,7 @@ import { readRetries } from "../support.ts";
 import { connectNodeRedis, createNodeLog, type NodeRedisClient, notGranted } from "./libraries.ts";
 import { npmPackages } from "./registry.ts";
 
-interface Hold {
+interface RedisKitHold {
   readonly token: string;
   readonly expirationTime: Date;
   extend(ttlMs: number): Promise<boolean>;
@@ -22,7 +22,7 @@ interface RedisKit {
   Redlock: new (
     clients: readonly NodeRedisClient[],
     options: { maxRetryAttempts: number },
-  ) => { acquire(key: string, ttlMs: number): Promise<Hold | null> };
+  ) => { acquire(key: string, ttlMs: number): Promise<RedisKitHold | null> };
 }
 
 const redisKitChanges: readonly ChangedDefault[] = [
@@ -82,7 +82,7 @@ async function createRedisKitLock(
   for (const [index, client] of clients.entries()) log.watch(index + 1, client, "eval");
   const redlock = new Redlock(clients, { maxRetryAttempts });
   const nameOf = (key: string) => `${context.keyPrefix}lock:${key}`;
-  const holds = new Map<string, Hold>();
+  const holds = new Map<string, RedisKitHold>();
   const capabilities = redisKitCapabilities(renewal);
 
   const extend: NonNullable<Lock["extend"]> = async (_key, token, ttlMs) => {

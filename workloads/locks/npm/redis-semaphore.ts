@@ -105,14 +105,14 @@ function createSemaphoreLock({ context, name, capabilities, makeMutex, refusal }
   const attempts = readRetries(name, context.options) + 1;
   const nodes = connectIoredisNodes(context, name);
   const holds = new Map<string, SemaphoreMutex>();
-  let tell: LostListener = () => {};
+  let lostListener: LostListener = () => {};
   return {
     capabilities,
     async acquire(key, ttlMs, { signal }) {
       const mutex = makeMutex(nodes, nodes.keyOf(key), {
         lockTimeout: ttlMs,
         acquireAttemptsLimit: attempts,
-        onLockLost: ({ message }) => tell({ key, token: mutex.identifier, reason: message }),
+        onLockLost: ({ message }) => lostListener({ key, token: mutex.identifier, reason: message }),
       });
       const tape = nodes.log.tape();
       try {
@@ -138,7 +138,7 @@ function createSemaphoreLock({ context, name, capabilities, makeMutex, refusal }
       return released(tape, nodes.clients.length);
     },
     onLost(listener) {
-      tell = listener;
+      lostListener = listener;
     },
     redisKeys: (key) => nodes.everywhere(`mutex:${nodes.keyOf(key)}`),
     async close() {

@@ -27,8 +27,8 @@ const changedDefaults: readonly ChangedDefault[] = [
 ];
 
 /**
- * redlock 4.2.0. Its retryCount can only be set for the whole instance, since a 0 per call counts as absent. It waits for
- * the answer of every node, so a mute one holds up each operation until its client gives up.
+ * redlock 4.2.0. Its retryCount can only be set for the whole instance, since a 0 per call counts as absent. It waits
+ * for every node. So a silent node blocks each operation until its client gives up.
  */
 const redlock4: LockModule = {
   capabilities,

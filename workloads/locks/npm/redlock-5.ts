@@ -52,7 +52,7 @@ interface Redlock5Settings {
 
 type Redlock5Class = new (clients: readonly Redis[], settings?: Redlock5Settings) => Redlock5;
 
-/** The library's threshold for automatic extension, and what it needs above it, ms. */
+/** The library's threshold for automatic extension, and the margin by which the TTL must exceed it, ms. */
 const EXTENSION_THRESHOLD_MS = 500;
 const ROOM_ABOVE_THRESHOLD_MS = 100;
 
@@ -82,8 +82,8 @@ export default {
   "redlock-5-using": using("redlock-5-using", npmPackages.redlock5, makeRedlock5),
   "sesamecare-redlock": manual("sesamecare-redlock", npmPackages.sesamecareRedlock, makeSesamecareRedlock),
   /**
-   * Unlike redlock 5 it hands the settings of a hold on to its extensions: with one attempt for the acquire, an extension
-   * has one attempt too, and is tried again while the lease lasts.
+   * Unlike redlock 5, this library uses the settings of the acquire for its extensions too. So an extension has one
+   * attempt, and is tried again while the lease lasts.
    */
   "sesamecare-redlock-using": using("sesamecare-redlock-using", npmPackages.sesamecareRedlock, makeSesamecareRedlock),
 };
@@ -175,7 +175,7 @@ function createUsing({ context, name, make }: Made): Lock {
   const nodes = connectIoredisNodes(context, name);
   const redlock = make(nodes.clients);
   const holds = new Map<string, UsingHold>();
-  let tell: LostListener = () => {};
+  let lostListener: LostListener = () => {};
 
   function acquire(key: string, ttlMs: number): Promise<AcquireOutcome> {
     const tape = nodes.log.tape();
@@ -193,7 +193,7 @@ function createUsing({ context, name, make }: Made): Lock {
         observed.using([nodes.keyOf(key)], ttlMs, settings, (signal) => {
           const { value: token, expiration } = hold as Redlock5Lock;
           signal.addEventListener("abort", () => {
-            tell({ key, token, reason: signal.error?.message ?? "the library aborted its signal" });
+            lostListener({ key, token, reason: signal.error?.message ?? "the library aborted its signal" });
           });
           const { routine, end } = createRoutine();
           holds.set(token, { end, ended, tape });
@@ -223,7 +223,7 @@ function createUsing({ context, name, make }: Made): Lock {
       }
     },
     onLost(listener) {
-      tell = listener;
+      lostListener = listener;
     },
     redisKeys: (key) => nodes.everywhere(nodes.keyOf(key)),
     async close() {

@@ -141,7 +141,7 @@ function open(context: LockContext, name: string, { quorum, using }: Shape): Ope
 const grantOf = ({ value, acquiredAt, ttl }: Handle): AcquireOutcome => ({
   outcome: "granted",
   token: value,
-  // The library does not give this time. Its own `using` reckons with it.
+  // The library does not return this time, but its own `using` computes it in this way.
   validUntil: acquiredAt + ttl,
 });
 
@@ -203,7 +203,7 @@ interface UsingHold extends RoutineHold {
 function createUniversalUsing(context: LockContext, name: string, shape: Shape): Lock {
   const opened = open(context, name, shape);
   const holds = new Map<string, UsingHold>();
-  let tell: LostListener = () => {};
+  let lostListener: LostListener = () => {};
   return {
     capabilities: opened.capabilities,
     acquire(key, ttlMs) {
@@ -222,7 +222,11 @@ function createUniversalUsing(context: LockContext, name: string, shape: Shape):
           observed.using((signal) => {
             const held = handle as Handle;
             signal.addEventListener("abort", () => {
-              tell({ key, token: held.value, reason: signal.error?.message ?? "the library aborted its signal" });
+              lostListener({
+                key,
+                token: held.value,
+                reason: signal.error?.message ?? "the library aborted its signal",
+              });
             });
             const { routine, end } = createRoutine();
             holds.set(held.value, { end, ended, tape });
@@ -249,7 +253,7 @@ function createUniversalUsing(context: LockContext, name: string, shape: Shape):
       return first ? { outcome: "unknown", error: first.error } : { outcome: "not-owner" };
     },
     onLost(listener) {
-      tell = listener;
+      lostListener = listener;
     },
     redisKeys: opened.redisKeys,
     async close() {

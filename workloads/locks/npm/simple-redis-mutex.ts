@@ -36,8 +36,8 @@ const SUBSCRIBER_GRACE_MS = 1_000;
 
 /**
  * simple-redis-mutex 3.0.0, `tryLock`. Its fencing tokens come from one counter for all locks, by an INCR after the SET.
- * `refreshTimeout` renews for the TTL of the acquire, whatever is asked for, and its release does not tell what came of
- * it. The library does not give the token, so it is taken from its SET.
+ * `refreshTimeout` always renews for the TTL of the acquire. The release does not report its result. The library does
+ * not return the token, so the token is taken from its SET.
  */
 const simpleRedisMutex: LockModule = {
   capabilities,
