@@ -90,7 +90,7 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
   const upstream = direct.path === undefined ? { host: direct.host, port: direct.port } : { path: direct.path };
   const own = await Promise.all(
     Array.from({ length: workers }, (_, index) =>
-      proxy.addNode({ name: node.name, upstream, source: `client:${index + 1}`, tellsCommands: true }),
+      proxy.addNode({ name: node.name, upstream, source: `client:${index + 1}`, reportsCommands: true }),
     ),
   );
 
@@ -121,7 +121,7 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
         listen,
         source: "client:0",
         sharedIn: runId,
-        tellsCommands: true,
+        reportsCommands: true,
       });
       return true;
     } catch (error) {

@@ -12,16 +12,16 @@ export type JournalEntry = Pick<HistoryEvent, "op" | "phase"> & {
 export type OfDelivery = Pick<JournalEntry, "job" | "key" | "execution" | "attempt">;
 
 /**
- * A process's own record of one round of an arm, one event a line. Entries are written together at the end of the tick;
- * `flush` writes them at once, which a worker does before an acquire or a release call, an effect or a lost signal can be
- * seen by anyone else.
+ * The events of one process in one round of an arm, one event a line. Entries are written together at the end of the
+ * tick. `flush` writes them at once. A worker flushes before each step that others can see: an acquire, a release, an
+ * effect or a lost signal.
  */
 export interface Journal {
   /** Now, in ns since the start of the run. */
   now(): number;
   /** Does nothing once the journal is closed. */
   record(entry: JournalEntry, of?: OfDelivery): void;
-  /** For a hot path: records an event of now, whose fields are given as JSON, without the braces around them. */
+  /** For a hot path: records an event at the current time. Its fields are given as JSON, without the braces. */
   recordSpelled(fields: string): void;
   flush(): void;
   close(): void;
@@ -35,7 +35,7 @@ interface JournalOptions {
   worker: number;
   incarnation?: number;
   /**
-   * Writes after so many ms, instead of at the end of the tick. This is for the orchestrator: no fault kills it, and its
+   * Writes after this many ms, instead of at the end of the tick. This is for the orchestrator: no fault kills it, and its
    * writing would take processor time from the workers.
    */
   writeAfterMs?: number;
@@ -67,9 +67,9 @@ export function openJournal({ file, startedAtMonotonicNs, writeAfterMs, onFailur
       write(text);
     } catch (error) {
       failed = true;
-      const told = storageErrorOf(error, file);
-      if (!onFailure) throw told;
-      onFailure(told);
+      const failure = storageErrorOf(error, file);
+      if (!onFailure) throw failure;
+      onFailure(failure);
     }
   };
 

@@ -63,7 +63,7 @@ export interface TriggerLine {
 /** The pipe on which a worker reports to the orchestrator an event that a fault waits for. */
 const TRIGGER_DESCRIPTOR = 3;
 
-export const tellOrchestrator = (line: string): void => {
+export const reportToOrchestrator = (line: string): void => {
   writeSync(TRIGGER_DESCRIPTOR, line);
 };
 
@@ -75,7 +75,7 @@ export interface Triggers {
 }
 
 export function createTriggers(
-  tell: (line: string) => void = tellOrchestrator,
+  report: (line: string) => void = reportToOrchestrator,
   stopSelf: () => void = () => process.kill(process.pid, "SIGSTOP"),
 ): Triggers {
   let armed: { trigger: ArmedTrigger; seen: number }[] = [];
@@ -90,7 +90,7 @@ export function createTriggers(
         if (entry.trigger.nth !== 0 && entry.seen !== entry.trigger.nth) continue;
         const { faultId, stopHere } = entry.trigger;
         const line: TriggerLine = { faultId, event, atNs, stopsHere: stopHere };
-        tell(`${JSON.stringify(line)}\n`);
+        report(`${JSON.stringify(line)}\n`);
         if (stopHere) stopSelf();
       }
     },
@@ -114,7 +114,7 @@ export function endWithoutJournal(error: unknown): never {
   process.exit(CANNOT_RECORD_CODE);
 }
 
-/** The exit of such a worker, for a worker on another machine. */
+/** The exit that `endWithoutJournal` causes. It is used for a worker on another machine. */
 export function exitWithoutJournal(error: unknown): WorkerExit {
   return { code: CANNOT_RECORD_CODE, signal: undefined, stderr: `${CANNOT_RECORD}${messageOf(error)}` };
 }

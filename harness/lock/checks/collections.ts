@@ -1,4 +1,4 @@
-/** Groups values by name. Groups stand in the order in which their names first came. */
+/** Groups values by name. The groups are in the order of their first values. */
 export function groupBy<Value>(values: Iterable<Value>, nameOf: (value: Value) => string): Map<string, Value[]> {
   const groups = new Map<string, Value[]>();
   for (const value of values) {
@@ -10,7 +10,7 @@ export function groupBy<Value>(values: Iterable<Value>, nameOf: (value: Value) =
   return groups;
 }
 
-/** The value with the greatest measure; of equals, the first. */
+/** The value with the greatest measure. In a tie, the first value wins. */
 export function greatest<Value>(values: readonly Value[], measure: (value: Value) => number): Value {
   return values.reduce((best, value) => (measure(value) > measure(best) ? value : best));
 }

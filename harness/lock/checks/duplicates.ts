@@ -53,7 +53,7 @@ export const duplicates: Check = {
   },
 };
 
-/** The jobs of a round that had more than one effect. In the controls they show that something can go wrong at all. */
+/** The jobs of a round that had more than one effect. In a control arm, they prove that the faults can cause duplicates. */
 export const duplicatesOf = oncePerObject((index: RoundIndex): readonly Duplicate[] =>
   [...effectsByJob(index)].flatMap(([job, effects]) => (effects.length > 1 ? [classify(index, job, effects)] : [])),
 );
@@ -66,7 +66,10 @@ function classify(index: RoundIndex, job: string, effects: readonly ExecutionEff
   return { index, job, effects, class: blamed ? "sequential" : "inherent", pair: blamed ?? pairs[0]! };
 }
 
-/** The first pair that worked at the same time, or had the lock at the same time. A job has few executions: every pair is looked at. */
+/**
+ * The first pair that worked at the same time, or had the lock at the same time. A job has few executions: all pairs
+ * are compared.
+ */
 function overlappingPair(
   index: RoundIndex,
   effects: readonly ExecutionEffect[],
@@ -97,7 +100,8 @@ function excuse(index: RoundIndex, { steps }: ExecutionEffect): HistoryEvent | u
   if (!steps || steps.acks.some(({ end }) => end?.phase === "ok")) return undefined;
   const unknown = steps.acks.find(({ end }) => end?.phase === "info" && end.outcome === "unknown");
   if (unknown) return unknown.end;
-  // The queue took the job for failed, and delivers it again. If the lock of the queue is tested, that lock was lost.
+  // The queue treated the job as failed, and delivers it again. This is no excuse if the queue's own lock is under
+  // test.
   const gone = steps.acks.find(({ end }) => end?.phase === "fail" && end.outcome === "gone");
   if (gone && capabilitiesOf(index).decides) return gone.end;
   const incarnation = index.incarnations.get(`${steps.worker}.${steps.incarnation}`);

@@ -6,11 +6,11 @@ import { clockErrorNs, type Execution, type RoundIndex } from "./round-index.ts"
 export interface ExecutionEffect {
   execution: string;
   job: string;
-  /** What the worker recorded of it. Absent if the worker's journal was lost. */
-  steps?: Execution;
+  /** The steps that the worker recorded. Absent if the worker's journal was lost. */
+  steps: Execution | undefined;
   /** The entry in the witness's log. If there is none, the answer that the worker got. */
   proof: HistoryEvent;
-  /** When it was sent. */
+  /** When the worker sent the effect. */
   atNs: number;
   /** When the work surely went on: from the grant, or the delivery, to the return of the last effect. */
   startNs: number;
@@ -45,8 +45,8 @@ function readEffects(index: RoundIndex): Map<string, ExecutionEffect[]> {
   }
   for (const { id, job, effects } of index.executions.values()) {
     if (fenced.has(id)) continue;
-    const told = effects.find(({ end }) => end?.phase === "ok" && end.outcome !== "fenced");
-    if (told?.end) note(id, job, told.end);
+    const confirmed = effects.find(({ end }) => end?.phase === "ok" && end.outcome !== "fenced");
+    if (confirmed?.end) note(id, job, confirmed.end);
   }
   for (const effects of byJob.values()) if (effects.length > 1) effects.sort((a, b) => a.atNs - b.atNs);
   return byJob;
@@ -67,7 +67,7 @@ function describe(
   return {
     execution,
     job,
-    ...(steps ? { steps } : {}),
+    steps,
     proof,
     atNs,
     startNs: ((grant ?? steps?.deliver)?.atNs ?? atNs) + errorNs,

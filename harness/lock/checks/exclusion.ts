@@ -14,25 +14,15 @@ import {
   workerPauseAt,
 } from "./fault-windows.ts";
 import { commandOf, count, duration, endsAfter, excerpt, withArticle, withEnd, worker } from "./findings.ts";
-import {
-  certainPart,
-  commandsByToken,
-  type Hold,
-  holdsOf,
-  type LeasePromise,
-  type PromiseOptions,
-  promiseOf,
-  renewalCommandsOf,
-  renewalOf,
-  storedKeysOf,
-} from "./holds.ts";
-import { isSame } from "./lock-values.ts";
-import { isChange, isTry, TELLING_LENGTH, ttlOf } from "./redis-commands.ts";
+import { commandsByToken, renewalCommandsOf, renewalOf, storedKeysOf } from "./hold-commands.ts";
+import { certainPart, type Hold, holdsOf, type LeasePromise, type PromiseOptions, promiseOf } from "./holds.ts";
+import { isChange, isTry, MIN_TOKEN_LENGTH, ttlOf } from "./redis-commands.ts";
 import { lateByMachineMs } from "./renewal.ts";
 import { capabilitiesOf, type Execution, indexRound, lockRounds, type RoundIndex } from "./round-index.ts";
 import { type StoredKey, serverKeys } from "./server-keys.ts";
 import { senderOfCommand } from "./trace-senders.ts";
 import { carriedOutNs } from "./trace-times.ts";
+import { isSameToken } from "./value-owners.ts";
 
 /** Two workers believe at the same time that they hold a key. */
 export interface Overlap {
@@ -42,10 +32,10 @@ export interface Overlap {
   startNs: number;
   endNs: number;
   class: "broken promise" | "released early" | "same holder" | "expired hold" | "broken assumption" | "worker's clock";
-  /** The promise that had ended, for an expired hold; otherwise the earlier one's. */
+  /** For an expired hold, the promise that had ended. Otherwise, the promise of the earlier hold. */
   promise: { of: Hold; promise: LeasePromise };
-  assumption?: BrokenAssumption;
-  mistake?: Mistake;
+  assumption: BrokenAssumption | undefined;
+  mistake: Mistake | undefined;
 }
 
 /** At most one execution at a time believes that it holds a key. */
@@ -101,7 +91,7 @@ export const exclusion: Check = {
   check(run) {
     const overlaps = lockRounds(run)
       .flatMap((armRound) => overlapsOf(indexRound(armRound), run))
-      .filter((overlap) => lateByMachine(overlap) === undefined);
+      .filter((overlap) => machineDelayOf(overlap) === undefined);
     const groups = groupBy(overlaps, (overlap) =>
       [overlap.index.armRound.arm, overlap.class, overlap.assumption?.name ?? ""].join("\n"),
     );
@@ -109,26 +99,26 @@ export const exclusion: Check = {
   },
   doubts(run) {
     return lockRounds(run).flatMap((armRound): string[] => {
-      const late = overlapsOf(indexRound(armRound), run).find((overlap) => lateByMachine(overlap) !== undefined);
+      const late = overlapsOf(indexRound(armRound), run).find((overlap) => machineDelayOf(overlap) !== undefined);
       if (!late) return [];
       const { earlier, later, startNs, endNs } = late;
       return [
-        `The machine was too busy: ${holders(earlier.execution, later.execution)} both held ${earlier.key} for ${duration(endNs - startNs)}, and ${worker(earlier.execution)} had to wait up to ${duration(lateByMachine(late)! * 1e6)} for a processor when it wanted to renew its lock.`,
+        `The machine was too busy: ${holders(earlier.execution, later.execution)} both held ${earlier.key} for ${duration(endNs - startNs)}, and ${worker(earlier.execution)} had to wait up to ${duration(machineDelayOf(late)! * 1e6)} for a processor when it wanted to renew its lock.`,
       ];
     });
   },
 };
 
-/** The lock renews itself, but the machine held its worker up for so long, ms. Undefined: the machine is not the reason. */
-function lateByMachine({ index, earlier, class: kind }: Overlap): number | undefined {
+/** For a lock that renews itself: how long a busy machine delayed the worker, ms. Undefined: the machine is not the reason. */
+function machineDelayOf({ index, earlier, class: kind }: Overlap): number | undefined {
   const isAboutTime = kind === "broken promise" || kind === "expired hold";
   return isAboutTime && renewalOf(index) === "auto" ? lateByMachineMs(index, earlier) : undefined;
 }
 
-/** A lock notices by a timer that a lease has ended, and tells its job within this time, ns. */
+/** A lock notices by a timer that a lease has ended, and notifies its job within this time, ns. */
 const NOTICES_WITHIN_NS = 25e6;
 
-const isToldLost = ({ execution, startNs, endNs }: Hold): boolean =>
+const wasLossReported = ({ execution, startNs, endNs }: Hold): boolean =>
   execution.lost.some(({ atNs }) => atNs >= startNs && atNs <= endNs);
 
 /** Every pair of holds of one key that share more than a point in time. */
@@ -140,7 +130,7 @@ function overlapsOf(index: RoundIndex, run: CheckedRun): Overlap[] {
   if (certain.some(({ errorNs }) => errorNs > 0)) certain.sort((a, b) => a.startNs - b.startNs);
   for (const later of certain) {
     const holders = (active.get(later.key) ?? []).filter(
-      (earlier) => earlier.endNs > later.startNs + (isToldLost(earlier) ? NOTICES_WITHIN_NS : 0),
+      (earlier) => earlier.endNs > later.startNs + (wasLossReported(earlier) ? NOTICES_WITHIN_NS : 0),
     );
     if (later.endNs > later.startNs) {
       for (const earlier of holders) overlaps.push(classify(index, earlier, later, run, renewing));
@@ -151,7 +141,7 @@ function overlapsOf(index: RoundIndex, run: CheckedRun): Overlap[] {
   return overlaps;
 }
 
-/** Servers and wall clocks tell whole milliseconds. So a lease may end earlier by one. */
+/** Servers and wall clocks count whole milliseconds. So a lease may end 1 ms early. */
 const ROUNDING_NS = 1e6;
 
 function classify(index: RoundIndex, earlier: Hold, later: Hold, run: CheckedRun, renewing: boolean): Overlap {
@@ -188,17 +178,17 @@ function classify(index: RoundIndex, earlier: Hold, later: Hold, run: CheckedRun
     endNs: Math.min(earlier.endNs, later.endNs),
     class: expired ? "expired hold" : assumption ? "broken assumption" : (mistake?.class ?? "broken promise"),
     promise: expired ?? promises[0]!,
-    ...(assumption ? { assumption } : {}),
-    ...(mistake ? { mistake } : {}),
+    assumption,
+    mistake,
   };
 }
 
 /** The fault that keeps the worker from renewing its lock at this moment, and from noticing that the lock is lost. */
 function renewalStoppedAt(index: RoundIndex, hold: Hold, atNs: number): PromiseOptions["renewalStopped"] {
   const { lease, tellsLoss } = capabilitiesOf(index);
-  const isTold = tellsLoss || hold.acquire.end.detail?.watchesLease === true;
+  const reportsLoss = tellsLoss || hold.acquire.end.detail?.watchesLease === true;
   const pause = lease === "ttl" ? workerPauseAt(index, hold.execution.worker, atNs) : undefined;
-  const fault = pause ?? (isTold ? undefined : expiredUnderFault(index, hold, atNs));
+  const fault = pause ?? (reportsLoss ? undefined : expiredUnderFault(index, hold, atNs));
   return fault && fault.startNs >= hold.startNs ? fault : undefined;
 }
 
@@ -206,8 +196,9 @@ function renewalStoppedAt(index: RoundIndex, hold: Hold, atNs: number): PromiseO
 const DELETES_WITHIN_NS = 200e6;
 
 /**
- * The fault during which the key expired because its worker or the server stood still, or because the network held up the renewals. A key that is no
- * string is not followed. It was gone when another worker got the lock, and any fault since the grant may be the reason.
+ * The fault during which the key expired because its worker or the server stood still, or because the network held up
+ * the renewals. Only string keys are tracked. A key of another type is assumed to be gone when another worker got the
+ * lock. Then any fault since the grant may be the reason.
  */
 function expiredUnderFault(index: RoundIndex, hold: Hold, takenNs: number): PromiseOptions["renewalStopped"] {
   const stored = storedKeyOf(index, hold);
@@ -227,8 +218,12 @@ function expiredUnderFault(index: RoundIndex, hold: Hold, takenNs: number): Prom
 }
 
 /**
- * When the last renewal came before the network held up the next ones: one of them arrives when the key has expired, or none has arrived since the
- * fault or the hold began, or a lock that waits for each answer did not get the last one. Undefined: the lock sent none.
+ * The time of the last renewal before the network held up the next renewals. Any of these shows that it did:
+ * - A renewal arrived after the key had expired.
+ * - No renewal has arrived since the fault or the hold began.
+ * - The fault holds replies back, and the lock may wait for each reply.
+ *
+ * Undefined: the lock stopped renewing by itself.
  */
 function lastRenewalInTimeNs(
   index: RoundIndex,
@@ -246,7 +241,7 @@ function lastRenewalInTimeNs(
   return cannotSend || comesLate() ? lastNs : undefined;
 }
 
-/** The same command, and the same script if it is one. */
+/** Are both the same command? For EVAL and EVALSHA, the script must be the same, too. */
 function isSameCall(one: HistoryEvent, other: HistoryEvent): boolean {
   const [a, b] = [one, other].map(({ detail }) => detail as CommandDetail);
   return a!.command === b!.command && (!/^EVAL/.test(a!.command) || a!.args[0] === b!.args[0]);
@@ -264,7 +259,7 @@ function toFinding(overlaps: readonly Overlap[]): Finding {
     count: overlaps.length,
     message:
       `${holders(first, second)} both held ${earlier.key} for ` +
-      `${duration(longest.endNs - longest.startNs)}: ${reason(longest)}.${howLetIn(longest)}${others}`,
+      `${duration(longest.endNs - longest.startNs)}: ${reason(longest)}.${describeTakeover(longest)}${others}`,
     evidence: evidenceOf(longest),
   };
 }
@@ -293,8 +288,11 @@ function reason({ class: kind, assumption, mistake, promise: { of, promise }, st
   return `the lease of ${holder} had expired ${since} earlier`;
 }
 
-/** Which commands took the key from the first worker and gave it to the second, as a sentence. Empty where the trace does not tell. */
-function howLetIn({ index, earlier, later, class: kind }: Overlap): string {
+/**
+ * Which commands took the key from the first worker and gave it to the second, as a sentence. Empty if the trace does
+ * not show them.
+ */
+function describeTakeover({ index, earlier, later, class: kind }: Overlap): string {
   const before = storedKeyOf(index, earlier);
   const end = before?.end;
   const set = storedKeyOf(index, later)?.set;
@@ -311,11 +309,11 @@ function howLetIn({ index, earlier, later, class: kind }: Overlap): string {
   return ` The key of ${first} had expired in Redis, ${renewed}. Then ${given}.`;
 }
 
-/** The evidence shows at most so many commands whose part is not known. */
+/** If it is not known which command gave the key away, the evidence shows at most this many candidates. */
 const MAX_COMMANDS = 4;
 
-/** The commands at the servers by which the second worker came to the key, while the first still relied on its lease. */
-function commandsThatLetIn({ index, earlier, later, class: kind }: Overlap): [HistoryEvent | undefined, string][] {
+/** The commands that gave the key to the second worker while the first worker still relied on its lease. */
+function takeoverCommands({ index, earlier, later, class: kind }: Overlap): [HistoryEvent | undefined, string][] {
   if (kind !== "broken promise") return [];
   const [first, second] = [worker(earlier.execution), worker(later.execution)];
   const { end, extensions = [] } = storedKeyOf(index, earlier) ?? {};
@@ -364,7 +362,7 @@ function evidenceOf(overlap: Overlap): Evidence[] {
     ...boundary,
     [assumption?.event, assumption?.name ?? ""],
     [mistake?.event, mistake?.note ?? ""],
-    ...commandsThatLetIn(overlap),
+    ...takeoverCommands(overlap),
     [later.acquire.end, `${worker(later.execution)} is granted ${later.key} too, while the first still holds it`],
     [ending.endEvent, `${worker(ending.execution)} ends its hold (${ending.endedBy}): only now is there one holder`],
   );
@@ -380,7 +378,7 @@ interface Mistake {
   class: "worker's clock" | "released early" | "same holder";
   /** What the lock did, and for a clock also what to do instead. */
   reason: string;
-  /** The event that shows it, and what it is. */
+  /** The event that shows the mistake. `note` describes this event in the evidence. */
   event: HistoryEvent;
   note: string;
 }
@@ -395,8 +393,8 @@ interface Overlapping {
 }
 
 /**
- * Did two workers hold a key because the lock relies on the wall clock of a worker? That a clock stepped meanwhile is no
- * proof: most locks never look at it. The history has to show what the lock did by it.
+ * Finds an overlap that comes from the lock's use of a worker's wall clock. A clock step alone is no proof, because
+ * most locks never read that clock. The history must show how the lock used it.
  */
 function clockMistake(index: RoundIndex, overlap: Overlapping): Mistake | undefined {
   const mistake =
@@ -414,7 +412,7 @@ function ownRelease(index: RoundIndex, { earlier, later }: Overlapping): Mistake
   const isOwn = ({ value, end }: StoredKey) =>
     end?.how === "deleted" &&
     atNs(end.event) <= later.startNs &&
-    (wordsOf(end.event).some((word) => isSame(word, value)) ||
+    (wordsOf(end.event).some((word) => isSameToken(word, value)) ||
       senderOfCommand(index, end.event) === earlier.execution.worker);
   const event = storedKeys[0]?.end?.event;
   if (!event || !storedKeys.every(isOwn)) return undefined;
@@ -446,7 +444,7 @@ function sameHolder(index: RoundIndex, { earlier, later }: Overlapping): Mistake
 }
 
 /** Can a word be the name of a holder? Numbers are times or counters. */
-const isName = (word: string): boolean => word.length >= TELLING_LENGTH && !/^[\d.]+$/.test(word);
+const isName = (word: string): boolean => word.length >= MIN_TOKEN_LENGTH && !/^[\d.]+$/.test(word);
 
 /** The words of a command, and of the script that called it, without the key. */
 function wordsOf({ detail }: HistoryEvent): string[] {
@@ -492,17 +490,20 @@ function comparesClocks(index: RoundIndex, { earlier, later }: Overlapping): Clo
 }
 
 /**
- * A sorted set has the end of each lease as the score of its holder, and a worker that asks removes all holders whose end has passed. Here it removed
- * one whose lease still ran, because a time in these commands is not that of Redis.
+ * A sorted set has the end of each lease as the score of its holder, and a worker that asks removes all holders whose
+ * end has passed. Here a worker removed a holder whose lease still ran, because a time in these commands did not come
+ * from the clock of Redis.
  */
 function removedByScore(index: RoundIndex, { earlier, later, ttlMs }: Overlapping): ClockMistake | undefined {
   const changes = changesByKey(index).get(earlier.key) ?? [];
   const isAdded = ({ detail }: HistoryEvent) => detail?.command === "ZADD";
-  // The order of the servers counts. The grants may have returned in another one.
+  // The order at the server counts. The grants may have returned in a different order.
   const [one, other] = [earlier, later]
     .map((hold) => {
       const { token = "" } = hold.acquire.end;
-      const named = changes.findLast((event) => isAdded(event) && wordsOf(event).some((word) => isSame(word, token)));
+      const named = changes.findLast(
+        (event) => isAdded(event) && wordsOf(event).some((word) => isSameToken(word, token)),
+      );
       return { hold, added: named ?? changesDuring(index, hold).findLast(isAdded) };
     })
     .sort((a, b) => (a.added?.atNs ?? 0) - (b.added?.atNs ?? 0));
@@ -529,7 +530,7 @@ function removedByScore(index: RoundIndex, { earlier, later, ttlMs }: Overlappin
   };
 }
 
-/** Clocks that differ by less than this are taken for equal, ms. */
+/** Clocks that differ by less than this count as equal, ms. */
 const WRONG_CLOCK_MS = 500;
 
 /** Times of day in a text, ms: as `Date.now()` gives them, or in seconds. */
@@ -562,7 +563,7 @@ function stoppedRenewing(index: RoundIndex, { earlier, later, promises }: Overla
   const lapse = lapses(index).get(earlier.acquire.end);
   if (!lapse?.step || lapse.atNs > later.startNs) return undefined;
   const others = [...lapses(index).values()].some(({ step }) => step === undefined);
-  if (others || !renewsAsARule(index)) return undefined;
+  if (others || !renewsAnyKey(index)) return undefined;
   const who = worker(earlier.execution);
   return {
     reason: `the lock stopped renewing for ${who} when ${who}'s wall clock stepped. Decide by a monotonic clock when to renew (performance.now(), setInterval)`,
@@ -570,9 +571,16 @@ function stoppedRenewing(index: RoundIndex, { earlier, later, promises }: Overla
   };
 }
 
+interface Lapse {
+  /** When the key expired. */
+  atNs: number;
+  /** A step of the worker's clock since the last renewal. */
+  step: HistoryEvent | undefined;
+}
+
 /** The holds whose key expired although the worker still held the lock and no fault prevented a renewal, by their grant. */
-const lapses = oncePerObject((index: RoundIndex): ReadonlyMap<HistoryEvent, { atNs: number; step?: HistoryEvent }> => {
-  const found = new Map<HistoryEvent, { atNs: number; step?: HistoryEvent }>();
+const lapses = oncePerObject((index: RoundIndex): ReadonlyMap<HistoryEvent, Lapse> => {
+  const found = new Map<HistoryEvent, Lapse>();
   const interruptions = faultWindows(index).filter(isInterruption);
   for (const hold of holdsOf(index)) {
     const stored = storedKeyOf(index, hold);
@@ -583,15 +591,18 @@ const lapses = oncePerObject((index: RoundIndex): ReadonlyMap<HistoryEvent, { at
     const { worker: number } = hold.execution;
     if (interruptions.some((window) => reachesWorker(window, number) && intersects(window, renewedNs, atNs))) continue;
     const step = stepBetween(index, hold, renewedNs, atNs);
-    found.set(hold.acquire.end, { atNs, ...(step ? { step } : {}) });
+    found.set(hold.acquire.end, { atNs, step });
   }
   return found;
 });
 
-const renewsAsARule = (index: RoundIndex): boolean =>
+const renewsAnyKey = (index: RoundIndex): boolean =>
   serverKeys(index).storedKeys.some(({ extensions }) => extensions.length > 0);
 
-/** The TTL that the key of a hold had been given by then. A release may give the key another one, so that it stays as a sign. */
+/**
+ * The TTL that the key of a hold had been given by then. A release may give the key another TTL, so that the key stays
+ * as a marker.
+ */
 function givenTtlMs(index: RoundIndex, of: Hold, atNs: number): number | undefined {
   const { set, extensions } = storedKeyOf(index, of) ?? {};
   const given = [set, ...(extensions ?? [])].filter((event) => event && carriedOutNs(index)(event) <= atNs).at(-1);

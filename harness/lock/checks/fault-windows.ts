@@ -111,20 +111,20 @@ export function loadStartNs(index: RoundIndex): number {
 
 function readWindows(index: RoundIndex): FaultWindow[] {
   const windows = new Map<string, FaultWindow>();
-  // After the event `healed` no fault is active. A fault without a healing of its own was one of an instant.
+  // After the event `healed` no fault is active. A fault without a healing of its own lasted one instant.
   const unhealedEndNs = index.milestones.has("healed") ? undefined : endOfRoundNs(index);
   for (const event of index.faults) {
     const { id, target } = identityOf(event);
-    const slot = `${id} ${target}`;
+    const windowId = `${id} ${target}`;
     const error = errorOf(event);
     if (actionOf(event) === "heal") {
-      const window = windows.get(slot);
+      const window = windows.get(windowId);
       if (!window) continue;
       window.healed = event;
       window.endNs = event.atNs;
       if (error !== undefined) window.error = `could not be healed: ${error}`;
     } else if (error === undefined) {
-      windows.set(slot, openWindow(event, unhealedEndNs));
+      windows.set(windowId, openWindow(event, unhealedEndNs));
     }
   }
   return [...windows.values()].sort((a, b) => a.startNs - b.startNs);
@@ -225,7 +225,10 @@ export function machineWaitNs(index: RoundIndex, { startNs, endNs }: Span): numb
 
 /** A process may need this long to go on after a pause, ns. */
 const AWAKE_NS = 100e6;
-/** To learn that its lock is lost, it needs a processor several times: to ask, often once more with the whole script, to read the answers, to tell. */
+/**
+ * To learn that its lock is lost, a process needs a processor this many times: to ask Redis, often to ask again with
+ * the whole script, to read the replies, and to notify the job.
+ */
 const STEPS_TO_LEARN = 4;
 
 /** The pause in which the worker is at this moment, or that has just ended. */
@@ -238,7 +241,7 @@ export function workerPauseAt(index: RoundIndex, workerNumber: number, atNs: num
 
 /**
  * Every lock in Redis assumes that servers keep their keys and measure time correctly. This is a fault that broke one of these
- * assumptions. A finding that comes from it names it.
+ * assumptions. A finding names the broken assumption that caused it.
  */
 export interface BrokenAssumption {
   name: NonNullable<FaultEffects["takesKeys"]> | "server clock step";
@@ -250,7 +253,7 @@ export interface BrokenAssumption {
 /** The broken assumptions of a round, in the order of time. */
 const brokenAssumptions = oncePerObject((index: RoundIndex): readonly BrokenAssumption[] =>
   faultWindows(index)
-    .flatMap(ofWindow)
+    .flatMap(assumptionsBrokenBy)
     .sort((a, b) => a.startNs - b.startNs),
 );
 
@@ -278,7 +281,7 @@ export function serverClockStep(
   );
 }
 
-function ofWindow(window: FaultWindow): BrokenAssumption[] {
+function assumptionsBrokenBy(window: FaultWindow): BrokenAssumption[] {
   const { startNs, endNs, injected } = window;
   const { clock, takesKeys } = window.effects;
   if (!injected) return [];
@@ -289,7 +292,7 @@ function ofWindow(window: FaultWindow): BrokenAssumption[] {
   ];
 }
 
-/** A busy or stopped server carries out the order of a fault only later. */
+/** A busy or stopped server carries out the command of a fault only later. */
 const doneNs = ({ atNs, detail }: HistoryEvent): number => Number(detail?.doneAtNs ?? atNs);
 
 /**
@@ -299,8 +302,8 @@ const doneNs = ({ atNs, detail }: HistoryEvent): number => Number(detail?.doneAt
 function clockSteps({ effects, startNs, endNs, injected, healed }: FaultWindow) {
   if (!injected) return [];
   if ((effects.clock?.speed ?? 1) !== 1) return [{ startNs, endNs, event: injected }];
-  const come = { startNs, endNs: doneNs(injected), event: injected };
-  return healed ? [come, { startNs: endNs, endNs, event: healed }] : [come];
+  const atInjection = { startNs, endNs: doneNs(injected), event: injected };
+  return healed ? [atInjection, { startNs: endNs, endNs, event: healed }] : [atInjection];
 }
 
 /**

@@ -3,7 +3,8 @@ import type { HistoryEvent } from "../../contracts/history.ts";
 import { groupBy } from "./collections.ts";
 import { brokenAssumptionBetween } from "./fault-windows.ts";
 import { type Case, excerpt, findingsOf, withArticle, worker } from "./findings.ts";
-import { type Hold, holdsOf, promiseOf, renewalOf } from "./holds.ts";
+import { renewalOf } from "./hold-commands.ts";
+import { type Hold, holdsOf, promiseOf } from "./holds.ts";
 import { indexRound, lockRounds, type RoundIndex } from "./round-index.ts";
 import { ownerChanges } from "./server-keys.ts";
 
@@ -81,8 +82,8 @@ function brokenIn(index: RoundIndex, run: CheckedRun): Broken[] {
 const CLOCKS_APART_MS = 500;
 
 /**
- * Is each token the time of day that its worker had during the acquire? The clocks of the workers must differ: otherwise the tokens may come from the
- * clock of Redis.
+ * True if each token equals its worker's wall clock during the acquire. The clocks of the workers must differ.
+ * Otherwise the tokens may come from the clock of Redis.
  */
 function areFromClocks(holds: readonly FencedHold[]): boolean {
   const aheadMs = holds.map(({ acquire: { end } }) => (end.wallMs ?? Number.NaN) - end.atNs / 1e6);
@@ -101,7 +102,7 @@ function notUnique(index: RoundIndex, holds: readonly FencedHold[]): Broken[] {
       index,
       class: "token not unique",
       weight: 0,
-      message: `Two grants of ${first!.key} carried the fencing token ${first!.fence}${after(index, first!, second!)}.`,
+      message: `Two grants of ${first!.key} carried the fencing token ${first!.fence}${afterFaultText(index, first!, second!)}.`,
       evidence: () =>
         excerpt(
           [first!.acquire.end, `granted with token ${first!.fence}`],
@@ -129,7 +130,7 @@ function backwards(index: RoundIndex, holds: readonly FencedHold[]): Broken[] {
       index,
       class: "token went backwards",
       weight: 0,
-      message: `${hold.key} was granted with token ${hold.fence} after it had been granted with ${higher.fence}${after(index, higher, hold)}.`,
+      message: `${hold.key} was granted with token ${hold.fence} after it had been granted with ${higher.fence}${afterFaultText(index, higher, hold)}.`,
       evidence: () =>
         excerpt(
           [higher.acquire.end, `granted with token ${higher.fence}`],
@@ -156,7 +157,7 @@ function outOfOrder(index: RoundIndex, key: string, holds: readonly FencedHold[]
           index,
           class: "token out of order",
           weight: 0,
-          message: `At the server ${key} went from token ${former.hold.fence} to token ${hold.fence}${after(index, former.hold, hold)}.`,
+          message: `At the server ${key} went from token ${former.hold.fence} to token ${hold.fence}${afterFaultText(index, former.hold, hold)}.`,
           evidence: () =>
             excerpt(
               [former.event, `the key's owner is now the holder of token ${former.hold.fence}`],
@@ -179,7 +180,7 @@ function outOfOrder(index: RoundIndex, key: string, holds: readonly FencedHold[]
 function refusedOwners(index: RoundIndex, byKey: ReadonlyMap<string, FencedHold[]>, { plan }: CheckedRun): Broken[] {
   const renewsByItself = renewalOf(index) === "auto";
   const leaseEndNs = (hold: FencedHold, atNs?: number) => {
-    const promise = promiseOf(hold, { ttlMs: plan.ttlMs, renewsByItself, ...(atNs === undefined ? {} : { atNs }) });
+    const promise = promiseOf(hold, { ttlMs: plan.ttlMs, renewsByItself, atNs });
     return Math.min(promise.endNs, hold.endNs);
   };
   return index.witness
@@ -198,7 +199,7 @@ function refusedOwners(index: RoundIndex, byKey: ReadonlyMap<string, FencedHold[
           index,
           class: "owner refused",
           weight: 0,
-          message: `The write of ${worker(owner.execution)} to ${owner.key} was refused inside its lease: a hold that was over had carried the higher token ${lateHolder.fence}${after(index, lateHolder, owner)}.`,
+          message: `The write of ${worker(owner.execution)} to ${owner.key} was refused inside its lease: a hold that was over had carried the higher token ${lateHolder.fence}${afterFaultText(index, lateHolder, owner)}.`,
           evidence: () =>
             excerpt(
               [lateHolder.acquire.end, `granted with token ${lateHolder.fence}`],
@@ -246,7 +247,7 @@ function lateWrites(index: RoundIndex, byKey: ReadonlyMap<string, FencedHold[]>)
 
 const calledNs = ({ acquire, startNs }: Hold) => acquire.invoke?.atNs ?? startNs;
 
-function after(index: RoundIndex, one: Hold, other: Hold): string {
+function afterFaultText(index: RoundIndex, one: Hold, other: Hold): string {
   const [from, to] = [Math.min(calledNs(one), calledNs(other)), Math.max(one.startNs, other.startNs)];
   const assumption = brokenAssumptionBetween(index, from, to);
   return assumption ? `, after ${withArticle(assumption.name)}` : "";

@@ -9,7 +9,7 @@ export interface Case {
   class: string;
   /** What happened, as a sentence. */
   message: string;
-  /** How bad the case is. The finding shows the worst one; of equals, the first. */
+  /** How bad the case is. The finding shows the case with the greatest weight. In a tie, the first case wins. */
   weight: number;
   evidence(): Evidence[];
 }
@@ -49,7 +49,7 @@ export function count(n: number, one: string, many = `${one}s`): string {
   return `${n} ${n === 1 ? one : many}`;
 }
 
-/** The evidence: events with notes, in the order of time. An event that has two notes stands there once, with both. */
+/** The evidence: events with notes, in the order of time. An event that has two notes appears once, with both. */
 export function excerpt(...entries: readonly (readonly [HistoryEvent | undefined, string])[]): Evidence[] {
   const notes = new Map<HistoryEvent, string>();
   for (const [event, note] of entries) {

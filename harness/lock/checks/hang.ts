@@ -1,7 +1,6 @@
 import type { Check, CheckedRun } from "../../contracts/check.ts";
 import { coveredNs, endOfRoundNs, type Span, workerPauses } from "./fault-windows.ts";
 import { type Case, duration, excerpt, findingsOf, worker } from "./findings.ts";
-import { type TakenTime, takenTimesOf } from "./holds.ts";
 import {
   capabilitiesOf,
   clockErrorNs,
@@ -11,6 +10,7 @@ import {
   type RecordedCall,
   type RoundIndex,
 } from "./round-index.ts";
+import { type TakenTime, takenTimesOf } from "./taken-times.ts";
 
 /** Each call of the lock returns within its time limit. It may return an error. */
 export const hang: Check = {
@@ -43,7 +43,7 @@ export const hang: Check = {
   },
 };
 
-/** A lock that states no limit (`budgetMs`) may take a TTL and so many ms more. */
+/** A lock that states no limit (`budgetMs`) may take a TTL and this many ms more. */
 const GRACE_MS = 5000;
 
 function hangsIn(index: RoundIndex, { plan }: CheckedRun): Case[] {

@@ -10,9 +10,11 @@ import {
   reachesWorker,
 } from "./fault-windows.ts";
 import { type Case, count, duration, excerpt, findingsOf, worker } from "./findings.ts";
-import { commandsByToken, commandsOfHold, type Hold, holdsOf, mayHaveFailed, type TracedCommand } from "./holds.ts";
-import { effectOf, isTry } from "./redis-commands.ts";
+import { commandsByToken, commandsOfHold, type TracedCommand } from "./hold-commands.ts";
+import { type Hold, holdsOf } from "./holds.ts";
+import { isTry, keyChangeOf } from "./redis-commands.ts";
 import { capabilitiesOf, indexRound, lockRounds, type RoundIndex } from "./round-index.ts";
+import { mayHaveFailed } from "./taken-times.ts";
 import { COMMAND_TIME_ERROR_NS, carriedOutNs, isTimeKnown } from "./trace-times.ts";
 
 /** A lock leaves its process and its servers as it found them. */
@@ -152,8 +154,8 @@ const ENOUGH_SAMPLES = 30;
 const GROWTH_BYTES = 50 * 2 ** 20;
 
 /**
- * Between two garbage collections every heap grows. So the least of the last third is compared with the most of the first
- * third.
+ * Every heap grows between two garbage collections. So the minimum of the last third of the samples is compared with
+ * the maximum of the first third.
  */
 function memoryGrowth(index: RoundIndex): Case[] {
   const heapOf = ({ detail }: HistoryEvent) => (typeof detail?.heapUsedBytes === "number" ? detail.heapUsedBytes : 0);
@@ -198,7 +200,7 @@ function sharedKeys(index: RoundIndex): Case[] {
   return [];
 }
 
-/** A name in quotation marks. Of a long one, only the beginning and the end are shown. */
+/** A name in quotation marks. A long name is shortened in the middle. */
 const named = (name: string): string =>
   name.length > 60 ? `"${name.slice(0, 20)}…${name.slice(-10)}" (${name.length} characters)` : `"${name}"`;
 
@@ -302,7 +304,7 @@ function renewalsWithoutToken(index: RoundIndex): (hold: Hold) => Case[] {
     if (!returned || !own) return [];
     const after = (asked.get(hold.key) ?? []).map((each) => each.atNs).filter((askedNs) => askedNs > hold.startNs);
     const untilNs = after.reduce((least, askedNs) => Math.min(least, askedNs), Number.POSITIVE_INFINITY);
-    // A worker that outlived its lease may still take the lock for its own, and renew it.
+    // A worker that outlived its lease may still believe that it has the lock, and renew it.
     const isHeldByOther = (momentNs: number) =>
       holds.get(hold.key)!.some(({ startNs, endNs }) => startNs < momentNs && endNs + COMMAND_TIME_ERROR_NS > momentNs);
     const late = own.find(
@@ -326,8 +328,8 @@ function renewalsWithoutToken(index: RoundIndex): (hold: Hold) => Case[] {
 
 function isRenewalByClient(detail: TraceDetail | undefined): boolean {
   if (detail?.kind !== "command" || detail.client === "lua" || detail.client === "fault") return false;
-  const effect = effectOf(detail.command, detail.args, detail.serverMs);
-  return effect?.kind === "expire" && !effect.onlyFirst;
+  const change = keyChangeOf(detail.command, detail.args, detail.serverMs);
+  return change?.kind === "expire" && !change.onlyFirst;
 }
 
 function releaseOf({ execution, startNs }: Hold) {
@@ -343,7 +345,7 @@ function renewedAfterRelease(index: RoundIndex, hold: Hold, commands: readonly T
   const over = returned.atNs + COMMAND_TIME_ERROR_NS;
   const ofRelease = new Set(
     commands
-      // A server may tell the time in whole milliseconds, and then seems to be early.
+      // A server may report the time in whole milliseconds, and then seems to be early.
       .filter(({ event }) => atNs(event) > called.atNs - 1e6 && atNs(event) <= over)
       .map(signatureOf),
   );
@@ -362,7 +364,8 @@ function renewedAfterRelease(index: RoundIndex, hold: Hold, commands: readonly T
   const [late] = afterwards;
   if (isHandedOn(index, hold, returned.atNs)) return [];
   if (!late || !isReleaseSeen(index, hold.key, called.atNs, over)) return [];
-  // A fault can hold up a renewal that was under way. Only a second one at the same server shows that a timer still runs.
+  // A fault can hold up a renewal that was under way.
+  // Only a second renewal at the same server shows that a timer still runs.
   const isHeldUp = faultWindows(index).some(
     (window) =>
       isInterruption(window) &&
@@ -453,7 +456,7 @@ function tooManyCommands(index: RoundIndex, hold: Hold, ttlMs: number): Case[] {
       index,
       class: "too many commands",
       weight: own.length / allowed,
-      message: `One hold of ${hold.key} took ${count(own.length, "command")} on node ${own[0]!.node} in ${duration(lengthNs)} under a TTL of ${duration(ttlMs * 1e6)}: more than ${Math.floor(allowed)}. Most of them: ${mostOf(own)}.`,
+      message: `One hold of ${hold.key} took ${count(own.length, "command")} on node ${own[0]!.node} in ${duration(lengthNs)} under a TTL of ${duration(ttlMs * 1e6)}: more than ${Math.floor(allowed)}. Most of them: ${mostFrequent(own)}.`,
       evidence: () =>
         excerpt(
           [hold.acquire.end, `${worker(hold.execution)} is granted ${hold.key}`],
@@ -465,7 +468,7 @@ function tooManyCommands(index: RoundIndex, hold: Hold, ttlMs: number): Case[] {
 }
 
 /** The command that comes most often. */
-function mostOf(commands: readonly TracedCommand[]): string {
+function mostFrequent(commands: readonly TracedCommand[]): string {
   const alike = groupBy(commands, ({ event }) => commandText(event.detail as CommandDetail));
   return greatest([...alike], ([, { length }]) => length)[0];
 }

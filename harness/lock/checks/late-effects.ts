@@ -5,7 +5,8 @@ import { effectsByJob } from "./effects.ts";
 import type { FaultWindow } from "./fault-windows.ts";
 import { workerPauses } from "./fault-windows.ts";
 import { type Case, duration, endsAfter, excerpt, findingsOf, withEnd, worker } from "./findings.ts";
-import { type Hold, holdsOf, type LeasePromise, promiseOf, renewalOf, storedKeysOf } from "./holds.ts";
+import { renewalOf, storedKeysOf } from "./hold-commands.ts";
+import { type Hold, holdsOf, type LeasePromise, promiseOf } from "./holds.ts";
 import { ttlOf } from "./redis-commands.ts";
 import { capabilitiesOf, indexRound, lockRounds, type RoundIndex } from "./round-index.ts";
 import { serverKeys } from "./server-keys.ts";
@@ -106,11 +107,11 @@ function judge(index: RoundIndex, hold: Hold, effect: HistoryEvent, { ttlMs }: L
   };
 }
 
-/** Only the trace shows how a lock that says nothing of its leases renews them. Without a trace of its key, nobody knows whether it does. */
+/** True if the lock may renew unseen: it declares nothing about its leases, and the trace does not have its key. */
 const mayRenew = (index: RoundIndex, hold: Hold): boolean =>
   capabilitiesOf(index).choosesTtl && storedKeysOf(index)(hold).length === 0;
 
-/** A function such as `withLock` may wait for the lock, and its lease begins after that. How long it waited is not known, but no longer than this, ns. */
+/** The longest time that a wrapper such as `withLock` can have waited for the lock, ns. Its lease begins after the wait. */
 function waitedNs(index: RoundIndex, { acquire: { invoke, end } }: Hold): number {
   return capabilitiesOf(index).tellsLoss ? 0 : end.atNs - (invoke ?? end).atNs;
 }

@@ -3,16 +3,9 @@ import type { HistoryEvent } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { brokenAssumptionBetween } from "./fault-windows.ts";
 import { type Case, duration, excerpt, findingsOf, withArticle, worker } from "./findings.ts";
-import {
-  isGranted,
-  isUnknown,
-  leftoverOf,
-  mayHaveFailed,
-  shortestTtlMs,
-  storedKeysOfToken,
-  takenWithoutGrant,
-} from "./holds.ts";
-import { FREE, linearize, MAX_COURSES, type ModelOperation, type Unexplained } from "./linearize.ts";
+import { shortestTtlMs, storedKeysOfToken } from "./hold-commands.ts";
+import { isGranted } from "./holds.ts";
+import { FREE, linearize, MAX_ORDERS, type ModelOperation, type Unexplained } from "./linearize.ts";
 import {
   capabilitiesOf,
   clockErrorNs,
@@ -23,6 +16,7 @@ import {
   type RecordedCall,
   type RoundIndex,
 } from "./round-index.ts";
+import { isOutcomeUnknown, leftoverOf, mayHaveFailed, takenWithoutGrant } from "./taken-times.ts";
 
 const CLASSES = {
   "granted while held": {
@@ -64,9 +58,9 @@ const CLASSES = {
 
 /**
  * The answers of all operations on a key must fit one order in which the operations can have happened.
- * @param maxCourses how many orders are looked at before the check gives up
+ * @param maxOrders how many orders are looked at before the check gives up
  */
-export const linearizabilityWithin = (maxCourses: number): Check => ({
+export const linearizabilityWithin = (maxOrders: number): Check => ({
   name: "linearizability",
   summary: "The answers of a lock make sense in some order of its calls",
   classes: CLASSES,
@@ -75,16 +69,16 @@ export const linearizabilityWithin = (maxCourses: number): Check => ({
     const cases = lockRounds(run)
       .map(indexRound)
       .filter((index) => capabilitiesOf(index).decides)
-      .flatMap((index) => casesIn(index, run, maxCourses));
+      .flatMap((index) => casesIn(index, run, maxOrders));
     return findingsOf(linearizability.name, cases, "key");
   },
-  // If some keys could be judged, the others are left out. The releases of a lock that runs a function tell so little that nothing is missing
-  // without this check.
+  // There is a doubt only if no key could be judged. A wrapper such as `withLock` causes no doubt: its releases carry
+  // too little information for this check to matter.
   doubts: (run) =>
     lockRounds(run)
       .map(indexRound)
       .filter((index) => capabilitiesOf(index).decides && capabilitiesOf(index).tellsLoss)
-      .map((index) => verdictsOf(index, run.plan, maxCourses))
+      .map((index) => verdictsOf(index, run.plan, maxOrders))
       .filter((keys) => keys.length > 0 && keys.every(({ verdict }) => verdict.linearizable === "too many orders"))
       .map(
         ([first]) =>
@@ -93,10 +87,10 @@ export const linearizabilityWithin = (maxCourses: number): Check => ({
       .slice(0, 1),
 });
 
-export const linearizability = linearizabilityWithin(MAX_COURSES);
+export const linearizability = linearizabilityWithin(MAX_ORDERS);
 
-function casesIn(index: RoundIndex, { plan }: CheckedRun, maxCourses: number): Case[] {
-  return verdictsOf(index, plan, maxCourses).flatMap(({ key, operations, verdict }) =>
+function casesIn(index: RoundIndex, { plan }: CheckedRun, maxOrders: number): Case[] {
+  return verdictsOf(index, plan, maxOrders).flatMap(({ key, operations, verdict }) =>
     verdict.linearizable === false ? [describe(index, key, operations, verdict.unexplained)] : [],
   );
 }
@@ -109,14 +103,14 @@ interface KeyVerdict {
 
 const knownVerdicts = new WeakMap<RoundIndex, readonly KeyVerdict[]>();
 
-/** They take long, and both findings and doubts need them. */
-function verdictsOf(index: RoundIndex, plan: LockPlan, maxCourses: number): readonly KeyVerdict[] {
+/** The verdict for each key. Verdicts are cached: the search is slow, and both findings and doubts need it. */
+function verdictsOf(index: RoundIndex, plan: LockPlan, maxOrders: number): readonly KeyVerdict[] {
   const known = knownVerdicts.get(index);
   if (known) return known;
   const verdicts = [...lockOperations(index, plan)].map(([key, operations]) => ({
     key,
     operations,
-    verdict: linearize(operations, maxCourses),
+    verdict: linearize(operations, maxOrders),
   }));
   knownVerdicts.set(index, verdicts);
   return verdicts;
@@ -150,12 +144,12 @@ function describe(
     index,
     class: kind,
     weight: assumption ? 0 : 1,
-    message: `On ${key}, ${execution ? worker(execution) : "a worker"} was ${ANSWERS[operation.kind]}, and no order of the operations explains it.${label}${leftover ? ` ${leftover.told}` : ""}`,
+    message: `On ${key}, ${execution ? worker(execution) : "a worker"} was ${ANSWERS[operation.kind]}, and no order of the operations explains it.${label}${leftover ? ` ${leftover.message}` : ""}`,
     evidence: () => [
       ...excerpt(
-        ...holders.slice(0, 3).flatMap((holder) => shown(holder, operations)),
+        ...holders.slice(0, 3).flatMap((holder) => evidenceOfHolder(holder, operations)),
         ...(possible.includes(FREE) ? lastRelease(operations, operation) : []),
-        ...(leftover?.shown ?? []),
+        ...(leftover?.evidence ?? []),
         [assumption?.event, assumption?.name ?? ""],
         [operation.source?.invoke, "this is asked for"],
         [operation.source?.end, `and answered: ${ANSWERS[operation.kind]}`],
@@ -177,7 +171,7 @@ const ANSWERS: Record<ModelOperation["kind"], string> = {
 type Line = readonly [Evidence | undefined, string];
 
 /** A hold that had the key in one of the possible orders, and the time from which it could have expired. */
-function shown(holder: LockOperation, operations: readonly LockOperation[]): Line[] {
+function evidenceOfHolder(holder: LockOperation, operations: readonly LockOperation[]): Line[] {
   const of = operations.filter(({ hold }) => hold === holder.hold);
   const expires = of.find((each) => each.kind === "expire");
   const renewal = of.findLast((each) => each.kind === "extend");
@@ -245,23 +239,28 @@ function lockOperations(index: RoundIndex, plan: LockPlan): Map<string, LockOper
     }
     acquires.forEach((acquire, position) => {
       const { invoke, end } = acquire;
-      if (isGranted(acquire) || !end || isUnknown(index, acquire)) {
+      if (isGranted(acquire) || !end || isOutcomeUnknown(index, acquire)) {
         if (!invoke && !end) return;
         const until = acquires.slice(position + 1).find(isGranted)?.end.atNs ?? Number.POSITIVE_INFINITY;
         // If the key outlives the lease, a worker can release its own key after the lease has ended.
         const outlivesLease = storedKeysOfToken(index)(key, end?.token).some(
           ({ leaseEndMs }) => leaseEndMs !== undefined,
         );
-        const told = tellsLoss && !outlivesLease;
         const hold: HoldToDescribe = {
-          ...{ hold: holds, execution, acquire, until, ttlNs, errorNs, tellsLoss: told },
+          hold: holds,
+          execution,
+          acquire,
+          until,
+          ttlNs,
+          errorNs,
+          tellsLoss: tellsLoss && !outlivesLease,
           mayHaveFailed: (release) => mayHaveFailed(index, release),
         };
         if (lease === "connection") hold.endsWithProcessNs = diedAfterNs(index, execution);
         holdOperations(operations, hold);
         holds += 1;
       } else if (takenWithoutGrant(index).has(end)) {
-        // Others may have been refused because of it.
+        // This acquire had the key for a while. Other workers may have been refused because of that.
         const times = timesOf(acquire, errorNs);
         const source = { execution, ...acquire };
         for (const kind of ["acquire", "release"] as const) {
@@ -303,7 +302,7 @@ function diedAfterNs(index: RoundIndex, { worker, incarnation }: Execution): num
   return (process?.ended && process.lastOwn?.atNs) ?? Number.POSITIVE_INFINITY;
 }
 
-/** Scripts read the time of Redis in whole milliseconds. So a lease may end by one of them earlier, ns. */
+/** Scripts read the time of Redis in whole milliseconds. So a lease may end this much earlier, ns. */
 const WHOLE_MS_NS = 1e6;
 
 function holdOperations(operations: LockOperation[], described: HoldToDescribe): void {

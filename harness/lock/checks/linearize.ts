@@ -5,10 +5,10 @@
  * | ------------------------------------ | ---------------------- | ---------------------- |
  * | `acquire` that was granted           | the key is free        | `hold` has it          |
  * | `release` that succeeded             | `hold` has the key     | the key is free        |
- * | `leave`: release that tells no loss  | always                 | `hold` has not the key |
+ * | `leave`: release, reports no loss    | always                 | `hold` lacks the key   |
  * | `expire`: the TTL is over            | `hold` has the key     | the key is free        |
  * | `extend` that succeeded              | `hold` has the key     | nothing changes        |
- * | `not-owner`: release or extend       | `hold` has not the key | nothing changes        |
+ * | `not-owner`: release or extend       | `hold` lacks the key   | nothing changes        |
  * | `refused`: acquire                   | some hold has the key  | nothing changes        |
  */
 export interface ModelOperation<Source = unknown> {
@@ -17,7 +17,7 @@ export interface ModelOperation<Source = unknown> {
   hold: number;
   calledNs: number;
   returnedNs: number;
-  /** It took effect at some time after its call, or never. Nobody knows. */
+  /** True: the operation took effect at some time after its call, or never. */
   optional?: boolean;
   source?: Source;
 }
@@ -62,11 +62,11 @@ export type Verdict<Source> =
   /** Too many orders are possible to look at all of them. */
   | { linearizable: "too many orders" };
 
-/** One possible course of the operations so far. */
-interface Course {
+/** One possible order of the operations so far. Lowe's paper calls it a configuration. */
+interface Order {
   state: number;
   /**
-   * Positions of the operations that have taken effect in this course, but have not returned yet, in ascending order. Optional
+   * Positions of the operations that have taken effect in this order, but have not returned yet, sorted. Optional
    * releases and expiries are left out. They can take effect only once anyway, because no hold comes back.
    */
   done: readonly number[];
@@ -74,18 +74,18 @@ interface Course {
   taken: number;
 }
 
-/** The search gives up if it has to follow more courses than this at once. */
-export const MAX_COURSES = 50_000;
+/** The search gives up if it has to follow more orders than this at once. */
+export const MAX_ORDERS = 50_000;
 
 /**
  * Is the history linearizable? It is if each operation can have taken effect at one moment between its call and its return, in
  * an order that the model of a key allows.
  *
  * The algorithm is just-in-time linearization (G. Lowe, "Testing for linearizability", 2017). It goes through the calls and
- * returns in the order of time, and follows all possible courses at once. When an operation returns, it must have taken effect:
- * courses in which it cannot have are dropped. If none is left, the history is not linearizable.
+ * returns in the order of time, and follows all possible orders at once. When an operation returns, it must have taken effect:
+ * orders in which this is impossible are dropped. If none is left, the history is not linearizable.
  *
- * Three things keep the number of courses small:
+ * Three things keep the number of orders small:
  * - An operation that changes nothing takes effect as soon as it is possible.
  * - Acquires without an answer, of which only the earliest end is known, are interchangeable. So only their number matters, and
  *   not which of them took effect.
@@ -93,9 +93,9 @@ export const MAX_COURSES = 50_000;
  */
 export function linearize<Source>(
   operations: readonly ModelOperation<Source>[],
-  maxCourses = MAX_COURSES,
+  maxOrders = MAX_ORDERS,
 ): Verdict<Source> {
-  const search = new Search(operations, interchangeable(operations), maxCourses);
+  const search = new OrderSearch(operations, interchangeable(operations), maxOrders);
   for (const { position, returns } of momentsOf(operations)) {
     if (!returns) {
       search.call(position);
@@ -116,18 +116,18 @@ export function linearize<Source>(
  * it: then it is never better to use a later one first.
  */
 function interchangeable(operations: readonly ModelOperation[]): number[] {
-  const heardOf = new Set<number>();
+  const usedHolds = new Set<number>();
   const expiresNs = new Map<number, number>();
   for (const { kind, hold, calledNs, optional } of operations) {
     const mayEnd = kind === "expire" || (kind === "release" && optional);
     if (mayEnd) expiresNs.set(hold, Math.min(calledNs, expiresNs.get(hold) ?? calledNs));
-    else if (kind !== "acquire") heardOf.add(hold);
+    else if (kind !== "acquire") usedHolds.add(hold);
   }
   const expiryOf = ({ hold }: ModelOperation) => expiresNs.get(hold) ?? Number.POSITIVE_INFINITY;
   let latestNs = Number.NEGATIVE_INFINITY;
   return operations
     .map((operation, position) => ({ operation, position }))
-    .filter(({ operation: { kind, optional, hold } }) => kind === "acquire" && optional && !heardOf.has(hold))
+    .filter(({ operation: { kind, optional, hold } }) => kind === "acquire" && optional && !usedHolds.has(hold))
     .sort((a, b) => a.operation.calledNs - b.operation.calledNs || expiryOf(a.operation) - expiryOf(b.operation))
     .filter(({ operation }) => {
       if (expiryOf(operation) < latestNs) return false;
@@ -153,30 +153,30 @@ function momentsOf(operations: readonly ModelOperation[]): Moment[] {
   return moments.sort((a, b) => a.atNs - b.atNs || Number(a.returns) - Number(b.returns));
 }
 
-class Search {
+class OrderSearch {
   readonly #operations: readonly ModelOperation[];
   /** Positions of the interchangeable acquires, by call. */
   readonly #interchangeable: readonly number[];
-  /** How many of them have been called. */
+  /** How many of the interchangeable acquires have been called. */
   #called = 0;
   /** Operations that were called and have not returned, without the interchangeable acquires. */
   #open: number[] = [];
-  /** Holds whose acquire has taken effect in every course. */
+  /** Holds whose acquire has taken effect in every order. */
   readonly #past = new Set<number>();
-  /** How many of the interchangeable acquires are among them. */
+  /** How many of the interchangeable acquires are in `#past`. */
   #used = 0;
-  #courses: Course[] = [{ state: FREE, done: [], taken: 0 }];
+  #orders: Order[] = [{ state: FREE, done: [], taken: 0 }];
 
-  readonly #maxCourses: number;
+  readonly #maxOrders: number;
 
-  constructor(operations: readonly ModelOperation[], interchangeableAcquires: readonly number[], maxCourses: number) {
+  constructor(operations: readonly ModelOperation[], interchangeableAcquires: readonly number[], maxOrders: number) {
     this.#operations = operations;
     this.#interchangeable = interchangeableAcquires;
-    this.#maxCourses = maxCourses;
+    this.#maxOrders = maxOrders;
   }
 
   states(): number[] {
-    return [...new Set(this.#courses.map(({ state }) => state))];
+    return [...new Set(this.#orders.map(({ state }) => state))];
   }
 
   call(position: number): void {
@@ -187,64 +187,64 @@ class Search {
     }
     this.#open.push(position);
     if (!onlyReads(operation)) return;
-    this.#courses = this.#courses.map((course) =>
-      apply(course.state, operation) === undefined ? course : withDone(course, position),
+    this.#orders = this.#orders.map((order) =>
+      apply(order.state, operation) === undefined ? order : withDone(order, position),
     );
   }
 
-  /** The operation returns, so it must have taken effect. Courses in which it cannot have are dropped. */
+  /** The operation returns, so it must have taken effect. Orders in which this is impossible are dropped. */
   require(position: number): "possible" | "impossible" | "too many" {
     const outcome = this.#reach(position);
     if (outcome !== "possible") return outcome;
     const { kind, hold } = this.#operations[position]!;
     if (kind === "acquire") this.#past.add(hold);
-    const taken = Math.min(...this.#courses.map((course) => course.taken));
+    const taken = Math.min(...this.#orders.map((order) => order.taken));
     for (; this.#used < taken; this.#used += 1)
       this.#past.add(this.#operations[this.#interchangeable[this.#used]!]!.hold);
     this.#open = this.#open.filter((open) => open !== position && !this.#isOver(open));
     return outcome;
   }
 
-  /** Continues each course until the operation has taken effect. */
+  /** Continues each order until the operation has taken effect. */
   #reach(position: number): "possible" | "impossible" | "too many" {
-    // Most operations have taken effect in every course when they return.
-    if (this.#courses.every(({ done }) => done.includes(position))) {
-      this.#courses = this.#courses.map((each) => withoutDone(each, position));
-      if (this.#courses.length > 1) this.#courses = bestOf(this.#courses);
+    // Most operations have taken effect in every order when they return.
+    if (this.#orders.every(({ done }) => done.includes(position))) {
+      this.#orders = this.#orders.map((each) => withoutDone(each, position));
+      if (this.#orders.length > 1) this.#orders = bestOf(this.#orders);
       return "possible";
     }
-    const reached = new Map<string, Course>();
+    const reached = new Map<string, Order>();
     const seen = new Set<string>();
-    const left = [...this.#courses];
+    const left = [...this.#orders];
     for (let next = left.pop(); next; next = left.pop()) {
       const name = nameOf(next);
       if (seen.has(name)) continue;
       seen.add(name);
-      if (seen.size > this.#maxCourses) return "too many";
+      if (seen.size > this.#maxOrders) return "too many";
       if (next.done.includes(position)) reached.set(name, next);
       else left.push(...this.#steps(next));
     }
-    this.#courses = bestOf([...reached.values()].map((each) => withoutDone(each, position)));
-    return this.#courses.length > 0 ? "possible" : "impossible";
+    this.#orders = bestOf([...reached.values()].map((each) => withoutDone(each, position)));
+    return this.#orders.length > 0 ? "possible" : "impossible";
   }
 
-  /** An optional release or expiry of a hold that no course has any more can have no effect. */
+  /** An optional release or expiry of a hold that no order has any more can have no effect. */
   #isOver(position: number): boolean {
     const { hold, optional } = this.#operations[position]!;
-    return optional === true && this.#past.has(hold) && !this.#courses.some(({ state }) => state === hold);
+    return optional === true && this.#past.has(hold) && !this.#orders.some(({ state }) => state === hold);
   }
 
-  /** The courses in which one more operation has taken effect that changes the state. */
-  #steps(course: Course): Course[] {
-    const { state, done, taken } = course;
-    const steps: Course[] = [];
+  /** The orders in which one more operation has taken effect that changes the state. */
+  #steps(order: Order): Order[] {
+    const { state, done, taken } = order;
+    const steps: Order[] = [];
     for (const position of this.#open) {
       const operation = this.#operations[position]!;
       if (onlyReads(operation) || done.includes(position)) continue;
       const after = apply(state, operation);
       if (after === undefined) continue;
       const isLeftOut = operation.optional && operation.kind !== "acquire";
-      const next = isLeftOut ? course : withDone(course, position);
+      const next = isLeftOut ? order : withDone(order, position);
       steps.push(this.#read({ state: after, done: next.done, taken }));
     }
     if (state === FREE && taken < this.#called) {
@@ -256,34 +256,34 @@ class Search {
   }
 
   /** Lets every open operation take effect that is possible now and changes nothing. */
-  #read(course: Course): Course {
+  #read(order: Order): Order {
     return this.#open.reduce((reading, position) => {
       const operation = this.#operations[position]!;
       if (!onlyReads(operation) || reading.done.includes(position)) return reading;
       return apply(reading.state, operation) === undefined ? reading : withDone(reading, position);
-    }, course);
+    }, order);
   }
 }
 
-function withDone({ state, done, taken }: Course, position: number): Course {
+function withDone({ state, done, taken }: Order, position: number): Order {
   return { state, done: [...done, position].sort((a, b) => a - b), taken };
 }
 
-function withoutDone({ state, done, taken }: Course, position: number): Course {
+function withoutDone({ state, done, taken }: Order, position: number): Order {
   return { state, done: done.filter((each) => each !== position), taken };
 }
 
-/** If courses differ only in the number of interchangeable acquires that they used, the one with the fewest is kept. */
-function bestOf(courses: readonly Course[]): Course[] {
-  const best = new Map<string, Course>();
-  for (const course of courses) {
-    const name = `${course.state}|${course.done.join()}`;
+/** If orders differ only in the number of interchangeable acquires that they used, the one with the fewest is kept. */
+function bestOf(orders: readonly Order[]): Order[] {
+  const best = new Map<string, Order>();
+  for (const order of orders) {
+    const name = `${order.state}|${order.done.join()}`;
     const other = best.get(name);
-    if (!other || course.taken < other.taken) best.set(name, course);
+    if (!other || order.taken < other.taken) best.set(name, order);
   }
   return [...best.values()];
 }
 
-function nameOf({ state, done, taken }: Course): string {
+function nameOf({ state, done, taken }: Order): string {
   return `${state}|${taken}|${done.join()}`;
 }

@@ -17,7 +17,6 @@ import {
   type Span,
 } from "./fault-windows.ts";
 import { type Case, count, duration, excerpt, findingsOf, worker } from "./findings.ts";
-import { leftoverOf, type TakenTime, takenTimesOf } from "./holds.ts";
 import {
   type Attempt,
   capabilitiesOf,
@@ -28,6 +27,7 @@ import {
   lockRounds,
   type RoundIndex,
 } from "./round-index.ts";
+import { leftoverOf, type TakenTime, takenTimesOf } from "./taken-times.ts";
 import { carriedOutNs } from "./trace-times.ts";
 
 /** A free key is granted to someone who asks, and a worker takes the jobs that wait. */
@@ -110,7 +110,7 @@ interface Denial extends Span {
   /** How long the longest attempt took. */
   longestNs: number;
   /** The last lease before. Absent: nobody had held the key. */
-  taken?: TakenTime;
+  taken: TakenTime | undefined;
 }
 
 /**
@@ -140,7 +140,7 @@ function longestDenial(
         last: attempt,
         tries: 1,
         longestNs: tookNs,
-        ...(taken ? { taken } : {}),
+        taken,
       };
     } else {
       stretch = {
@@ -165,7 +165,7 @@ function longestDenial(
   return worst?.denial;
 }
 
-/** Of the leases that began before a moment, the one that ends last. */
+/** The taken time that ends last, among those that began before a moment. */
 function latestTaken(takenTimes: readonly TakenTime[], atNs: number): TakenTime | undefined {
   let latest: TakenTime | undefined;
   for (const taken of takenTimes) {
@@ -176,8 +176,9 @@ function latestTaken(takenTimes: readonly TakenTime[], atNs: number): TakenTime 
 }
 
 /**
- * The attempts that did not get the lock. Those for a job that was done already are left out: it needs no lock any more. So are those of a function
- * such as `withLock` that sent nothing for the key, because another lock may come first.
+ * The attempts that did not get the lock. Two kinds are left out:
+ * - The job was done already, so it needs no lock.
+ * - A wrapper such as `withLock` sent no command for the key. It may take another lock first.
  */
 function unsuccessful(index: RoundIndex): Attempt[] {
   const effects = effectsByJob(index);
@@ -213,11 +214,11 @@ function describe(index: RoundIndex, key: string, denial: Denial): Case {
     index,
     class: leftover ? `left by a ${leftover.by}` : "no grant",
     weight: endNs - startNs,
-    message: `Nobody was granted ${key} for ${duration(endNs - startNs)} although ${taken ? "its lease was over" : "nobody had held it"} and it was asked for ${count(tries, "time")}, last by ${worker(last.execution)}; a try took up to ${duration(longestNs)}.${silentNodes(index, denial)}${leftover ? ` ${leftover.told}` : ""}`,
+    message: `Nobody was granted ${key} for ${duration(endNs - startNs)} although ${taken ? "its lease was over" : "nobody had held it"} and it was asked for ${count(tries, "time")}, last by ${worker(last.execution)}; a try took up to ${duration(longestNs)}.${silentNodes(index, denial)}${leftover ? ` ${leftover.message}` : ""}`,
     evidence: () =>
       excerpt(
         [freed, "the last that is known of the hold before; its lease is over by the time of the tries"],
-        ...(leftover?.shown ?? []),
+        ...(leftover?.evidence ?? []),
         [first.invoke, "someone asks for the free key"],
         [first.end, `and is ${first.end.outcome}`],
         [last.invoke, "still nobody holds it"],
@@ -239,7 +240,7 @@ function silentNodes(index: RoundIndex, span: Span): string {
   return ` Only ${silent.map((node) => `node ${node}`).join(", ")} of ${nodes} did not answer: the others are a majority.`;
 }
 
-/** The evidence shows so many commands of one attempt at the most. */
+/** The evidence shows this many commands of one attempt at the most. */
 const MAX_COMMANDS = 5;
 
 function commandsWithin(index: RoundIndex, key: string, { invoke, end }: Attempt): HistoryEvent[] {
@@ -282,14 +283,14 @@ const STEPS_TO_TAKE_A_JOB = 4;
 
 interface IdleStretch extends Span {
   worker: number;
-  /** A job that waited in it. */
+  /** A job that waited during this time. */
   waitingJob: string;
   last: HistoryEvent | undefined;
   next: HistoryEvent | undefined;
 }
 
-/** Something that changes who waits or who has room. */
-type Turn = { atNs: number } & (
+/** An event that changes which jobs wait, or which workers have room for a job. */
+type LoadChange = { atNs: number } & (
   | { kind: "arrived"; job: string }
   | { kind: "delivered"; worker: number; job: string | undefined; event: HistoryEvent }
   | { kind: "concluded" | "ready" | "gone"; worker: number; event: HistoryEvent }
@@ -317,50 +318,50 @@ function idleStretches(index: RoundIndex, plan: LockPlan): IdleStretch[] {
       stretches.push({ startNs, endNs, worker, waitingJob, last: state.last, next });
     }
   };
-  for (const turn of turnsOf(index, plan)) {
-    const { atNs } = turn;
-    if (turn.kind === "arrived") {
-      // A worker may have it before the producer hears that the queue has it.
-      if (taken.has(turn.job)) continue;
+  for (const change of loadChangesOf(index, plan)) {
+    const { atNs } = change;
+    if (change.kind === "arrived") {
+      // A worker may get the job before the queue has confirmed it to the producer.
+      if (taken.has(change.job)) continue;
       if (waiting.size === 0) waitingSinceNs = atNs;
-      waiting.add(turn.job);
+      waiting.add(change.job);
       continue;
     }
-    const state = workers.get(turn.worker) ?? { alive: false, open: 0 };
-    workers.set(turn.worker, state);
-    end(turn.worker, state, atNs, turn.event);
-    if (turn.kind === "delivered" && turn.job !== undefined) taken.add(turn.job);
-    if (turn.kind === "delivered" && turn.job !== undefined && waiting.has(turn.job)) {
-      // The last one that waited is taken: up to here the others were idle in vain.
+    const state = workers.get(change.worker) ?? { alive: false, open: 0 };
+    workers.set(change.worker, state);
+    end(change.worker, state, atNs, change.event);
+    if (change.kind === "delivered" && change.job !== undefined) taken.add(change.job);
+    if (change.kind === "delivered" && change.job !== undefined && waiting.has(change.job)) {
+      // The last waiting job is taken. So the idle stretches of the other workers end here.
       if (waiting.size === 1) for (const [other, its] of workers) if (its !== state) end(other, its, atNs);
-      waiting.delete(turn.job);
+      waiting.delete(change.job);
     }
-    if (turn.kind === "delivered") state.open += 1;
-    if (turn.kind === "concluded") state.open -= 1;
-    if (turn.kind === "ready" || turn.kind === "gone") [state.alive, state.open] = [turn.kind === "ready", 0];
+    if (change.kind === "delivered") state.open += 1;
+    if (change.kind === "concluded") state.open -= 1;
+    if (change.kind === "ready" || change.kind === "gone") [state.alive, state.open] = [change.kind === "ready", 0];
     state.idleSinceNs = state.alive && state.open < concurrency ? atNs : undefined;
-    state.last = turn.event;
+    state.last = change.event;
   }
   for (const [worker, state] of workers) end(worker, state, endOfRoundNs(index));
   return stretches;
 }
 
-function turnsOf(index: RoundIndex, plan: LockPlan): Turn[] {
-  const turns: Turn[] = [];
-  for (const { job, sinceNs } of jobsInTheQueue(index, plan)) turns.push({ atNs: sinceNs, kind: "arrived", job });
+function loadChangesOf(index: RoundIndex, plan: LockPlan): LoadChange[] {
+  const changes: LoadChange[] = [];
+  for (const { job, sinceNs } of jobsInTheQueue(index, plan)) changes.push({ atNs: sinceNs, kind: "arrived", job });
   for (const { deliver, job, worker, last, acquires, releases } of index.executions.values()) {
     if (!deliver) continue;
-    turns.push({ atNs: deliver.atNs, kind: "delivered", worker, job, event: deliver });
-    // One that still waits for an answer or has the lock occupies its place to the end.
+    changes.push({ atNs: deliver.atNs, kind: "delivered", worker, job, event: deliver });
+    // An execution that still waits for an answer, or has the lock, counts as running until the end.
     const isAtWork = releases.length === 0 && acquires.some(({ end }) => end?.phase === "ok");
-    if (last.phase !== "invoke" && !isAtWork) turns.push({ atNs: last.atNs, kind: "concluded", worker, event: last });
+    if (last.phase !== "invoke" && !isAtWork) changes.push({ atNs: last.atNs, kind: "concluded", worker, event: last });
   }
   for (const { worker, ready, stopping, ended } of index.incarnations.values()) {
     const gone = stopping ?? ended;
-    if (ready) turns.push({ atNs: ready.atNs, kind: "ready", worker, event: ready });
-    if (gone) turns.push({ atNs: gone.atNs, kind: "gone", worker, event: gone });
+    if (ready) changes.push({ atNs: ready.atNs, kind: "ready", worker, event: ready });
+    if (gone) changes.push({ atNs: gone.atNs, kind: "gone", worker, event: gone });
   }
-  return turns.sort((a, b) => a.atNs - b.atNs);
+  return changes.sort((a, b) => a.atNs - b.atNs);
 }
 
 /** A job that lay in the queue, for any worker to take, from this time to its first delivery. */

@@ -5,7 +5,6 @@ import { greatest, groupBy } from "./collections.ts";
 import { effectsByJob } from "./effects.ts";
 import { allowedWaitNs, faultWindows } from "./fault-windows.ts";
 import { count, duration, excerpt, worker } from "./findings.ts";
-import { takenTimesOf } from "./holds.ts";
 import {
   capabilitiesOf,
   type Execution,
@@ -15,6 +14,7 @@ import {
   type RecordedCall,
   type RoundIndex,
 } from "./round-index.ts";
+import { takenTimesOf } from "./taken-times.ts";
 
 /** What happened to the jobs of a round. */
 export interface JobFates {
@@ -26,11 +26,11 @@ export interface JobFates {
   /** Neither executed nor dropped at the end of the round. Empty for a round that was cut short. */
   lost: ReadonlySet<string>;
   /**
-   * Also not executed, but another job held the key at their last try. Nobody knows whether they would have been executed. Each has
-   * the time of that try, ns.
+   * Jobs that were not executed because another job held the key at their last try, with the time of that try, ns. They
+   * might have been executed in a longer round.
    */
   waiting: ReadonlyMap<string, number>;
-  /** Without an answer of the lock, while the workers were busy with other jobs until the round had to end. */
+  /** Jobs that got no answer from the lock, because the workers were busy with other jobs until the end of the round. */
   queued: ReadonlySet<string>;
 }
 
@@ -42,7 +42,7 @@ export interface LostUpdate {
   by: HistoryEvent;
 }
 
-/** Every job is executed, and no update is lost. A control may lose no job either. */
+/** Every job is executed, and no update is lost. A control arm must not lose a job either. */
 export const lostWork: Check = {
   name: "lost work",
   summary: "Every job is done, or dropped on purpose, and no change is lost",
@@ -197,7 +197,7 @@ function keptOut(index: RoundIndex, plan: LockPlan): Map<string, number> {
       lastTries.set(job, { key, atNs, endNs: last.end?.atNs ?? atNs, refused, execution });
   }
   // The holder may be an earlier try of the same job, whose worker has died.
-  // Who asked a moment later may have got the key before the answer to this try.
+  // A worker that asked a moment later may have got the key before the answer to this try.
   const isHeld = ({ key, atNs, endNs, execution }: Try) =>
     takenTimes.get(key)?.some((taken) => taken.execution !== execution && taken.startNs <= endNs && atNs < taken.endNs);
   return new Map([...lastTries].flatMap(([job, last]) => (last.refused && isHeld(last) ? [[job, last.atNs]] : [])));
@@ -244,7 +244,7 @@ function lostJobs(lost: readonly LostJob[]): Finding {
   const more = lost.length > 1 ? ` ${count(lost.length, "job")} in all.` : "";
   const why =
     kind === "never executed"
-      ? `Job ${job} was never executed: ${deliveries}${triedInVain(steps)}.`
+      ? `Job ${job} was never executed: ${deliveries}${whyNeverGranted(steps)}.`
       : `Job ${job} was acknowledged without ever having had its effect.`;
   return {
     check: lostWork.name,
@@ -253,7 +253,7 @@ function lostJobs(lost: readonly LostJob[]): Finding {
     count: lost.length,
     message: `${why}${more}`,
     evidence: excerpt(
-      arrivalSeen(arrival, steps, job),
+      arrivalEvidence(arrival, steps, job),
       [last?.deliver, last ? `its last delivery, to ${worker(last)}` : ""],
       [ack, "it is acknowledged, and cannot come again"],
       [kind === "never executed" ? last?.last : undefined, "the last that is known of it"],
@@ -263,9 +263,10 @@ function lostJobs(lost: readonly LostJob[]): Finding {
 }
 
 /**
- * The events of a job in their order. A worker may get a job before the producer hears that it was added: adding comes first.
+ * The event that shows the arrival of a job. It is the queue's confirmation, or the call if a worker got the job before
+ * the confirmation.
  */
-function arrivalSeen(
+function arrivalEvidence(
   arrival: RecordedCall | undefined,
   steps: readonly Execution[],
   job: string,
@@ -276,7 +277,7 @@ function arrivalSeen(
 }
 
 /** Why no delivery of the job got the lock: each acquire failed, or the lock said that the work was done already. */
-function triedInVain(steps: readonly Execution[]): string {
+function whyNeverGranted(steps: readonly Execution[]): string {
   const ends = steps.flatMap(({ acquires }) => acquires.flatMap(({ end }) => (end ? [end] : [])));
   if (ends.at(-1)?.detail?.reason === "done") {
     const threw = steps.flatMap(({ skips }) => skips).find(({ outcome }) => outcome === "failed")?.error;

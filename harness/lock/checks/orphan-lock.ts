@@ -13,11 +13,12 @@ import {
   serverClockStep,
 } from "./fault-windows.ts";
 import { type Case, duration, excerpt, findingsOf, worker } from "./findings.ts";
-import { type Hold, holdsOf, refusedWriterOf } from "./holds.ts";
-import { lockValues } from "./lock-values.ts";
+import { type Hold, holdsOf } from "./holds.ts";
 import { capabilitiesOf, type Execution, indexRound, lockRounds, type RoundIndex } from "./round-index.ts";
 import { type StoredKey, serverKeys } from "./server-keys.ts";
+import { refusedWriterOf } from "./taken-times.ts";
 import { carriedOutNs, isTimeKnown, worstLatenessNs } from "./trace-times.ts";
+import { valueOwners } from "./value-owners.ts";
 
 export const orphanLock: Check = {
   name: "orphan lock",
@@ -57,7 +58,7 @@ export const orphanLock: Check = {
   },
 };
 
-/** A key may be there for so long after its TTL, ns: Redis expires keys a little late, and the trace has delays. */
+/** A key may be there for this long after its TTL, ns: Redis expires keys a little late, and the trace has delays. */
 const MARGIN_NS = 1e9;
 
 function casesIn(index: RoundIndex, { ttlMs }: LockPlan): Case[] {
@@ -66,8 +67,8 @@ function casesIn(index: RoundIndex, { ttlMs }: LockPlan): Case[] {
   // The polls of a node may be received as late as its commands.
   const marginNs = (node: number) => MARGIN_NS + worstLatenessNs(index)(node);
   return serverKeys(index).storedKeys.flatMap((stored): Case[] => {
-    const standing = untilClockStep(index, stored, standingOf(stored, lastOfNode));
-    const gap = longestWithoutHolder(standing, holds.get(stored.key) ?? []);
+    const lifetime = untilClockStep(index, stored, lifetimeOf(stored, lastOfNode));
+    const gap = longestWithoutHolder(lifetime, holds.get(stored.key) ?? []);
     const stopped = faultWindows(index).filter(
       (window) => makesServerUnreachable(window) && reachesNode(window, stored.node),
     );
@@ -92,7 +93,7 @@ export function longestOrphanNs(index: RoundIndex): number {
   const holds = groupBy(holdsOf(index), ({ key }) => key);
   const lastOfNode = lastEvents(index);
   return serverKeys(index).storedKeys.reduce((longest, stored) => {
-    const gap = longestWithoutHolder(standingOf(stored, lastOfNode), holds.get(stored.key) ?? []);
+    const gap = longestWithoutHolder(lifetimeOf(stored, lastOfNode), holds.get(stored.key) ?? []);
     return Math.max(longest, gap.endNs - gap.startNs);
   }, 0);
 }
@@ -103,12 +104,12 @@ function lastEvents(index: RoundIndex): ReadonlyMap<number, HistoryEvent> {
   return lastOfNode;
 }
 
-function standingOf(stored: StoredKey, lastOfNode: ReadonlyMap<number, HistoryEvent>): Span {
-  return { startNs: stored.set.atNs, endNs: stoodUntilNs(stored, lastOfNode.get(stored.node)) };
+function lifetimeOf(stored: StoredKey, lastOfNode: ReadonlyMap<number, HistoryEvent>): Span {
+  return { startNs: stored.set.atNs, endNs: existedUntilNs(stored, lastOfNode.get(stored.node)) };
 }
 
 /** Until when the key was on the server, as far as the trace shows. Without a TTL and an end: until the end of the trace. */
-function stoodUntilNs({ end, ttlMs, lastSeen }: StoredKey, lastOfNode: HistoryEvent | undefined): number {
+function existedUntilNs({ end, ttlMs, lastSeen }: StoredKey, lastOfNode: HistoryEvent | undefined): number {
   if (end && end.how !== "expired" && end.how !== "server died") return end.event.atNs;
   return ttlMs === null && !end ? (lastOfNode ?? lastSeen).atNs : lastSeen.atNs;
 }
@@ -142,7 +143,7 @@ function describe(index: RoundIndex, stored: StoredKey, gap: Span): Case {
   };
 }
 
-/** When an acquire returns, commands of it may still be on their way. They are carried out within this time, ns. */
+/** When an acquire returns, its commands may still be on their way. They are carried out within this time, ns. */
 const UNDER_WAY_NS = 100e6;
 
 /**
@@ -178,7 +179,7 @@ function takenAfterGivingUp(index: RoundIndex, { ttlMs }: LockPlan): Case[] {
         atNs(event) > sinceNs &&
         !argsOf(event).some((arg) => granted.has(arg)),
     );
-    // A fault may have delayed a single command that the lock took for failed.
+    // A fault may have delayed a single command that the lock treated as failed.
     if (tries.length < 2 && gaveUp.every(({ end }) => end?.outcome !== "refused")) return [];
     const from = gaveUp[0]!.invoke?.atNs ?? 0;
     if (faultWindows(index).some((window) => isInterruption(window) && intersects(window, from, takenNs))) return [];
@@ -224,7 +225,7 @@ const ENOUGH_LEFT = 3;
  */
 function leftAfterRefusals(index: RoundIndex): Case[] {
   const { nodes, decides } = capabilitiesOf(index);
-  if (nodes === 1 || !decides || !lockValues(index).writesTokens) return [];
+  if (nodes === 1 || !decides || !valueOwners(index).writesTokens) return [];
   const granted = new Set(holdsOf(index).map(({ acquire }) => acquire.end.token));
   const written = serverKeys(index).storedKeys.filter(
     ({ token, set }) => !granted.has(token) && set.detail?.client !== "fault" && isTimeKnown(index)(set),

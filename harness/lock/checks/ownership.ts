@@ -3,7 +3,7 @@ import type { CommandDetail, HistoryEvent } from "../../contracts/history.ts";
 import { type Case, count, excerpt, findingsOf } from "./findings.ts";
 import { type Hold, holdsOf } from "./holds.ts";
 import { indexRound, lockRounds, type RoundIndex } from "./round-index.ts";
-import { type Interference, type StoredKey, serverKeys, slotOf } from "./server-keys.ts";
+import { type Interference, keyIdOf, type StoredKey, serverKeys } from "./server-keys.ts";
 import { senderOfCommand } from "./trace-senders.ts";
 import { COMMAND_TIME_ERROR_NS, carriedOutNs } from "./trace-times.ts";
 
@@ -57,20 +57,20 @@ export const ownership: Check = {
 };
 
 function casesIn(index: RoundIndex, { plan: { ttlMs }, askedTtlMs = ttlMs }: CheckedRun): Case[] {
-  const { interferences, storedKeys, takenSlots } = serverKeys(index);
-  const isTaken = ({ set }: StoredKey) => takenSlots.has(slotOf(set.detail as CommandDetail));
+  const { interferences, storedKeys, takenKeyIds } = serverKeys(index);
+  const isTaken = ({ set }: StoredKey) => takenKeyIds.has(keyIdOf(set.detail as CommandDetail));
   const taken = new Set(storedKeys.filter(isTaken).map(({ key }) => key));
   return interferences
     .filter(({ stored }) => isTaken(stored) || !taken.has(stored.key))
-    .filter((interference) => isOfHolder(index, interference, Math.min(ttlMs, askedTtlMs)))
+    .filter((interference) => wasStillHeld(index, interference, Math.min(ttlMs, askedTtlMs)))
     .map((interference) => describe(index, interference));
 }
 
 /**
- * Did the key still mean that a worker had the lock? It may outlive its hold: some locks write a sign that the lock is free, or keep the end of the
- * lease in another key.
+ * True if the key still stood for a hold. A key may outlive its hold: some locks write a marker that the lock is free,
+ * or keep the end of the lease in another key.
  */
-function isOfHolder(index: RoundIndex, { stored, event, sender }: Interference, ttlMs: number): boolean {
+function wasStillHeld(index: RoundIndex, { stored, event, sender }: Interference, ttlMs: number): boolean {
   const atNs = carriedOutNs(index);
   // The owner's own release may seem to come a little after its return.
   const changedNs = atNs(event) - (sender === "owner" ? COMMAND_TIME_ERROR_NS : 0);
@@ -94,7 +94,7 @@ function describe(index: RoundIndex, { stored, kind, event, token, sender }: Int
   return {
     index,
     class: token !== "another's" && sender === "owner" ? "unguarded" : kind,
-    // Another's lock taken away is worse than one of which nobody can say whose it was.
+    // A change of another worker's key is worse than a change of a key whose owner is not known.
     weight: token === "another's" ? 2 : sender === "another" ? 1 : 0,
     message: isAnothers
       ? `Worker ${other} ${kind} the lock ${stored.key} of worker ${owner} on node ${stored.node}, by ${command} ${having}.`

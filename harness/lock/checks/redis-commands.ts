@@ -1,12 +1,12 @@
 import type { CommandDetail, HistoryEvent, TraceDetail } from "../../contracts/history.ts";
 
 /** What a command does to its key, if the key is in the state that the command asks for. */
-export type Effect =
+export type KeyChange =
   | {
       kind: "write";
       onlyIf: "absent" | "present" | "any";
       /** Only where the key has this value. */
-      ifValue?: string;
+      ifValue?: string | undefined;
       value: string;
       ttlMs: number | null;
       keepsTtl: boolean;
@@ -21,7 +21,7 @@ export type Effect =
   | { kind: "none" };
 
 /** Commands that do not change a string. Scripts are among them: the trace lists the commands that a script calls. */
-const WITHOUT_EFFECT = new Set(
+const WITHOUT_CHANGE = new Set(
   (
     "GET MGET GETRANGE STRLEN EXISTS TTL PTTL EXPIRETIME PEXPIRETIME TYPE TOUCH WATCH UNWATCH MULTI EXEC DISCARD " +
     "EVAL EVALSHA EVAL_RO EVALSHA_RO FCALL FCALL_RO"
@@ -29,7 +29,7 @@ const WITHOUT_EFFECT = new Set(
 );
 
 /** A text that is shorter than this may be the same as another one by chance, or a part of it. */
-export const TELLING_LENGTH = 8;
+export const MIN_TOKEN_LENGTH = 8;
 
 /** The arguments among which a token can be. A script is no token, and neither is the number of its keys. */
 export const valuesOf = ({ command, args }: { command: string; args: readonly string[] }): readonly string[] =>
@@ -41,14 +41,17 @@ export const valuesOf = ({ command, args }: { command: string; args: readonly st
  * @param args what follows the command, the key first
  * @param serverMs the server's time, for expiries given as a moment
  */
-export function effectOf(command: string, args: readonly string[], serverMs: number): Effect | undefined {
-  const effect = readEffect(command, args, serverMs);
-  if (effect?.kind !== "write" || effect.keepsTtl) return effect;
-  const leaseEndMs = endInValue(effect, serverMs);
-  return leaseEndMs === undefined ? effect : { ...effect, ttlMs: leaseEndMs - serverMs, leaseEndMs };
+export function keyChangeOf(command: string, args: readonly string[], serverMs: number): KeyChange | undefined {
+  const change = readChange(command, args, serverMs);
+  if (change?.kind !== "write" || change.keepsTtl) return change;
+  const leaseEndMs = endInValue(change, serverMs);
+  return leaseEndMs === undefined ? change : { ...change, ttlMs: leaseEndMs - serverMs, leaseEndMs };
 }
 
-/** A lease in the value ends so many times sooner than the key. Other times there, such as that of the expiry itself, are about as far away. */
+/**
+ * A time in the value counts as the end of the lease only if it comes this many times sooner than the key's expiry. A
+ * later time may be a copy of the expiry itself.
+ */
 const SOONER = 10;
 const DAY_MS = 86_400_000;
 
@@ -58,9 +61,9 @@ function endInValue({ value, ttlMs }: { value: string; ttlMs: number | null }, s
   return times.find((ms) => ms > serverMs && ms - serverMs < (ttlMs ?? DAY_MS) / SOONER);
 }
 
-function readEffect(command: string, args: readonly string[], serverMs: number): Effect | undefined {
+function readChange(command: string, args: readonly string[], serverMs: number): KeyChange | undefined {
   const [, second = "", third = ""] = args;
-  if (WITHOUT_EFFECT.has(command)) return { kind: "none" };
+  if (WITHOUT_CHANGE.has(command)) return { kind: "none" };
   switch (command) {
     case "SET":
       return readSet(second, args.slice(2), serverMs);
@@ -109,17 +112,17 @@ const OTHER_READS =
 export function isChange({ detail }: Pick<HistoryEvent, "detail">): boolean {
   if (detail?.kind !== "command" || detail.client === "fault") return false;
   const { command, args, serverMs } = detail as unknown as CommandDetail;
-  const effect = effectOf(command, args, serverMs);
-  return effect ? effect.kind !== "none" : !OTHER_READS.test(command);
+  const change = keyChangeOf(command, args, serverMs);
+  return change ? change.kind !== "none" : !OTHER_READS.test(command);
 }
 
 /** Does the command change a hash, a list or a set? */
-export function isOtherChange(event: HistoryEvent): boolean {
+export function isCollectionChange(event: HistoryEvent): boolean {
   const { command, args, serverMs } = event.detail as unknown as CommandDetail;
-  return isChange(event) && effectOf(command, args, serverMs) === undefined;
+  return isChange(event) && keyChangeOf(command, args, serverMs) === undefined;
 }
 
-const expiry = (ttlMs: number, option: string): Effect =>
+const expiry = (ttlMs: number, option: string): KeyChange =>
   option.toUpperCase() === "NX" ? { kind: "expire", ttlMs, onlyFirst: true } : { kind: "expire", ttlMs };
 
 /** Does the command only ask for a free key, as SET NX does? */
@@ -127,19 +130,19 @@ export function isTry({ detail }: HistoryEvent): boolean {
   return writeOf(detail as TraceDetail | undefined)?.onlyIf === "absent";
 }
 
-/** The write that a line of the trace asks for, if it is one. */
-export function writeOf(detail: TraceDetail | undefined): Extract<Effect, { kind: "write" }> | undefined {
+/** The write that a line of the trace asks for, if any. */
+export function writeOf(detail: TraceDetail | undefined): Extract<KeyChange, { kind: "write" }> | undefined {
   if (detail?.kind !== "command") return undefined;
-  const effect = effectOf(detail.command, detail.args, detail.serverMs);
-  return effect?.kind === "write" ? effect : undefined;
+  const change = keyChangeOf(detail.command, detail.args, detail.serverMs);
+  return change?.kind === "write" ? change : undefined;
 }
 
 /** The TTL that a recorded command gives a key, ms. Redis deletes the key if it is 0 or less. Undefined: the command gives none. */
 export function ttlOf({ detail }: HistoryEvent): number | undefined {
   const { command, args, serverMs } = detail as CommandDetail;
-  const effect = effectOf(command, args, serverMs);
-  if (effect?.kind === "write" && effect.keepsTtl) return undefined;
-  return effect?.kind === "write" || effect?.kind === "expire" ? (effect.ttlMs ?? undefined) : undefined;
+  const change = keyChangeOf(command, args, serverMs);
+  if (change?.kind === "write" && change.keepsTtl) return undefined;
+  return change?.kind === "write" || change?.kind === "expire" ? (change.ttlMs ?? undefined) : undefined;
 }
 
 /** Redis writes nothing if the expiry is not a whole number above 0. */
@@ -149,13 +152,13 @@ function isRefused(options: readonly string[]): boolean {
   );
 }
 
-function readGetEx(option: string, number: number, serverMs: number): Effect {
+function readGetEx(option: string, number: number, serverMs: number): KeyChange {
   const ttlMs = { PX: number, EX: number * 1000, PXAT: number - serverMs, EXAT: number * 1000 - serverMs }[option];
   if (ttlMs !== undefined) return { kind: "expire", ttlMs };
   return option === "PERSIST" ? { kind: "expire", ttlMs: null } : { kind: "none" };
 }
 
-function readSet(value: string, options: readonly string[], serverMs: number): Effect | undefined {
+function readSet(value: string, options: readonly string[], serverMs: number): KeyChange | undefined {
   if (isRefused(options)) return { kind: "none" };
   let ifValue: string | undefined;
   let onlyIf: "absent" | "present" | "any" = "any";
@@ -194,5 +197,5 @@ function readSet(value: string, options: readonly string[], serverMs: number): E
         return undefined;
     }
   }
-  return { kind: "write", onlyIf, value, ttlMs, keepsTtl, ...(ifValue === undefined ? {} : { ifValue }) };
+  return { kind: "write", onlyIf, value, ttlMs, keepsTtl, ifValue };
 }

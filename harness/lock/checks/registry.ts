@@ -5,7 +5,7 @@ import { duplicates } from "./duplicates.ts";
 import { exclusion } from "./exclusion.ts";
 import { fencing } from "./fencing.ts";
 import { hang } from "./hang.ts";
-import { chosenTtlMs } from "./holds.ts";
+import { chosenTtlMs } from "./hold-commands.ts";
 import { hygiene } from "./hygiene.ts";
 import { lateEffects } from "./late-effects.ts";
 import { linearizability } from "./linearizability.ts";
@@ -41,13 +41,13 @@ type Kind = Pick<Finding, "check" | "class">;
 export const classOf = ({ check, class: kind }: Kind): FindingClass | undefined =>
   checkRegistry.find(({ name }) => name === check)?.classes[kind];
 
-/** True: a busy machine can cause it. */
+/** True: a busy machine can cause the finding. */
 export const isTimed = (finding: Kind): boolean =>
   classOf(finding)?.timed === true || checkRegistry.some(({ name, timed }) => timed === true && name === finding.check);
 
 /**
- * Does harm come of what these findings tell: two workers hold the lock, nobody gets it, and so on? A command that only looks wrong may be right in a lock
- * of a new design.
+ * True if the findings show real harm, such as two holders at once or a lock that nobody gets. A suspicion is not
+ * enough: a command that looks wrong may be right in a lock of a new design.
  */
 export const showHarm = (findings: readonly Finding[]): boolean =>
   findings.some((finding) => !isSuspicion(finding) || isTheft(finding));
@@ -68,7 +68,7 @@ export const isTraced = ({ op, detail }: HistoryEvent): boolean => op === "trace
 
 export interface CheckOutcome {
   findings: Finding[];
-  /** Names of the checks that judged. Those that need a command trace are not among them where there was none. */
+  /** Names of the checks that ran. A check that needs a command trace is left out if the run has none. */
   judged: string[];
   /** Checks that threw: their property was not judged, so the run cannot pass. */
   notJudged: { check: string; error: string }[];
@@ -98,7 +98,7 @@ export function runChecks(run: CheckedRun, checks: readonly Check[] = checkRegis
   return { ...outcome, findings: gravestFirst(found, checks).map((finding) => withSenders(run, finding)) };
 }
 
-/** The run, divided by the TTL that its locks have: most have the one of the plan, and some choose another. */
+/** Splits the run by the TTL of its locks. Most locks use the TTL of the plan, and some choose their own. */
 function byTtl({ plan, armRounds }: CheckedRun): CheckedRun[] {
   const chosen = new Map(plan.arms.map(({ name, ttlMs = 0 }) => [name, ttlMs]));
   for (const round of armRounds) {

@@ -11,7 +11,8 @@ import {
   type Span,
 } from "./fault-windows.ts";
 import { type Case, duration, excerpt, findingsOf, worker } from "./findings.ts";
-import { type Hold, holdsOf, renewalCommandsOf, renewalOf, storedKeysOf, storedKeysOfToken } from "./holds.ts";
+import { renewalCommandsOf, renewalOf, storedKeysOf, storedKeysOfToken } from "./hold-commands.ts";
+import { type Hold, holdsOf } from "./holds.ts";
 import { ttlOf } from "./redis-commands.ts";
 import {
   capabilitiesOf,
@@ -62,8 +63,10 @@ export const renewal: Check = {
         const own = storedKeysOf(index)(hold);
         if (own.length === 0) return [];
         return [
-          ...[...shortened(index, hold, own, run.plan), ...own.flatMap((stored) => growing(index, hold, stored))],
-          ...[...ranOut(index, hold, own), ...takenAgain(index, hold)],
+          ...shortened(index, hold, own, run.plan),
+          ...own.flatMap((stored) => growing(index, hold, stored)),
+          ...ranOut(index, hold, own),
+          ...takenAgain(index, hold),
         ];
       });
     });
@@ -97,9 +100,9 @@ function shortened(index: RoundIndex, hold: Hold, storedKeys: readonly StoredKey
   });
 }
 
-/** So many renewals in a row give the key more time than the one before, and the last one so many times as much as the first. */
+/** A lease grows if this many renewals in a row each give more time, and the TTL grows by the factor `GROWTH_FACTOR`. */
 const GROWING_RENEWALS = 3;
-const GROWN = 2;
+const GROWTH_FACTOR = 2;
 
 function growing(index: RoundIndex, hold: Hold, { set, extensions, node }: StoredKey): Case[] {
   const given = [set, ...extensions].map((event) => ({ event, ttlMs: ttlOf(event) ?? 0 }));
@@ -107,7 +110,7 @@ function growing(index: RoundIndex, hold: Hold, { set, extensions, node }: Store
   for (let last = GROWING_RENEWALS; last < given.length; last++) {
     const first = given[last - GROWING_RENEWALS]!;
     const { event, ttlMs } = given[last]!;
-    if (ttlMs < GROWN * first.ttlMs || !grows(last) || !grows(last - 1) || !grows(last - 2)) continue;
+    if (ttlMs < GROWTH_FACTOR * first.ttlMs || !grows(last) || !grows(last - 1) || !grows(last - 2)) continue;
     const [firstTtl, lastTtl] = [first.ttlMs, ttlMs].map((ms) => duration(ms * 1e6));
     return [
       {
@@ -208,7 +211,7 @@ function describeShortened(
 }
 
 /**
- * A renewal comes at the last moment if less than this is left of the lease: the smaller one of a part of the TTL and so many
+ * A renewal comes at the last moment if the rest of the lease is below both limits: this part of the TTL, and this many
  * ms.
  */
 const LAST_MOMENT_PART = 0.1;
@@ -292,8 +295,8 @@ const shortestIntervalNs = oncePerObject((index: RoundIndex): number => {
 });
 
 /**
- * Did a lock renew its key too late because the machine let its worker wait? Gives the longest wait, ms. The renewal must have come, and no
- * later after the end of the lease than this.
+ * The worker's longest wait for a processor, ms, if this wait explains a late renewal. The renewal must have come
+ * within that time after the end of the lease.
  */
 export function lateByMachineMs(index: RoundIndex, hold: Hold): number | undefined {
   const atNs = carriedOutNs(index);

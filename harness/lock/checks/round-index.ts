@@ -113,7 +113,7 @@ function buildIndex(armRound: ArmRound): RoundIndex {
       default:
         noteStep(executions, event.execution ?? holderOf(holders, event), event);
         if (event.op === "acquire" && event.phase === "ok" && event.token !== undefined) {
-          holders.set(holdName(event), event.execution ?? standIn(event));
+          holders.set(holdName(event), event.execution ?? fallbackExecutionId(event));
         }
     }
     if (event.worker > 0) incarnationOf(incarnations, event).lastOwn = event;
@@ -169,7 +169,7 @@ function noteWorker(incarnation: Incarnation, event: HistoryEvent): void {
 
 /** The event of a lost lock names only the token. It belongs to the execution that got this token. */
 function holderOf(holders: ReadonlyMap<string, string>, event: HistoryEvent): string {
-  return (event.token !== undefined && holders.get(holdName(event))) || standIn(event);
+  return (event.token !== undefined && holders.get(holdName(event))) || fallbackExecutionId(event);
 }
 
 function holdName({ key, token, worker, incarnation = 1 }: HistoryEvent): string {
@@ -177,7 +177,7 @@ function holdName({ key, token, worker, incarnation = 1 }: HistoryEvent): string
 }
 
 /** The saturation benchmark has no deliveries. There, the key and the worker identify the execution. */
-function standIn({ key, worker, incarnation = 1 }: HistoryEvent): string {
+function fallbackExecutionId({ key, worker, incarnation = 1 }: HistoryEvent): string {
   return `${key}@${worker}.${incarnation}`;
 }
 
@@ -272,12 +272,12 @@ type KnownCapabilities = Pick<LockCapabilities, "renewal" | "nodes" | "budgetMs"
     choosesTtl: boolean;
   };
 
-/** What the lock can do, as its workers report when they are ready. Without a report, it is taken for the simplest lock. */
+/** What the lock can do, as its workers report when they are ready. Without a report, the simplest lock is assumed. */
 export const capabilitiesOf = oncePerObject(({ incarnations }: RoundIndex): KnownCapabilities => {
   for (const { ready } of incarnations.values()) {
-    const said = ready?.detail?.capabilities;
-    if (typeof said !== "object" || said === null) continue;
-    const { renewal, lease, nodes, budgetMs, decides, tellsLoss } = said as Record<string, unknown>;
+    const reported = ready?.detail?.capabilities;
+    if (typeof reported !== "object" || reported === null) continue;
+    const { renewal, lease, nodes, budgetMs, decides, tellsLoss } = reported as Record<string, unknown>;
     return {
       renewal: renewal === "auto" || renewal === "manual" ? renewal : "none",
       lease: lease === "connection" ? "connection" : "ttl",

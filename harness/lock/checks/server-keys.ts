@@ -1,10 +1,10 @@
 import type { CommandDetail, HistoryEvent, TraceDetail } from "../../contracts/history.ts";
 import { oncePerObject } from "./collections.ts";
 import { eventReachesNode, faultWindows } from "./fault-windows.ts";
-import { isSame, type LockValues, lockValues } from "./lock-values.ts";
-import { type Effect, effectOf, valuesOf } from "./redis-commands.ts";
+import { type KeyChange, keyChangeOf, valuesOf } from "./redis-commands.ts";
 import type { RoundIndex } from "./round-index.ts";
 import { traceLateness } from "./trace-times.ts";
+import { isSameToken, type ValueOwners, valueOwners } from "./value-owners.ts";
 
 /** One key on one server: from the command that wrote it for a hold to its end. */
 export interface StoredKey {
@@ -44,24 +44,24 @@ export interface Interference {
   /**
    * Who sent the command: the connection that had written the key, or another one? Absent where a script did one of the two.
    */
-  sender?: "owner" | "another";
+  sender: "owner" | "another" | undefined;
 }
 
 export interface ServerKeys {
   /** In the order in which they began on each node. */
   storedKeys: readonly StoredKey[];
   interferences: readonly Interference[];
-  /** Commands that would be interferences if the key had not expired just before. The trace cannot tell. */
+  /** Commands that would be interferences if the key had not expired just before. The trace does not show which came first. */
   doubts: readonly HistoryEvent[];
   /** The nodes of which there is a trace. */
   nodes: ReadonlySet<number>;
   /** The times in which a node was not traced. What happened on it then is not known. */
   gaps: readonly Gap[];
   /**
-   * The slots that a worker has taken: it wrote only if there was no key yet, or after a look at the one that was there. Others may be notes, such as
-   * the name of the last holder.
+   * The ids (`keyIdOf`) of the keys that a worker has taken: it wrote the key only if it was absent, or after reading
+   * it. Other keys may be mere notes, such as the name of the last holder.
    */
-  takenSlots: ReadonlySet<string>;
+  takenKeyIds: ReadonlySet<string>;
 }
 
 export interface Gap {
@@ -73,11 +73,14 @@ export interface Gap {
 /** Commands by which a script learns the value of a key. */
 const READS = new Set(["GET", "GETEX", "MGET"]);
 
-/** Redis takes the time once for each command. So close to its expiry, ms, nobody can say whether a key was still there. */
+/**
+ * Redis reads its clock once for each command. Within this time of a key's expiry, it is not known whether the key
+ * still existed, ms.
+ */
 const UNSURE_MS = 5;
 /**
- * A keyspace event may be so late, ns. If a key was written a shorter time before the event, the event may be about the key before
- * it.
+ * A keyspace event may be this late, ns. If a key was written within this time before the event, the event may be about
+ * the previous key of that name.
  */
 const EVENT_LAG_NS = 250e6;
 
@@ -90,7 +93,7 @@ export const serverKeys = oncePerObject((index: RoundIndex): ServerKeys => {
     current: new Map(),
     nodes: new Set(),
     tokens: new Set(),
-    values: lockValues(index),
+    values: valueOwners(index),
     keyLosses: keyLossesOf(index),
     lateness: traceLateness(index),
     latestDelayNs: new Map(),
@@ -105,14 +108,14 @@ export const serverKeys = oncePerObject((index: RoundIndex): ServerKeys => {
     notices: new ExpiryNotices(),
     lastOfConnection: new Map(),
     lapsedBefore: new Set(),
-    takenSlots: new Set(),
+    takenKeyIds: new Set(),
   };
   for (const event of index.trace) replayEvent(state, event, event.detail as TraceDetail | undefined);
-  const { storedKeys, interferences, doubts, nodes, gaps, takenSlots } = state;
-  return { storedKeys, interferences, doubts, nodes, gaps, takenSlots };
+  const { storedKeys, interferences, doubts, nodes, gaps, takenKeyIds } = state;
+  return { storedKeys, interferences, doubts, nodes, gaps, takenKeyIds };
 });
 
-/** Who came to own a key, in the order of each node. */
+/** The successive owners of a key, in the order in which each node saw them. */
 export function ownerChanges(index: RoundIndex, key: string): { node: number; token: string; event: HistoryEvent }[] {
   return serverKeys(index)
     .storedKeys.filter((stored) => stored.key === key)
@@ -120,16 +123,16 @@ export function ownerChanges(index: RoundIndex, key: string): { node: number; to
 }
 
 interface Replay extends ServerKeys {
-  takenSlots: Set<string>;
+  takenKeyIds: Set<string>;
   storedKeys: StoredKey[];
   interferences: Interference[];
-  /** The keys that are on the servers now, by slot: node, database and physical key. */
+  /** The keys that are on the servers now, by key id: node, database and physical key. */
   current: Map<string, StoredKey>;
   nodes: Set<number>;
   doubts: HistoryEvent[];
   /** Every value that was written so far, and every token that belongs to one of them. */
   tokens: Set<string>;
-  values: LockValues;
+  values: ValueOwners;
   /** Faults after which a server has none of its keys any more. */
   keyLosses: readonly HistoryEvent[];
   /** How late each event of the trace was received, ns. */
@@ -145,20 +148,23 @@ interface Replay extends ServerKeys {
   /** The keys that a client watches (WATCH). Its transaction is carried out only if they have not changed. */
   watchedBy: Map<string, Set<string>>;
   gaps: Gap[];
-  /** For each node whose trace had a gap: the slots whose value is known again. */
+  /** For each node whose trace had a gap: the ids of the keys whose value is known again. */
   knownSinceGap: Map<number, Set<string>>;
-  /** Slots whose value is not known, because this replay does not understand a command that changed them. */
+  /** The ids of the keys whose value is not known, because this replay does not understand a command that changed them. */
   unknownKeys: Set<string>;
   /** The clients that have sent MULTI, and not yet EXEC. */
   inTransaction: Set<string>;
   notices: ExpiryNotices;
-  /** The last key that each connection wrote in each slot. */
+  /** The last stored key that each connection wrote under each name, by `writerIdOf`. */
   lastOfConnection: Map<string, StoredKey>;
-  /** The connections, by slot, whose earlier key was not deleted. Its late release may still come. */
+  /** The connections (`writerIdOf`) whose earlier key was not deleted. A late release of that key may still come. */
   lapsedBefore: Set<string>;
 }
 
-/** Other deaths of a server may leave its keys. The commands and polls after them tell. */
+/**
+ * The faults that restart a server without its keys. After other restarts, later commands and polls show which keys are
+ * left.
+ */
 function keyLossesOf(index: RoundIndex): HistoryEvent[] {
   return faultWindows(index).flatMap(({ effects, injected }) =>
     effects.takesKeys === "amnesia" && injected ? [injected] : [],
@@ -194,33 +200,33 @@ function forgetKeysOfNode(
   // What was on its way when the trace broke off is lost. So the gap begins earlier, by the delay of the last command.
   gaps.push({ node, startNs: event.atNs - forNs - (latestDelayNs.get(node) ?? 0), endNs: event.atNs });
   knownSinceGap.set(node, new Set());
-  for (const [slot, stored] of current) {
+  for (const [keyId, stored] of current) {
     if (stored.node !== node) continue;
     if (death) stored.end = { event: death, how: "server died" };
-    current.delete(slot);
+    current.delete(keyId);
   }
 }
 
-/** Is it known whether the slot has a key? If not, this command may tell: a write that surely took effect, or a deletion. */
+/** True if it is known whether the key exists. A deletion, or a write that surely took effect, makes it known again. */
 function isKeyKnown(
   { knownSinceGap, unknownKeys, values }: Replay,
   event: HistoryEvent,
   { node }: CommandDetail,
-  slot: string,
-  effect: Effect,
+  keyId: string,
+  change: KeyChange,
 ): boolean {
   const known = knownSinceGap.get(node);
-  if ((!known || known.has(slot)) && !unknownKeys.has(slot)) return true;
-  const tells =
-    (effect.kind === "delete" && effect.ifValue === undefined) ||
-    (effect.kind === "write" &&
-      effect.ifValue === undefined &&
-      (effect.onlyIf === "any" || (effect.onlyIf === "absent" && values.wasGrantedBy(event, effect.value))));
-  if (tells) {
-    known?.add(slot);
-    unknownKeys.delete(slot);
+  if ((!known || known.has(keyId)) && !unknownKeys.has(keyId)) return true;
+  const makesKnown =
+    (change.kind === "delete" && change.ifValue === undefined) ||
+    (change.kind === "write" &&
+      change.ifValue === undefined &&
+      (change.onlyIf === "any" || (change.onlyIf === "absent" && values.wasGrantedBy(event, change.value))));
+  if (makesKnown) {
+    known?.add(keyId);
+    unknownKeys.delete(keyId);
   }
-  return tells;
+  return makesKnown;
 }
 
 /**
@@ -232,8 +238,8 @@ function noteExpiryOrEviction(
   event: HistoryEvent,
   detail: Extract<TraceDetail, { kind: "expired" | "evicted" }>,
 ) {
-  const slot = slotOf(detail);
-  const stored = current.get(slot);
+  const keyId = keyIdOf(detail);
+  const stored = current.get(keyId);
   if (stored) stored.goneNoticeNs = event.atNs;
   if (detail.kind === "evicted") {
     if (!stored) return;
@@ -241,17 +247,17 @@ function noteExpiryOrEviction(
     if (event.atNs - stored.set.atNs >= EVENT_LAG_NS) stored.end = { event, how: "evicted" };
   } else if (stored && isTtlOver(stored, event)) {
     stored.end ??= { event, how: "expired" };
-  } else if (!notices.isExpected(slot, event.atNs)) {
+  } else if (!notices.isExpected(keyId, event.atNs)) {
     if (stored) stored.doubtful = true;
-    else notices.keepUnexpected(slot, event.atNs);
+    else notices.keepUnexpected(keyId, event.atNs);
   }
 }
 
-function endByExpiry({ current, notices }: Replay, slot: string, stored: StoredKey, event: HistoryEvent): void {
-  current.delete(slot);
+function endByExpiry({ current, notices }: Replay, keyId: string, stored: StoredKey, event: HistoryEvent): void {
+  current.delete(keyId);
   if (stored.end) return;
   stored.end = { event, how: "expired" };
-  notices.expect(slot, event.atNs);
+  notices.expect(keyId, event.atNs);
 }
 
 /** Is the last TTL of the key over? It counts from the receipt of its command, which is later than the command itself. */
@@ -259,12 +265,12 @@ function isTtlOver({ set, extensions, ttlMs }: StoredKey, { atNs }: HistoryEvent
   return ttlMs !== null && (extensions.at(-1) ?? set).atNs + ttlMs * 1e6 <= atNs;
 }
 
-/** The value of a key was asked for, to see what is really there. */
+/** Corrects the known state of a key with the value that a poll has read from the server. */
 function comparePolledValue(state: Replay, event: HistoryEvent, detail: Extract<TraceDetail, { kind: "state" }>): void {
   const { current, knownSinceGap, unknownKeys } = state;
   const { value, serverMs, pttlMs } = detail;
-  const slot = slotOf(detail);
-  const stored = current.get(slot);
+  const keyId = keyIdOf(detail);
+  const stored = current.get(keyId);
   if (serverMs === undefined) {
     // An older history does not have the server's time. The answer may have overtaken commands that were carried out earlier.
     if (stored && value === stored.value) stored.lastSeen = event;
@@ -273,11 +279,11 @@ function comparePolledValue(state: Replay, event: HistoryEvent, detail: Extract<
     return;
   }
   if (value === null) {
-    knownSinceGap.get(detail.node)?.add(slot);
-    unknownKeys.delete(slot);
-    if (stored) endByExpiry(state, slot, stored, event);
+    knownSinceGap.get(detail.node)?.add(keyId);
+    unknownKeys.delete(keyId);
+    if (stored) endByExpiry(state, keyId, stored, event);
   } else if (stored?.leaseEndMs !== undefined && stored.leaseEndMs < serverMs) {
-    endByExpiry(state, slot, stored, event);
+    endByExpiry(state, keyId, stored, event);
   } else if (stored && value === stored.value) {
     stored.lastSeen = event;
     // The poll may have been answered before the key went, although the notice of it was received first.
@@ -287,12 +293,12 @@ function comparePolledValue(state: Replay, event: HistoryEvent, detail: Extract<
     const expiresServerMs = stored.leaseEndMs ?? (pttlMs < 0 ? Number.POSITIVE_INFINITY : serverMs + pttlMs);
     if (Math.abs(expiresServerMs - stored.expiresServerMs) > UNSURE_MS) stored.expiresServerMs = expiresServerMs;
   } else {
-    current.delete(slot);
-    unknownKeys.add(slot);
+    current.delete(keyId);
+    unknownKeys.add(keyId);
   }
 }
 
-/** Does to the known keys what the command did at the server. */
+/** Applies a command of the trace to the known keys. */
 function replayCommand(state: Replay, event: HistoryEvent, command: CommandDetail): void {
   const { watchedBy, inTransaction, readByScript, askedByScript } = state;
   const { client, serverMs, node } = command;
@@ -310,73 +316,83 @@ function replayCommand(state: Replay, event: HistoryEvent, command: CommandDetai
     watchedBy.delete(client);
     inTransaction.delete(client);
   }
-  const effect = effectOf(command.command, command.args, serverMs);
-  if (!effect) {
-    // A later command or poll tells what is there now.
-    state.current.delete(slotOf(command));
-    state.unknownKeys.add(slotOf(command));
+  const change = keyChangeOf(command.command, command.args, serverMs);
+  if (!change) {
+    // A later command or poll shows what is there now.
+    state.current.delete(keyIdOf(command));
+    state.unknownKeys.add(keyIdOf(command));
     return;
   }
-  if (effect.kind === "none") return;
-  if (effect.kind === "flush") {
+  if (change.kind === "none") return;
+  if (change.kind === "flush") {
     flushKeys(state, event, command);
     return;
   }
-  const slot = slotOf(command);
-  if (!isKeyKnown(state, event, command, slot, effect)) return;
-  const before = state.current.get(slot);
+  const keyId = keyIdOf(command);
+  if (!isKeyKnown(state, event, command, keyId, change)) return;
+  const before = state.current.get(keyId);
   const isClose = before !== undefined && Math.abs(before.expiresServerMs - serverMs) <= UNSURE_MS;
-  if (isClose && effect.kind === "write" && effect.onlyIf === "absent" && state.values.isOfSeveral(event)) {
-    endByExpiry(state, slot, before, event);
-    state.unknownKeys.add(slot);
+  if (
+    isClose &&
+    change.kind === "write" &&
+    change.onlyIf === "absent" &&
+    state.values.hasSeveralPossibleWriters(event)
+  ) {
+    endByExpiry(state, keyId, before, event);
+    state.unknownKeys.add(keyId);
     return;
   }
-  const stored = keyFoundBy(state, event, command, effect);
-  if (effect.kind === "write") {
+  const stored = keyFoundBy(state, event, command, change);
+  if (change.kind === "write") {
     // The key before may have been there still. Then this command took nothing: its token was granted by a later try, or by other nodes.
-    writeKey(state, event, command, effect, { slot, stored, isGuess: !stored && isClose });
-  } else if (stored) deleteOrExpire(state, event, command, effect, slot, stored);
+    writeKey(state, event, command, change, { keyId, stored, isGuess: !stored && isClose });
+  } else if (stored) deleteOrExpire(state, event, command, change, keyId, stored);
 }
 
 /** The key that was there when the command was carried out. If its TTL was over by then, it ends here. */
-function keyFoundBy(state: Replay, event: HistoryEvent, command: CommandDetail, effect: Effect): StoredKey | undefined {
-  const slot = slotOf(command);
-  const stored = state.current.get(slot);
+function keyFoundBy(
+  state: Replay,
+  event: HistoryEvent,
+  command: CommandDetail,
+  change: KeyChange,
+): StoredKey | undefined {
+  const keyId = keyIdOf(command);
+  const stored = state.current.get(keyId);
   if (!stored) return undefined;
   const leftMs = stored.expiresServerMs - command.serverMs;
   const hadNoKey =
-    effect.kind === "write" &&
+    change.kind === "write" &&
     command.client === "lua" &&
     state.askedByScript.get(command.node)?.has(command.physicalKey) === true &&
     !carries(command, stored);
   if (leftMs > UNSURE_MS && !stored.doubtful && !hadNoKey) return stored;
   if (hadNoKey || (stored.end?.how === "expired" && leftMs <= 0)) {
-    endByExpiry(state, slot, stored, event);
+    endByExpiry(state, keyId, stored, event);
     return undefined;
   }
   // A script that read the key and went on with its own token has found it.
   const foundIt = command.client === "lua" && carries(command, stored) && isGuarded(state, command);
-  if (leftMs >= -UNSURE_MS && (foundIt || !isProbablyGone(state, event, command, effect, stored, leftMs)))
+  if (leftMs >= -UNSURE_MS && (foundIt || !isProbablyGone(state, event, command, change, stored, leftMs)))
     return stored;
-  endByExpiry(state, slot, stored, event);
+  endByExpiry(state, keyId, stored, event);
   return undefined;
 }
 
-/** The key may have expired just before the command. What the command did tells whether it found the key. */
+/** The key may have expired just before the command. What the command did shows whether it found the key. */
 function isProbablyGone(
   { values, doubts }: Replay,
   event: HistoryEvent,
   command: CommandDetail,
-  effect: Effect,
+  change: KeyChange,
   stored: StoredKey,
   leftMs: number,
 ): boolean {
   // A write without a condition may be part of a script that has looked first, and found no key.
-  if (effect.kind === "write") {
-    if (effect.onlyIf === "any") return true;
+  if (change.kind === "write") {
+    if (change.onlyIf === "any") return true;
     // Where values do not have the tokens, every try during a granted call seems to be granted. The first one took the key.
-    const isTaken = !values.writesTokens && values.tokenOf(event, effect.value) === stored.token;
-    return !isTaken && values.wasGrantedBy(event, effect.value);
+    const isTaken = !values.writesTokens && values.tokenOf(event, change.value) === stored.token;
+    return !isTaken && values.wasGrantedBy(event, change.value);
   }
   if (leftMs <= 0) return true;
   // A script acts with the token of another hold: it has looked, and found the key of that hold. So this key was gone.
@@ -389,81 +405,81 @@ function writeKey(
   state: Replay,
   event: HistoryEvent,
   command: CommandDetail,
-  effect: Extract<Effect, { kind: "write" }>,
-  { slot, stored, isGuess }: { slot: string; stored: StoredKey | undefined; isGuess: boolean },
+  change: Extract<KeyChange, { kind: "write" }>,
+  { keyId, stored, isGuess }: { keyId: string; stored: StoredKey | undefined; isGuess: boolean },
 ): void {
-  if ((effect.onlyIf === "absent" && stored) || (effect.onlyIf === "present" && !stored)) return;
-  if (effect.ifValue !== undefined && effect.ifValue !== stored?.value) return;
+  if ((change.onlyIf === "absent" && stored) || (change.onlyIf === "present" && !stored)) return;
+  if (change.ifValue !== undefined && change.ifValue !== stored?.value) return;
   const isAskedFor = state.askedByScript.get(command.node)?.has(command.physicalKey) === true;
-  if (effect.onlyIf === "absent" || isAskedFor || isGuarded(state, command)) state.takenSlots.add(slot);
-  const owner = state.values.tokenOf(event, effect.value);
-  const token = owner ?? effect.value;
-  state.tokens.add(effect.value).add(token);
+  if (change.onlyIf === "absent" || isAskedFor || isGuarded(state, command)) state.takenKeyIds.add(keyId);
+  const owner = state.values.tokenOf(event, change.value);
+  const token = owner ?? change.value;
+  state.tokens.add(change.value).add(token);
   // The value may contain the end of the lease. Then the owner writes a new value when it renews. But it may also write the token of the
   // next holder, and so hand the lock over.
   const isHandedOver =
     (owner !== undefined && owner !== stored?.token) ||
     (stored !== undefined && state.values.areOfDifferentWorkers(event, stored.set));
-  if (stored && (stored.value === effect.value || (carries(command, stored) && !isHandedOver))) {
-    if (effect.ifValue === undefined && !isGuarded(state, command)) {
+  if (stored && (stored.value === change.value || (carries(command, stored) && !isHandedOver))) {
+    if (change.ifValue === undefined && !isGuarded(state, command)) {
       state.interferences.push({ stored, kind: "extended", event, token: "the owner's", sender: "owner" });
     }
-    stored.value = effect.value;
-    stored.leaseEndMs = effect.leaseEndMs;
-    giveTtl(stored, event, command, effect.keepsTtl ? stored.ttlMs : effect.ttlMs);
+    stored.value = change.value;
+    stored.leaseEndMs = change.leaseEndMs;
+    giveTtl(stored, event, command, change.keepsTtl ? stored.ttlMs : change.ttlMs);
     return;
   }
   if (stored) {
     noteInterference(state, event, command, stored, "replaced");
     stored.end = { event, how: "replaced" };
   }
-  const ttlMs = effect.keepsTtl && stored ? stored.ttlMs : effect.ttlMs;
+  const ttlMs = change.keepsTtl && stored ? stored.ttlMs : change.ttlMs;
   const fresh: StoredKey = {
     node: command.node,
     key: event.key ?? command.physicalKey,
-    value: effect.value,
+    value: change.value,
     token,
     set: event,
     extensions: [],
     ttlMs,
     expiresServerMs: ttlMs === null ? Number.POSITIVE_INFINITY : command.serverMs + ttlMs,
     lastSeen: event,
-    leaseEndMs: effect.leaseEndMs,
-    ...(isGuess || state.notices.mayConcern(slot, event.atNs) ? { doubtful: true as const } : {}),
+    leaseEndMs: change.leaseEndMs,
+    ...(isGuess || state.notices.mayConcern(keyId, event.atNs) ? { doubtful: true as const } : {}),
   };
-  const before = state.lastOfConnection.get(placeOf(command));
+  const before = state.lastOfConnection.get(writerIdOf(command));
   // Only a lock that was granted is released. A key that was written for no hold gets no late release.
   const wasGranted = before && state.values.tokenOf(before.set, before.value) !== undefined;
-  if (wasGranted && before.end?.how !== "deleted") state.lapsedBefore.add(placeOf(command));
-  state.lastOfConnection.set(placeOf(command), fresh);
+  if (wasGranted && before.end?.how !== "deleted") state.lapsedBefore.add(writerIdOf(command));
+  state.lastOfConnection.set(writerIdOf(command), fresh);
   if (command.client === "lua") {
     state.writtenByScript.set(command.node, (state.writtenByScript.get(command.node) ?? new Set()).add(fresh));
   }
   state.storedKeys.push(fresh);
-  state.current.set(slot, fresh);
+  state.current.set(keyId, fresh);
 }
 
 function deleteOrExpire(
   state: Replay,
   event: HistoryEvent,
   command: CommandDetail,
-  effect: Extract<Effect, { kind: "delete" | "expire" }>,
-  slot: string,
+  change: Extract<KeyChange, { kind: "delete" | "expire" }>,
+  keyId: string,
   stored: StoredKey,
 ): void {
-  if (effect.kind === "delete" && effect.ifValue !== undefined && effect.ifValue !== stored.value) return;
+  if (change.kind === "delete" && change.ifValue !== undefined && change.ifValue !== stored.value) return;
   // This never makes a lease longer, whoever sends it.
-  if (effect.kind === "expire" && effect.onlyFirst) {
-    if (stored.ttlMs === null) giveTtl(stored, event, command, effect.ttlMs);
+  if (change.kind === "expire" && change.onlyFirst) {
+    if (stored.ttlMs === null) giveTtl(stored, event, command, change.ttlMs);
     return;
   }
-  noteInterference(state, event, command, stored, effect.kind === "delete" ? "deleted" : "extended");
-  if (effect.kind === "expire" && (effect.ttlMs === null || effect.ttlMs > 0)) {
-    giveTtl(stored, event, command, effect.ttlMs);
+  noteInterference(state, event, command, stored, change.kind === "delete" ? "deleted" : "extended");
+  if (change.kind === "expire" && (change.ttlMs === null || change.ttlMs > 0)) {
+    giveTtl(stored, event, command, change.ttlMs);
     return;
   }
   stored.end = { event, how: "deleted" };
-  state.current.delete(slot);
+  state.current.delete(keyId);
 }
 
 function giveTtl(
@@ -480,11 +496,11 @@ function giveTtl(
 }
 
 function flushKeys({ current }: Replay, event: HistoryEvent, { command, node, db = 0 }: CommandDetail): void {
-  for (const [slot, stored] of current) {
+  for (const [keyId, stored] of current) {
     const isMeant = stored.node === node && (command === "FLUSHALL" || dbOf(stored.set) === db);
     if (!isMeant) continue;
     stored.end = { event, how: "flushed" };
-    current.delete(slot);
+    current.delete(keyId);
   }
 }
 
@@ -511,7 +527,7 @@ function noteInterference(
     kind,
     event,
     token: hasOthersToken ? "another's" : "none",
-    ...(sender === undefined ? {} : { sender }),
+    sender,
   });
 }
 
@@ -529,7 +545,7 @@ function isInWatchingTransaction(
   return inTransaction.has(client) && watchedBy.get(client)?.has(physicalKey) === true;
 }
 
-/** If an earlier key of the same connection expired, the command may be its late release. Then the sender says nothing. */
+/** If an earlier key of the same connection expired, the command may be its late release. Then the sender is unknown. */
 function senderOf(
   lapsedBefore: ReadonlySet<string>,
   { set }: StoredKey,
@@ -538,15 +554,15 @@ function senderOf(
   const { client } = set.detail as CommandDetail;
   if (client === "lua" || command.client === "lua") return undefined;
   if (client !== command.client) return "another";
-  return lapsedBefore.has(placeOf(command)) ? undefined : "owner";
+  return lapsedBefore.has(writerIdOf(command)) ? undefined : "owner";
 }
 
-/** The connection and the slot. */
-const placeOf = (command: CommandDetail): string => `${slotOf(command)} ${command.client}`;
+/** Identifies one connection that writes one key. */
+const writerIdOf = (command: CommandDetail): string => `${keyIdOf(command)} ${command.client}`;
 
 /** Does the command, or the script that sent it, have the token or the value of this key among its arguments? */
 function carries(command: CommandDetail, { value, token }: Pick<StoredKey, "value" | "token">): boolean {
-  return textsOf(command).some((text) => isSame(text, value) || isSame(text, token));
+  return textsOf(command).some((text) => isSameToken(text, value) || isSameToken(text, token));
 }
 
 /** The arguments of a command and of the script that sent it, without the key. */
@@ -556,50 +572,50 @@ function textsOf({ command, args, scriptArgs = [], physicalKey }: CommandDetail)
 
 const dbOf = ({ detail }: HistoryEvent): number => (detail as CommandDetail | undefined)?.db ?? 0;
 
-/** The place of a key: server, database and name. */
-export function slotOf({ node, db = 0, physicalKey }: { node: number; db?: number; physicalKey: string }): string {
+/** Identifies a Redis key across all servers: node, database and name. */
+export function keyIdOf({ node, db = 0, physicalKey }: { node: number; db?: number; physicalKey: string }): string {
   return `${node} ${db} ${physicalKey}`;
 }
 
-/** The notice of an expiry comes at the latest so long after the time at which the TTL was over, ns. */
+/** The notice of an expiry comes at most this long after the time at which the TTL was over, ns. */
 const NOTICE_LATE_NS = 1e9;
-/** The command that wrote a key may be received so long after the notice that the key expired, ns. */
+/** The command that wrote a key may be received this long after the notice that the key expired, ns. */
 const COMMAND_LATE_NS = 250e6;
 
 /**
- * Finds out which notice of an expiry is about which stored key. A notice that fits no earlier key is about one whose command is
- * received later: a server that was stopped in the middle of a command reports it only when it goes on.
+ * Finds out which notice of an expiry is about which stored key. A notice that fits no earlier key is about a key whose
+ * command is received later: a server that was stopped in the middle of a command reports it only when it goes on.
  */
 class ExpiryNotices {
-  /** Expiries that are known from the time, by slot, ns. Their notices may still come. */
+  /** Expiries that are known from the time, by key id, ns. Their notices may still come. */
   private readonly expected = new Map<string, number>();
-  /** Notices about keys that are not known, by slot, ns. */
+  /** Notices about keys that are not known, by key id, ns. */
   private readonly unexpected = new Map<string, number>();
 
-  /** A key is gone, as its TTL or a poll tells. The notice may follow. */
-  expect(slot: string, atNs: number): void {
-    this.expected.set(slot, atNs);
+  /** A key is gone, as its TTL or a poll shows. The notice may follow. */
+  expect(keyId: string, atNs: number): void {
+    this.expected.set(keyId, atNs);
   }
 
   /** Is this notice about an expiry that is known already? Ask once for each notice. */
-  isExpected(slot: string, atNs: number): boolean {
-    return takenWithin(this.expected, slot, atNs, NOTICE_LATE_NS);
+  isExpected(keyId: string, atNs: number): boolean {
+    return takeIfRecent(this.expected, keyId, atNs, NOTICE_LATE_NS);
   }
 
   /** A notice came about a key that is not known. */
-  keepUnexpected(slot: string, atNs: number): void {
-    this.unexpected.set(slot, atNs);
+  keepUnexpected(keyId: string, atNs: number): void {
+    this.unexpected.set(keyId, atNs);
   }
 
-  /** May a key that is written now be the one that an earlier notice was about? Ask once for each key. */
-  mayConcern(slot: string, atNs: number): boolean {
-    return takenWithin(this.unexpected, slot, atNs, COMMAND_LATE_NS);
+  /** True if an earlier notice may be about the key that is written now. Ask once for each key. */
+  mayConcern(keyId: string, atNs: number): boolean {
+    return takeIfRecent(this.unexpected, keyId, atNs, COMMAND_LATE_NS);
   }
 }
 
-/** Removes the time of the slot. Was there one, and was it no longer ago than the limit? */
-function takenWithin(timesNs: Map<string, number>, slot: string, atNs: number, limitNs: number): boolean {
-  const thenNs = timesNs.get(slot);
-  timesNs.delete(slot);
+/** Removes the time that is noted for the key. Returns true if it was less than `limitNs` ago. */
+function takeIfRecent(timesNs: Map<string, number>, keyId: string, atNs: number, limitNs: number): boolean {
+  const thenNs = timesNs.get(keyId);
+  timesNs.delete(keyId);
   return thenNs !== undefined && atNs - thenNs < limitNs;
 }

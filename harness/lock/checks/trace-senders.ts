@@ -1,7 +1,7 @@
 import type { CheckedRun, Finding } from "../../contracts/check.ts";
 import type { CommandDetail, HistoryEvent, TraceDetail } from "../../contracts/history.ts";
 import { oncePerObject } from "./collections.ts";
-import { isTry, TELLING_LENGTH, valuesOf, writeOf } from "./redis-commands.ts";
+import { isTry, MIN_TOKEN_LENGTH, valuesOf, writeOf } from "./redis-commands.ts";
 import { indexRound, type RoundIndex } from "./round-index.ts";
 import { carriedOutNs } from "./trace-times.ts";
 
@@ -25,19 +25,20 @@ export function withSenders({ armRounds }: CheckedRun, finding: Finding): Findin
   return { ...finding, evidence };
 }
 
-/** The same also for a command that a script ran: it belongs to the connection that called the script. */
+/** Like `senderOfCommand`. A command that a script ran belongs to the connection that called the script. */
 function callerOfCommand(index: RoundIndex, event: HistoryEvent): number | undefined {
   const connection = connectionOf(event) ?? scriptCallers(index).get(event);
   return connection === undefined ? undefined : workersByConnection(index).get(connection);
 }
 
 /**
- * For whom a command writes a value: for the worker that sent the value first. A release may hand the lock over to the next one that waits. A short
- * value, such as a number, may be sent by anybody.
+ * The worker for which a command writes a value. This is the worker that sent the value first, because a release may
+ * write the value of the next waiter. Any worker may send a short value, such as a number. Then the caller of the
+ * command counts.
  */
 export function ownerOfWrite(index: RoundIndex, event: HistoryEvent): number | undefined {
   const value = writeOf(event.detail as TraceDetail | undefined)?.value ?? "";
-  const first = value.length < TELLING_LENGTH ? undefined : firstSenders(index).get(value);
+  const first = value.length < MIN_TOKEN_LENGTH ? undefined : firstSenders(index).get(value);
   return first === undefined ? callerOfCommand(index, event) : workersByConnection(index).get(first);
 }
 
@@ -48,13 +49,13 @@ const firstSenders = oncePerObject((index: RoundIndex): ReadonlyMap<string, stri
     const connection = connectionOf(event);
     if (connection === undefined) continue;
     for (const value of valuesOf(event.detail as CommandDetail)) {
-      if (value.length >= TELLING_LENGTH && !senders.has(value)) senders.set(value, connection);
+      if (value.length >= MIN_TOKEN_LENGTH && !senders.has(value)) senders.set(value, connection);
     }
   }
   return senders;
 });
 
-/** For each command that a script ran, the connection that had called the script. It is in the trace right before. */
+/** For each command that a script ran, the connection that had called the script. The call comes first in the trace. */
 const scriptCallers = oncePerObject((index: RoundIndex): ReadonlyMap<HistoryEvent, string> => {
   const callers = new Map<HistoryEvent, string>();
   const latest = new Map<unknown, string>();
@@ -115,7 +116,7 @@ function workersByTime(index: RoundIndex): ReadonlyMap<string, number> {
   }
   const processes = new Set(calls.map(({ process }) => process)).size;
   return new Map(
-    [...eachItsOwn(senders, processes)].map(([connection, process]) => [connection, parseInt(process, 10)]),
+    [...assignByElimination(senders, processes)].map(([connection, process]) => [connection, parseInt(process, 10)]),
   );
 }
 
@@ -136,8 +137,14 @@ function triesOf(index: RoundIndex): { event: HistoryEvent; connection: string }
   });
 }
 
-/** Where each process has one connection to a server, one that is another's is out of the question for the rest. */
-function eachItsOwn(senders: ReadonlyMap<string, Set<string>>, processes: number): ReadonlyMap<string, string> {
+/**
+ * Finds the process of each connection by elimination. If a server has no more connections than there are processes,
+ * each process is assumed to have one. A process with a known connection is then ruled out for the other connections.
+ */
+function assignByElimination(
+  senders: ReadonlyMap<string, Set<string>>,
+  processes: number,
+): ReadonlyMap<string, string> {
   const known = new Map<string, string>();
   const nodeOf = (connection: string) => connection.split(" ")[0];
   for (let found = true; found; ) {

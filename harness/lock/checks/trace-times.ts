@@ -10,7 +10,7 @@ export const COMMAND_TIME_ERROR_NS = 50e6;
 export const MAX_LATE_NS = 5e9;
 
 /**
- * When Redis carried out a command of the trace, ns. This is the time at which the harness received it, less its delay. It is
+ * When Redis carried out a command of the trace, ns. This is the time at which the harness received it, minus its delay. It is
  * later than the truth by the shortest delay of all commands, and never later than the receipt.
  */
 export const carriedOutNs = oncePerObject((index: RoundIndex): ((event: HistoryEvent) => number) => {
@@ -19,8 +19,8 @@ export const carriedOutNs = oncePerObject((index: RoundIndex): ((event: HistoryE
 });
 
 /**
- * Is it known when a command was carried out? It is not while a fault makes the server's clock run too fast or too slow, nor
- * where the clock may have jumped. The time of such a command may prove nothing against a lock.
+ * True if it is known when a command was carried out. The time is unknown while a fault changes the speed of the
+ * server's clock, and where the clock may have jumped. An unknown time must not count against a lock.
  */
 export const isTimeKnown = oncePerObject((index: RoundIndex): ((event: HistoryEvent) => boolean) => {
   const lateness = traceLateness(index);
@@ -47,28 +47,25 @@ export const traceLateness = oncePerObject((index: RoundIndex): ReadonlyMap<Hist
   const lateness = new Map<HistoryEvent, number>();
   const commands = index.trace.filter(({ detail }) => typeof detail?.serverMs === "number");
   for (const own of groupBy(commands, ({ detail }) => String(detail?.node)).values()) {
-    for (const stretch of underOneClock(index, own)) {
-      const promptestNs = stretch.reduce(
-        (least, event) => Math.min(least, distanceOf(event)),
-        Number.POSITIVE_INFINITY,
-      );
+    for (const stretch of splitAtClockSteps(index, own)) {
+      const shortestNs = stretch.reduce((least, event) => Math.min(least, distanceOf(event)), Number.POSITIVE_INFINITY);
       // A time in whole ms may be up to 1 ms before the truth. This is no delay.
       const roundedNs = stretch.every(({ detail }) => Number.isInteger(detail?.serverMs)) ? 1e6 : 0;
       for (const event of stretch) {
-        lateness.set(event, Math.max(0, distanceOf(event) - promptestNs - roundedNs));
+        lateness.set(event, Math.max(0, distanceOf(event) - shortestNs - roundedNs));
       }
     }
   }
   return lateness;
 });
 
-/** The receipt less the server's time, ns. The two clocks have no common zero, so only differences of this mean something. */
+/** The time of receipt minus the server's time, ns. The two clocks have no common zero, so only differences of this mean something. */
 function distanceOf({ atNs, detail }: HistoryEvent): number {
   return atNs - Number(detail?.serverMs) * 1e6;
 }
 
 /** The commands of a server in their order, cut where its clock jumped. */
-function underOneClock(index: RoundIndex, commands: readonly HistoryEvent[]): HistoryEvent[][] {
+function splitAtClockSteps(index: RoundIndex, commands: readonly HistoryEvent[]): HistoryEvent[][] {
   const { node } = commands[0]!.detail as unknown as TraceDetail;
   const stretches: HistoryEvent[][] = [];
   let from = 0;

@@ -4,13 +4,14 @@ import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { groupBy, oncePerObject } from "./collections.ts";
 import { type FaultWindow, faultWindows, serverClockStep, workerPauses } from "./fault-windows.ts";
 import { type Case, duration, excerpt, findingsOf, worker } from "./findings.ts";
-import { type Hold, holdsOf, promiseOf, renewalOf, storedKeysOf, triesFor } from "./holds.ts";
-import { isSame, lockValues } from "./lock-values.ts";
-import { effectOf, ttlOf } from "./redis-commands.ts";
+import { renewalOf, storedKeysOf, triesFor } from "./hold-commands.ts";
+import { type Hold, holdsOf, promiseOf } from "./holds.ts";
+import { keyChangeOf, ttlOf } from "./redis-commands.ts";
 import { capabilitiesOf, indexRound, lockRounds, type RoundIndex } from "./round-index.ts";
 import { type StoredKey, serverKeys } from "./server-keys.ts";
 import { senderOfCommand } from "./trace-senders.ts";
 import { COMMAND_TIME_ERROR_NS, carriedOutNs, isTimeKnown } from "./trace-times.ts";
+import { isSameToken, valueOwners } from "./value-owners.ts";
 
 /** When acquire returns, the servers still have the key. */
 export const validity: Check = {
@@ -81,7 +82,7 @@ interface DeadGrant {
   /** The nodes on which the lease was over, the command from which it counts, and for how long it was over, ns. */
   dead: readonly { stored: StoredKey; from: HistoryEvent; byNs: number }[];
   /** The fault that stopped the worker after the last reply had reached it. No lock can notice that. */
-  excusedBy?: FaultWindow;
+  excusedBy: FaultWindow | undefined;
 }
 
 /** All dead grants. The result counts the excused ones, which are no findings. */
@@ -90,7 +91,7 @@ export function deadGrants(index: RoundIndex, { ttlMs }: LockPlan): DeadGrant[] 
   if (nodes.size === 0) return [];
   const known = capabilitiesOf(index).nodes;
   const total = Math.max(known, nodes.size);
-  // So many nodes may lack the key, and the others are still a majority.
+  // This many nodes may lack the key, and the others are still a majority.
   const mayLack = total - (Math.floor(total / 2) + 1);
   return holdsOf(index).flatMap((hold): DeadGrant[] => {
     const own = storedKeysOf(index)(hold);
@@ -103,7 +104,7 @@ export function deadGrants(index: RoundIndex, { ttlMs }: LockPlan): DeadGrant[] 
     const unset = [...nodes].filter((node) => !own.some((stored) => stored.node === node)).length;
     if (dead.length === 0 || dead.length + unset <= mayLack) return [];
     const excusedBy = stopAfterReplies(index, hold, own);
-    return [{ hold, dead, ...(excusedBy ? { excusedBy } : {}) }];
+    return [{ hold, dead, excusedBy }];
   });
 }
 
@@ -124,8 +125,8 @@ function endedLeaseOn(
 }
 
 /**
- * The fault that stopped the worker between the last reply and the return of acquire. One that was held back does not count as
- * replied.
+ * The fault that stopped the worker between the last reply and the return of acquire. A stop does not count if another
+ * fault held replies back when it began.
  */
 function stopAfterReplies(index: RoundIndex, hold: Hold, storedKeys: readonly StoredKey[]): FaultWindow | undefined {
   const repliedNs = lastReplyNs(index, hold) ?? Math.max(...storedKeys.map(({ set }) => set.atNs));
@@ -138,7 +139,7 @@ function stopAfterReplies(index: RoundIndex, hold: Hold, storedKeys: readonly St
   );
 }
 
-/** When the proxy passed on the last reply to this acquire, ns. Undefined: it does not say. */
+/** When the proxy passed on the last reply to this acquire, ns. Undefined: the trace has no such reply. */
 function lastReplyNs(index: RoundIndex, { key, execution, acquire, startNs }: Hold): number | undefined {
   const calledNs = acquire.invoke?.atNs ?? 0;
   return index.trace.findLast(
@@ -169,7 +170,7 @@ function describeDeadGrant(index: RoundIndex, { hold, dead }: DeadGrant): Case {
 }
 
 /** When sentinels start a failover by themselves, the harness may hear of it this much later than the workers, ns. */
-const LATE_NEWS_NS = 2e9;
+const FAILOVER_NOTICE_LAG_NS = 2e9;
 
 /**
  * Finds grants whose key is not on a majority of the servers. The next worker that asks is granted the lock too. This happens
@@ -183,7 +184,8 @@ function keylessGrants(index: RoundIndex): Case[] {
   const quorum = Math.floor(total / 2) + 1;
   // After a failover another server has the keys, and that one is not traced.
   const failover = faultWindows(index).find(({ effects }) => effects.takesKeys === "failover");
-  const movedNs = failover && failover.startNs - (failover.injected?.detail?.action === "observed" ? LATE_NEWS_NS : 0);
+  const movedNs =
+    failover && failover.startNs - (failover.injected?.detail?.action === "observed" ? FAILOVER_NOTICE_LAG_NS : 0);
   return holdsOf(index).flatMap((hold): Case[] => {
     if (movedNs !== undefined && hold.startNs >= movedNs) return [];
     const states = [...declared.values()].map((keys) => keyStateOn(index, hold, keys));
@@ -235,7 +237,7 @@ const storedOnNode = oncePerObject(
 
 /** What a node had under the key of a grant when acquire returned. */
 type KeyState =
-  /** The key with the token of the grant; or the trace does not tell. */
+  /** The key with the token of the grant; or the trace does not show the key. */
   | { kind: "own" | "unknown" }
   /** No key, or the key with the token of another holder. */
   | { kind: "missing" | "another's"; reason: string; events: readonly (readonly [HistoryEvent, string])[] };
@@ -263,7 +265,7 @@ function keyStateOn(index: RoundIndex, hold: Hold, declared: readonly Declared[]
   const storedKeys = (storedOnNode(index).get(`${node} ${key}`) ?? []).filter(isDeclared);
   if (storedKeys.some((stored) => stored.token === token && byReturn(stored.set))) return { kind: "own" };
   // If the lock writes no tokens, a key that was written during the call may be that of this grant.
-  if (!lockValues(index).writesTokens && storedKeys.some(({ set }) => during(set))) return { kind: "unknown" };
+  if (!valueOwners(index).writesTokens && storedKeys.some(({ set }) => during(set))) return { kind: "unknown" };
 
   const anothers = storedKeys.find(
     (stored) => stored.token !== token && wasThereThroughout(index, stored, calledNs, returnedNs),
@@ -281,13 +283,13 @@ function keyStateOn(index: RoundIndex, hold: Hold, declared: readonly Declared[]
 const MARGIN_NS = 2 * COMMAND_TIME_ERROR_NS;
 
 /** Locks in hashes, sorted sets and lists are not judged here: what their commands mean depends on the lock. */
-const isUnderstood = ({ command, args, serverMs }: CommandDetail) => effectOf(command, args, serverMs) !== undefined;
+const isUnderstood = ({ command, args, serverMs }: CommandDetail) => keyChangeOf(command, args, serverMs) !== undefined;
 
 const WRITES = new Set(["SET", "SETNX", "GETSET", "SETEX", "PSETEX"]);
 
 function isWriteFor({ detail }: HistoryEvent, token: string): boolean {
   const { command, args, scriptArgs = [] } = detail as unknown as CommandDetail;
-  return WRITES.has(command) && [...args, ...scriptArgs].some((text) => isSame(text, token));
+  return WRITES.has(command) && [...args, ...scriptArgs].some((text) => isSameToken(text, token));
 }
 
 const lateWrite = (commands: readonly HistoryEvent[], token: string) =>
@@ -305,8 +307,8 @@ function wasThereThroughout(index: RoundIndex, stored: StoredKey, calledNs: numb
 }
 
 function isOfWorker(index: RoundIndex, { token, key, set }: StoredKey, { execution }: Hold): boolean {
-  // Where values have no tokens, the connection tells whose key it is.
-  if (!lockValues(index).writesTokens && senderOfCommand(index, set) === execution.worker) return true;
+  // Where values have no tokens, the connection shows whose key it is.
+  if (!valueOwners(index).writesTokens && senderOfCommand(index, set) === execution.worker) return true;
   return holdsOf(index).some(
     (other) =>
       other.key === key &&
@@ -343,28 +345,30 @@ function describeState(
   return { reason: `${had}"${text}" on node ${node} ${became}`, events };
 }
 
-/** A lease may be shorter than asked by this part of the TTL and by so many ms: rounding, or a margin of the library. */
+/** A lease may be shorter than asked by this part of the TTL and by this many ms: rounding, or a margin of the library. */
 const MARGIN_PART = 0.05;
 const MARGIN_MS = 50;
 
-/** Some libraries count the lease from the reply and not from the request. So far this makes no finding, ms. */
+/** Some libraries count the lease from the reply and not from the request. This much difference is no finding, ms. */
 const REPLY_MS = 250;
 
 /**
- * A lease that is so many times longer than asked has a mistaken unit. Rounding, or the shortest TTL of a library, adds less.
+ * A lease that is this many times longer than asked has a mistaken unit. Rounding, or the shortest TTL of a library, adds less.
  */
-const FAR_MORE = 100;
+const LONG_LEASE_FACTOR = 100;
 
 /** The same number in seconds, where milliseconds were asked for. */
 const MISTAKEN_UNIT = 1_000;
 
 /**
- * Finds grants whose key got another TTL than the worker had asked for. A lock that renews itself may choose any TTL, and so may one that
- * runs a function. It is blamed only for a mistaken unit. A lock that returns the end of its lease (`validUntil`) may choose a shorter one.
+ * Finds grants whose key got another TTL than the worker had asked for. A lock that renews itself may choose any TTL,
+ * and so may a wrapper such as `withLock`. Such a lock is blamed only for a mistaken unit. A lock that returns the end
+ * of its lease (`validUntil`) may choose a shorter one.
  */
 function leasesNotAsAsked(index: RoundIndex, ttlMs: number): Case[] {
   const choosesTtl = renewalOf(index) === "auto" || capabilitiesOf(index).choosesTtl;
-  const isLong = (givenMs: number) => (choosesTtl ? givenMs === ttlMs * MISTAKEN_UNIT : givenMs >= ttlMs * FAR_MORE);
+  const isLong = (givenMs: number) =>
+    choosesTtl ? givenMs === ttlMs * MISTAKEN_UNIT : givenMs >= ttlMs * LONG_LEASE_FACTOR;
   const { nodes } = serverKeys(index);
   const atNs = carriedOutNs(index);
   const quorum = Math.max(capabilitiesOf(index).nodes, nodes.size) / 2;
@@ -426,8 +430,8 @@ function promisesTooLong(index: RoundIndex, { ttlMs }: LockPlan): Case[] {
 function relativeTtlMs({ detail }: HistoryEvent): number | undefined {
   const { command, args, serverMs } = detail as CommandDetail;
   if (command.endsWith("AT") || args.some((arg) => /^(px|ex)at$/i.test(arg))) return undefined;
-  const effect = effectOf(command, args, serverMs);
-  return effect?.kind === "write" || effect?.kind === "expire" ? (effect.ttlMs ?? undefined) : undefined;
+  const change = keyChangeOf(command, args, serverMs);
+  return change?.kind === "write" || change?.kind === "expire" ? (change.ttlMs ?? undefined) : undefined;
 }
 
 function describeLease(

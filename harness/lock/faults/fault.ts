@@ -18,7 +18,7 @@ export interface FaultWorker {
   kill(): Promise<bigint>;
   /** SIGTERM, SIGKILL if it still runs after the grace period, then a new process. Gives the time of SIGTERM, monotonic ns. */
   terminate(graceMs: number): Promise<bigint>;
-  /** Starts so many threads in the worker that only compute, so that its event loop gets less processor time. 0 ends them. */
+  /** Starts this many threads in the worker that only compute, so that its event loop gets less processor time. 0 ends them. */
   setCpuLoad(threads: number): Promise<void>;
 }
 
@@ -43,10 +43,10 @@ export interface FaultNetwork {
    */
   redirect?(node: string, to: string): Promise<void>;
   /**
-   * Calls `come` when the server has carried out the nth command that matches. Gives a function that ends the watch.
+   * Calls `onApplied` when the server has carried out the nth command that matches. Gives a function that ends the watch.
    * Absent: the network does not parse commands.
    */
-  onCommand?(id: string, watch: CommandWatch, come: () => void): Promise<() => Promise<void>>;
+  onCommand?(id: string, watch: CommandWatch, onApplied: () => void): Promise<() => Promise<void>>;
 }
 
 /** The commands that start a fault: `on=command`. */
@@ -75,7 +75,7 @@ export interface SystemUnderTest {
   network: FaultNetwork | undefined;
 }
 
-/** A fault in force. Its times are facts for the checks. They need to be given only where the run would note others. */
+/** An active fault. The checks rely on its times. Give a time only if the default below would be wrong. */
 export interface Injection {
   /** When it took effect, monotonic ns. Absent: when `inject` returned. For a fault of one instant: when `inject` was called. */
   injectedAtNs?: bigint;

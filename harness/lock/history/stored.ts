@@ -14,7 +14,7 @@ export const JOURNALS_FOLDER = "journals";
 
 export interface StoredHistory {
   armRounds: ArmRound[];
-  header?: HistoryHeader;
+  header?: HistoryHeader | undefined;
   torn: TornLine[];
   /** False: the events come from the journals, since the run ended before they were merged. */
   merged: boolean;
@@ -55,7 +55,7 @@ export async function readStoredHistory(folder: string): Promise<StoredHistory> 
     }
     header ??= notes.header;
   }
-  return { armRounds: rounds.rounds(), ...(header ? { header } : {}), torn, merged, events };
+  return { armRounds: rounds.rounds(), header, torn, merged, events };
 }
 
 /**
@@ -77,7 +77,7 @@ function readBinary(file: string): StoredHistory {
   addMissingEffects(events, file);
   const rounds = collectRounds();
   rounds.add(events);
-  return { armRounds: rounds.rounds(), ...(header ? { header } : {}), torn: [], merged: true, events: events.length };
+  return { armRounds: rounds.rounds(), header, torn: [], merged: true, events: events.length };
 }
 
 /**
@@ -225,7 +225,7 @@ async function merge(
   return { events, torn };
 }
 
-/** Equally long for each number of events, so that the number can be filled in at the end. */
+/** The header, padded to a fixed length, so that the number of events can be filled in at the end. */
 const headerLine = (header: HistoryHeader, events: number): string =>
   JSON.stringify({ ...header, events }).padEnd(JSON.stringify({ ...header, events: Number.MAX_SAFE_INTEGER }).length);
 

@@ -8,7 +8,7 @@ export type MatrixMeta = Pick<
   MatrixResult,
   "id" | "startedAt" | "durationMs" | "seed" | "argv" | "config" | "replay" | "tool" | "environment" | "warnings"
 > & {
-  /** Why it was cut short, if it was. */
+  /** Why the run was cut short, if it was. */
   interrupted?: string | undefined;
   /** Verdicts that fail the run. Locks that are broken on purpose never do. */
   failOn: readonly MatrixCell["verdict"][];
@@ -22,7 +22,7 @@ interface MatrixRun {
   /** The cells of this run, or of this shard of it. */
   cells: readonly Cell[];
   outcomes: ReadonlyMap<string, CellOutcome>;
-  /** For a self-test: what the cells are to come to. */
+  /** For a self-test: the expected outcomes of the cells. */
   expectations?: readonly Expectation[] | undefined;
   meta: MatrixMeta;
 }
@@ -201,9 +201,11 @@ export function judgeSelfTest(
     return [judge(expectation, outcome)];
   });
   const wrong = cases.filter(({ verdict }) => verdict === "missed" || verdict === "false alarm");
-  if (wrong.length > 0) return { status: "failed", statusReason: `The checks are wrong: ${told(wrong)}.`, cases };
+  if (wrong.length > 0)
+    return { status: "failed", statusReason: `The checks are wrong: ${describeCases(wrong)}.`, cases };
   const open = cases.filter(({ checks, verdict }) => checks.length > 0 && verdict === "not reached");
-  if (open.length > 0) return { status: "unknown", statusReason: `Nothing is proven of ${told(open)}.`, cases };
+  if (open.length > 0)
+    return { status: "unknown", statusReason: `Nothing is proven of ${describeCases(open)}.`, cases };
   const broken = cases.filter(({ checks }) => checks.length > 0);
   const sound = cases.filter(({ checks, verdict }) => checks.length === 0 && verdict === "as expected");
   return {
@@ -232,13 +234,13 @@ function judge(
   return { ...expectation, verdict: "missed", reason: `${silent.join(" and ")} found nothing. ${reason}` };
 }
 
-function told(cases: readonly SelfTestCase[]): string {
+function describeCases(cases: readonly SelfTestCase[]): string {
   return cases
     .map(({ lock, scenario, verdict, reason }) => `${lock} in ${scenario}: ${verdict} (${reason})`)
     .join("; ");
 }
 
-/** What the checks are to say of one lock in one scenario. */
+/** What the checks must find for one lock in one scenario. */
 export interface Expectation {
   lock: string;
   scenario: string;

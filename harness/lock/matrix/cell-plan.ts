@@ -103,7 +103,7 @@ interface TrialsToPlan {
   scenarios: readonly Scenario[];
   locks: readonly MatrixLock[];
   seed: number;
-  /** Rounds of the comparison; those of the trials are numbered on. */
+  /** The number of rounds of the comparison. The trials get the next round numbers. */
   rounds: number;
 }
 

@@ -30,7 +30,7 @@ export function cellsOf({ locks, scenarios, repeat, seed, shard }: MatrixShape):
   return shard === undefined ? cells : cells.filter((_, index) => index % shard.count === shard.index);
 }
 
-/** Why a scenario has nothing to say about a lock; undefined where it has. */
+/** Why a scenario does not apply to a lock. Undefined: it applies. */
 export function whyNotApplicable(lock: MatrixLock, scenario: Scenario): string | undefined {
   return (
     lock.missing ??
@@ -66,7 +66,7 @@ export interface MatrixLock extends ScenarioLock {
   text: string;
   summary: string;
   module: ModuleRef & { options: Readonly<Record<string, string | number | boolean>> };
-  /** Why it cannot run at all: a package that is not installed. */
+  /** Why the lock cannot run at all: a package that is not installed. */
   missing?: string;
 }
 
@@ -86,7 +86,7 @@ export interface Cell {
   scenario: Scenario;
   /** From 1. */
   repeat: number;
-  /** The same for every lock, so that all go through the same. */
+  /** The same for every lock, so that all locks get the same jobs and faults. */
   seed: number;
 }
 
@@ -104,7 +104,7 @@ export interface CellOutcome {
   durationMs: number;
 }
 
-/** The simplest lock. It stands for one whose capabilities are not known. */
+/** The simplest lock. It stands in for a lock whose capabilities are not known. */
 export const plainCapabilities: LockCapabilities = {
   renewal: "none",
   fencing: "none",

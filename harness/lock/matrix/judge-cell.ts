@@ -4,7 +4,7 @@ import type { Scenario } from "../../contracts/scenario.ts";
 import { capital, groupByCause, HARM, tagOf } from "../../results/causes.ts";
 import type { CellFault } from "../../results/matrix-schema.ts";
 import { faultWindows, isInterruption, machineDelayMs } from "../checks/fault-windows.ts";
-import { renewalOf } from "../checks/holds.ts";
+import { renewalOf } from "../checks/hold-commands.ts";
 import { checkRegistry, classOf, isTimed, runChecks } from "../checks/registry.ts";
 import { capabilitiesOf, indexRound, type RoundIndex } from "../checks/round-index.ts";
 import { traceLateness } from "../checks/trace-times.ts";
@@ -37,10 +37,10 @@ export function judgeCell({ plan, scenario, armRounds, fenced, durationMs }: Cel
     findings: counted,
     ...(counted.length === 0 ? {} : { faults: faultsOf(armRounds, plan) }),
   });
-  if (counted.length > 0) return outcome(hung ? "hung" : "broke", told(counted));
+  if (counted.length > 0) return outcome(hung ? "hung" : "broke", describeFindings(counted));
   if (notJudged[0])
     return outcome("unknown", `The check ${notJudged[0].check} failed itself: ${firstLine(notJudged[0].error)}.`);
-  const doubt = spoiltBy(armRounds, plan) ?? unreached(scenario, armRounds, plan) ?? doubts[0];
+  const doubt = whyNotAsPlanned(armRounds, plan) ?? unreached(scenario, armRounds, plan) ?? doubts[0];
   if (doubt !== undefined) return outcome("unknown", doubt);
   return outcome("held", "The scenario came about, and no check found anything.");
 }
@@ -51,7 +51,7 @@ export function excused(finding: Finding, { premises = [] }: Pick<Scenario, "pre
   return premises.some((premise) => tagOf(premise) === tagOf(finding));
 }
 
-/** Is the finding a limit of every lock, under the faults of this round? `all` are the findings of the round that may be its reason. */
+/** True if no lock could avoid the finding under the faults of this round. `all` has the findings that may be its cause. */
 export function isLimit(finding: Finding, all: readonly Finding[], index: RoundIndex): boolean {
   if (renewalOf(index) === "auto" && !faultWindows(index).some(isInterruption)) return false;
   const isOutlived = (one: Finding) => classOf(one)?.outlivedLease === true && !followsFromLateGrant(one, all);
@@ -59,7 +59,10 @@ export function isLimit(finding: Finding, all: readonly Finding[], index: RoundI
   return HARM.includes(tagOf(finding)) && !all.some((one) => one.check === "exclusion" && !isOutlived(one));
 }
 
-/** The lease was over before the worker got the lock. A lock can notice that, and refuse. One that names the end of the lease has said so. */
+/**
+ * The lease was over before the worker got the lock. A lock can notice that, and refuse. A lock that returns a
+ * `validUntil` in the past has reported it.
+ */
 function followsFromLateGrant({ evidence }: Finding, all: readonly Finding[]): boolean {
   const late = all.find((finding) => tagOf(finding) === "validity: dead grant")?.evidence.at(-1);
   if (late === undefined || (late.validUntilMs ?? Number.POSITIVE_INFINITY) <= (late.wallMs ?? 0)) return false;
@@ -67,8 +70,8 @@ function followsFromLateGrant({ evidence }: Finding, all: readonly Finding[]): b
 }
 
 /**
- * Only a run shows that a function under a lock does not renew it. What comes of a job that was planned to be longer than the
- * lease then says nothing against the lock.
+ * True if a wrapper such as `withLock` does not renew, and a job was planned to outlast the lease. Only a run shows
+ * that a wrapper does not renew. The results of such a job do not count against the lock.
  */
 export const nobodyRenews = ({ rounds, ttlMs }: LockPlan, index: RoundIndex): boolean =>
   !capabilitiesOf(index).tellsLoss &&
@@ -83,7 +86,7 @@ function onlyHung(findings: readonly Finding[]): boolean {
 }
 
 /** The worst thing that happened, and the titles of the others. */
-function told(findings: readonly Finding[]): string {
+function describeFindings(findings: readonly Finding[]): string {
   const [worst, ...others] = groupByCause(findings, classOf);
   if (worst === undefined) return "";
   const also = others.length > 0 ? ` Also: ${others.map(({ title }) => title).join("; ")}.` : "";
@@ -115,8 +118,8 @@ export function unreached(
 /** If a job or a fault comes later than this, ms, the cell is not the one that was planned. */
 export const LATE_MS = 150;
 
-/** Why the run was not the planned one: a fault failed, or the machine was too busy. Undefined: it was. */
-function spoiltBy(armRounds: readonly ArmRound[], plan: LockPlan): string | undefined {
+/** Why the run was not the planned one: a fault failed, or the machine was too busy. Undefined: it ran as planned. */
+function whyNotAsPlanned(armRounds: readonly ArmRound[], plan: LockPlan): string | undefined {
   const events = armRounds.flatMap((round) => round.events);
   const failed = events.find(({ op, error }) => op === "fault" && error !== undefined);
   if (failed) return `The fault ${String(failed.detail?.name)} could not be injected or healed: ${failed.error}.`;
@@ -134,7 +137,10 @@ export function whyTooLate(armRounds: readonly ArmRound[], plan: LockPlan): stri
 /** Shorter delays also happen on a quiet machine, ms. */
 const USUAL_DELAY_MS = 50;
 
-/** The lease or the time limit of a command is over soon if a worker has to wait for a processor. Waits that a fault made do not count. */
+/**
+ * Finds a worker whose wait for a processor used up much of a lease or of a command's time limit. Waits that a fault
+ * caused do not count.
+ */
 function starvedWorker(armRounds: readonly ArmRound[], { ttlMs, commandTimeoutMs }: LockPlan): string | undefined {
   const limitMs = Math.max(USUAL_DELAY_MS, Math.min(ttlMs / 5, (commandTimeoutMs ?? Number.POSITIVE_INFINITY) / 2));
   for (const index of armRounds.map(indexRound)) {
@@ -183,7 +189,12 @@ export function withoutTimed(outcome: CellOutcome, late: string): CellOutcome {
   if (outcome.verdict === "held") return outcome;
   const findings = outcome.findings.filter((finding) => !isTimed(finding));
   if (outcome.verdict === "broke" && findings.length > 0) {
-    return { ...outcome, reason: told(findings), findings, checks: [...new Set(findings.map(({ check }) => check))] };
+    return {
+      ...outcome,
+      reason: describeFindings(findings),
+      findings,
+      checks: [...new Set(findings.map(({ check }) => check))],
+    };
   }
   return {
     ...outcome,

@@ -13,7 +13,7 @@ import type { CellOutcome } from "./cells.ts";
  */
 export interface JudgeProcess {
   /**
-   * Gives nothing where nothing was to be judged.
+   * Merges the journals of a cell, and judges it. Returns undefined if the order has no `judge`.
    * @throws StorageError when the history cannot be written
    */
   judge(order: JudgeOrder): Promise<Judgement | undefined>;
@@ -85,7 +85,7 @@ export interface JudgeOrder {
 export interface Judgement {
   outcome: CellOutcome;
   /** What came too late, if the machine was too busy for it. */
-  late?: string;
+  late?: string | undefined;
   /** False: a fault was not healed, or something does not answer. The next cell cannot use the servers. */
   sound: boolean;
 }

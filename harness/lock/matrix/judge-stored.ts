@@ -49,7 +49,7 @@ async function recheckCell(
   const gap = whatIsMissing(history);
   if (gap !== undefined) return { verdict: "unknown", reason: `${gap}.`, checks: [], findings: [], durationMs };
   const { armRounds } = history;
-  // It broke off before its end: its reason is not in the history.
+  // The cell ended early, and the history does not have the reason.
   if (!armRounds.some(({ events }) => events.some(({ outcome }) => outcome === "healed"))) return stored;
   const fenced = isFenced(cell, plan, workloads);
   const outcome = judgeCell({ plan, scenario: cell.scenario, armRounds, fenced, durationMs });
@@ -73,7 +73,7 @@ export async function judgeRecordedCell({ folder, header, judge }: JudgeOrder): 
   const outcome = judgeCell({ plan, scenario, armRounds, fenced, durationMs });
   return {
     outcome,
-    ...(late === undefined || outcome.verdict === "held" ? {} : { late }),
+    late: outcome.verdict === "held" ? undefined : late,
     sound: !leftInDoubt(armRounds),
   };
 }
@@ -85,7 +85,7 @@ async function scenarioNamed(name: string, path: string): Promise<Scenario> {
   return found;
 }
 
-/** Could a fault not be healed, or does something not answer? */
+/** True if a fault could not be healed, or a server does not answer. */
 function leftInDoubt(armRounds: readonly ArmRound[]): boolean {
   return armRounds.some(({ events }) =>
     events.some(

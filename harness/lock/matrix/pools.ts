@@ -13,7 +13,7 @@ import {
 import { type ConnectedProcess, type StartWorkerProcess, startWorkerProcess } from "../run/worker-process.ts";
 
 /**
- * Worker processes that one cell after the other uses, because starting a process takes more processor time than most cells. A
+ * Worker processes that cells reuse, because starting a process takes more processor time than most cells. A
  * process comes back only if it ended its work in good order and left nothing open. It is used for the same lock only, so that
  * no library can disturb another.
  */
@@ -27,23 +27,23 @@ export interface WorkerPool {
 const MAX_IDLE = 64;
 
 export function createWorkerPool(startProcess: StartWorkerProcess = startWorkerProcess): WorkerPool {
-  let idle: { lock: string; body: ConnectedProcess }[] = [];
-  const leave = (body: ConnectedProcess) => {
-    idle = idle.filter((entry) => entry.body !== body);
+  let idle: { lock: string; child: ConnectedProcess }[] = [];
+  const leave = (child: ConnectedProcess) => {
+    idle = idle.filter((entry) => entry.child !== child);
   };
 
   return {
     start(options) {
       const lock = options.assignment.arm.lock.path;
       const waiting = idle.findLast((entry) => entry.lock === lock);
-      if (waiting) leave(waiting.body);
+      if (waiting) leave(waiting.child);
       return startProcess({
         ...options,
-        ...(waiting ? { reused: waiting.body } : {}),
-        recycle(body) {
-          idle.push({ lock, body });
-          void body.exited.then(() => leave(body));
-          for (const { body: oldest } of idle.slice(0, Math.max(0, idle.length - MAX_IDLE))) {
+        reused: waiting?.child,
+        recycle(child) {
+          idle.push({ lock, child });
+          void child.exited.then(() => leave(child));
+          for (const { child: oldest } of idle.slice(0, Math.max(0, idle.length - MAX_IDLE))) {
             leave(oldest);
             oldest.signal("SIGKILL");
           }
@@ -51,7 +51,7 @@ export function createWorkerPool(startProcess: StartWorkerProcess = startWorkerP
       });
     },
     close() {
-      for (const { body } of idle) body.signal("SIGKILL");
+      for (const { child } of idle) child.signal("SIGKILL");
       idle = [];
     },
   };
@@ -60,12 +60,12 @@ export function createWorkerPool(startProcess: StartWorkerProcess = startWorkerP
 interface ServerPoolOptions {
   redis: RedisInstallation;
   supervisor: Supervisor;
-  /** Removed by whoever made it. */
+  /** The caller removes this folder. */
   temporaryFolder: string;
 }
 
 /**
- * Servers and proxies that one cell after the other uses, because starting them takes longer than most cells. They are closed if
+ * Servers and proxies that cells reuse, because starting them takes longer than most cells. They are closed if
  * a cell may have left them in a wrong state.
  */
 export interface ServerPool {

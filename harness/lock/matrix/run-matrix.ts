@@ -51,8 +51,8 @@ export interface MatrixProgress {
   of: number;
   /** Ids of the cells that run now. */
   running: readonly string[];
-  /** The one that has just ended. */
-  ended?: { cell: Cell; outcome: CellOutcome };
+  /** The cell that has just ended. */
+  ended?: { cell: Cell; outcome: CellOutcome } | undefined;
 }
 
 /**
@@ -71,12 +71,12 @@ export async function runMatrix(options: MatrixRunOptions): Promise<void> {
   const workers = createWorkerPool();
   const judge = createJudge(supervisor);
   const enterStart = createSemaphore(startsAtOnce);
-  const tell = (ended?: MatrixProgress["ended"]) =>
-    options.onCell({ done: outcomes.size, of: cells.length, running: [...running], ...(ended ? { ended } : {}) });
+  const reportProgress = (ended?: MatrixProgress["ended"]) =>
+    options.onCell({ done: outcomes.size, of: cells.length, running: [...running], ended });
 
   async function play(cell: Cell): Promise<CellRun | undefined> {
     running.add(cell.id);
-    tell();
+    reportProgress();
     try {
       const own = cellFolder(folder, cell);
       const plan = planOfCell(cell, workloads);
@@ -107,7 +107,7 @@ export async function runMatrix(options: MatrixRunOptions): Promise<void> {
   function keep(cell: Cell, outcome: CellOutcome): void {
     storeOutcome(folder, cell, outcome);
     outcomes.set(cell.id, outcome);
-    tell({ cell, outcome });
+    reportProgress({ cell, outcome });
   }
 
   const adaptive = createCapacity(capacity);
@@ -149,9 +149,9 @@ export async function runMatrix(options: MatrixRunOptions): Promise<void> {
   }
 }
 
-/** While the machine is too busy, no cell begins. This is how often it is asked, ms. */
+/** While the machine is too busy, no cell begins. The load is checked at this interval, ms. */
 const LOOK_AGAIN_MS = 100;
-/** If the machine was too busy for a cell so many times, its outcome counts without all that depends on time. */
+/** If the machine was too busy for a cell this many times, its outcome counts without all that depends on time. */
 const MAX_TRIES = 3;
 
 interface RunCellOptions {
@@ -174,7 +174,7 @@ interface RunCellOptions {
 interface CellRun {
   outcome: CellOutcome;
   /** What came too late, if the machine was too busy for it. */
-  late?: string;
+  late?: string | undefined;
 }
 
 /** How long workers may take to end, beyond the TTL and the longest job, ms. After that, they count as hanging. */
@@ -199,7 +199,7 @@ async function runCell(cell: Cell, options: RunCellOptions): Promise<CellRun> {
     if (!judgement) throw new Error("nothing was judged");
     sound = judgement.sound;
     const { outcome, late } = judgement;
-    return { outcome, ...(late === undefined ? {} : { late }) };
+    return { outcome, late };
   } catch (error) {
     signal.throwIfAborted();
     if (endsTheRun(error)) throw error;
@@ -260,7 +260,7 @@ function reasonOf(error: unknown): string {
   return /[.!?]$/.test(reason) ? reason : `${reason}.`;
 }
 
-/** Can nothing be recorded or cleaned up any more? Then the next cell would fail as well. */
+/** True if nothing can be recorded or cleaned up any more. Then the next cell would fail as well. */
 function endsTheRun(error: unknown): boolean {
   return error instanceof StorageError || (error instanceof UnavailableError && error.code === SUPERVISOR_LOST);
 }

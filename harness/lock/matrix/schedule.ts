@@ -4,12 +4,12 @@ import type { Cell } from "./cells.ts";
 export type Rerun = "again" | "at the end" | undefined;
 
 interface SideBySideOptions<Item> {
-  /** The weight that may run at once. An item that is heavier than this runs alone. It is asked each time before one begins. */
+  /** The total weight that may run at once. A heavier item runs alone. Called before each item begins. */
   capacity(): number;
   weightOf(item: Item): number;
   /** Runs an item. `again`: it runs once more, before all that wait. `at the end`: after them. */
   run(item: Item): Promise<Rerun>;
-  /** May nothing begin now, although there is room? Then it returns a promise, and is asked again when that resolves. */
+  /** Returns a promise if no item may begin now, although there is room. Called again when the promise resolves. */
   waitsFor?(): Promise<void> | undefined;
   /** Aborted: nothing more is begun. */
   signal: AbortSignal;
@@ -63,7 +63,7 @@ export async function runSideBySide<Item>(
   if (failure) throw failure.error;
 }
 
-/** A semaphore: so many may enter at once. Entering returns the function that leaves, which may be called again. */
+/** A semaphore: `places` callers may enter at once. Entering returns the function that leaves, which may be called again. */
 export function createSemaphore(places: number): () => Promise<() => void> {
   let free = places;
   const queue: (() => void)[] = [];
@@ -87,7 +87,7 @@ export interface Waiting<Item> {
   overtaken: number;
 }
 
-/** After so many later items have begun before a heavy one, no other begins until there is room for it. */
+/** After this many later items have begun before a heavy item, no other item begins until there is room for it. */
 const MAX_OVERTAKEN = 12;
 
 /**
@@ -114,7 +114,7 @@ export function nextToBegin<Item>(
   return undefined;
 }
 
-/** The cells of so many locks run at the same time. */
+/** The cells of this many locks run at the same time. */
 const LOCKS_AT_ONCE = 6;
 
 /**
@@ -157,9 +157,9 @@ function inTurns(lanes: readonly (readonly Cell[])[]): Cell[] {
 
 /** A lock on five nodes sends five times as many commands. By measurement, its cells take 35 % more processor time. */
 const SEVERAL_NODES = 1.35;
-/** After each run for which the machine was too busy, a cell weighs so many times more: fewer others run beside it. */
+/** After each run for which the machine was too busy, a cell weighs this many times more: fewer others run beside it. */
 const HEAVIER_AFTER_EACH_TRY = 1.6;
-/** But it never weighs more than this part of the capacity, so that it need not wait until all others have ended. */
+/** A repeated cell never weighs more than this part of the capacity, so that it need not wait until all others have ended. */
 const MAX_SHARE_OF_CAPACITY = 0.7;
 
 /**
@@ -214,7 +214,7 @@ interface TimerWatch {
 const TICK_EVERY_MS = 20;
 /** A cell counts for nothing if something in it is 150 ms late. So this limit is much lower. */
 const LATE_MS = 60;
-/** The machine counts as too busy until so long after the last late timer, ms. */
+/** The machine counts as too busy until this long after the last late timer, ms. */
 const LATE_FOR_MS = 400;
 
 interface TimerWatchOptions {

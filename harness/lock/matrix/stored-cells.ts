@@ -6,7 +6,7 @@ import { cellFaultSchema, cellVerdictSchema } from "../../results/matrix-schema.
 import { writeAtomically } from "../../results/store.ts";
 import type { Cell, CellOutcome } from "./cells.ts";
 
-/** Below a matrix's folder: one folder a cell, with its plan, its history and what came of it. */
+/** Below a matrix's folder: one folder for each cell, with its plan, history and outcome. */
 export const CELLS_FOLDER = "cells";
 const OUTCOME_FILE = "cell.json";
 
@@ -24,13 +24,13 @@ const outcomeSchema = z.object({
 
 export const cellFolder = (folder: string, { id }: Pick<Cell, "id">): string => join(folder, CELLS_FOLDER, id);
 
-/** Stores a finished cell, at once or not at all. */
+/** Stores a finished cell, atomically. */
 export function storeOutcome(folder: string, cell: Cell, outcome: CellOutcome): void {
   const stored = { schema: "harness.cell/1", id: cell.id, seed: cell.seed, ...outcome };
   writeAtomically(join(cellFolder(folder, cell), OUTCOME_FILE), `${JSON.stringify(stored, null, 1)}\n`);
 }
 
-/** What a cell came to when it ran before; undefined if it did not, or under another seed. */
+/** The stored outcome of a cell. Undefined: the cell has not run, or it ran with another seed. */
 export function storedOutcome(folder: string, cell: Cell): CellOutcome | undefined {
   const file = join(cellFolder(folder, cell), OUTCOME_FILE);
   if (!existsSync(file)) return undefined;

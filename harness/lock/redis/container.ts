@@ -43,8 +43,8 @@ export function containerArguments(run: ContainerRun): string[] {
 }
 
 /**
- * A container engine that answers, with its programs as small scripts in the cache folder. The image is fetched if it
- * is not there. A string says why there is none.
+ * Finds a container engine that answers, and writes scripts into the cache folder that run the image's programs.
+ * Fetches the image if it is missing. If no engine works, returns the reason as a string.
  */
 export async function findContainer(
   system: FindSystem,

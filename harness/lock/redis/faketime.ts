@@ -8,7 +8,7 @@ import { type FindSystem, thisMachine } from "./find-system.ts";
 import { createApt, hasApt } from "./private-copy.ts";
 
 const LIBRARY = "libfaketime.so.1";
-/** In a server's working folder: what libfaketime reads before every look at the clock. */
+/** A file in the server's working folder. libfaketime reads it whenever the server reads the clock. */
 export const CLOCK_FILE = "faketime";
 
 export interface FindFaketimeOptions {
@@ -57,7 +57,7 @@ async function libcOf({ server, env }: RedisInstallation, system: FindSystem): P
   return /^\s*libc\.so\.6 => (\S+)/m.exec(stdout)?.[1];
 }
 
-/** Where the packages of the usual distributions put it. */
+/** Finds libfaketime where the usual distributions install it. */
 function installed(): string | undefined {
   const folders = ["/usr/lib", "/usr/lib64", "/usr/local/lib"].flatMap((folder) =>
     existsSync(folder) ? [folder, ...readdirSync(folder).map((name) => join(folder, name))] : [],
@@ -65,7 +65,7 @@ function installed(): string | undefined {
   return folders.map((folder) => join(folder, "faketime", LIBRARY)).find((path) => existsSync(path));
 }
 
-/** From Debian's package, without root; kept for later runs. */
+/** Fetches libfaketime from Debian's package, without root. The copy is kept for later runs. */
 async function privateCopy({
   system,
   cache = cacheFolder(system.env),
@@ -73,7 +73,7 @@ async function privateCopy({
   supervisor,
 }: FindFaketimeOptions & { system: FindSystem }): Promise<string> {
   const folder = join(cache, "faketime", system.architecture);
-  const earlier = below(folder);
+  const earlier = libraryIn(folder);
   if (earlier !== undefined) return earlier;
   if (!hasApt(system)) throw new Error("it is not installed, and can be fetched only on Debian and Ubuntu");
   onProgress?.(`No libfaketime is installed: fetching a private copy, once, into ${cache}`);
@@ -94,17 +94,17 @@ async function privateCopy({
     await apt.unpack(join(fresh, "packages", file), join(fresh, "root"));
     for (const used of ["apt", "packages"]) rmSync(join(fresh, used), { recursive: true, force: true });
     // Another harness may have been first: its copy is as good.
-    if (below(folder) === undefined) renameSync(fresh, folder);
+    if (libraryIn(folder) === undefined) renameSync(fresh, folder);
   } finally {
     rmSync(fresh, { recursive: true, force: true });
     supervisor?.disownFolder(fresh);
   }
-  const library = below(folder);
+  const library = libraryIn(folder);
   if (library === undefined) throw new Error(`the package libfaketime holds no ${LIBRARY}`);
   return library;
 }
 
-function below(folder: string): string | undefined {
+function libraryIn(folder: string): string | undefined {
   if (!existsSync(folder)) return undefined;
   const found = readdirSync(folder, { recursive: true, encoding: "utf8" }).find((path) => path.endsWith(`/${LIBRARY}`));
   return found === undefined ? undefined : join(folder, found);

@@ -54,7 +54,7 @@ function run(file: string, args: readonly string[], options: RunOptions, supervi
   return new Promise((resolve) => {
     const child = spawn(file, args, {
       env: { ...env, ...supervisor?.childEnv },
-      ...(cwd === undefined ? {} : { cwd }),
+      cwd,
       stdio: ["ignore", "pipe", "pipe"],
     });
     const { pid } = child;
@@ -103,7 +103,7 @@ function readIfThere(path: string): string {
 /** Names of the server's binary, in the order of preference. */
 export const SERVER_NAMES = ["redis-server", "valkey-server"] as const;
 
-/** Asks a server's binary what it is; a string says why it is of no use. */
+/** Reads the version of a server's binary. If the binary is no Redis server, returns the reason as a string. */
 export async function inspectServer(
   system: FindSystem,
   server: string,
@@ -135,7 +135,7 @@ export function onPath(system: FindSystem, name: string): string | undefined {
     .find((path) => system.isExecutable(path));
 }
 
-/** redis-cli of a redis-server: beside it, else on PATH. */
+/** Finds a tool such as redis-cli: beside the server's binary, or else on PATH. */
 function sibling(system: FindSystem, server: string, program: string): string | undefined {
   const family = basename(server).startsWith("valkey") ? "valkey" : "redis";
   const beside = join(dirname(server), `${family}-${program}`);

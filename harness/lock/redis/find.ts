@@ -29,11 +29,11 @@ export interface FindRedisOptions {
 }
 
 /**
- * Finds a Redis to run: the one named; `redis-server` or `valkey-server` on PATH; a private copy fetched earlier; on
+ * Finds a Redis to run: the binary that the user named; `redis-server` or `valkey-server` on PATH; a private copy fetched earlier; on
  * Debian and Ubuntu a private copy fetched now; a container engine.
  *
- * @throws UsageError when the one that was named is none
- * @throws UnavailableError when there is none, or the one that was named is too old: with how to get one
+ * @throws UsageError when the named binary is no Redis server
+ * @throws UnavailableError when no Redis is found, or the named binary is too old. The message says what to do
  */
 export async function findRedis(options: FindRedisOptions = {}): Promise<RedisInstallation> {
   const { onProgress, supervisor, system = thisMachine(supervisor) } = options;

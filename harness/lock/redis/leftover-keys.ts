@@ -4,7 +4,7 @@ import type { Redis } from "ioredis";
 import { builtFile } from "../../core/folders.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 
-/** A run that has keys on a server. It may be over or still running: the keys do not tell. */
+/** A run that has keys on a server. The keys do not show whether the run is over. */
 export interface LeftoverRun {
   /** `lock-20260131T120005Z-3f9a1c`. */
   run: string;
@@ -23,7 +23,6 @@ const BATCH = 1_000;
 /** The prefix of every key of a run. */
 export const keyPrefixOf = (run: string) => `holdfast:${run}:`;
 
-/** Has the text the form of a run's name? */
 export const isRunName = (text: string): boolean => RUN.test(text);
 
 /** Looks through the client's database for keys of runs, the oldest run first. */

@@ -50,7 +50,7 @@ export async function externalNode(
 ): Promise<RedisNodeHandle> {
   const { name, direct } = node;
   const upstream = direct.path === undefined ? { host: direct.host, port: direct.port } : { path: direct.path };
-  // Credentials and database go on; the socket's path does not, since the proxy listens on a port.
+  // Credentials and database are kept. The socket's path is dropped, since the proxy listens on a port.
   const { path: _, ...without } = direct;
   // The certificate is the server's, not the proxy's. An IP address is no name that TLS could ask for.
   const certified = direct.tls && !isIP(direct.host) ? { tlsServerName: direct.host } : {};
@@ -80,7 +80,7 @@ export function adminClient(options: Omit<RedisOptions, "replyMapping">): Redis 
   return client;
 }
 
-/** Does it answer within the time? */
+/** Does the server answer within the time? */
 export async function answers(client: Redis, withinMs: number): Promise<boolean> {
   const pong = client.ping().then(
     () => true,
@@ -103,14 +103,14 @@ export async function arrangeReplication(
   await Promise.all([primary, ...replicas].map(announce));
   if ((await roleOf(primary.admin)) !== "master") {
     await primary.admin.replicaof("NO", "ONE");
-    await sendAway(primary);
+    await disconnectClients(primary);
   }
   await Promise.all(
     replicas.map(async ({ admin }) => {
       const { host, port } = primary.address;
       if (await follows(admin, host, port)) return;
       await admin.replicaof(host, port);
-      await sendAway({ admin });
+      await disconnectClients({ admin });
     }),
   );
   await untilInStep(primary, replicas);
@@ -157,7 +157,7 @@ async function follows(admin: Redis, host: string, port: number): Promise<boolea
 }
 
 /** Closes the connections of clients, as Sentinel does after a change of roles. Clients then look for the primary again. */
-async function sendAway({ admin }: Pick<RedisNodeHandle, "admin">): Promise<void> {
+async function disconnectClients({ admin }: Pick<RedisNodeHandle, "admin">): Promise<void> {
   await admin.call("CLIENT", "KILL", "TYPE", "normal");
 }
 

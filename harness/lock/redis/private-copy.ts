@@ -107,7 +107,7 @@ function exists(pid: number): boolean {
   }
 }
 
-/** The programs of a family: the server's package may be no more than a link into that of the tools. */
+/** The packages of Redis and Valkey. Both packages are needed: the server's binary may be a link into the tools package. */
 const FAMILIES = [
   { server: "redis-server", tools: "redis-tools", programs: ["redis-server", "redis-cli", "redis-benchmark"] },
   { server: "valkey-server", tools: "valkey-tools", programs: ["valkey-server", "valkey-cli", "valkey-benchmark"] },
@@ -215,7 +215,10 @@ async function stillMissing(system: FindSystem, root: string, family: Family): P
   return [...missing];
 }
 
-/** By name where Debian's policy gives it; otherwise every dependency that could be it. */
+/**
+ * The packages of the missing libraries. They are found by Debian's naming policy. If that fails, all `lib*`
+ * dependencies are taken.
+ */
 async function packagesFor(missing: readonly string[], apt: Apt, holders: readonly string[]): Promise<string[]> {
   const depended = await apt.dependencies(holders);
   const byName = missing.map((library) => packagesOfLibrary(library).find((name) => depended.has(name)));

@@ -32,7 +32,7 @@ interface ServerStart {
   args: readonly string[];
   folder: string;
   port: number;
-  /** What it prints is added to this file. */
+  /** The server's output is added to this file. */
   logFile: string;
   env: Readonly<Record<string, string>>;
 }
@@ -139,7 +139,7 @@ export interface ServerConfigOptions {
   folder: string;
   /** `aof`: append-only file, synced every second; survives a kill of the process. */
   persistence: "none" | "aof";
-  /** Address that its own connections, to a primary or to the servers a sentinel watches, come from: `127.0.2.1`. */
+  /** The source address of the server's outgoing connections, such as those to its primary: `127.0.2.1`. */
   sourceAddress?: string | undefined;
   /** The password that clients must give. A replica gives it to its primary, too. */
   password?: string | undefined;
@@ -172,7 +172,7 @@ export function directiveLines(directives: Directives): string {
     .join("");
 }
 
-/** A value with spaces, or none, as redis.conf wants it. */
+/** Quotes a value for redis.conf. This is needed if the value is empty or has spaces. */
 export function quoted(value: string): string {
   return `"${value.replaceAll("\\", "\\\\").replaceAll('"', '\\"')}"`;
 }

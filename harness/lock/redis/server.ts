@@ -18,10 +18,10 @@ import {
   startServerProcess,
 } from "./server-process.ts";
 
-export interface RestartOptions extends LifeChanges {
-  /** How long it stays away, ms. */
+export interface RestartOptions extends RestartChanges {
+  /** How long the server stays down, ms. */
   delayMs?: number;
-  /** Comes back without what it had kept on disk. */
+  /** True: the server's data on disk is deleted before the start. */
   emptied?: boolean;
 }
 
@@ -74,21 +74,25 @@ const RESUME_TIMEOUT_MS = 10_000;
 export async function startRedisServer(options: RedisServerOptions): Promise<RedisServer> {
   const folder = join(options.folder, options.name.replaceAll(":", "-"));
   mkdirSync(folder, { mode: 0o700 });
-  const life = await startOnFreePort(options, folder);
-  return serverHandle(options, folder, life);
+  const started = await startOnFreePort(options, folder);
+  return serverHandle(options, folder, started);
 }
 
-function serverHandle(options: RedisServerOptions, folder: string, { process, admin, port }: FirstLife): RedisServer {
+function serverHandle(
+  options: RedisServerOptions,
+  folder: string,
+  { process, admin, port }: StartedServer,
+): RedisServer {
   const { name, redis } = options;
   let current = process;
-  let planned: ServerProcess | undefined;
-  let tellUnplanned: (exit: UnplannedExit) => void = () => {};
+  let killed: ServerProcess | undefined;
+  let reportUnplanned: (exit: UnplannedExit) => void = () => {};
   const unplannedExit = new Promise<UnplannedExit>((resolve) => {
-    tellUnplanned = resolve;
+    reportUnplanned = resolve;
   });
-  const watch = (life: ServerProcess) =>
-    life.exited.then((exit) => {
-      if (life !== planned) tellUnplanned({ name, ...exit, log: tail(folder, 20) });
+  const watch = (started: ServerProcess) =>
+    started.exited.then((exit) => {
+      if (started !== killed) reportUnplanned({ name, ...exit, log: tail(folder, 20) });
     });
   watch(current);
 
@@ -109,14 +113,14 @@ function serverHandle(options: RedisServerOptions, folder: string, { process, ad
     ping: (withinMs = 1_000) => answers(admin, withinMs),
     pause: () => current.signal("SIGSTOP"),
     async resume() {
-      const life = current;
-      if (life === planned) return;
-      const failed = await continued(life, admin);
-      // A fault has killed the server meanwhile, so there is nothing to stop.
-      if (failed && life !== planned) throw new Error(`${name} ${failed.message}`, { cause: failed });
+      const started = current;
+      if (started === killed) return;
+      const failed = await tryResume(started, admin);
+      // A fault has killed the server meanwhile, so there is nothing to resume.
+      if (failed && started !== killed) throw new Error(`${name} ${failed.message}`, { cause: failed });
     },
     async kill() {
-      planned = current;
+      killed = current;
       if (current.alive) await current.signal("SIGKILL");
     },
     async restart({ delayMs = 0, emptied = false, ...changes } = {}) {
@@ -139,10 +143,10 @@ function serverHandle(options: RedisServerOptions, folder: string, { process, ad
   return server;
 }
 
-/** Why the process did not start; undefined: it did. */
-async function continued(life: ServerProcess, admin: Redis): Promise<Error | undefined> {
+/** Sends SIGCONT, and waits until the server answers. Returns the error if this fails. */
+async function tryResume(started: ServerProcess, admin: Redis): Promise<Error | undefined> {
   try {
-    await life.signal("SIGCONT");
+    await started.signal("SIGCONT");
   } catch (error) {
     return new Error(`could not be continued: ${messageOf(error)}`, { cause: error });
   }
@@ -165,9 +169,9 @@ export interface RedisServerOptions {
   name: string;
   /** Absent: nothing is kept on disk. */
   persistence?: "none" | "aof";
-  /** Address that its own connections come from, by which the proxy knows it: `127.0.2.1`. */
+  /** The source address of the server's outgoing connections, by which the proxy recognises it: `127.0.2.1`. */
   sourceAddress?: string | undefined;
-  /** Asked of every client. */
+  /** The password that every client must give. */
   password?: string;
   /** Runs it as a sentinel. */
   sentinel?: boolean;
@@ -178,7 +182,7 @@ export interface RedisServerOptions {
 }
 
 /** What may change when a server is restarted. */
-interface LifeChanges {
+interface RestartChanges {
   /** Further directives, from then on. */
   config?: Directives;
   /** Further environment, until the next restart. */
@@ -190,14 +194,13 @@ const READY_TIMEOUT_MS = 30_000;
 const MAX_ATTEMPTS = 10;
 const ADDRESS_IN_USE = /address already in use/i;
 
-/** Starts a server for the first time, on a free port. */
-interface FirstLife {
+interface StartedServer {
   process: ServerProcess;
   admin: Redis;
   port: number;
 }
 
-async function startOnFreePort(options: RedisServerOptions, folder: string): Promise<FirstLife> {
+async function startOnFreePort(options: RedisServerOptions, folder: string): Promise<StartedServer> {
   for (let attempt = 1; ; attempt++) {
     const port = await freePort(HOST);
     writeConfig(options, folder, port);
@@ -225,7 +228,7 @@ async function startAgain(
   folder: string,
   port: number,
   admin: Redis,
-  changes: LifeChanges,
+  changes: RestartChanges,
 ): Promise<ServerProcess> {
   // The file stays as the server, or a sentinel, may have rewritten it.
   changeConfig(folder, changes.config);
@@ -244,7 +247,7 @@ async function startAgain(
   }
 }
 
-/** Directives that repeat one of the file win over it. */
+/** Appends directives to the configuration file. They override earlier directives of the same name. */
 function changeConfig(folder: string, config: Directives = {}): void {
   appendFileSync(configFile(folder), `\n${directiveLines(config)}`);
 }
@@ -260,7 +263,7 @@ function launch(
   { redis, supervisor, sentinel, env }: RedisServerOptions,
   folder: string,
   port: number,
-  changes: LifeChanges = {},
+  changes: RestartChanges = {},
 ): ServerProcess {
   return startServerProcess({
     redis,
@@ -287,14 +290,14 @@ async function untilReady(process: ServerProcess, admin: Redis, folder: string):
   ended.catch(() => {});
   for (;;) {
     const info = await Promise.race([ended, admin.info("server").catch(messageOf)]);
-    if (info.includes(`config_file:${configFile(folder)}`) && isThisLife(info, process)) return;
+    if (info.includes(`config_file:${configFile(folder)}`) && isSameProcess(info, process)) return;
     if (performance.now() > deadline)
       throw new Error(`it did not answer within ${READY_TIMEOUT_MS / 1000} s (${info})`);
     await Promise.race([ended, sleep(10)]);
   }
 }
 
-function isThisLife(info: string, { pid }: ServerProcess): boolean {
+function isSameProcess(info: string, { pid }: ServerProcess): boolean {
   return pid === undefined || info.includes(`process_id:${pid}\r\n`);
 }
 
@@ -306,7 +309,7 @@ function failedToStart(name: string, folder: string, error: unknown): Unavailabl
   );
 }
 
-/** The last lines of a server's log, over all its lives since the last restart. */
+/** The last lines of a server's log since the last restart. */
 function tail(folder: string, lines: number): string {
   try {
     return readFileSync(join(folder, "log"), "utf8").trimEnd().split("\n").slice(-lines).join("\n");

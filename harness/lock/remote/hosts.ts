@@ -90,7 +90,7 @@ class Hosts implements RemoteHosts {
   private over = false;
   private children = 0;
   private lose: (error: Error) => void = () => {};
-  private tellComplete: () => void = () => {};
+  private resolveIfComplete: () => void = () => {};
 
   constructor(options: HostsOptions) {
     this.options = options;
@@ -124,7 +124,7 @@ class Hosts implements RemoteHosts {
     await new Promise<void>((resolve, reject) => {
       const abort = () => reject(signal.reason);
       signal.addEventListener("abort", abort, { once: true });
-      this.tellComplete = () => {
+      this.resolveIfComplete = () => {
         if (this.hostOf.size < workers.length) return;
         signal.removeEventListener("abort", abort);
         resolve();
@@ -184,18 +184,18 @@ class Hosts implements RemoteHosts {
     const host: Host = { name: opening.name, socket, trips: [], children: new Map() };
     this.hosts.add(host);
     for (const worker of free) this.hostOf.set(worker, host);
-    readJsonLines(socket, (value) => this.hear(host, fromHostSchema.parse(value)));
+    readJsonLines(socket, (value) => this.receive(host, fromHostSchema.parse(value)));
     if (rest.length > 0) socket.unshift(rest);
     socket.resume();
     socket.on("close", () => this.lostHost(host));
     sendLine(socket, { type: "welcome" } satisfies ToHost);
     this.options.tell(`${opening.name} has joined, for ${free.map((worker) => `worker:${worker}`).join(", ")}.`);
-    this.tellComplete();
+    this.resolveIfComplete();
   }
 
-  private hear(host: Host, message: FromHost): void {
+  private receive(host: Host, message: FromHost): void {
     if (message.type === "clock") host.trips.push(message);
-    else host.children.get(message.child)?.hear(message);
+    else host.children.get(message.child)?.receive(message);
   }
 
   private lostHost(host: Host): void {
@@ -304,18 +304,22 @@ class RemoteWorker implements ProcessHandle {
   private readonly options: RemoteWorkerOptions;
   private onMessage: (message: unknown) => void = () => {};
   private starting: Promise<void> | undefined;
-  private readonly waiting = new Map<number, { resolve(): void; reject(error: Error): void }>();
+  /**
+   * The signals that the host has not confirmed yet. This is the only call to a host that has a reply. It does not use
+   * `Channel`, which trusts its peer and calls any function by name: `wire.ts` validates each message to and from a host.
+   */
+  private readonly pendingSignals = new Map<number, { resolve(): void; reject(error: Error): void }>();
   private alignment: Alignment | undefined;
   private readonly openedNs: number;
-  private lastId = 0;
+  private lastSignalId = 0;
   private isOver = false;
-  private tellExit: (exit: WorkerExit) => void = () => {};
+  private resolveExit: (exit: WorkerExit) => void = () => {};
 
   constructor(options: RemoteWorkerOptions) {
     this.options = options;
     this.openedNs = options.now();
     this.exited = new Promise((resolve) => {
-      this.tellExit = resolve;
+      this.resolveExit = resolve;
     });
   }
 
@@ -323,7 +327,7 @@ class RemoteWorker implements ProcessHandle {
   private send(message: object): void {
     if (this.starting) {
       void this.starting.then(() =>
-        this.say({ type: "tell", child: this.options.id, message: { ...message } as never }),
+        this.sendToHost({ type: "tell", child: this.options.id, message: { ...message } as never }),
       );
       return;
     }
@@ -335,12 +339,12 @@ class RemoteWorker implements ProcessHandle {
   private async start(load: object): Promise<void> {
     const { id, modules, aligned } = this.options;
     this.alignment = await aligned();
-    // The times in the worker's journal count from the start of the run, as well as the two clocks can be compared.
+    // The times in the worker's journal count from the start of the run, within the error of the clock alignment.
     const zeroNs = -this.alignment.offsetNs;
-    this.say({ type: "start", child: id, zeroNs, modules, load: load as never });
+    this.sendToHost({ type: "start", child: id, zeroNs, modules, load: load as never });
   }
 
-  private say(message: ToHost): void {
+  private sendToHost(message: ToHost): void {
     sendLine(this.options.host.socket, message);
   }
 
@@ -354,14 +358,14 @@ class RemoteWorker implements ProcessHandle {
 
   private async sendSignal(signal: "SIGSTOP" | "SIGCONT" | "SIGTERM" | "SIGKILL"): Promise<void> {
     if (this.isOver) return;
-    this.lastId += 1;
-    const id = this.lastId;
-    const done = new Promise<void>((resolve, reject) => this.waiting.set(id, { resolve, reject }));
-    this.say({ type: "signal", child: this.options.id, id, signal });
+    this.lastSignalId += 1;
+    const id = this.lastSignalId;
+    const done = new Promise<void>((resolve, reject) => this.pendingSignals.set(id, { resolve, reject }));
+    this.sendToHost({ type: "signal", child: this.options.id, id, signal });
     await done;
   }
 
-  hear(message: Exclude<FromHost, { type: "clock" }>): void {
+  receive(message: Exclude<FromHost, { type: "clock" }>): void {
     switch (message.type) {
       case "said":
         this.onMessage(message.message);
@@ -373,8 +377,8 @@ class RemoteWorker implements ProcessHandle {
         this.record(message.text);
         break;
       case "signalled": {
-        const waiting = this.waiting.get(message.id);
-        this.waiting.delete(message.id);
+        const waiting = this.pendingSignals.get(message.id);
+        this.pendingSignals.delete(message.id);
         if (message.error === undefined) waiting?.resolve();
         else waiting?.reject(new Error(message.error));
         break;
@@ -387,9 +391,9 @@ class RemoteWorker implements ProcessHandle {
   end(exit: WorkerExit): void {
     if (this.isOver) return;
     this.isOver = true;
-    for (const { reject } of this.waiting.values()) reject(new Error("the worker is gone"));
+    for (const { reject } of this.pendingSignals.values()) reject(new Error("the worker is gone"));
     this.writeClock();
-    this.tellExit(exit);
+    this.resolveExit(exit);
   }
 
   /** Records by how much the times in the worker's journal may be wrong. The checks need this. */

@@ -105,17 +105,17 @@ class JoinedRun {
       const rest = stop();
       const { token, build, name, slots } = options;
       sendLine(socket, { type: "join", proof: proofOf(token, nonce), build, name, slots });
-      readJsonLines(socket, (message) => this.hear(toHostSchema.parse(message)));
+      readJsonLines(socket, (message) => this.receive(toHostSchema.parse(message)));
       if (rest.length > 0) socket.unshift(rest);
       socket.resume();
     });
   }
 
-  private say(message: FromHost): void {
+  private send(message: FromHost): void {
     sendLine(this.socket, message);
   }
 
-  private hear(message: ToHost): void {
+  private receive(message: ToHost): void {
     switch (message.type) {
       case "refused":
         this.fail(new UnavailableError(`The run refuses this host: ${message.reason}.`, { code: "REFUSED" }));
@@ -127,7 +127,7 @@ class JoinedRun {
         void this.alignClock(message.baseSeconds).catch((error) => this.fail(error as Error));
         break;
       case "start":
-        void this.start(message).catch((error) => this.gone(message.child, messageOf(error)));
+        void this.start(message).catch((error) => this.reportFailedStart(message.child, messageOf(error)));
         break;
       case "tell":
         // The message is for the worker process, which has the same build as the orchestrator.
@@ -145,7 +145,7 @@ class JoinedRun {
     const { port } = await this.tunnel(0, "witness");
     this.witnessClock = watchWitnessClock(
       { host: "127.0.0.1", port, db: 0 },
-      { now: this.clock.now, baseSeconds, onTrip: (trip) => this.say({ type: "clock", ...trip }) },
+      { now: this.clock.now, baseSeconds, onTrip: (trip) => this.send({ type: "clock", ...trip }) },
     );
   }
 
@@ -160,19 +160,19 @@ class JoinedRun {
   private async start({ child, zeroNs, load, modules }: Extract<ToHost, { type: "start" }>): Promise<void> {
     const { folder, supervisor } = this.options;
     const journalFile = join(folder, `${child}.ndjson`);
-    const mine = await this.localAssignment(load.args[0] as unknown as WorkerAssignment, modules);
-    const journal = followJournal(journalFile, (text) => this.say({ type: "journal", child, text }));
+    const local = await this.localAssignment(load.args[0] as unknown as WorkerAssignment, modules);
+    const journal = followJournal(journalFile, (text) => this.send({ type: "journal", child, text }));
     const started = startLocalProcess(supervisor);
-    started.port.onMessage((message) => this.say({ type: "said", child, message: message as never }));
-    started.onTrigger = (line) => this.say({ type: "trigger", child, line });
+    started.port.onMessage((message) => this.send({ type: "said", child, message: message as never }));
+    started.onTrigger = (line) => this.send({ type: "trigger", child, line });
     this.children.set(child, started);
     void started.exited.then(({ code, signal, stderr }) => {
       journal.end();
       this.children.delete(child);
-      this.say({ type: "exited", child, stderr, code, signal });
+      this.send({ type: "exited", child, stderr, code, signal });
     });
     const startedAtMonotonicNs = String(this.clock.zeroNs + BigInt(Math.round(zeroNs)));
-    started.port.send({ ...load, args: [{ ...mine, journalFile, startedAtMonotonicNs }] });
+    started.port.send({ ...load, args: [{ ...local, journalFile, startedAtMonotonicNs }] });
   }
 
   /** The assignment with the modules of this host, and with servers at the ports of this host's tunnels. */
@@ -184,7 +184,7 @@ class JoinedRun {
     const { lock } = arm;
     const { queue, job } = plan;
     const { find } = this.options;
-    const near = async (target: string, { localAddress: _, ...node }: LockNode): Promise<LockNode> => {
+    const tunnelled = async (target: string, { localAddress: _, ...node }: LockNode): Promise<LockNode> => {
       const { port } = await this.tunnel(worker, target);
       return { ...node, host: "127.0.0.1", port };
     };
@@ -196,9 +196,9 @@ class JoinedRun {
         queue: { ...queue, ...find("queue", queue, modules[queue.path]) },
         job: { ...job, ...find("job", job, modules[job.path]) },
       },
-      lockNodes: await Promise.all(assignment.lockNodes.map((node, index) => near(`node:${index + 1}`, node))),
-      queueNode: await near("queue", assignment.queueNode),
-      witnessNode: await near("witness", assignment.witnessNode),
+      lockNodes: await Promise.all(assignment.lockNodes.map((node, index) => tunnelled(`node:${index + 1}`, node))),
+      queueNode: await tunnelled("queue", assignment.queueNode),
+      witnessNode: await tunnelled("witness", assignment.witnessNode),
     };
   }
 
@@ -207,16 +207,15 @@ class JoinedRun {
       const started = this.children.get(child);
       if (signal === "SIGSTOP") await started?.stop();
       else started?.signal(signal);
-      this.say({ type: "signalled", child, id });
+      this.send({ type: "signalled", child, id });
     } catch (error) {
-      this.say({ type: "signalled", child, id, error: messageOf(error) });
+      this.send({ type: "signalled", child, id, error: messageOf(error) });
     }
   }
 
-  /** A worker that could not be started. */
-  private gone(child: string, reason: string): void {
+  private reportFailedStart(child: string, reason: string): void {
     this.options.tell(`a worker could not be started: ${reason}`);
-    this.say({ type: "exited", child, code: 1, stderr: reason });
+    this.send({ type: "exited", child, code: 1, stderr: reason });
   }
 
   close(): void {

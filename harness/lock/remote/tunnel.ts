@@ -10,7 +10,7 @@ import { challengeSchema, proofOf, readJsonLines, sendLine } from "./wire.ts";
 interface TunnelTarget {
   host: string;
   port: number;
-  /** By this address the proxy knows whose connection it is. */
+  /** The proxy recognises the worker by this source address. */
   localAddress?: string;
 }
 
@@ -73,7 +73,7 @@ export async function openTunnel(options: TunnelOptions): Promise<Tunnel> {
   };
   const server: Server = createServer({ noDelay: true, pauseOnConnect: true }, (socket) => {
     keep(socket);
-    keep(lead(socket, options));
+    keep(forwardToOrchestrator(socket, options));
   });
   await new Promise<void>((resolve, reject) => {
     server.once("error", reject);
@@ -90,7 +90,7 @@ export async function openTunnel(options: TunnelOptions): Promise<Tunnel> {
   };
 }
 
-function lead(socket: Socket, { host, port, token, worker, target }: TunnelOptions): Socket {
+function forwardToOrchestrator(socket: Socket, { host, port, token, worker, target }: TunnelOptions): Socket {
   const upstream = connect({ host, port, noDelay: true });
   socket.on("error", () => upstream.destroy());
   upstream.on("error", () => socket.resetAndDestroy());

@@ -10,14 +10,14 @@ export const challengeSchema = z.object({ type: z.literal("challenge"), nonce: z
 
 const shared = { proof: z.string() };
 
-/** The first line of whoever connects: a host, or one connection that is to be passed on to a server of the run. */
+/** The first line of a new connection. It comes from a host that joins, or opens a tunnel to a server of the run. */
 export const openingSchema = z.discriminatedUnion("type", [
   z.object({
     type: z.literal("join"),
     ...shared,
     build: z.string(),
     name: z.string(),
-    /** How many workers can run on it. */
+    /** How many workers can run on the host. */
     slots: z.int().min(1),
   }),
   z.object({ type: z.literal("tunnel"), ...shared, worker: z.int(), target: z.string() }),
@@ -49,11 +49,11 @@ const assignmentSchema = z.looseObject({
 export const toHostSchema = z.discriminatedUnion("type", [
   z.object({ type: z.literal("refused"), reason: z.string() }),
   z.object({ type: z.literal("welcome") }),
-  /** The servers are up: ask the witness for its time. Seconds since the epoch that its answers count from. */
+  /** The servers run: the host starts to ask the witness for its time. Times count from `baseSeconds` since the epoch. */
   z.object({ type: z.literal("begin"), baseSeconds: z.int() }),
   /**
-   * Start a worker process, and call `load` in it. Zero of its journal, ns on the host's clock. Hashes of modules that are not
-   * built in, by path.
+   * The host starts a worker process, and calls `load` in it. Times in the journal count from `zeroNs` on the host's
+   * clock. `modules` has the hashes of the user's modules, by path.
    */
   z.object({
     type: z.literal("start"),
@@ -62,7 +62,7 @@ export const toHostSchema = z.discriminatedUnion("type", [
     load: z.looseObject({ name: z.literal("load"), args: z.tuple([assignmentSchema]) }),
     modules: z.record(z.string(), sentModule),
   }),
-  /** A message of the channel between the orchestrator and the worker; `said` is one of the other direction. */
+  /** A channel message from the orchestrator to a worker. `said` carries the messages of the other direction. */
   z.object({ type: z.literal("tell"), child, message: z.looseObject({ type: z.string() }) }),
   z.object({
     type: z.literal("signal"),
@@ -146,7 +146,7 @@ export function readJsonLines(
         onLine(JSON.parse(line), () => {
           stopped = true;
           socket.off("data", take);
-          // Until somebody reads on.
+          // The next reader resumes the socket.
           socket.pause();
           return after;
         });

@@ -3,7 +3,7 @@ import type { LockNode } from "../../contracts/lock-adapter.ts";
 import { quickest, type RoundTrip } from "../../statistics/clock-alignment.ts";
 
 const EVERY_MS = 200;
-/** Only the quickest of so many round trips counts: the others were delayed somewhere. */
+/** Only the quickest of this many round trips counts: the others were delayed somewhere. */
 const BURST = 5;
 
 export interface WitnessClock {

@@ -1,8 +1,8 @@
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { FaultDetail } from "../../contracts/history.ts";
-import type { LockPlan, PlannedArm, PlannedArrival, PlannedRound } from "../../contracts/lock-plan.ts";
-import type { QueuedJob, QueueProducer } from "../../contracts/queue.ts";
+import type { LockPlan, PlannedArm, PlannedRound } from "../../contracts/lock-plan.ts";
+import type { QueueProducer } from "../../contracts/queue.ts";
 import { messageOf } from "../../core/errors.ts";
 import { sleepUnlessAborted, unlessAborted } from "../../core/waiting.ts";
 import type { FaultDefinition, SystemUnderTest } from "../faults/fault.ts";
@@ -13,6 +13,7 @@ import { type RedisNodeHandle, roleOf } from "../redis/node-handle.ts";
 import type { RunningTopology } from "../redis/topologies/topology.ts";
 import type { KeyTemplate } from "../trace/key-templates.ts";
 import { driveFaults } from "./fault-driver.ts";
+import { produce, warmUpProducer } from "./load-generator.ts";
 import type { WitnessReader } from "./witness.ts";
 import type { RoundWorkers } from "./worker-process.ts";
 
@@ -20,7 +21,7 @@ import type { RoundWorkers } from "./worker-process.ts";
 interface ArmRoundOptions {
   arm: PlannedArm;
   round: PlannedRound;
-  plan: Pick<LockPlan, "ttlMs" | "visibilityMs" | "roundMs">;
+  plan: LockPlan;
   /** How long a worker may take to end, beyond the TTL and the longest job, ms. */
   finishGraceMs?: number | undefined;
   /** The journal of the orchestrator. It is closed at the end. */
@@ -195,8 +196,8 @@ async function drainQueue(queue: QueueProducer, limitMs: number, signal: AbortSi
 const LOOK_EVERY_MS = 100;
 
 /**
- * Records every failover of the sentinels in the way of a fault, although nobody injected it, since it explains much of what
- * follows. A failover lasts as long as the former primary still acts as a primary. Gives the function that ends the watch.
+ * Records every failover of the sentinels as a fault. Nobody injected the failover, but it explains many later events.
+ * A failover lasts as long as the former primary still acts as a primary. Gives the function that ends the watch.
  */
 async function recordFailovers(
   { nodes, sentinelGroup }: Pick<RunningTopology, "nodes" | "sentinelGroup">,
@@ -238,141 +239,4 @@ async function untilDemoted(node: RedisNodeHandle | undefined, signal: AbortSign
     if (role !== "master") return;
     await sleep(LOOK_EVERY_MS);
   }
-}
-
-/** Timers are late by up to a millisecond. So the timer ends this early, and short naps fill the rest, µs. */
-const WAKE_EARLY_US = 1_200;
-/**
- * The longest nap, µs. The event loop runs between naps, so that replies are read at most this late. Without naps the loop
- * would take a whole core from the workers.
- */
-const NAP_US = 200;
-/** The longest nap while the queue has not yet confirmed a job, µs. */
-const NAP_WHILE_UNCONFIRMED_US = 50;
-/** What a nap takes longer than it was asked to (the kernel's timer slack), µs. */
-const NAP_SLACK_US = 60;
-
-const WARM_UP_JOBS = 50;
-const WARM_UP_EVERY_US = 200;
-
-interface Production {
-  /** Resolves when every job was sent. The queue may not have confirmed all of them yet. */
-  sent: Promise<void>;
-  /** Resolves when the queue has confirmed or refused every job that was sent. */
-  settled(): Promise<void>;
-  /** Jobs sent so far. */
-  count(): number;
-}
-
-/**
- * The open loop: sends each job at its planned moment, whether or not the jobs before it are done.
- * @param loadStartNs start of the round's load, ns since the start of the run
- */
-export function produce(
-  arrivals: readonly PlannedArrival[],
-  {
-    queue,
-    journal,
-    loadStartNs,
-    signal,
-    waitUntil,
-  }: {
-    queue: Pick<QueueProducer, "add">;
-    journal: Journal;
-    loadStartNs: number;
-    signal: AbortSignal;
-    /** Waits for a moment of the run, ns, where there is a better way than short naps. */
-    waitUntil?: ((atNs: number) => Promise<void>) | undefined;
-  },
-): Production {
-  const unsettled = new Set<Promise<void>>();
-  let sentCount = 0;
-
-  /** `add` of a queue may throw at once. Here this becomes a rejection. */
-  async function send(job: QueuedJob): Promise<void> {
-    await queue.add(job);
-  }
-
-  async function add({ job, key, atUs, durationUs }: PlannedArrival): Promise<void> {
-    const plannedAtNs = loadStartNs + atUs * 1000;
-    const atNs = journal.now();
-    const adding = send({ job, key, durationUs });
-    // Recorded after the job was sent, so that recording makes no job late.
-    journal.record({ atNs, op: "arrive", phase: "invoke", job, key, detail: { plannedAtNs } });
-    try {
-      await adding;
-      journal.record({ op: "arrive", phase: "ok", job, key });
-    } catch (error) {
-      journal.record({ op: "arrive", phase: "info", job, key, error: messageOf(error) });
-    }
-  }
-
-  async function sendAll(): Promise<void> {
-    for (const arrival of arrivals) {
-      const atUs = loadStartNs / 1000 + arrival.atUs;
-      await (waitUntil?.(atUs * 1000) ??
-        until(atUs, {
-          nowUs: () => journal.now() / 1000,
-          longestNapUs: () => (unsettled.size > 0 ? NAP_WHILE_UNCONFIRMED_US : NAP_US),
-          signal,
-        }));
-      if (signal.aborted) return;
-      sentCount += 1;
-      const adding = add(arrival);
-      unsettled.add(adding);
-      void adding.finally(() => unsettled.delete(adding));
-    }
-  }
-
-  return {
-    sent: sendAll(),
-    count: () => sentCount,
-    async settled() {
-      await Promise.all(unsettled);
-    },
-  };
-}
-
-/**
- * Runs the open loop for some milliseconds with a queue that does nothing. JavaScript that runs for the first time is compiled
- * first, which would make the first jobs of a round late.
- */
-export async function warmUpProducer(): Promise<void> {
-  const startNs = process.hrtime.bigint();
-  const now = () => Number(process.hrtime.bigint() - startNs);
-  const journal: Journal = { now, record() {}, recordSpelled() {}, flush() {}, close() {} };
-  const nowhere = { add: async () => {} };
-  const arrivals = Array.from({ length: WARM_UP_JOBS }, (_, index) => ({
-    job: `warm-up-${index}`,
-    key: "warm-up",
-    durationUs: 0,
-    atUs: index * WARM_UP_EVERY_US,
-  }));
-  const { signal } = new AbortController();
-  const production = produce(arrivals, { queue: nowhere, journal, loadStartNs: now(), signal });
-  await production.sent;
-  await production.settled();
-}
-
-/** Waits until the given time, µs. */
-async function until(
-  atUs: number,
-  { nowUs, longestNapUs, signal }: { nowUs(): number; longestNapUs(): number; signal: AbortSignal },
-): Promise<void> {
-  for (;;) {
-    const leftUs = atUs - nowUs();
-    if (leftUs <= 0 || signal.aborted) return;
-    if (leftUs > WAKE_EARLY_US)
-      await sleepUnlessAborted(Math.max(1, Math.floor((leftUs - WAKE_EARLY_US) / 1000)), signal);
-    else {
-      await new Promise((resolve) => setImmediate(resolve));
-      nap(Math.min(atUs - nowUs() - NAP_SLACK_US, longestNapUs()));
-    }
-  }
-}
-
-const napCell = new Int32Array(new SharedArrayBuffer(4));
-
-function nap(us: number): void {
-  if (us > 0) Atomics.wait(napCell, 0, 0, us / 1000);
 }

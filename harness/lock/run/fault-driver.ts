@@ -7,14 +7,14 @@ import type { CommandWatch, FaultDefinition, FaultNetwork, Injection, SystemUnde
 import type { Journal } from "../journal.ts";
 import type { ArmedTrigger, TriggerEvent, TriggerLine } from "../messages.ts";
 
-/** Injects and heals the faults of one round of one arm, and records when each of this really happened. */
+/** Injects and heals the faults of one round of one arm, and records the real times of both. */
 interface FaultDriver {
   /**
    * Injects the faults that are in force from the beginning, before the first job arrives. For faults that wait for a
    * command, the network begins to watch.
    */
   injectInitial(): Promise<void>;
-  /** Starts the time of all other faults. `loadStartNs` is ns since the start of the run. */
+  /** Starts the timers of all other faults. `loadStartNs` is ns since the start of the run. */
   start(loadStartNs: number): void;
   /** The events that a worker must count, for the faults that wait for them. */
   triggersFor(worker: number): ArmedTrigger[];
@@ -38,7 +38,7 @@ interface FaultDriverOptions {
   roundMs: number;
   /** True: the arm has no lock. A fault that waits for a command of a lock then never comes, and this is no failure. */
   isControl?: boolean;
-  /** Aborted when a fault that has begun has done what it was for: it then ends before its time. */
+  /** A signal that is aborted when an active fault has served its purpose. The fault is then healed early. */
   fulfilled?(fault: PlannedFault): AbortSignal | undefined;
   signal: AbortSignal;
 }
@@ -47,13 +47,13 @@ interface FaultDriverOptions {
 interface Waiting {
   fault: PlannedFault;
   seen: number;
-  come(): void;
-  event: Promise<"come">;
+  fire(): void;
+  event: Promise<"fired">;
 }
 
 /**
- * How long the load waits for a fault that is to be in force from the beginning, ms. A server that another fault has stopped takes
- * the order for it only later.
+ * How long the load waits for a fault that is to be in force from the beginning, ms. A server that another fault has
+ * stopped carries out the fault's command only later.
  */
 const INITIAL_LIMIT_MS = 1_000;
 
@@ -159,8 +159,8 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     else await injectAndHeal(fault);
   }
 
-  async function watch(fault: PlannedFault, { come }: Waiting): Promise<void> {
-    watches.set(fault, await watchForCommand(system.network, fault, effectsOf(fault), come));
+  async function watch(fault: PlannedFault, { fire }: Waiting): Promise<void> {
+    watches.set(fault, await watchForCommand(system.network, fault, effectsOf(fault), fire));
   }
 
   async function unwatch(fault: PlannedFault): Promise<void> {
@@ -194,7 +194,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
       if (entry?.fault.trigger.kind !== "on" || over) return false;
       entry.seen += 1;
       // If the fault is aimed at workers, each of them counts by itself. Otherwise the events are counted here.
-      if (aimsAtWorkers(entry.fault) || entry.seen === entry.fault.trigger.nth) entry.come();
+      if (aimsAtWorkers(entry.fault) || entry.seen === entry.fault.trigger.nth) entry.fire();
       return true;
     },
     async allOver() {
@@ -210,11 +210,11 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
 }
 
 function waitingFor(fault: PlannedFault): Waiting {
-  let come = () => {};
-  const event = new Promise<"come">((resolve) => {
-    come = () => resolve("come");
+  let fire = () => {};
+  const event = new Promise<"fired">((resolve) => {
+    fire = () => resolve("fired");
   });
-  return { fault, seen: 0, come, event };
+  return { fault, seen: 0, fire, event };
 }
 
 function eventText({ trigger }: PlannedFault): string {
@@ -242,14 +242,14 @@ interface CommandTrigger {
 
 /**
  * Watches for the nth command that a fault waits for. Only commands on the links that the fault is aimed at count. Redis has
- * carried the command out when `come` is called. The client gets the reply only when the watch ends, so that the fault is in
- * force by then, unless the fault is to come some time later.
+ * carried the command out when `fire` is called. The client gets the reply only when the watch ends, so that the fault is in
+ * force by then, unless the fault is to start some time later.
  */
 async function watchForCommand(
   network: FaultNetwork | undefined,
   fault: PlannedFault,
   effects: FaultEffects,
-  come: () => void,
+  fire: () => void,
 ): Promise<CommandTrigger> {
   const { trigger } = fault;
   if (trigger.kind !== "on") throw new Error(`${fault.name} waits for no command`);
@@ -265,9 +265,9 @@ async function watchForCommand(
     key: keyPattern,
   };
   const ends = await Promise.all(
-    countedApart(fault).map((targets, index) => {
+    linkGroupsOf(fault).map((targets, index) => {
       const watch: CommandWatch = { ...watched, targets };
-      return network.onCommand?.(`${fault.id}-watch${index + 1}`, watch, come);
+      return network.onCommand?.(`${fault.id}-watch${index + 1}`, watch, fire);
     }),
   );
   return {
@@ -278,7 +278,7 @@ async function watchForCommand(
 }
 
 /** The links on which commands are counted together. Each worker has a count of its own. */
-function countedApart(fault: PlannedFault): string[][] {
+function linkGroupsOf(fault: PlannedFault): string[][] {
   if (aimsAtWorkers(fault)) return fault.targets.map((target) => [target]);
   // Clients send no commands on links between servers. A queue, or the run as a whole, is no link.
   const isClientLink = (target: string) => {

@@ -51,13 +51,13 @@ export async function startMutexServer(): Promise<MutexServer> {
   };
 }
 
-/** Who holds which key. A holder is whatever the caller tells holders apart by, such as a connection. */
+/** Who holds which key. A holder is any value that identifies a client, such as its connection. */
 interface KeyHolders<Holder> {
-  /** Gives the token, or undefined while another, or the same once more, holds the key. */
+  /** Returns the token. Undefined: the key is held already, even if by the same holder. */
   acquire(key: string, holder: Holder): number | undefined;
   /** False: the token does not hold the key. */
   release(key: string, token: number): boolean;
-  /** Frees everything that it holds. */
+  /** Frees all keys of the holder. */
   leave(holder: Holder): void;
 }
 

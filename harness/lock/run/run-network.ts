@@ -8,7 +8,7 @@ import { ToxiproxyNetwork } from "../faults/toxiproxy-api/toxiproxy-network.ts";
 import type { ClientMark } from "../messages.ts";
 import type { NodeNetwork, Upstream } from "../redis/node-handle.ts";
 
-/** What stands between the workers and the lock's nodes. */
+/** The proxy between the workers and the lock's nodes. */
 export interface RunNetwork {
   faults: FaultNetwork;
   nodes: NodeNetwork;
@@ -33,7 +33,7 @@ export function openNetwork(options: RunNetworkOptions): Promise<RunNetwork> {
   return toxiproxyUrl === undefined ? ownProxy(options) : toxiproxy(toxiproxyUrl, options);
 }
 
-/** The proxy can tell at least so many clients apart, so that the cells of a matrix can share it. */
+/** The proxy can tell at least this many clients apart, so that the cells of a matrix can share it. */
 export const CLIENTS_AT_LEAST = 8;
 
 async function ownProxy({ plan, supervisor }: RunNetworkOptions): Promise<RunNetwork> {

@@ -69,7 +69,7 @@ const ANSWER_LIMIT_MS = 10_000;
 /** How long sentinels may take to agree on a primary, failed attempts to promote one included, ms. */
 const FAILOVER_LIMIT_MS = 20_000;
 
-/** Starts every server of a plan, or connects to those of the user, and starts the proxy before the lock's nodes. */
+/** Starts every server of a plan, or connects to those of the user, and starts the proxy in front of the lock's nodes. */
 export async function startRunServers(options: RunServersOptions): Promise<RunServers> {
   const { plan, redis, supervisor, temporaryFolder, redisUrls } = options;
   const start = (name: string) => startRedisServer({ redis, supervisor, folder: temporaryFolder, name });
@@ -124,12 +124,12 @@ async function openTopology(options: RunServersOptions, runNetwork: RunNetwork |
   const network = runNetwork?.nodes;
   if (plan.topology === "external") {
     const running = await connectExternal({ urls: redisUrls, keyPrefix, network });
-    const callOff = removeKeysAfterDeath({ urls: redisUrls, keyPrefix, folder: temporaryFolder, supervisor });
+    const cancelRemoval = removeKeysAfterDeath({ urls: redisUrls, keyPrefix, folder: temporaryFolder, supervisor });
     return {
       ...running,
       async stop() {
         await running.stop();
-        callOff();
+        cancelRemoval();
       },
     };
   }
@@ -196,7 +196,7 @@ async function answersAt({ name, address }: RedisNodeHandle): Promise<void> {
   }
 }
 
-const LONGEST_WORDS = 160;
+const MAX_LOG_LINE_LENGTH = 160;
 
 /** The last two lines of a server's log, without warnings about the machine, and without pid, role and time. */
 function lastOfLog(log: string): string {
@@ -209,7 +209,7 @@ function lastOfLog(log: string): string {
       line
         .replace(/^\d+:\w \d+ \w+ \d{4} [\d:.]+ [.*#-] /, "")
         .trim()
-        .slice(0, LONGEST_WORDS),
+        .slice(0, MAX_LOG_LINE_LENGTH),
     )
     .filter((line) => line !== "");
   return lines.length === 0
@@ -263,7 +263,7 @@ function needsOf({ rounds }: LockPlan): Set<MachineNeed> {
   return new Set([...names].flatMap((name) => faultNamed(name)?.needs ?? []));
 }
 
-const SIZE = "16m";
+const SMALL_DISK_SIZE = "16m";
 /** The bit of CAP_SYS_ADMIN, without which root cannot mount either: capabilities(7). */
 const CAP_SYS_ADMIN = 21n;
 
@@ -287,7 +287,7 @@ export async function mountSmallDisk(folder: string, supervisor: Supervisor): Pr
   const run = promisify(execFile);
   const unmount = ["umount", "-l", folder];
   mkdirSync(folder, { mode: 0o700 });
-  await run("mount", ["-t", "tmpfs", "-o", `size=${SIZE},mode=700`, "holdfast", folder]);
+  await run("mount", ["-t", "tmpfs", "-o", `size=${SMALL_DISK_SIZE},mode=700`, "holdfast", folder]);
   supervisor.ownCommand(unmount);
   return {
     async unmount() {

@@ -126,7 +126,7 @@ interface EffectClient extends Redis {
   effect(...args: (string | number)[]): Promise<[first: number, accepted: number]>;
 }
 
-/** Connects to the witness directly, past every fault. */
+/** Connects to the witness directly, so that no fault affects the connection. */
 export function connectWitness(node: LockNode, { enforceFencing }: { enforceFencing: boolean }): WitnessClient {
   const client = new Redis({
     host: node.host,
@@ -151,8 +151,16 @@ export function connectWitness(node: LockNode, { enforceFencing }: { enforceFenc
       ): Promise<EffectOutcome> => {
         const keys = [witnessKeys.log, witnessKeys.seen, witnessKeys.document(document), witnessKeys.jobs];
         const [first, accepted] = await client.effect(
-          ...[...keys, owner.execution, effect, owner.job, owner.key, token ?? "", mode, value],
-          ...[document, readVersions.get(document) ?? ""],
+          ...keys,
+          owner.execution,
+          effect,
+          owner.job,
+          owner.key,
+          token ?? "",
+          mode,
+          value,
+          document,
+          readVersions.get(document) ?? "",
         );
         return { first: first === 1, accepted: accepted === 1 };
       };
@@ -180,7 +188,7 @@ const witnessKeys = {
   log: "witness:log",
   /** Set: the jobs with at least one effect. */
   jobs: "witness:jobs",
-  /** Hash: the effects that are in the log already, each with what became of it. */
+  /** Hash: the effects that are in the log already, each with its outcome. */
   seen: "witness:seen",
   /** Hash of a shared document: value, version, highest fencing token. */
   document: (name: string) => `witness:document:${name}`,

@@ -29,7 +29,7 @@ export interface WorkerProcess extends Omit<FaultWorker, "kill" | "terminate"> {
   /** Resolves when the modules of the assignment are loaded. Rejects with the worker's reason when it cannot load them. */
   readonly loaded: Promise<void>;
   /**
-   * Creates the lock and connects. Gives how the lock spells its keys; null: this is not known.
+   * Creates the lock and connects. Returns the templates of the lock's Redis keys; null: they are not known.
    * @param limitMs how long createLock may wait for something
    */
   connect(limitMs?: number): Promise<readonly KeyTemplate[] | null>;
@@ -53,7 +53,7 @@ export interface WorkerProcessOptions {
   /** The lock gave an answer that its contract does not allow. */
   onBreach(breach: WorkerRefusal): void;
   /** A process that was another worker before. Nothing of that worker is left in it. Absent: a new process is started. */
-  reused?: ConnectedProcess;
+  reused?: ConnectedProcess | undefined;
   /** Gets the process at the end, if nothing is left of the work, so that it can be another worker. Absent: it exits. */
   recycle?(connected: ConnectedProcess): void;
 }
@@ -70,7 +70,7 @@ export interface ProcessHandle {
   onTrigger: (trigger: TriggerLine) => void;
 }
 
-/** A process whose `LockWorker` can be called. It may be one worker after the other. */
+/** A process whose `LockWorker` can be called. It can be reused for several workers in turn. */
 export interface ConnectedProcess extends ProcessHandle {
   readonly channel: Channel<LockWorker, OrchestratorFunctions>;
   /** Called when the lock gives an answer that its contract does not allow. */
@@ -81,7 +81,7 @@ export interface ConnectedProcess extends ProcessHandle {
 const ANSWER_LIMIT_MS = 20_000;
 /**
  * How long a worker may take for steps that have a time limit of their own, such as loading the lock, ms. These worked
- * before in another process, so only a busy machine needs so long.
+ * before in another process, so only a busy machine needs this long.
  */
 const BUSY_LIMIT_MS = 180_000;
 const STDERR_TAIL = 4_000;
@@ -133,7 +133,7 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
       );
     },
     tryLock: () => answered(channel.call("tryLock"), BUSY_LIMIT_MS),
-    // If it fails, the history shows a worker that takes no jobs.
+    // If the call fails, the history shows a worker that takes no jobs.
     takeJobs: (triggers) => channel.call("takeJobs", triggers).catch(() => {}),
     stop: () => connected.stop(),
     async resume() {
@@ -189,7 +189,7 @@ export function startLocalProcess(supervisor: Supervisor): ProcessHandle {
     stderr = (stderr + chunk.toString()).slice(-STDERR_TAIL);
   });
   const exited = new Promise<WorkerExit>((resolve) => {
-    // After everything that it wrote has been read.
+    // `close` comes after all output of the process has been read.
     child.once("close", (code, signal) =>
       resolve({ code: code ?? undefined, signal: signal ?? undefined, stderr: blankSecrets(stderr.trim()) }),
     );
@@ -300,8 +300,9 @@ export function readTriggers(stream: NodeJS.ReadableStream, { untilStopped, onTr
 const MAX_CRASHES = 5;
 
 /**
- * The workers begin to wait for jobs one after the other, and each gets so much time for it, ms. The queue gives a job to the worker that has waited
- * longest. So worker 1 gets the first job, and a plan that is played again has its faults at the same workers. A fault may have stopped a worker already.
+ * The workers begin to wait for jobs one after the other, and each gets this much time for it, ms. The queue gives a
+ * job to the worker that has waited longest. So worker 1 gets the first job, and a plan that is played again has its
+ * faults at the same workers. A fault may have stopped a worker already.
  */
 const IN_TURN_MS = 50;
 
@@ -312,7 +313,7 @@ export interface RoundWorkers {
   /** Starts the processes, which load their modules and do not connect yet. May be called again, to wait for it. */
   load(): Promise<void>;
   /**
-   * Connects the workers. Gives how their lock spells its keys. Without a journal, nothing is recorded of the workers.
+   * Connects the workers. Returns the templates of the lock's keys. Without a journal, nothing is recorded of the workers.
    * @param limitMs how long createLock may take
    */
   connect(journal?: Journal, limitMs?: number): Promise<readonly KeyTemplate[] | null>;

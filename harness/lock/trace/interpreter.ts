@@ -2,13 +2,11 @@ import { createHash } from "node:crypto";
 import type { CommandDetail } from "../../contracts/history.ts";
 import type { ReadKey } from "./key-templates.ts";
 
-export type TracedCommand = CommandDetail;
-
 /** A command from a line of MONITOR that concerns a lock. */
 export interface TracedLine {
   /** The name of the lock. Absent: the command names no key (EXEC) or means all keys (FLUSHALL). */
   key?: string;
-  detail: TracedCommand;
+  detail: CommandDetail;
 }
 
 interface InterpreterOptions {
@@ -29,8 +27,12 @@ const OF_TRANSACTIONS = new Set(["MULTI", "EXEC", "DISCARD", "UNWATCH"]);
  * Finds the commands that concern locks among the lines of one node, which must come in their order. A command that a script
  * called also gets the arguments of the script.
  */
-export function createInterpreter({ node, readKey, whose }: InterpreterOptions): (line: MonitorLine) => TracedLine[] {
-  let script: { client: string; whose: "own" | "fault" | "client"; args: readonly string[] } | undefined;
+export function createInterpreter({
+  node,
+  readKey,
+  whose,
+}: InterpreterOptions): (line: MonitorLine) => TracedLine[] {
+  let script: { sender: "own" | "fault" | "client"; args: readonly string[] } | undefined;
   /** Clients that watch the key of a lock (WATCH). The transactions of all others are left out. */
   const watching = new Set<string>();
 
@@ -38,12 +40,12 @@ export function createInterpreter({ node, readKey, whose }: InterpreterOptions):
     const [name = "", ...args] = words;
     const command = name.toUpperCase();
     const inner = client === "lua";
-    const by = inner ? (script?.whose ?? "client") : whose(client);
+    const by = inner ? (script?.sender ?? "client") : whose(client);
     if (!inner) {
-      script = isScript(command) ? { client, whose: by, args: scriptArguments(args).map(cut) } : undefined;
+      script = isScript(command) ? { sender: by, args: scriptArguments(args).map(cut) } : undefined;
     }
     if (by === "own") return [];
-    const detailOf = (physicalKey: string): TracedCommand => ({
+    const detailOf = (physicalKey: string): CommandDetail => ({
       kind: "command",
       node,
       db,
@@ -108,7 +110,7 @@ function scriptArguments(args: readonly string[]): readonly string[] {
   return args.slice(2);
 }
 
-/** A line of MONITOR, read. */
+/** A parsed line of MONITOR. */
 interface MonitorLine {
   /** The server's time, ms since the epoch with its fraction. */
   serverMs: number;
@@ -122,8 +124,8 @@ interface MonitorLine {
 const HEAD = /^\+?(\d+\.\d+) \[(\d+) (.+?)\] (?=")/;
 
 /**
- * Reads one line of MONITOR, without its line end: `1700000000.123456 [0 127.0.0.1:5000] "set" "k" "v"`. Undefined: it
- * is none, such as the `OK` at the start.
+ * Reads one line of MONITOR, without its line end: `1700000000.123456 [0 127.0.0.1:5000] "set" "k" "v"`. Undefined: the
+ * line is no command, such as the `OK` at the start.
  */
 export function parseMonitorLine(line: string): MonitorLine | undefined {
   const head = HEAD.exec(line);
@@ -134,7 +136,7 @@ export function parseMonitorLine(line: string): MonitorLine | undefined {
   return { serverMs: milliseconds(seconds), db: Number(db), client, words };
 }
 
-/** Adds whole numbers. To multiply the seconds with their fraction would lose the last digits. */
+/** Converts seconds to ms by moving the decimal point in the text. A multiplication would lose the last digits. */
 function milliseconds(seconds: string): number {
   const [whole, fraction = ""] = seconds.split(".") as [string, string?];
   const micro = fraction.padEnd(6, "0").slice(0, 6);

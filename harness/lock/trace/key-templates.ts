@@ -38,7 +38,7 @@ const LONG = "holdfast-".padEnd(300, "k");
  * Groups of names that differ in one thing, which a lock may drop: upper and lower case, what comes after 300 characters, or
  * punctuation. The last group finds locks that have only a few keys for all names.
  */
-const NAMES_APART: readonly (readonly string[])[] = [
+const SIMILAR_NAMES: readonly (readonly string[])[] = [
   ["holdfast-Key", "holdfast-key"],
   [`${LONG}1`, `${LONG}2`],
   ["holdfast:1", "holdfast/1", "holdfast 1", "holdfast_1", "holdfast1"],
@@ -47,7 +47,7 @@ const NAMES_APART: readonly (readonly string[])[] = [
 
 /** Looks for two names that have the same Redis key. Undefined: none were found. */
 export function namesOfOneKey(lock: Pick<Lock, "redisKeys">): { names: [string, string]; key: string } | undefined {
-  for (const names of NAMES_APART) {
+  for (const names of SIMILAR_NAMES) {
     const seen = new Map<string, string>();
     for (const name of names) {
       const keys = keysFor(lock, name);
@@ -70,7 +70,7 @@ function keysFor(lock: Pick<Lock, "redisKeys">, name: string): PhysicalKey[] {
   }
 }
 
-/** Gives the name of the lock to which a Redis key belongs. Undefined: to none, or it is not the key that is held. */
+/** Returns the name of the lock that a Redis key stands for. Undefined for other keys, such as a fencing counter. */
 export type ReadKey = (db: number, physicalKey: string) => string | undefined;
 
 /** Reads the Redis keys of one node. If several templates fit, the longest one counts. */

@@ -2,25 +2,19 @@ import { randomBytes } from "node:crypto";
 import { connect as connectTcp, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import { Redis } from "ioredis";
-import type { TraceDetail } from "../../contracts/history.ts";
+import type { CommandDetail, TraceDetail } from "../../contracts/history.ts";
 import { messageOf } from "../../core/errors.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import { encodeRequest } from "../faults/proxy/resp/command.ts";
 import type { Journal } from "../journal.ts";
 import type { RedisNodeHandle } from "../redis/node-handle.ts";
 import { clientOptions } from "../redis/topologies/external.ts";
-import {
-  ARGUMENT_LENGTH,
-  createInterpreter,
-  parseMonitorLine,
-  type TracedCommand,
-  type TracedLine,
-} from "./interpreter.ts";
+import { ARGUMENT_LENGTH, createInterpreter, parseMonitorLine, type TracedLine } from "./interpreter.ts";
 import { type KeyTemplate, keyReader } from "./key-templates.ts";
 
 /** The trace of one node: what happens to the keys of locks there. */
 interface NodeTrace {
-  /** Waits until everything is recorded that the node did before this call, but no longer than so many ms. Then it ends. */
+  /** Waits until everything is recorded that the node did before this call, but at most `limitMs`. Then ends the trace. */
   stop(limitMs: number): Promise<void>;
 }
 
@@ -42,7 +36,7 @@ interface NodeTraceOptions {
 const NEEDED_EVENTS = "Exe";
 
 /**
- * Traces a node. MONITOR shows the commands, keyspace events tell which keys expire or are evicted, and a poller reads the keys
+ * Traces a node. MONITOR shows the commands, keyspace events show which keys expire or are evicted, and a poller reads the keys
  * that are there.
  * @throws Error when the server does not allow it
  */
@@ -82,7 +76,7 @@ async function traceNode({ handle, node, templates, stamp, record }: NodeTraceOp
       }
     },
     onGap(sinceNs, untilNs) {
-      poller.loseSight();
+      poller.dropPendingReadings();
       record(stamp(untilNs), { detail: { kind: "gap", node, forNs: Number(untilNs - sinceNs) } });
     },
   });
@@ -294,7 +288,7 @@ interface OwnConnections {
   forget(): void;
 }
 
-/** Only so many former addresses are kept, because the system may give their ports to other clients later. */
+/** Only this many former addresses are kept, because the system may give their ports to other clients later. */
 const KEPT = 8;
 
 function connectionsOf(client: Redis): OwnConnections {
@@ -319,12 +313,12 @@ function connectionsOf(client: Redis): OwnConnections {
  * read the keys, and the reading is recorded there.
  */
 interface Poller {
-  saw(command: TracedCommand & { key: string }): void;
+  saw(command: CommandDetail & { key: string }): void;
   /** Is this the marker of a reading that is not recorded yet? */
   awaits(marker: string): boolean;
   carriedOut(marker: string, place: Place): void;
   /** The trace had a gap. Readings whose markers were lost in it are dropped. */
-  loseSight(): void;
+  dropPendingReadings(): void;
   stop(): void;
 }
 
@@ -340,20 +334,20 @@ interface PollerOptions {
   record(atNs: number, entry: { key: string; detail: TraceDetail }): void;
 }
 
-interface StandingKey {
+interface PolledKey {
   key: string;
   db: number;
   physicalKey: string;
 }
 
 const EVERY_MS = 200;
-/** So many keys are read at once. If there are more, the others come next. */
+/** This many keys are read at once. If there are more, the others come next. */
 const AT_ONCE = 500;
 const WRITES = new Set(["SET", "SETNX", "GETSET", "PSETEX", "SETEX", "MSET", "MSETNX"]);
 
 function createPoller({ client, node, record }: PollerOptions): Poller {
-  /** By slot. Those that were read longest ago come first. */
-  const standing = new Map<string, StandingKey>();
+  /** By `keyIdOf`. Keys that were read longest ago come first. */
+  const polled = new Map<string, PolledKey>();
   /** Readings of which MONITOR has not shown the marker yet. */
   const unplaced = new Map<string, (place: Place | undefined) => void>();
   const name = `holdfast-poll-${randomBytes(6).toString("hex")}`;
@@ -362,10 +356,10 @@ function createPoller({ client, node, record }: PollerOptions): Poller {
   let timer: NodeJS.Timeout | undefined;
 
   async function poll(): Promise<void> {
-    const keys = [...standing.values()].slice(0, AT_ONCE);
+    const keys = [...polled.values()].slice(0, AT_ONCE);
     for (const each of keys) {
-      standing.delete(slotOf(each));
-      standing.set(slotOf(each), each);
+      polled.delete(keyIdOf(each));
+      polled.set(keyIdOf(each), each);
     }
     for (const db of new Set(keys.map((key) => key.db))) {
       await pollDatabase(
@@ -375,7 +369,7 @@ function createPoller({ client, node, record }: PollerOptions): Poller {
     }
   }
 
-  async function pollDatabase(db: number, keys: readonly StandingKey[]): Promise<void> {
+  async function pollDatabase(db: number, keys: readonly PolledKey[]): Promise<void> {
     readings += 1;
     const marker = `${name}-${readings}`;
     const placed = new Promise<Place | undefined>((resolve) => unplaced.set(marker, resolve));
@@ -386,8 +380,8 @@ function createPoller({ client, node, record }: PollerOptions): Poller {
       // The next reading does not wait for the marker: MONITOR may be read late.
       void placed.then((place) => {
         if (ended || !place) return;
-        for (const [position, standingKey] of keys.entries()) {
-          note(place, standingKey, replies[2 * position]?.[1], replies[2 * position + 1]?.[1]);
+        for (const [position, polledKey] of keys.entries()) {
+          note(place, polledKey, replies[2 * position]?.[1], replies[2 * position + 1]?.[1]);
         }
       });
     } catch (error) {
@@ -396,12 +390,12 @@ function createPoller({ client, node, record }: PollerOptions): Poller {
     }
   }
 
-  function note({ atNs, serverMs }: Place, standingKey: StandingKey, value: unknown, pttlMs: unknown): void {
+  function note({ atNs, serverMs }: Place, polledKey: PolledKey, value: unknown, pttlMs: unknown): void {
     if (typeof pttlMs !== "number") return;
-    const { key, db, physicalKey } = standingKey;
+    const { key, db, physicalKey } = polledKey;
     const gone = pttlMs === -2;
     // A key that was written meanwhile is read again.
-    if (gone && standing.get(slotOf(standingKey)) === standingKey) standing.delete(slotOf(standingKey));
+    if (gone && polled.get(keyIdOf(polledKey)) === polledKey) polled.delete(keyIdOf(polledKey));
     // Another type than a string has no value to compare with an owner's token.
     if (!gone && typeof value !== "string") return;
     const text = typeof value === "string" ? value.slice(0, ARGUMENT_LENGTH) : null;
@@ -422,14 +416,14 @@ function createPoller({ client, node, record }: PollerOptions): Poller {
 
   return {
     saw({ command, db = 0, physicalKey, key }) {
-      if (WRITES.has(command)) standing.set(slotOf({ key, db, physicalKey }), { key, db, physicalKey });
+      if (WRITES.has(command)) polled.set(keyIdOf({ key, db, physicalKey }), { key, db, physicalKey });
     },
     awaits: (marker) => unplaced.has(marker),
     carriedOut(marker, place) {
       unplaced.get(marker)?.(place);
       unplaced.delete(marker);
     },
-    loseSight() {
+    dropPendingReadings() {
       for (const settle of unplaced.values()) settle(undefined);
       unplaced.clear();
     },
@@ -440,11 +434,11 @@ function createPoller({ client, node, record }: PollerOptions): Poller {
   };
 }
 
-const slotOf = ({ db, physicalKey }: StandingKey) => `${db} ${physicalKey}`;
+const keyIdOf = ({ db, physicalKey }: PolledKey) => `${db} ${physicalKey}`;
 
 /** The command trace of one round, from all nodes of the lock. It does not go through the fault proxy. */
 export interface TraceRecorder {
-  /** Waits until everything is recorded that happened before this call, but no longer than so many ms. Then it ends. */
+  /** Waits until everything is recorded that happened before this call, but at most `limitMs`. Then ends the trace. */
   stop(limitMs: number): Promise<void>;
 }
 

@@ -35,8 +35,8 @@ const LEFTOVERS_LIMIT_MS = 2_500;
 /** How long the lock may take to close, ms: everything was healed before. */
 const CLOSE_LIMIT_MS = 5_000;
 
-/** The reason that a signal has without one. Node takes long to make it, and a simulation ends thousands of workers. */
-const ENDS = new DOMException("This operation was aborted", "AbortError");
+/** The default reason of an aborted signal. It is made only once: that is slow, and a simulation ends thousands of workers. */
+const ABORT_REASON = new DOMException("This operation was aborted", "AbortError");
 
 /** What is different for a worker in a process of its own and for one in the simulation. */
 interface WorkerEnvironment {
@@ -77,7 +77,7 @@ export async function connectWorker(
   );
   const holds = new Map<string, AbortController>();
   const ending = new AbortController();
-  // Locks may listen to it in every acquire.
+  // Locks may listen to this signal in every acquire.
   setMaxListeners(0, ending.signal);
   const lose: LostListener = (notice) => {
     const { key, token, reason } = lostNotice(notice, path);
@@ -133,7 +133,7 @@ export async function connectWorker(
     },
     async close() {
       await consumer?.pause();
-      ending.abort(ENDS);
+      ending.abort(ABORT_REASON);
       await Promise.all(endings.map((end) => end()));
       await Promise.allSettled(running);
       stopSampling();
@@ -163,7 +163,7 @@ export function runSaturation(
   worker: ConnectedWorker,
   { inFlight, cycles = Number.POSITIVE_INFINITY, holdMs }: Extract<LockPlan["load"], { kind: "max" }>,
 ): void {
-  // Without holds it is the benchmark: an acquire is one entry, which says how long it took.
+  // The benchmark has no hold time. There, an acquire is recorded as a single entry with its duration.
   const holds = holdMs !== undefined && holdMs > 0;
   let ended = false;
   let begun = 0;
@@ -184,7 +184,8 @@ export function runSaturation(
     const { path } = arm.lock;
     for (let cycle = 0; !ended && begun < cycles; cycle += 1) {
       begun += 1;
-      // Entries are spelled here: tens of thousands a second, all alike. The key stands for the execution, too.
+      // The JSON is written by hand, because there are tens of thousands of entries a second. The key also identifies
+      // the execution.
       const key = `${worker}.${incarnation}-${lane}-${cycle}`;
       const invokedAtNs = journal.now();
       if (holds) journal.recordSpelled(`"op":"acquire","phase":"invoke","key":"${key}"`);
@@ -219,7 +220,7 @@ const LEFTOVER_KINDS = new Set([
 const LEFTOVER_LOOK_EVERY_MS = 10;
 
 /**
- * Remembers what is open now. Gives a function that waits until nothing more than that is open, for at most so many ms, and
+ * Remembers what is open now. Gives a function that waits until nothing more than that is open, for at most this many ms, and
  * gives the kinds of the resources that stayed open.
  */
 export function watchLeftovers(
@@ -227,11 +228,11 @@ export function watchLeftovers(
 ): (limitMs: number) => Promise<string[]> {
   const before = openNow();
   return async (limitMs) => {
-    // A look that comes too late, on a busy machine, counts no more than one in time.
+    // The loop counts polls and not real time, so that a busy machine gets more time.
     for (let waitedMs = 0; ; waitedMs += LEFTOVER_LOOK_EVERY_MS) {
       const left = beyond(openNow(), before);
       if (left.length === 0 || waitedMs >= limitMs) return left;
-      // The timer of this wait has ended by the next look.
+      // The timer of this wait has ended by the next poll.
       await sleep(LEFTOVER_LOOK_EVERY_MS, undefined, { ref: true });
     }
   };
@@ -247,7 +248,7 @@ function beyond(now: readonly string[], before: readonly string[]): string[] {
 }
 
 /** Resources that a closed lock may have left open, and that would disturb the next worker of this process. */
-const KINDS = new Set(["Timeout", "TCPSocketWrap", "TCPServerWrap", "TLSWrap", "MessagePort", "Worker"]);
+const DISTURBING_KINDS = new Set(["Timeout", "TCPSocketWrap", "TCPServerWrap", "TLSWrap", "MessagePort", "Worker"]);
 const LOOKS = 20;
 const LOOK_EVERY_MS = 5;
 
@@ -269,4 +270,4 @@ export function cleanSlate(
   };
 }
 
-const count = (open: readonly string[]): number => open.filter((kind) => KINDS.has(kind)).length;
+const count = (open: readonly string[]): number => open.filter((kind) => DISTURBING_KINDS.has(kind)).length;

@@ -16,7 +16,7 @@ const ACQUIRE = ["granted", "refused", "failed", "indeterminate"];
 const EXTEND = ["extended", "not-owner", "failed", "unknown"];
 const RELEASE = ["released", "not-owner", "failed", "unknown"];
 
-/** What acquire answered. @throws ContractBreach */
+/** Validates the answer of acquire. @throws ContractBreach */
 export function acquireAnswer(answer: AcquireOutcome, path: string): AcquireOutcome {
   refuseUnknown("acquire", answer, ACQUIRE, path);
   if (answer.outcome === "granted" && (typeof answer.token !== "string" || answer.token === "")) {
@@ -27,12 +27,12 @@ export function acquireAnswer(answer: AcquireOutcome, path: string): AcquireOutc
   return answer;
 }
 
-/** What extend answered. @throws ContractBreach */
+/** Validates the answer of extend. @throws ContractBreach */
 export function extendAnswer(answer: ExtendOutcome, path: string): ExtendOutcome {
   return refuseUnknown("extend", answer, EXTEND, path);
 }
 
-/** What release answered. @throws ContractBreach */
+/** Validates the answer of release. @throws ContractBreach */
 export function releaseAnswer(answer: ReleaseOutcome, path: string): ReleaseOutcome {
   refuseUnknown("release", answer, RELEASE, path);
   if (answer.outcome === "unknown" && messageOf(answer.error) === CALLED_TWICE) {
@@ -41,7 +41,7 @@ export function releaseAnswer(answer: ReleaseOutcome, path: string): ReleaseOutc
   return answer;
 }
 
-/** What a lock told its listener of lost holds. @throws ContractBreach */
+/** Validates the argument with which a lock calls its `onLost` listener. @throws ContractBreach */
 export function lostNotice(notice: Parameters<LostListener>[0], path: string): Parameters<LostListener>[0] {
   if (typeof notice?.key === "string" && typeof notice.token === "string") return notice;
   throw new ContractBreach(

@@ -52,7 +52,7 @@ export async function execute(delivery: Delivery, tools: ExecutionTools): Promis
   if (!hold) return;
   const leaseEndsAtNs = hold.invokedAtNs + assignment.plan.ttlMs * 1e6;
   if (assignment.arm.look && !(await look(delivery, record))) {
-    // A lock that remembers finished jobs must not take this one for done.
+    // A lock that remembers finished jobs must not treat this job as done.
     const error = new Error("the job was not done");
     await release(hold, delivery, tools, record, { error });
     return;
@@ -80,7 +80,7 @@ export async function execute(delivery: Delivery, tools: ExecutionTools): Promis
 
 type RecordStep = (entry: Omit<JournalEntry, keyof OfDelivery>) => void;
 
-interface Hold {
+interface HeldLock {
   token: string;
   fencingToken: number | undefined;
   invokedAtNs: number;
@@ -88,7 +88,7 @@ interface Hold {
   renewal?: { stop(): void };
 }
 
-async function acquire(delivery: Delivery, tools: ExecutionTools, record: RecordStep): Promise<Hold | undefined> {
+async function acquire(delivery: Delivery, tools: ExecutionTools, record: RecordStep): Promise<HeldLock | undefined> {
   const { assignment, lock, journal, clock, triggers, ending: signal } = tools;
   // The call is written to the journal before the command is sent, so that a kill cannot hide it. Jobs that came at the same time
   // get here during the await. Then one write is enough for all of them, and it is over before the latency is measured.
@@ -113,7 +113,7 @@ async function acquire(delivery: Delivery, tools: ExecutionTools, record: Record
     });
     const lost = new AbortController();
     tools.holds.set(token, lost);
-    const hold: Hold = { token, fencingToken, invokedAtNs, lost };
+    const hold: HeldLock = { token, fencingToken, invokedAtNs, lost };
     renew(hold, delivery, tools, record);
     await triggers.happened("grant", atNs);
     return hold;
@@ -148,7 +148,7 @@ async function answerOf(
 }
 
 /** Renews the hold, if the lock leaves this to its user and the run asks for it. */
-function renew(hold: Hold, { key }: Delivery, tools: ExecutionTools, record: RecordStep): void {
+function renew(hold: HeldLock, { key }: Delivery, tools: ExecutionTools, record: RecordStep): void {
   const { assignment, lock, journal, clock, breach } = tools;
   const { renewEveryMs, ttlMs } = assignment.plan;
   if (renewEveryMs === undefined || capabilitiesOfLock(lock).renewal !== "manual") return;
@@ -212,7 +212,7 @@ async function look(delivery: Delivery, record: RecordStep): Promise<boolean> {
 
 /** Does the job. Gives the error that the job threw, if it did. */
 async function perform(
-  hold: Hold,
+  hold: HeldLock,
   delivery: Delivery,
   execution: string,
   tools: ExecutionTools,
@@ -241,7 +241,12 @@ async function perform(
 }
 
 /** The witness, with each effect in the journal: before the call, so that a kill cannot hide the effect, and after it. */
-function journalled(witness: Witness, hold: Hold, { journal, triggers }: ExecutionTools, record: RecordStep): Witness {
+function journalled(
+  witness: Witness,
+  hold: HeldLock,
+  { journal, triggers }: ExecutionTools,
+  record: RecordStep,
+): Witness {
   const owner = { token: hold.token, fencingToken: hold.fencingToken };
   async function effect(name: string, call: () => Promise<EffectOutcome>): Promise<EffectOutcome> {
     const atNs = journal.now();
@@ -302,7 +307,7 @@ function isGone(error: unknown): boolean {
 }
 
 async function release(
-  hold: Hold,
+  hold: HeldLock,
   { key }: Delivery,
   tools: ExecutionTools,
   record: RecordStep,
@@ -325,7 +330,7 @@ async function release(
   record({ op: "release", phase, outcome: outcome.outcome, token: hold.token, error });
 }
 
-function endHold({ token, renewal }: Hold, { holds }: ExecutionTools): void {
+function endHold({ token, renewal }: HeldLock, { holds }: ExecutionTools): void {
   renewal?.stop();
   holds.delete(token);
 }

@@ -28,7 +28,7 @@ import {
   createTriggers,
   endWithoutJournal,
   type OrchestratorFunctions,
-  tellOrchestrator,
+  reportToOrchestrator,
   type WorkerAssignment,
 } from "../messages.ts";
 import { connectWitness } from "../run/witness.ts";
@@ -43,7 +43,7 @@ import type { WallClock } from "./wall-clock.ts";
 export function serveOrchestrator(clock: WallClock): void {
   const worker = new LockWorker(clock, (reason) => channel.notify("reportBreach", reason));
   const channel = new Channel<OrchestratorFunctions, LockWorker>(parentProcessPort(), worker);
-  // A rolling deployment: no more jobs, those that run end, then the process does.
+  // As in a rolling deployment: the worker takes no more jobs, finishes the running jobs, and exits.
   process.once("SIGTERM", () => void worker.close().finally(() => process.exit(0)));
 }
 
@@ -70,7 +70,7 @@ export class LockWorker {
   }
 
   /**
-   * Makes the lock and connects. Gives how the lock spells its keys; null: it does not spell them out.
+   * Makes the lock and connects. Returns the templates of the lock's Redis keys; null: they are not known.
    * @param limitMs how long createLock may wait
    */
   async connect(limitMs: number): Promise<readonly KeyTemplate[] | null> {
@@ -83,10 +83,10 @@ export class LockWorker {
       clock: this.clock,
       journal,
       startSampling,
-      // What led to the moment is written down before a fault may stop or kill the worker at it.
+      // The journal is flushed first, because the fault may stop or kill the worker at this event.
       triggers: createTriggers((line) => {
         journal.flush();
-        tellOrchestrator(line);
+        reportToOrchestrator(line);
       }),
       connectWitness: () =>
         connectWitness(assignment.witnessNode, { enforceFencing: assignment.plan.fencing === "on" }),
@@ -180,22 +180,22 @@ function journalOf({ journalFile: file, startedAtMonotonicNs, round, arm, worker
 /** How long a first acquire may take, and a first release, ms. The servers answer, so a client without an answer uses another address. */
 const TRY_LIMIT_MS = 12_000;
 
-const SO = "as `new Redis(ioredisOptions(node))` does (docs/writing-a-lock.md)";
+const AS_IOREDIS_DOES = "as `new Redis(ioredisOptions(node))` does (docs/writing-a-lock.md)";
 
 /** Errors of a client that is set up wrongly, and what the user has to do. */
 const ADVICE: readonly (readonly [RegExp, string])[] = [
   [
     /NOAUTH|HELLO must be called/,
-    `Its client sends no password. Pass on \`username\` and \`password\` of the node, ${SO}.`,
+    `Its client sends no password. Pass on \`username\` and \`password\` of the node, ${AS_IOREDIS_DOES}.`,
   ],
   [
     /WRONGPASS|invalid password/i,
-    `Its client sends another login. Pass on \`username\` and \`password\` of the node, ${SO}.`,
+    `Its client sends another login. Pass on \`username\` and \`password\` of the node, ${AS_IOREDIS_DOES}.`,
   ],
   [/NOPERM/, "Allow the user of --redis this command on keys below the prefix (ACL SETUSER), or name another user."],
   [
     /certificate|wrong version number|EPROTO|ERR_SSL|ERR_TLS|ECONNREFUSED|ENOTFOUND|EHOSTUNREACH|ECONNRESET|max retries per request|Connection is closed/i,
-    `Its client does not reach the server. Pass on \`host\`, \`port\` and \`tls\` of the node, ${SO}.`,
+    `Its client does not reach the server. Pass on \`host\`, \`port\` and \`tls\` of the node, ${AS_IOREDIS_DOES}.`,
   ],
 ];
 
@@ -215,7 +215,7 @@ export async function tryLock(lock: Lock, { arm, plan, lockNodes }: WorkerAssign
   if (outcome === LATE) {
     throw new Error(
       `acquire of ${path} had not come back after ${TRY_LIMIT_MS / 1_000} s, ${given}. Look for a promise that never resolves, or for a ` +
-        `client that connects to another address: pass on \`host\`, \`port\` and \`tls\` of the node, ${SO}.`,
+        `client that connects to another address: pass on \`host\`, \`port\` and \`tls\` of the node, ${AS_IOREDIS_DOES}.`,
     );
   }
   if (outcome.outcome === "granted") {
@@ -339,7 +339,7 @@ function startSampling(journal: Journal): () => void {
 
 type Connect = (this: Socket, ...args: unknown[]) => Socket;
 
-/** Node's own function, once it was replaced. */
+/** Node's own `connect`. Set when `markConnections` replaces it. */
 let original: Connect | undefined;
 let current: ClientMark = { ownPorts: {} };
 
@@ -385,8 +385,8 @@ function connectOptions(args: readonly unknown[]): TcpSocketConnectOpts | undefi
   return undefined;
 }
 
-/** How long the search may take, ms. */
-const LIMIT_MS = 5_000;
+/** How long the search for the lock's keys may take, ms. */
+const KEY_SEARCH_LIMIT_MS = 5_000;
 
 /**
  * How a lock makes its Redis keys. A lock that runs a function (`defineLock({ using })`) does not name them. So the first worker acquires a
@@ -394,11 +394,11 @@ const LIMIT_MS = 5_000;
  */
 export async function findKeyTemplates(lock: Lock, assignment: WorkerAssignment): Promise<KeyTemplate[] | null> {
   const named = templatesOf(lock) ?? null;
-  const isSilent = named?.length === 0 && lock.capabilities.lease === "own";
+  const namesNoKeys = named?.length === 0 && lock.capabilities.lease === "own";
   const { plan, worker, incarnation } = assignment;
-  // Only a trace needs the keys. Without one, nobody may listen to the commands: the server can be that of a user.
-  if (!isSilent || !plan.trace || worker !== 1 || incarnation !== 1) return named;
-  const found = await withinWait(LIMIT_MS, searchKeys(lock, assignment)).catch(() => []);
+  // Only a trace needs the keys. Without a trace, MONITOR must not be used: the server may belong to the user.
+  if (!namesNoKeys || !plan.trace || worker !== 1 || incarnation !== 1) return named;
+  const found = await withinWait(KEY_SEARCH_LIMIT_MS, searchKeys(lock, assignment)).catch(() => []);
   return typeof found === "symbol" ? [] : found;
 }
 

@@ -1,4 +1,4 @@
-import { chosenTtlMs, renewalOf } from "../../lock/checks/holds.ts";
+import { chosenTtlMs, renewalOf } from "../../lock/checks/hold-commands.ts";
 import { capabilitiesOf, indexRound, type RoundIndex } from "../../lock/checks/round-index.ts";
 import { serverKeys } from "../../lock/checks/server-keys.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";

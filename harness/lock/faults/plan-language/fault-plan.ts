@@ -49,7 +49,7 @@ export interface PlanContext {
  */
 export interface FaultPlan {
   specs: readonly (FaultSpec | RandomFaults)[];
-  /** The name of the profile, if the plan is one and nothing else. */
+  /** The name of the profile, if the plan consists of a single profile. */
   profile?: string | undefined;
 }
 
@@ -58,7 +58,7 @@ interface FaultSpec {
   fault: FaultDescription;
   parameters: FaultParameters;
   timing: { kind: "at"; atMs: number; everyMs: number | undefined } | EventTrigger;
-  /** Undefined: to the end of the round, or, for faults at one instant, nothing. */
+  /** Undefined: the fault lasts until the end of the round, or it happens at one instant. */
   forMs: number | undefined;
   targets: readonly TargetTerm[];
   /** Where errors point: at the start or duration, and at the target. */
@@ -133,7 +133,7 @@ function profileSpecs(profile: FaultProfile, context: PlanContext): FaultPlan["s
     );
   }
   const text = profile.text(context.roundMs);
-  // To the workers it is the same, and others who use the server notice nothing.
+  // For the workers, a partition looks like a pause. Other users of the server do not notice it.
   const gentle = context.topology === "external" ? text.replaceAll("redis-pause(", "partition(") : text;
   const source = { name: `profile ${profile.name}`, text: gentle };
   return readFaultPlan(source, context).specs;
@@ -151,7 +151,7 @@ function resolveEntry(entry: FaultEntry, fault: FaultDescription, counts: Target
   for (const { name, value } of entry.arguments) {
     if (given.has(name.text)) throw planError(name, `${name.text} is given twice.`);
     given.set(name.text, value);
-    // A parameter of the fault goes before a common one of the same name, such as `nth` of reset-after-apply.
+    // A parameter of the fault overrides a common parameter of the same name, such as `nth` of reset-after-apply.
     if (Object.hasOwn(fault.parameters, name.text)) continue;
     const known = commonParameters.find((candidate) => candidate === name.text);
     if (!known) {
@@ -285,7 +285,10 @@ interface Occurrence {
   terms: readonly TargetTerm[];
   /** Where errors point. */
   tokens: FaultSpec["tokens"];
-  /** True: it may not meet any fault of its group, and not only the same fault. */
+  /**
+   * True: the fault was drawn. Unless it is a network fault, it must not overlap any fault of its group on the same
+   * target.
+   */
   isRandom: boolean;
 }
 
@@ -464,7 +467,7 @@ class TargetSchedule {
       const isNear = others.some(({ fromMs, toMs }) => atMs < toMs + recoveryMs && fromMs < atMs + forMs + recoveryMs);
       if (isNear) return true;
     }
-    // A window does not contain its end. Faults at one instant overlap only if they have the same one.
+    // A window does not contain its end. Faults at one instant overlap only if the instant is the same.
     return (this.windows.get(`${fault.name} ${target}`) ?? []).some(({ fromMs, toMs }) =>
       forMs === 0 ? atMs === fromMs : atMs < toMs && fromMs < atMs + forMs,
     );

@@ -180,7 +180,7 @@ export function planError(token: Token, message: string): UsageError {
 
 const shownColumns = 100;
 
-/** Reads the value of a token. An error of a unit becomes one that points at the token. */
+/** Reads the value of a token. A `UnitError` becomes an error that points at the token. */
 export function readToken<Value>(token: Token, read: (text: string) => Value): Value {
   try {
     return read(token.text);

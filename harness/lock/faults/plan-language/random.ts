@@ -17,7 +17,7 @@ export interface RandomFaults {
 
 const parameterNames = ["faults", "of", "longest"];
 
-/** Without `of`, every fault can be drawn whose parameters can be. */
+/** Reads the entry `random(...)`. Without `of`, it chooses among all faults that pass `isDrawable`. */
 export function readRandomFaults(entry: FaultEntry, faults: readonly FaultDescription[]): RandomFaults {
   const given = new Map<string, Token>();
   for (const { name, value } of entry.arguments) {

@@ -32,7 +32,8 @@ const channel = new Channel<ProxyEvents, ProxyCore>(parentProcessPort(), core);
 
 /**
  * A real network does not wait for a busy processor. While a fault is active this process therefore gets a higher
- * priority, where that is allowed. It does not keep it: a process that is woken at once for each byte gets less done.
+ * priority, where that is allowed. The priority is lowered again afterwards: a process that is woken at once for each
+ * byte gets less done.
  */
 function setHighPriority(isWanted: boolean): void {
   const priority = isWanted ? Math.min(usualPriority, highPriority) : usualPriority;

@@ -19,7 +19,7 @@ import type {
 } from "./proxy-core.ts";
 
 interface FaultProxyOptions {
-  /** Ends the proxy if this process cannot. Without one the proxy still ends with this process. */
+  /** Ends the proxy if this process cannot. Without a supervisor the proxy still ends with this process. */
   supervisor?: Supervisor | undefined;
   /** Decides every random choice of the proxy. */
   seed: number;
@@ -44,8 +44,9 @@ export async function startFaultProxy({ supervisor, seed }: FaultProxyOptions): 
 
 /**
  * The proxy as its parent process sees it. Every change is confirmed once it has taken effect. When the process of the
- * proxy has ended, every call is rejected, and `died` is emitted unless `close` was called. `connected` tells whose a new
- * connection is, and by which address a server knows it; `replied` tells what clients asked and got, where `addNode` was told to.
+ * proxy has ended, every call is rejected, and `died` is emitted unless `close` was called. `connected` reports the
+ * source of a new connection, and its address as the server sees it. `replied` reports requests and their replies, for
+ * nodes that were added with `reportsCommands`.
  */
 export class FaultProxy
   extends EventEmitter<{ died: [Error]; connected: [source: string, address: string]; replied: [Exchange] }>
@@ -92,12 +93,12 @@ export class FaultProxy
     return this.setFaultOn(id, { name, parameters, links: linkSelectors(targets) });
   }
 
-  /** The same for nodes whose names are not of the form `node:1`. */
+  /** Like `setFault`, for nodes whose names are not of the form `node:1`. */
   setFaultOn(id: string, fault: FaultOptions): Promise<Applied> {
     return this.channel.call("setFault", id, fault);
   }
 
-  /** Ends a fault. What it held goes on in order. Connections whose bytes it took away are reset. */
+  /** Ends a fault. Bytes that it held back are passed on in order. Connections that lost bytes are reset. */
   clearFault(id: string): Promise<Applied> {
     return this.channel.call("clearFault", id);
   }

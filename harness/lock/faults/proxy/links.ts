@@ -38,7 +38,7 @@ const perBlock = 254;
 const greatestIndex = 256 * perBlock;
 
 /**
- * Tells whether connections can come from each of these loopback addresses. Linux and Windows have all of 127/8. macOS
+ * True if connections can come from each of these loopback addresses. Linux and Windows have all of 127/8. macOS
  * and some containers have only 127.0.0.1, unless someone added others.
  */
 export async function canComeFrom(addresses: readonly string[]): Promise<boolean> {
@@ -113,8 +113,8 @@ export const sourceEnvironment = (run: string, source: string): Record<string, s
 export const STRANGER = "stranger";
 
 /**
- * The source of a connection to a port that the programs of a run share. It stands in the environment of the process at the other
- * end. Undefined where the system does not tell whose a connection is, as on macOS.
+ * The source of a connection to a port that the programs of a run share. The source is read from the environment of the
+ * process at the other end. Undefined if the system does not show which process owns a connection, as on macOS.
  */
 export function sourceOfProcess({ from, to }: { from: number; to: number }, run: string): string | undefined {
   try {
@@ -131,7 +131,7 @@ export function sourceOfProcess({ from, to }: { from: number; to: number }, run:
   }
 }
 
-/** The number by which the system knows the client's end of a connection. */
+/** The inode of the client's end of a connection. */
 function inodeOf(from: number, to: number): string | undefined {
   const [fromPort, toPort] = [from, to].map((port) => port.toString(16).toUpperCase().padStart(4, "0"));
   const lines = ["/proc/net/tcp", "/proc/net/tcp6"].flatMap((file) => readFileSync(file, "utf8").split("\n"));
@@ -152,7 +152,7 @@ const hasOpen = (pid: string, socket: string): boolean =>
     (file) => unlessGone(() => readlinkSync(`/proc/${pid}/fd/${file}`)) === socket,
   );
 
-/** A process may end at any time, and those of others cannot be read. */
+/** A process may end at any time, and processes of other users cannot be read. */
 function unlessGone<Value>(read: () => Value): Value | undefined {
   try {
     return read();

@@ -3,7 +3,7 @@ import type { FaultDefinition } from "../fault.ts";
 import { type LinkSelector, selectsLink } from "./links.ts";
 import type { Command } from "./resp/command.ts";
 
-/** A delay is long enough to matter to a lease from this length on, ms. */
+/** The shortest delay that can matter to a lease, ms. */
 export const longLatencyMs = 50;
 
 /** Which way bytes go: from the client to the node, or back. */
@@ -36,7 +36,7 @@ export interface Link {
   reset(): void;
   /** Closes both sides in an orderly way. */
   close(): void;
-  /** For watches: tells the run that the command has come. */
+  /** For watches: reports to the run that the command has come. */
   reportCommand(): void;
 }
 
@@ -93,9 +93,9 @@ export class ActiveFault {
   /** None: every link. */
   readonly links: readonly LinkSelector[];
   isOver = false;
-  /** Number of connections that it was put on. */
+  /** Number of connections that the fault was attached to. */
   connections = 0;
-  /** Number of commands that it did something to. */
+  /** Number of commands that the fault affected. */
   commands = 0;
   private readonly toxicity: number;
   private readonly attach: (link: Link) => LinkFault;
@@ -112,7 +112,7 @@ export class ActiveFault {
     return selectsLink(this.links, link);
   }
 
-  /** What it does to this connection; undefined if the toxicity spares it. */
+  /** What the fault does to this connection. Undefined: the connection is outside the share that `toxicity` sets. */
   attachTo(link: Link): LinkFault | undefined {
     // The number is drawn in any case, so that the later ones do not depend on the toxicity.
     if (link.random() >= this.toxicity) return undefined;
@@ -155,7 +155,7 @@ export const directionParameter = (fallback: "requests" | "replies" | "both"): F
   default: fallback,
 });
 
-/** The same for each direction that the parameter `direction` names. */
+/** Makes a value for each direction that the parameter `direction` names. */
 export function inDirections<Value>(
   parameters: FaultParameters,
   fallback: Direction | "both",

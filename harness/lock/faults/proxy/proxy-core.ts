@@ -21,12 +21,12 @@ export interface NodeOptions {
    */
   source?: string;
   /**
-   * The run whose programs share this listener. Each has its source in its environment. If the system does not tell whose a
-   * connection is, it counts as one of `source`. Other programs are refused.
+   * The run whose programs share this listener. Each has its source in its environment. If the system does not show
+   * which process owns a connection, `source` is used. Other programs are refused.
    */
   sharedIn?: string;
   /** Whether `replied` is called for each command that comes through this listener. */
-  tellsCommands?: boolean;
+  reportsCommands?: boolean;
 }
 
 export interface ListenAddress {
@@ -46,7 +46,7 @@ export interface Applied {
   atNs: bigint;
 }
 
-/** What the proxy tells its parent process. */
+/** What the proxy reports to its parent process. */
 export interface ProxyEvents {
   watchedCommand(watchId: string): void;
   /** A server knows a connection of this source by this address, `127.0.0.1:50000`. */
@@ -69,11 +69,11 @@ interface ProxiedNode {
   target: Upstream;
   source: string | undefined;
   sharedIn: string | undefined;
-  tellsCommands: boolean | undefined;
+  reportsCommands: boolean | undefined;
   listener: NodeListener;
 }
 
-/** How the proxy gets to know that bytes are there, and that a time has come. */
+/** How the proxy waits for bytes and for the end of a delay. */
 type ProxyTiming = Pick<SharedState, "busyPoll" | "delayLine">;
 
 function realTiming(): ProxyTiming {
@@ -114,7 +114,7 @@ export class ProxyCore {
   }
 
   /** Listens for a node. Resolves with the address that clients connect to. */
-  async addNode({ name, upstream, listen, source, sharedIn, tellsCommands }: NodeOptions): Promise<ListenAddress> {
+  async addNode({ name, upstream, listen, source, sharedIn, reportsCommands }: NodeOptions): Promise<ListenAddress> {
     const key = source === undefined ? name : `${name} for ${source}`;
     if (this.nodes.has(key)) throw new Error(`The proxy has a node named ${key} already`);
     const node: ProxiedNode = {
@@ -123,7 +123,7 @@ export class ProxyCore {
       target: upstream,
       source,
       sharedIn,
-      tellsCommands,
+      reportsCommands,
       listener: new NodeListener(listen ?? { host: "127.0.0.1", port: 0 }, (client) => this.accept(node, client)),
     };
     this.nodes.set(key, node);
@@ -146,7 +146,7 @@ export class ProxyCore {
     for (const connection of [...this.connections]) if (connection.node === name) connection.close();
   }
 
-  /** Leads new connections to a node to the server of another one, as when a host name gets another address. */
+  /** Sends new connections for the node `name` to the server of the node `to`, as when a host name gets another address. */
   redirect(name: string, to: string): void {
     const target = [...this.nodes.values()].find((node) => node.name === to);
     if (!target) throw new Error(`The proxy has no node named ${to}`);
@@ -171,7 +171,7 @@ export class ProxyCore {
     return { atNs };
   }
 
-  /** Ends a fault. What it held goes on in order. Connections whose bytes it took away are reset. */
+  /** Ends a fault. Bytes that it held back are passed on in order. Connections that lost bytes are reset. */
   async clearFault(id: string): Promise<Applied> {
     const fault = this.faults.get(id);
     if (!fault) throw new Error(`No fault ${id} is in force on the proxy`);
@@ -228,7 +228,7 @@ export class ProxyCore {
     const connection = new Connection(
       client,
       node.target,
-      { index, tellsCommands: node.tellsCommands, ...link },
+      { index, reportsCommands: node.reportsCommands, ...link },
       this.shared,
     );
     this.connections.add(connection);
@@ -270,7 +270,7 @@ class NodeListener {
     }
   }
 
-  /** Takes no more connections: the system refuses them. Those that are there stay. */
+  /** Takes no more connections: the system refuses them. Open connections stay. */
   refuse(): void {
     this.wantsToListen = false;
     this.server?.close();

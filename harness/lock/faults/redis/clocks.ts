@@ -28,7 +28,7 @@ repeat
 until cursor == "0"
 return {moved, deleted}`;
 
-/** Does to the keys of a server what a step of its wall clock would do. `TIME` and stream ids do not change. */
+/** Changes the TTLs on a server as a step of its wall clock would. `TIME` and stream ids do not change. */
 export const redisClock = redisFault({
   name: "redis-clock",
   aliases: ["clock-jump"],
@@ -105,7 +105,10 @@ async function setClock(server: RedisServer, offsetMs: number, speed: number): P
 
 const TRIES = 5;
 
-/** How far the clock may be from the wanted time, ms. The answer to TIME takes a while, and nobody knows which part of it. */
+/**
+ * How far the clock may be from the wanted time, ms. The server reads its clock at an unknown moment during the call of
+ * TIME.
+ */
 const TOLERANCE_MS = 900;
 
 async function offsetOf(admin: RedisServer["admin"]): Promise<number> {

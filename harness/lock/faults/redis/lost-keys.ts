@@ -4,7 +4,7 @@ import { adminsOf, changeConfig, redisFault, whileWritable } from "./servers.ts"
 // Faults by which a running server loses keys or scripts.
 
 /**
- * FLUSHALL, as when somebody takes this server for another one. A primary passes the command on to its replicas. On a
+ * FLUSHALL, as when somebody mistakes this server for another one. A primary passes the command on to its replicas. On a
  * replica the fault deletes the keys of that replica only, which then differs from its primary.
  */
 export const redisFlush = redisFault({

@@ -125,7 +125,7 @@ function appendOnlyFile({ name, folder }: RedisServer): { path: string; bytes: n
 const FILLER = "holdfast:filler:";
 const FILLER_BYTES = 1_024;
 const MIN_KEYS = 400;
-/** While it loads, the server answers its clients once after so many bytes. 1024 is the smallest value. */
+/** While it loads, the server answers its clients once after this many bytes. 1024 is the smallest value. */
 const ANSWERS_WHILE_LOADING = "loading-process-events-interval-bytes";
 const ANSWER_EVERY_BYTES = "1024";
 const DEFAULT_ANSWER_EVERY_BYTES = "2097152";

@@ -13,7 +13,7 @@ export function redisFault(
   return { group: "redis", targets: ["node"], parameters: {}, ...definition };
 }
 
-/** The clients by which the harness gives orders to the servers that a fault is aimed at. */
+/** The clients by which the harness controls the servers that a fault is aimed at. */
 export function adminsOf({ nodes }: SystemUnderTest, fault: PlannedFault): Redis[] {
   return targetsIn(nodes, fault).map(({ admin }) => admin);
 }

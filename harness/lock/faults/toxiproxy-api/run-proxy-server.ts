@@ -11,9 +11,9 @@ import { ApiError, badRequest } from "./toxic-types.ts";
 
 interface ProxyServerOptions {
   supervisor?: Supervisor;
-  /** Of the API. Default 127.0.0.1. */
+  /** The host of the API. Default 127.0.0.1. */
   host?: string;
-  /** Of the API; 0 takes any free one. Default 8474, as Toxiproxy. */
+  /** The port of the API; 0 takes any free port. Default 8474, as Toxiproxy. */
   port?: number;
   seed?: number;
   /** Path of a JSON file with an array of proxies, as for `-config` of Toxiproxy. */
@@ -23,7 +23,7 @@ interface ProxyServerOptions {
 }
 
 export interface ProxyServer {
-  /** Of the API: `http://127.0.0.1:8474`. */
+  /** The address of the API: `http://127.0.0.1:8474`. */
   url: string;
   /** Listen addresses of the proxies of the configuration. */
   proxies: readonly { name: string; listen: string; upstream: string }[];

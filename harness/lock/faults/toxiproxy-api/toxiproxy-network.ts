@@ -8,7 +8,7 @@ import { type Direction, inDirections, numberOf, textOf } from "../proxy/network
 interface ToxiproxyOptions {
   /** `http://127.0.0.1:8474`. */
   url: string;
-  /** The names of the run's proxies begin with it, so that they differ from those of others on the server. */
+  /** The prefix of the names of the run's proxies. It keeps them apart from other proxies on the server. */
   prefix: string;
   /**
    * Number of clients of the run, `client:1` to `client:n`. The server can do a fault only for all of them together.

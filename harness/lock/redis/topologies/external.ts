@@ -142,7 +142,7 @@ function whyNot(info: string): string | undefined {
   return undefined;
 }
 
-/** What to do about it, where that is known. */
+/** Adds advice to the message of a known error. */
 function explained(message: string, { tls, db }: NodeAddress): string {
   if (/NOAUTH/.test(message)) return `${message} Add the password: redis://:PASSWORD@... or redis://USER:PASSWORD@...`;
   if (/WRONGPASS/.test(message)) return `${message} Special characters in it must be percent-encoded.`;

@@ -18,7 +18,7 @@ const startSingle: StartTopology = (context) => startIndependent(context, 1);
 /** Five independent servers, unless another number is asked for: a lock holds with a majority of them. */
 const startRedlock: StartTopology = (context) => startIndependent(context, context.nodes ?? 5);
 
-/** A primary, `node:1`, and one replica unless another number of nodes is asked for. Nobody fails over by itself. */
+/** A primary, `node:1`, and one replica unless another number of nodes is asked for. There is no automatic failover. */
 const startReplicated: StartTopology = async (context) => {
   const nodes = await startNodes(context, context.nodes ?? 2);
   const servers = serversOf(nodes);

@@ -69,7 +69,7 @@ function running(nodes: readonly RedisNodeHandle[], sentinels: readonly Sentinel
     },
     async reset() {
       await Promise.all(all.map(revive));
-      if (!(await isAsAtTheStart(nodes, sentinels))) {
+      if (!(await hasInitialRoles(nodes, sentinels))) {
         // Running sentinels would undo the change of roles.
         for (const { server } of sentinels) await server.admin.call("SENTINEL", "REMOVE", PRIMARY_NAME).catch(() => {});
         await arrangeReplication(primary, replicas);
@@ -128,7 +128,7 @@ async function watchFailovers(
       subscriber.on("error", () => {});
       subscriber.on("message", (channel: string, message: string) => {
         const atNs = process.hrtime.bigint();
-        const node = nodes.find((each) => isView(promotedIn(channel, message), each))?.name;
+        const node = nodes.find((each) => hasAddressOf(promotedIn(channel, message), each))?.name;
         if (node === undefined || node === primary) return;
         const former = primary;
         primary = node;
@@ -152,8 +152,9 @@ const PROMOTED = "+promoted-slave";
 const SWITCHED = "+switch-master";
 
 /**
- * The new primary: `slave <name> <ip> <port> @ ...` of the first, `<name> <old ip> <old port> <new ip> <new port>` of the
- * second. Source: redis.io, "High availability with Redis Sentinel", Pub/Sub messages.
+ * The new primary: `slave <name> <ip> <port>
+ * @ ...` in `+promoted-slave`, `<name> <old ip> <old port> <new ip> <new port>` in `+switch-master`. Source: redis.io,
+ * "High availability with Redis Sentinel", Pub/Sub messages.
  */
 function promotedIn(channel: string, message: string): { ip: string; port: string } {
   const words = message.split(" ");
@@ -161,7 +162,7 @@ function promotedIn(channel: string, message: string): { ip: string; port: strin
   return { ip, port };
 }
 
-/** True if every sentinel knows the same primary, all its replicas and all other sentinels, and takes no server for down. */
+/** Waits until every sentinel knows the primary, all replicas and all other sentinels, and sees none of them as down. */
 async function untilAgreed(sentinels: readonly Sentinel[], nodes: readonly RedisNodeHandle[]): Promise<void> {
   const deadline = performance.now() + AGREE_TIMEOUT_MS;
   for (const { name, server } of sentinels) {
@@ -196,23 +197,23 @@ async function viewOf({ admin }: RedisServer): Promise<Record<string, string>> {
   }
 }
 
-/** The node that a majority of the sentinels take for the primary. */
+/** The node that a majority of the sentinels see as the primary. */
 async function primaryIndex(nodes: readonly RedisNodeHandle[], sentinels: readonly Sentinel[]): Promise<number> {
   const views = await Promise.all(sentinels.map(({ server }) => viewOf(server)));
-  const index = nodes.findIndex((node) => views.filter((view) => isView(view, node)).length >= QUORUM);
+  const index = nodes.findIndex((node) => views.filter((view) => hasAddressOf(view, node)).length >= QUORUM);
   if (index < 0) throw new Error("The sentinels do not agree on a primary.");
   return index;
 }
 
-async function isAsAtTheStart(nodes: readonly RedisNodeHandle[], sentinels: readonly Sentinel[]): Promise<boolean> {
+async function hasInitialRoles(nodes: readonly RedisNodeHandle[], sentinels: readonly Sentinel[]): Promise<boolean> {
   const [primary] = nodes as [RedisNodeHandle];
   const views = await Promise.all(sentinels.map(({ server }) => viewOf(server)));
-  if (!views.every((view) => isView(view, primary))) return false;
+  if (!views.every((view) => hasAddressOf(view, primary))) return false;
   const roles = await Promise.all(nodes.map(({ admin }) => roleOf(admin)));
   return roles.every((role, index) => role === (index === 0 ? "master" : "slave"));
 }
 
-function isView({ ip, port }: Record<string, string>, { address }: RedisNodeHandle): boolean {
+function hasAddressOf({ ip, port }: Record<string, string>, { address }: RedisNodeHandle): boolean {
   return ip === address.host && port === String(address.port);
 }
 

@@ -22,11 +22,11 @@ export interface TopologyContext {
 
 /** Sentinels as a client needs them. */
 export interface SentinelGroup {
-  /** The name that they know the primary by. */
+  /** The name of the primary in the sentinels' configuration. */
   primaryName: string;
-  /** Where clients find them. */
+  /** Where clients find the sentinels. */
   sentinels: readonly { name: string; host: string; port: number; server: RedisServer }[];
-  /** Index in `nodes` of the primary that they agree on. */
+  /** Index in `nodes` of the primary that the sentinels agree on. */
   primary(): Promise<number>;
   /** Calls the listener for every failover, when the first sentinel announces it. Gives the function that ends this. */
   onFailover(listener: (failover: Failover) => void): Promise<() => void>;
@@ -37,7 +37,7 @@ export interface Failover {
   atNs: bigint;
   /** The new primary: `node:2`. */
   node: string;
-  /** The former one. */
+  /** The former primary. */
   former: string;
 }
 

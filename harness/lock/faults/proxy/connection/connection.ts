@@ -18,7 +18,7 @@ export interface SharedState {
   scripts: KnownScripts;
   /** A watch has seen the command that it waits for. */
   onWatchedCommand(watchId: string): void;
-  /** A connection of this source to a server is there; the server knows it by this address. */
+  /** The proxy has connected to a server for this source. The server sees the connection under this address. */
   onConnected(source: string, address: string): void;
   /** A server has replied to a source whose commands are reported. */
   onReply(exchange: Exchange): void;
@@ -37,7 +37,7 @@ interface ConnectionOptions {
   node: string;
   index: number;
   /** Whether each command and its reply are reported. */
-  tellsCommands?: boolean | undefined;
+  reportsCommands?: boolean | undefined;
 }
 
 interface AttachedFault {
@@ -68,10 +68,10 @@ export class Connection {
   constructor(
     client: Socket,
     address: Upstream,
-    { source, node, index, tellsCommands = false }: ConnectionOptions,
+    { source, node, index, reportsCommands = false }: ConnectionOptions,
     shared: SharedState,
   ) {
-    this.pendingReplies = new PendingReplies({ keepsRequests: tellsCommands });
+    this.pendingReplies = new PendingReplies({ keepsRequests: reportsCommands });
     this.source = source;
     this.node = node;
     this.index = index;
@@ -142,7 +142,7 @@ export class Connection {
     this.shared.busyPoll.passed("replies");
     if (this.pendingReplies.isLost) this.requests.framer.giveUp();
     const hasSpecial = this.pendingReplies.special > 0;
-    // Replies that are to be dropped or replaced can no longer be found. The client must not take one for another's.
+    // Replies that are to be dropped or replaced can no longer be found. The client must not get a wrong reply.
     if (this.replies.framer.hasGivenUp && hasSpecial) this.reset();
     else this.replies.setPassesWholeFrames(hasSpecial);
   }

@@ -4,7 +4,7 @@ import TinyQueue from "tinyqueue";
 
 /** Something that has bytes to write at a later time. */
 export interface DelayedWriter {
-  /** The time for which the delay line has it on its list; Infinity if it has not. */
+  /** When the delay line will wake this writer. Infinity: no time is set. */
   wakeAtMs: number;
   writeDue(nowMs: number): void;
 }

@@ -4,7 +4,7 @@ import { Command, type CommandKind, commandKind, encodeRequest, requestArguments
 import { type Frame, type Framer, ReplyFramer, RequestFramer } from "../resp/framers.ts";
 import type { Connection } from "./connection.ts";
 import type { PendingReplies } from "./pending-replies.ts";
-import { type Hold, WriteQueue } from "./write-queue.ts";
+import { type FaultDelay, WriteQueue } from "./write-queue.ts";
 
 /**
  * One direction of a connection, from the socket that is read (`source`) to the one that is written (`sink`):
@@ -31,7 +31,7 @@ export abstract class Flow {
   /** Part of the unfinished frame has been passed on, and the rest must follow it. */
   private isPassingFrame = false;
   private shapers: readonly Shaper[] = [];
-  private hold: Hold | undefined;
+  private heldBy: FaultDelay | undefined;
   /** The chunk that is being cut into frames, and how much of it has been passed on or dropped. */
   private chunk: Buffer = noBytes;
   private chunkDone = 0;
@@ -92,7 +92,7 @@ export abstract class Flow {
     this.updateMode();
   }
 
-  /** The source was reset. The reset takes the bytes on their way with it, and passes the queue like an end. */
+  /** The source was reset. Waiting bytes are dropped. The reset goes through the queue, like the end of the stream. */
   reset(): void {
     this.hasEnded = true;
     this.queue.clear();
@@ -155,9 +155,9 @@ export abstract class Flow {
 
   /** Passes a frame that the fault holds back for `ms`, or until the fault is over. */
   protected passFrameHeld(frame: Frame, fault: ActiveFault, ms: number): void {
-    this.hold = { fault, untilMs: this.nowMs + ms };
+    this.heldBy = { fault, untilMs: this.nowMs + ms };
     this.passFrame(frame);
-    this.hold = undefined;
+    this.heldBy = undefined;
   }
 
   /** Passes bytes of the proxy's own, at the place that has been reached. */
@@ -212,7 +212,7 @@ export abstract class Flow {
   private shapeFrom(index: number, bytes: Buffer, dueMs: number): void {
     const shaper = this.shapers[index];
     if (shaper) shaper(bytes, dueMs, (piece, pieceDueMs) => this.shapeFrom(index + 1, piece, pieceDueMs));
-    else this.queue.add(bytes, this.nowMs, dueMs, this.hold);
+    else this.queue.add(bytes, this.nowMs, dueMs, this.heldBy);
   }
 
   private write(bytes: Buffer): void {
@@ -274,7 +274,7 @@ export class RequestFlow extends Flow {
       case "answer":
         this.replaceFrame(frame);
         this.answer(kind, onRequest.action.bytes, onRequest.fault);
-        // No reply will come to this command. A fault that waits for it comes now.
+        // No reply will come to this command. A fault that waits for the reply starts now.
         for (const { fault, action } of replyFaults ?? [])
           if (action.kind === "delay-reply" && !fault.isOver) action.onArrival?.();
         return false;
@@ -334,9 +334,9 @@ export class RequestFlow extends Flow {
   }
 
   /**
-   * Answers a request in place of the node. In a transaction the node must see some command, or it would carry out the
-   * transaction without this one: it gets one that it does not know and therefore aborts the transaction, as if it had
-   * refused the real one. In place of an EXEC it gets a DISCARD.
+   * Answers a request in place of the node. In a transaction, the node would then carry out the other commands without
+   * this request. So the node gets an unknown command, and aborts the transaction as if it had refused the request. In
+   * place of an EXEC, the node gets a DISCARD.
    */
   private answer(kind: CommandKind, bytes: Buffer, fault: ActiveFault): void {
     const { pendingReplies } = this.connection;
@@ -446,12 +446,12 @@ export class ReplyFlow extends Flow {
 
 /** The part of a reply that is reported. */
 export interface Answer {
-  /** When it came, monotonic, ns. */
+  /** When the reply came, monotonic, ns. */
   atNs: bigint;
-  /** The strings in it, also those of nested arrays. Long ones are cut, and of a long list only the first are there. */
+  /** The first `MAX_TEXTS` strings in the reply, including those of nested arrays. Long strings are cut. */
   texts: readonly string[];
-  /** Set if it is a number, an error, or nothing: a null or an empty list. */
-  value?: number | "null" | "error";
+  /** Set if the reply is a number, an error, or nothing: a null or an empty list. */
+  value?: number | "null" | "error" | undefined;
 }
 
 const LONGEST_TEXT = 1_000;
@@ -471,8 +471,7 @@ export function readAnswer(frame: Buffer): Answer {
     texts.push(frame.toString("utf8", at, at + Math.min(length, LONGEST_TEXT)));
     at += length + 2;
   }
-  const value = kindOf(frame);
-  return { atNs: process.hrtime.bigint(), texts, ...(value === undefined ? {} : { value }) };
+  return { atNs: process.hrtime.bigint(), texts, value: kindOf(frame) };
 }
 
 function kindOf(frame: Buffer): Answer["value"] {

@@ -13,33 +13,33 @@ interface PendingReply {
   readonly bytes?: Buffer;
   /** For `subscription`: the command, such as `subscribe`. */
   readonly name?: string;
-  /** What it answers: a request, or all requests of a transaction. Only if it is reported to somebody. */
+  /** The request that this reply answers, or all requests of a transaction. Set only with `keepsRequests`. */
   readonly requests?: readonly Words[] | undefined;
   /** For `subscription`: how many confirmations are to come; 0: one for each present subscription. */
   confirmationsLeft?: number;
 }
 
 /**
- * The replies that are to come on a connection, in their order. Tells which command a reply answers.
+ * The replies that are to come on a connection, in their order. Finds the command that a reply answers.
  *
  * Most commands have one reply. The exceptions: messages of a subscription, RESP3 pushes and lines of MONITOR are no
  * replies; CLIENT REPLY OFF and SKIP suppress replies; SUBSCRIBE is confirmed once per channel.
  */
 export class PendingReplies {
-  /** How many of them are answers or have faults. While there are none, replies need not be told apart. */
+  /** How many pending replies have faults or come from the proxy itself. At 0, replies can be passed on as they come. */
   special = 0;
-  /** Replies can no longer be told apart. */
+  /** Replies can no longer be matched to their commands. */
   isLost = false;
   inTransaction = false;
 
   private readonly keepsRequests: boolean;
   private requests: readonly Words[] | undefined;
   private queue: PendingReply[] = [];
-  /** Index of the next one. */
+  /** Index of the next reply in `queue`. */
   private head = 0;
   private isReplyOff = false;
   private skipsNextReply = false;
-  /** The transaction has a command after whose EXEC replies cannot be told apart. */
+  /** The transaction has a command such as SUBSCRIBE. After its EXEC, replies cannot be matched to their commands. */
   private transactionLosesTrack = false;
   private isResp3 = false;
   private isMonitoring = false;
@@ -94,7 +94,7 @@ export class PendingReplies {
     this.transactionLosesTrack = false;
   }
 
-  /** Removes the next one if it is an answer, and returns its bytes. */
+  /** Removes the next reply if it comes from the proxy itself, and returns its bytes. */
   takeAnswer(): Buffer | undefined {
     return this.next?.kind === "answer" ? this.takeNext().bytes : undefined;
   }

@@ -8,11 +8,11 @@ interface QueuedWrite {
   /** When it may be written, on the scale of `performance.now()`. */
   dueMs: number;
   queuedAtMs: number;
-  heldBy: Hold | undefined;
+  heldBy: FaultDelay | undefined;
 }
 
 /** A fault holds bytes back until a time, or until the fault is over. */
-export interface Hold {
+export interface FaultDelay {
   fault: ActiveFault;
   untilMs: number;
 }
@@ -47,7 +47,7 @@ export class WriteQueue implements DelayedWriter {
     return this.isEmpty && this.gate === undefined && !this.hasLost;
   }
 
-  add(bytes: Buffer, nowMs: number, dueMs: number, heldBy?: Hold): void {
+  add(bytes: Buffer, nowMs: number, dueMs: number, heldBy?: FaultDelay): void {
     if (this.hasLost || bytes.length === 0) return;
     if (heldBy === undefined && dueMs <= nowMs && this.isOpen) {
       this.write(bytes);
@@ -71,7 +71,7 @@ export class WriteQueue implements DelayedWriter {
     this.writeDue(this.lastDueMs);
   }
 
-  /** Drops what waits and all that comes. */
+  /** Drops the waiting bytes and all later bytes. */
   lose(): void {
     if (this.hasLost) return;
     this.hasLost = true;
@@ -79,7 +79,7 @@ export class WriteQueue implements DelayedWriter {
     this.onChange();
   }
 
-  /** Drops what waits, as a TCP reset does on its way. */
+  /** Drops the waiting bytes, as a TCP reset does. */
   clear(): void {
     this.writes = [];
     this.head = 0;
@@ -89,7 +89,7 @@ export class WriteQueue implements DelayedWriter {
   /** Writes what this fault holds back. With `ignoresDelays`, everything that waits is due now. */
   release(fault: ActiveFault, { ignoresDelays = false } = {}): void {
     const nowMs = performance.now();
-    // Bytes that waited behind a held one were not late.
+    // Bytes that waited behind a held write do not count as late.
     this.lastDueMs = nowMs;
     for (const write of this.writes.slice(this.head)) {
       if (write.heldBy?.fault === fault) write.heldBy = undefined;
@@ -116,7 +116,7 @@ export class WriteQueue implements DelayedWriter {
       hasWritten = true;
       if (write.bytes) {
         nowMs = performance.now();
-        // Bytes behind others that are due later are due when those are.
+        // A write is never due before the writes in front of it.
         this.lastDueMs = Math.max(this.lastDueMs, atMs);
         if (atMs > write.queuedAtMs) this.delayLine.errors.record(nowMs - this.lastDueMs);
         this.write(write.bytes);

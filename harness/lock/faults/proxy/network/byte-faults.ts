@@ -122,7 +122,7 @@ function sliced(nextSize: () => number, delayMs: number): Shaper {
 }
 
 /**
- * Cuts two sets of processes off from each other. Bytes are kept and arrive when it is over, as TCP sends them again.
+ * Cuts two sets of processes off from each other. Bytes are kept and arrive after the fault, as TCP sends them again.
  */
 export const partition = networkFault({
   name: "partition",
@@ -134,7 +134,7 @@ export const partition = networkFault({
   prepare: (parameters) => cutOff(parameters, "hold"),
 });
 
-/** Drops every byte. Connections that lost some are reset when it is over. */
+/** Drops every byte. Connections that lost bytes are reset when the fault is over. */
 export const blackHole = networkFault({
   name: "black-hole",
   summary: "Every byte is dropped; connections that lost some are reset when it is over",

@@ -36,7 +36,7 @@ const commandParameters = {
 } as const satisfies Record<string, FaultParameter>;
 
 interface CommandFault extends Pick<FaultDescription, "name" | "summary"> {
-  /** Beside those by which it selects commands. */
+  /** The fault's parameters in addition to `commandParameters`. */
   parameters?: FaultDescription["parameters"];
   pattern: FaultDescription["style"]["pattern"];
   effects(parameters: FaultParameters): FaultEffects;
@@ -196,7 +196,7 @@ export const duplicate = commandFault({
 /** A short delay only slows a lock down, and must not excuse it. */
 const ifLong = (delayMs: number, effects: FaultEffects): FaultEffects => (delayMs >= longLatencyMs ? effects : {});
 
-/** Tells whether a fault wants a command. With `nth`, the matching commands of all connections are counted together. */
+/** Selects the commands that a fault affects. With `nth`, the matching commands of all connections are counted together. */
 function commandSelector(parameters: FaultParameters): (command: Command, random: () => number) => boolean {
   const matches = commandMatcher(parameters);
   const probability = numberOf(parameters, "probability", 1);
@@ -209,7 +209,7 @@ function commandSelector(parameters: FaultParameters): (command: Command, random
   };
 }
 
-/** Tells whether a command matches the parameters `command`, `key` and `script`. */
+/** Tests whether a command matches the parameters `command`, `key` and `script`. */
 function commandMatcher(parameters: FaultParameters): (command: Command) => boolean {
   const forms = textOf(parameters, "command", "")
     .split("|")
@@ -239,7 +239,7 @@ const scriptCommands = new Map([
 ]);
 
 /**
- * Tells the run when the nth selected command has been applied, so that a fault can start at that moment.
+ * Notifies the run when the nth selected command has been applied, so that a fault can start at that moment.
  *
  * With `holds`, the client does not get the reply, nor those to its later selected commands, before the watch ends. The
  * fault is then in force before the client goes on.

@@ -94,7 +94,7 @@ export const limitData = networkFault({
   },
 });
 
-/** Lets a number of bytes pass in one direction. In place of the rest the action happens. */
+/** Lets a number of bytes pass in one direction. Then runs the action, and drops the rest. */
 function afterBytes(link: Link, direction: Direction, limit: number, action: () => void): LinkFault {
   let left = limit;
   if (limit === 0) link.after(direction, action);

@@ -16,7 +16,7 @@ export class Command {
     this.scripts = scripts;
   }
 
-  /** The keys among the arguments. Of an unknown command, such as one of a module, the first argument is the key. */
+  /** The keys among the arguments. The first argument counts as the key of an unknown command, such as a module's. */
   get keys(): string[] {
     const args = this.words.slice(1);
     const name = this.name.toLowerCase();
@@ -87,7 +87,7 @@ export function encodeRequest(words: readonly string[]): Buffer {
   );
 }
 
-/** The name and the arguments of a request, as slices of the frame. Of a frame that was cut, those that are whole. */
+/** The name and the arguments of a request, as slices of the frame. An argument that was cut off is left out. */
 export function requestArguments(frame: Buffer): Buffer[] {
   return frame[0] === asterisk ? bulkArguments(frame) : inlineArguments(frame);
 }

@@ -20,7 +20,7 @@ export class Frame {
 /**
  * Finds where frames end in a stream of bytes, which may come in chunks of any size.
  *
- * Of a frame that comes in several chunks the framer keeps the first 64 KiB, which have the name and the keys.
+ * If a frame comes in several chunks, the framer keeps its first 64 KiB, which have the name and the keys.
  */
 export abstract class Framer {
   readonly frame = new Frame();
@@ -34,7 +34,7 @@ export abstract class Framer {
   protected number = 0;
   protected isNegative = false;
   protected isNumberRead = false;
-  /** Of the string that is being read, with its line end. */
+  /** The remaining bytes of the string that is being read, including its line end. */
   protected bytesLeft = 0;
   private readonly onFrame: (frame: Frame) => void;
   private keptBytes = 0;

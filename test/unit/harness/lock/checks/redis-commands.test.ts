@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { effectOf } from "../../../../../harness/lock/checks/redis-commands.ts";
+import { keyChangeOf } from "../../../../../harness/lock/checks/redis-commands.ts";
 
 const read = (text: string, serverMs = 1000) => {
   const [name = "", ...args] = text.split(" ");
-  return effectOf(name, args, serverMs);
+  return keyChangeOf(name, args, serverMs);
 };
 const write = (over: Record<string, unknown>) => ({
   kind: "write",
@@ -47,16 +47,16 @@ test.each([
   ["GET k", { kind: "none" }],
   ["EVALSHA abc 1 k v", { kind: "none" }],
   ["HSET k f v", undefined],
-])("%s", (text, effect) => {
-  expect(read(text)).toEqual(effect);
+])("%s", (text, change) => {
+  expect(read(text)).toEqual(change);
 });
 
 test("a lease in the value counts, if Redis keeps the key for much longer", () => {
   const nowMs = 1_798_000_000_000;
   const at = (leaseMs: number) => `t1|${nowMs + leaseMs}`;
   const ttlOf = (...args: string[]) => {
-    const effect = effectOf("SET", ["k1", ...args], nowMs);
-    return effect?.kind === "write" ? effect.ttlMs : undefined;
+    const change = keyChangeOf("SET", ["k1", ...args], nowMs);
+    return change?.kind === "write" ? change.ttlMs : undefined;
   };
   expect(ttlOf(at(1_000), "PX", "3600000")).toBe(1_000);
   expect(ttlOf(at(1_000), "NX")).toBe(1_000);

@@ -1,6 +1,6 @@
 import type { HistoryEvent, TraceDetail } from "../../contracts/history.ts";
 import { groupBy, oncePerObject } from "./collections.ts";
-import { TELLING_LENGTH, writeOf } from "./redis-commands.ts";
+import { MIN_TOKEN_LENGTH, writeOf } from "./redis-commands.ts";
 import type { RoundIndex } from "./round-index.ts";
 import { ownerOfWrite } from "./trace-senders.ts";
 import { COMMAND_TIME_ERROR_NS, carriedOutNs } from "./trace-times.ts";
@@ -16,17 +16,17 @@ interface GrantedCall {
 
 /**
  * Finds out for which hold a value was written in Redis. Many locks write their token as it is. Some write more than the token
- * (`token:expiry`, JSON with a host name). Others write no token at all: then the time of the call tells to whom it belongs.
+ * (`token:expiry`, JSON with a host name). Others write no token at all: then the time of the call shows whose value it is.
  */
-export interface LockValues {
+export interface ValueOwners {
   /** Does the lock write the tokens that `acquire` returned, alone or as a part of a value? */
   writesTokens: boolean;
   /** The token of the hold for which this value was written. Undefined if no hold is known. */
   tokenOf(written: HistoryEvent, value: string): string | undefined;
   /** Were these two values written for different workers? False if that is not known. */
   areOfDifferentWorkers(one: HistoryEvent, other: HistoryEvent): boolean;
-  /** Were several waiting for the lock that got it then or later? Without tokens in the values, nobody knows whose command took the key. */
-  isOfSeveral(written: HistoryEvent): boolean;
+  /** True if the values have no tokens, and several granted calls were under way during this write. */
+  hasSeveralPossibleWriters(written: HistoryEvent): boolean;
   /**
    * Was the lock granted by this SET NX? A lock that waits tries again with the same token. Only its last try before the grant took
    * the key.
@@ -34,7 +34,7 @@ export interface LockValues {
   wasGrantedBy(written: HistoryEvent, value: string): boolean;
 }
 
-export const lockValues = oncePerObject((index: RoundIndex): LockValues => {
+export const valueOwners = oncePerObject((index: RoundIndex): ValueOwners => {
   const calls = [...index.executions.values()].flatMap((execution) =>
     execution.acquires.flatMap(({ invoke, end }): GrantedCall[] => {
       const key = end?.key ?? execution.key;
@@ -46,7 +46,7 @@ export const lockValues = oncePerObject((index: RoundIndex): LockValues => {
   const byKey = groupBy(calls, ({ key }) => key);
   const byToken = groupBy(calls, ({ key, token }) => `${key}\n${token}`);
   const named = (key: string, value: string) =>
-    byToken.has(`${key}\n${value}`) ? value : byKey.get(key)?.find(({ token }) => isSame(token, value))?.token;
+    byToken.has(`${key}\n${value}`) ? value : byKey.get(key)?.find(({ token }) => isSameToken(token, value))?.token;
   const writesTokens = index.trace.some(({ key = "", detail }) => {
     const write = writeOf(detail as TraceDetail | undefined);
     return write !== undefined && named(key, write.value) !== undefined;
@@ -93,16 +93,16 @@ export const lockValues = oncePerObject((index: RoundIndex): LockValues => {
       const [first, second] = [ownerOfWrite(index, one), ownerOfWrite(index, other)];
       return first !== undefined && second !== undefined && first !== second;
     },
-    isOfSeveral: (written) => !writesTokens && callsDuring(written).length > 1,
+    hasSeveralPossibleWriters: (written) => !writesTokens && callsDuring(written).length > 1,
     wasGrantedBy: (written, value) => tokenOf(written, value) !== undefined && !refusedTries.has(written),
   };
 });
 
-/** Do two texts mean the same hold? They do if they are equal, or if one stands in the other as a whole word. */
-export function isSame(one: string, other: string): boolean {
+/** Do two texts mean the same hold? They do if they are equal, or if one contains the other as a whole word. */
+export function isSameToken(one: string, other: string): boolean {
   if (one === other) return true;
   const [long, short] = one.length > other.length ? [one, other] : [other, one];
-  if (short.length < TELLING_LENGTH || /^\d+$/.test(short)) return false;
+  if (short.length < MIN_TOKEN_LENGTH || /^\d+$/.test(short)) return false;
   const at = long.indexOf(short);
   if (at < 0) return false;
   // The trace cuts long arguments, so these may end within a word.

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { QueuedJob, QueueProducer } from "../../../../../harness/contracts/queue.ts";
 import type { Journal, JournalEntry } from "../../../../../harness/lock/journal.ts";
-import { produce, warmUpProducer } from "../../../../../harness/lock/run/arm-round.ts";
+import { produce, warmUpProducer } from "../../../../../harness/lock/run/load-generator.ts";
 
 const startNs = process.hrtime.bigint();
 const now = () => Number(process.hrtime.bigint() - startNs);

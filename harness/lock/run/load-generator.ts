@@ -1,0 +1,142 @@
+import type { PlannedArrival } from "../../contracts/lock-plan.ts";
+import type { QueuedJob, QueueProducer } from "../../contracts/queue.ts";
+import { messageOf } from "../../core/errors.ts";
+import { sleepUnlessAborted } from "../../core/waiting.ts";
+import type { Journal } from "../journal.ts";
+
+/** Timers are late by up to a millisecond. So the timer ends this early, and short naps fill the rest, µs. */
+const WAKE_EARLY_US = 1_200;
+/**
+ * The longest nap, µs. The event loop runs between naps, so that replies are read at most this late. Without naps the loop
+ * would take a whole core from the workers.
+ */
+const NAP_US = 200;
+/** The longest nap while the queue has not yet confirmed a job, µs. */
+const NAP_WHILE_UNCONFIRMED_US = 50;
+/** How much longer than requested a nap takes (the kernel's timer slack), µs. */
+const NAP_SLACK_US = 60;
+
+const WARM_UP_JOBS = 50;
+const WARM_UP_EVERY_US = 200;
+
+interface Production {
+  /** Resolves when every job was sent. The queue may not have confirmed all of them yet. */
+  sent: Promise<void>;
+  /** Resolves when the queue has confirmed or refused every job that was sent. */
+  settled(): Promise<void>;
+  /** Jobs sent so far. */
+  count(): number;
+}
+
+/**
+ * The open loop: sends each job at its planned moment, whether or not the jobs before it are done.
+ * @param loadStartNs start of the round's load, ns since the start of the run
+ */
+export function produce(
+  arrivals: readonly PlannedArrival[],
+  {
+    queue,
+    journal,
+    loadStartNs,
+    signal,
+    waitUntil,
+  }: {
+    queue: Pick<QueueProducer, "add">;
+    journal: Journal;
+    loadStartNs: number;
+    signal: AbortSignal;
+    /** Waits for a moment of the run, ns, where there is a better way than short naps. */
+    waitUntil?: ((atNs: number) => Promise<void>) | undefined;
+  },
+): Production {
+  const unsettled = new Set<Promise<void>>();
+  let sentCount = 0;
+
+  /** `add` of a queue may throw at once. Here this becomes a rejection. */
+  async function send(job: QueuedJob): Promise<void> {
+    await queue.add(job);
+  }
+
+  async function add({ job, key, atUs, durationUs }: PlannedArrival): Promise<void> {
+    const plannedAtNs = loadStartNs + atUs * 1000;
+    const atNs = journal.now();
+    const adding = send({ job, key, durationUs });
+    // Recorded after the job was sent, so that recording makes no job late.
+    journal.record({ atNs, op: "arrive", phase: "invoke", job, key, detail: { plannedAtNs } });
+    try {
+      await adding;
+      journal.record({ op: "arrive", phase: "ok", job, key });
+    } catch (error) {
+      journal.record({ op: "arrive", phase: "info", job, key, error: messageOf(error) });
+    }
+  }
+
+  async function sendAll(): Promise<void> {
+    for (const arrival of arrivals) {
+      const atUs = loadStartNs / 1000 + arrival.atUs;
+      await (waitUntil?.(atUs * 1000) ??
+        until(atUs, {
+          nowUs: () => journal.now() / 1000,
+          longestNapUs: () => (unsettled.size > 0 ? NAP_WHILE_UNCONFIRMED_US : NAP_US),
+          signal,
+        }));
+      if (signal.aborted) return;
+      sentCount += 1;
+      const adding = add(arrival);
+      unsettled.add(adding);
+      void adding.finally(() => unsettled.delete(adding));
+    }
+  }
+
+  return {
+    sent: sendAll(),
+    count: () => sentCount,
+    async settled() {
+      await Promise.all(unsettled);
+    },
+  };
+}
+
+/**
+ * Runs the open loop for some milliseconds with a queue that does nothing. JavaScript that runs for the first time is compiled
+ * first, which would make the first jobs of a round late.
+ */
+export async function warmUpProducer(): Promise<void> {
+  const startNs = process.hrtime.bigint();
+  const now = () => Number(process.hrtime.bigint() - startNs);
+  const journal: Journal = { now, record() {}, recordSpelled() {}, flush() {}, close() {} };
+  const nowhere = { add: async () => {} };
+  const arrivals = Array.from({ length: WARM_UP_JOBS }, (_, index) => ({
+    job: `warm-up-${index}`,
+    key: "warm-up",
+    durationUs: 0,
+    atUs: index * WARM_UP_EVERY_US,
+  }));
+  const { signal } = new AbortController();
+  const production = produce(arrivals, { queue: nowhere, journal, loadStartNs: now(), signal });
+  await production.sent;
+  await production.settled();
+}
+
+/** Waits until the given time, µs. */
+async function until(
+  atUs: number,
+  { nowUs, longestNapUs, signal }: { nowUs(): number; longestNapUs(): number; signal: AbortSignal },
+): Promise<void> {
+  for (;;) {
+    const leftUs = atUs - nowUs();
+    if (leftUs <= 0 || signal.aborted) return;
+    if (leftUs > WAKE_EARLY_US)
+      await sleepUnlessAborted(Math.max(1, Math.floor((leftUs - WAKE_EARLY_US) / 1000)), signal);
+    else {
+      await new Promise((resolve) => setImmediate(resolve));
+      nap(Math.min(atUs - nowUs() - NAP_SLACK_US, longestNapUs()));
+    }
+  }
+}
+
+const napCell = new Int32Array(new SharedArrayBuffer(4));
+
+function nap(us: number): void {
+  if (us > 0) Atomics.wait(napCell, 0, 0, us / 1000);
+}
