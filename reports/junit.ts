@@ -43,7 +43,8 @@ function suitesOf(result: AnyResult): TestSuite[] {
 
 /** One case for each thing that can happen to a job. */
 function appSuites(result: AppResult): TestSuite[] {
-  const cases = ["duplicates", "lost work"].map((check) => checkCase(result, "app", check));
+  const checks = new Set(["duplicates", "lost work", ...result.findings.map(({ check }) => check)]);
+  const cases = [...checks].map((check) => checkCase(result, "app", check));
   return [{ name: "app", seconds: result.durationMs / 1000, cases }];
 }
 

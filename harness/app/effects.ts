@@ -1,6 +1,7 @@
 import { open, stat } from "node:fs/promises";
 import { createServer, type IncomingMessage, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
+import { StringDecoder } from "node:string_decoder";
 import type { EffectSource, RequestIdentity } from "./plan.ts";
 
 /** Something that a job did to the outside world, such as sending a mail. */
@@ -77,6 +78,8 @@ async function followFile(path: string, onLine: (line: string) => void): Promise
       () => 0,
     );
   let position = await sizeOf();
+  // A read may end in the middle of a character.
+  const decoder = new StringDecoder();
   let rest = "";
   let isOver = false;
 
@@ -92,7 +95,7 @@ async function followFile(path: string, onLine: (line: string) => void): Promise
         const { bytesRead } = await file.read(buffer, 0, READ_BYTES, position);
         if (bytesRead === 0) break;
         position += bytesRead;
-        const lines = (rest + buffer.toString("utf8", 0, bytesRead)).split("\n");
+        const lines = (rest + decoder.write(buffer.subarray(0, bytesRead))).split("\n");
         rest = lines.pop() ?? "";
         for (const line of lines) onLine(line);
       }

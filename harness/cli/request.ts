@@ -119,7 +119,7 @@ const aboutOutput = new Set([
 export function replayCommand<Table extends OptionTable>(
   command: string,
   table: Table,
-  { texts, origins }: Resolved<Table>,
+  { texts, values, origins }: Resolved<Table>,
   decided: Readonly<Record<string, string | number>> = {},
 ): string {
   const words = ["npx harness", command];
@@ -128,7 +128,7 @@ export function replayCommand<Table extends OptionTable>(
     const kind = origins[key]?.kind ?? "default";
     if (aboutOutput.has(key) || key in decided || kind === "default" || kind === "preset") continue;
     for (const text of redactValues(key, texts[key] ?? [])) {
-      if (option.boolean) words.push(text === "false" ? `--no-${flagName(key)}` : `--${flagName(key)}`);
+      if (option.boolean) words.push(values[key] === false ? `--no-${flagName(key)}` : `--${flagName(key)}`);
       else words.push(`--${flagName(key)}`, shellQuote(text));
     }
   }

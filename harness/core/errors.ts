@@ -62,3 +62,10 @@ export function describeIssues({ issues }: SchemaIssues): string {
 function hasIssues(thrown: unknown): thrown is SchemaIssues {
   return thrown instanceof Error && "issues" in thrown && Array.isArray(thrown.issues);
 }
+
+/** The last message of a process on stderr, in one line: the error, without its stack. */
+export function lastWords(stderr: string): string {
+  const lines = stderr.split("\n").map((line) => line.trim());
+  const said = lines.filter((line) => line !== "" && !/^(at |Node\.js v)/.test(line));
+  return said.findLast((line) => /^(Uncaught )?([A-Z]\w*)?Error\b.*:/.test(line)) ?? said.at(-1) ?? "";
+}

@@ -38,7 +38,7 @@ export function resultOfRun(run: CheckedRun, meta: LockRunMeta, options: Omit<Ju
   const { findings, trials, ...checks } = judgeRun(run, { ...options, styleOf: meta.styleOf });
   const ofTraces = [missingTraces, traceGaps, traceDelays].flatMap((warn) => warn(armRounds, plan));
   const warnings = [...(meta.warnings ?? []), ...ofTraces];
-  const unknown = silences(armRounds);
+  const unknown = [...(meta.unknown ?? []), ...silences(armRounds)];
   return assembleLockResult({ plan, armRounds, findings, trials, meta: { ...meta, unknown, checks, warnings } });
 }
 

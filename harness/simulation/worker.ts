@@ -26,6 +26,9 @@ export interface WorkerWorld {
   addressOf(worker: number): string;
 }
 
+/** A real worker blocks its event loop only when it has got the message for it. Its job has begun by then. */
+const MESSAGE_NS = 1e6;
+
 /** A worker of the simulation: the same code as in a worker's own process, in a process of virtual time. */
 export function startSimulatedWorker(
   { assignment, onTrigger, onBreach }: Pick<WorkerProcessOptions, "assignment" | "onTrigger" | "onBreach">,
@@ -109,8 +112,9 @@ export function startSimulatedWorker(
       throw new Error("a simulation has no processor that threads could share");
     },
     async block(durationMs) {
-      process.stop();
-      time.at(time.nowNs + durationMs * 1e6, () => process.resume(), orchestrator);
+      const startNs = time.nowNs + MESSAGE_NS;
+      time.at(startNs, () => process.stop(), orchestrator);
+      time.at(startNs + durationMs * 1e6, () => process.resume(), orchestrator);
     },
     async finish() {
       void network.ask(process, close);

@@ -57,7 +57,7 @@ export async function recordLockRun(request: LockRequest, io: CommandIo): Promis
     const search =
       ownLocks.length === 0 ? undefined : (await import("./lock-search.ts")).searchOwnLocks(request, run, io);
     const { error, hadServers } = await runAndStoreHistory(request, { run, redis, environment, io, search });
-    const { explored, trials, warnings } = (await search?.end()) ?? { explored: [], trials: [], warnings: [] };
+    const { explored = [], trials = [], warnings = [], doubts = [] } = (await search?.end()) ?? {};
     if (error instanceof HarnessError && !io.signal.aborted && !(hadServers && (await hasBegun(folder.path, error)))) {
       // Nothing was recorded, and the message says why. So the folder is not needed.
       folder.discard();
@@ -69,7 +69,7 @@ export async function recordLockRun(request: LockRequest, io: CommandIo): Promis
     const meta = metaNow(run.interruption());
     run.store(unfinished(played, { interrupted: "It was recorded, and not judged yet.", ...meta }));
     const allWarnings = [...(meta.warnings ?? []), ...warnings];
-    const result = await judge(played, folder, { ...meta, warnings: allWarnings }, explored);
+    const result = await judge(played, folder, { ...meta, warnings: allWarnings, unknown: doubts }, explored);
     return explored.length === 0 ? result : { ...result, explored };
   });
 }

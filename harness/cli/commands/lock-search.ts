@@ -23,10 +23,12 @@ interface Searched {
   explored: ExploredLock[];
   trials: PlannedTrial[];
   warnings: string[];
+  /** Why the run cannot pass, as sentences. */
+  doubts: string[];
 }
 
 /** How long the search may go on after the rounds. It takes longer only on a very busy machine. */
-const SEARCH_GOES_ON_MS = 60_000;
+const SEARCH_GOES_ON_MS = 120_000;
 
 /**
  * Searches the user's own locks in virtual time while the rounds run. Real processes meet only a few faults, but the
@@ -35,7 +37,7 @@ const SEARCH_GOES_ON_MS = 60_000;
 export function searchOwnLocks({ ownLocks, plan }: LockRequest, run: Run<"lock">, io: CommandIo): Search {
   const over = new AbortController();
   const signal = AbortSignal.any([io.signal, over.signal]);
-  const found: Searched = { explored: [], trials: [], warnings: [] };
+  const found: Searched = { explored: [], trials: [], warnings: [], doubts: [] };
   const turns = turnsOf(plan);
   const lastRound = turns.at(-1)?.round.round ?? 0;
   const roundsMs = turns.reduce((sum, turn) => sum + turn.plan.roundMs, 0);
@@ -48,7 +50,10 @@ export function searchOwnLocks({ ownLocks, plan }: LockRequest, run: Run<"lock">
         for (const trial of trials) found.trials.push(numbered(trial, lastRound + found.trials.length + 1));
       } catch (error) {
         if (io.signal.aborted) return;
-        found.warnings.push(`${lock.name} was not tried in virtual time: ${messageOf(error)}`);
+        // A lock that cannot be simulated is judged without the search. But a busy machine must not hide a mistake.
+        (over.signal.aborted ? found.doubts : found.warnings).push(
+          `${lock.name} was not tried in virtual time: ${messageOf(error)}`,
+        );
       }
     }
   })();
@@ -107,7 +112,7 @@ async function exploreShortly(
     schedule: undefined,
     signal,
     supervisor: await run.supervisor(),
-    isBackground: true,
+    isPartOfRun: true,
     onProgress: () => {},
   });
   const mistakes = new Map<string, PlannedTrial>();

@@ -10,7 +10,7 @@ import { commonOptions } from "../../core/config/common-options.ts";
 import { baseFolder, pathOf } from "../../core/config/config-file.ts";
 import { lockOptions } from "../../core/config/lock-options.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
-import { shellQuote } from "../../core/config/option.ts";
+import { flagName, shellQuote } from "../../core/config/option.ts";
 import { isGiven, type Resolved } from "../../core/config/resolve.ts";
 import { UsageError } from "../../core/errors.ts";
 import { formatFaults } from "../../lock/faults/plan-language/parse.ts";
@@ -77,6 +77,8 @@ const planSchema = z.object({
   scenarios: z.array(z.string()),
   /** True: --self-test. Only cells that test the checks run. */
   selfTest: z.boolean().exactOptional(),
+  /** True: every cell is simulated in virtual time. */
+  virtual: z.boolean().optional(),
 });
 
 /** The plan of a matrix, which is stored as plan.json. */
@@ -98,8 +100,6 @@ interface MatrixRequest extends ResolvedRequest {
   /** The command that runs one cell again. */
   replayOf(lock: MatrixLock, scenario: Scenario): string;
   redisBin?: string | undefined;
-  /** True: every cell is simulated in virtual time. */
-  virtual: boolean;
 }
 
 /** Checks the options, and makes the plan. Starts nothing. @throws UsageError or UnavailableError */
@@ -138,6 +138,7 @@ async function makeMatrixRequest(options: MatrixFlags, context: RequestContext):
     locks: locks.map(({ text }) => text),
     scenarios: scenarios.map(({ name }) => name),
     ...(expectations ? { selfTest: true } : {}),
+    virtual: values.virtual || undefined,
   };
   const request = await resolveRequest("matrix", matrixTable, options, context, { seed: plan.seed });
   return {
@@ -154,24 +155,31 @@ async function makeMatrixRequest(options: MatrixFlags, context: RequestContext):
     replay: resumed === undefined ? request.replay : replayOfPlan(plan),
     replayOf: replayOfCell(plan),
     redisBin: pathOf(values.redisBin, origins.redisBin, context),
-    virtual: values.virtual,
   };
 }
 
 /** The command that runs a whole stored plan again. */
-function replayOfPlan({ selfTest, locks, scenarios, repeat, seed }: MatrixPlan): string {
+function replayOfPlan({ selfTest, locks, scenarios, repeat, seed, virtual }: MatrixPlan): string {
   const tested = selfTest
     ? ["--self-test"]
     : [...locks.map((text) => `--lock ${shellQuote(text)}`), ...scenarios.map((name) => `--scenario ${name}`)];
-  return ["npx harness matrix", ...tested, `--repeat ${repeat}`, `--seed ${seed}`].join(" ");
+  return [
+    "npx harness matrix",
+    ...tested,
+    `--repeat ${repeat}`,
+    `--seed ${seed}`,
+    ...(virtual ? ["--virtual"] : []),
+  ].join(" ");
 }
 
 function refuseBesideResume({ origins }: MatrixFlags): void {
-  const beside = (["lock", "scenario", "repeat", "seed", "shard", "selfTest"] as const).find((key) =>
+  const beside = (["lock", "scenario", "repeat", "seed", "shard", "selfTest", "virtual"] as const).find((key) =>
     isGiven(origins[key]),
   );
   if (beside === undefined) return;
-  throw new UsageError(`--resume uses the options of the earlier run. Leave out --${beside}.`, { code: "IMPOSSIBLE" });
+  throw new UsageError(`--resume uses the options of the earlier run. Leave out --${flagName(beside)}.`, {
+    code: "IMPOSSIBLE",
+  });
 }
 
 function refuseBesideSelfTest({ origins }: MatrixFlags): void {
@@ -210,10 +218,10 @@ export function readMatrixPlan(folder: string): MatrixPlan {
 }
 
 /** The command that runs one cell of a matrix again. */
-export function replayOfCell({ repeat, seed }: MatrixPlan): MatrixRequest["replayOf"] {
+export function replayOfCell({ repeat, seed, virtual }: MatrixPlan): MatrixRequest["replayOf"] {
   const again = repeat > 1 ? ` --repeat ${repeat}` : "";
   return (lock, { name }) =>
-    `npx harness matrix --lock ${shellQuote(lock.text)} --scenario ${name}${again} --seed ${seed}`;
+    `npx harness matrix --lock ${shellQuote(lock.text)} --scenario ${name}${again} --seed ${seed}${virtual ? " --virtual" : ""}`;
 }
 
 export function findScenarios(names: readonly string[]): readonly Scenario[] {
@@ -276,7 +284,7 @@ async function runMatrixCommand(request: MatrixRequest, io: CommandIo): Promise<
   const { plan, resumed } = request;
   const opened = resumed === undefined ? {} : { folder: openRunFolder(resumed, basename(resumed)) };
   return await recordAndReport({ kind: "matrix", request, io, ...opened }, async (run) => {
-    const redis = request.virtual ? undefined : await run.findRedis(request);
+    const redis = request.plan.virtual ? undefined : await run.findRedis(request);
     const { folder } = run;
     const ranBeforeMs = resumed === undefined ? 0 : readResult(folder.path).durationMs;
     if (resumed === undefined) folder.writePlan(plan);
@@ -320,7 +328,7 @@ async function runMatrixCommand(request: MatrixRequest, io: CommandIo): Promise<
   });
 }
 
-function metaOf({ plan, config, replay, replayOf, failOn, locks, virtual }: MatrixRequest) {
+function metaOf({ plan, config, replay, replayOf, failOn, locks }: MatrixRequest) {
   const missing = locks.filter((lock) => lock.missing !== undefined);
   return {
     seed: plan.seed,
@@ -329,7 +337,7 @@ function metaOf({ plan, config, replay, replayOf, failOn, locks, virtual }: Matr
     replayOf,
     failOn,
     warnings: [
-      ...(virtual ? [SIMULATED] : []),
+      ...(plan.virtual ? [SIMULATED] : []),
       ...missing.map(({ name, missing: why }) => `${name} did not run: ${why}.`),
       ...(plan.shard ? [`This is part ${plan.shard.index + 1} of ${plan.shard.count} of the matrix.`] : []),
     ],

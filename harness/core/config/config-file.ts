@@ -242,6 +242,7 @@ export type Section<Table extends OptionTable> = {
 /** The contents of `harness.config.ts`: options of every command at the top, those of one command under its name. */
 export interface Config extends Section<typeof commonOptions> {
   readonly seed?: number;
+  readonly app?: Section<typeof appOptions>;
   readonly lock?: Section<typeof lockOptions>;
   readonly matrix?: Section<typeof matrixOptions>;
   readonly explore?: Section<typeof exploreOptions>;

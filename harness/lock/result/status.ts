@@ -67,8 +67,8 @@ function doubtOf({ plan, arms, trials, faults, power, notJudged, unknown }: Stat
   if (!power)
     return "The same jobs did not run without a lock. So it is not known whether these faults can make a job run twice. Leave out `--no-control`.";
   if (!power.enough) return powerReason(power, plan);
-  // A mistake that was found in virtual time counts only if it also happened on real processes.
-  const open = trials.filter(({ verdict, defect }) => verdict === "unknown" && defect === undefined);
+  // This includes a mistake from virtual time that could not be played on real processes.
+  const open = trials.filter(({ verdict }) => verdict === "unknown");
   if (open.length === 0) return undefined;
   return open
     .map(({ arm, scenario, doubt }) => sentence(`The trial ${scenario} of ${arm} has no verdict: ${doubt}`))

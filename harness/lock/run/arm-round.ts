@@ -143,7 +143,7 @@ async function verifyAnswers({ answers }: ArmRoundOptions, journal: Journal): Pr
 }
 
 const longestJobMs = ({ arrivals }: PlannedRound): number =>
-  Math.max(0, ...arrivals.map(({ durationUs }) => durationUs / 1000));
+  arrivals.reduce((longest, { durationUs }) => Math.max(longest, durationUs / 1000), 0);
 
 async function endRound(options: ArmRoundOptions): Promise<void> {
   const { plan, round, journal, workers, witness, trace, finishGraceMs = FINISH_GRACE_MS, signal, onPhase } = options;

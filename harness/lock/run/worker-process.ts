@@ -1,5 +1,5 @@
 import { Channel, childProcessPort, type Port } from "../../core/channel.ts";
-import { messageOf, UsageError } from "../../core/errors.ts";
+import { lastWords, messageOf, UsageError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
 import { untilProcess } from "../../core/process-state.ts";
 import { blankSecrets } from "../../core/secrets.ts";
@@ -11,7 +11,6 @@ import type { Journal } from "../journal.ts";
 import {
   type ArmedTrigger,
   endFromOutside,
-  lastWords,
   type OrchestratorFunctions,
   recordingFailure,
   type TriggerLine,
@@ -119,6 +118,7 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
     asRefusal("loads", ({ message }) => `${path}: the worker that loads it ${message}`),
   );
   loaded.catch(() => {});
+  let starting: Promise<unknown> = loaded;
 
   return {
     pid,
@@ -126,11 +126,14 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
     exited,
     loaded,
     name: `worker:${assignment.worker}`,
-    async connect(limitMs = ANSWER_LIMIT_MS) {
-      await loaded;
-      return await answered(channel.call("connect", limitMs), BUSY_LIMIT_MS).catch(
-        asRefusal("runs createLock of", ({ message }) => `${path}: the worker that runs its createLock ${message}`),
+    connect(limitMs = ANSWER_LIMIT_MS) {
+      const connecting = loaded.then(() =>
+        answered(channel.call("connect", limitMs), BUSY_LIMIT_MS).catch(
+          asRefusal("runs createLock of", ({ message }) => `${path}: the worker that runs its createLock ${message}`),
+        ),
       );
+      starting = connecting;
+      return connecting;
     },
     tryLock: () => answered(channel.call("tryLock"), BUSY_LIMIT_MS),
     // If the call fails, the history shows a worker that takes no jobs.
@@ -146,6 +149,8 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
       channel.notify("block", durationMs);
     },
     async finish() {
+      // A worker that connected after its end would stay connected, and its process may be used for another round.
+      await starting.catch(() => {});
       const stays = await channel.call("finish", recycle !== undefined).then(
         () => true,
         () => false,
@@ -407,6 +412,7 @@ export function createRoundWorkers({ assignments, reassign, startProcess }: Roun
     record(next, "started");
     try {
       await next.connect();
+      if (ending) return;
       // A fault may hold up the queue already. So nobody waits for the answer.
       void next.takeJobs([]);
       record(next, "ready");

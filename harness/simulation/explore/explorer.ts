@@ -21,10 +21,15 @@ export interface Progress {
   elapsedMs: number;
 }
 
+export interface WantedSearch extends Pick<SearchOptions, "seed" | "timeMs" | "schedule"> {
+  /** True: it is a part of `harness lock`. Then it gets all of its processor time, however long this takes, and measures no margins. */
+  isPartOfRun?: boolean | undefined;
+}
+
 export interface Explored {
   tried: Tried;
   defects: Defect[];
-  /** Empty where only one schedule was asked for. */
+  /** Empty where only one schedule was asked for, and in `harness lock`. */
   margins: Margin[];
   /** False: no trial showed a key that is a string, so nobody knows whether the lock renews it. Then no job outlives the lease. */
   isRenewalKnown: boolean;
@@ -49,7 +54,7 @@ export class Explorer {
     this.tell = tell;
   }
 
-  async explore(subject: Subject, wanted: Pick<SearchOptions, "seed" | "timeMs" | "schedule">): Promise<Explored> {
+  async explore(subject: Subject, wanted: WantedSearch): Promise<Explored> {
     const startedMs = this.trueNowMs();
     const before = process.cpuUsage();
     // The processor time counts, not the time on the clock: what a search finds must not depend on how busy the
@@ -60,7 +65,7 @@ export class Explorer {
       if (trueMs - measuredMs < MEASURE_EVERY_MS) return usedMs;
       measuredMs = trueMs;
       const { user, system } = process.cpuUsage(before);
-      usedMs = Math.max((user + system) / 1_000, (trueMs - startedMs) / PATIENCE);
+      usedMs = Math.max((user + system) / 1_000, wanted.isPartOfRun ? 0 : (trueMs - startedMs) / PATIENCE);
       return usedMs;
     };
     const defects: Defect[] = [];
@@ -87,7 +92,7 @@ export class Explorer {
       onDefect: (defect) => defects.push(defect),
       play,
     });
-    if (wanted.schedule) return { tried, defects, margins: [], isRenewalKnown };
+    if (wanted.schedule || wanted.isPartOfRun) return { tried, defects, margins: [], isRenewalKnown };
     const endsMs = elapsedMs() + MARGINS_SHARE * wanted.timeMs;
     const breaks = async (schedule: Schedule) => (await play(schedule))?.broke ?? false;
     const renewal = isRenewalKnown ? lock.capabilities.renewal : "unknown";

@@ -1,12 +1,11 @@
-import { constants, setPriority } from "node:os";
 import { Channel, childProcessPort } from "../../core/channel.ts";
 import { HarnessError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
 import { processorTimeMs } from "../../core/process-state.ts";
 import { type Supervisor, spawnOwned } from "../../core/supervisor/parent.ts";
-import type { Explored, Explorer, ExplorerListener, Progress } from "./explorer.ts";
+import type { Explored, Explorer, ExplorerListener, Progress, WantedSearch } from "./explorer.ts";
 import type { Subject } from "./play.ts";
-import type { Defect, SearchOptions } from "./search.ts";
+import type { Defect } from "./search.ts";
 
 /** A process that computes for so long and says nothing is stuck in the lock's own code, ms. To load the lock takes a while, too. */
 const SILENT_MS = 20_000;
@@ -24,11 +23,9 @@ const FOR_SHORT_RUNS = [
   "--no-allocation-site-pretenuring",
 ];
 
-export interface ExploreOptions extends Pick<SearchOptions, "seed" | "timeMs" | "schedule"> {
+export interface ExploreOptions extends WantedSearch {
   supervisor: Supervisor;
   signal: AbortSignal;
-  /** True: other processes come first where there is little processor time. */
-  isBackground?: boolean;
   onProgress(progress: Progress): void;
 }
 
@@ -38,9 +35,9 @@ export interface ExploreOptions extends Pick<SearchOptions, "seed" | "timeMs" | 
  * @throws HarnessError when the lock's code keeps the process busy for ever
  */
 export async function explore(subject: Subject, options: ExploreOptions): Promise<Explored & { notAgain: string[] }> {
-  const { seed, timeMs, schedule } = options;
+  const { seed, timeMs, schedule, isPartOfRun } = options;
   const { tried, defects, margins, isRenewalKnown } = await inProcess(options, (explorer) =>
-    explorer.call("explore", subject, { seed, timeMs, schedule }),
+    explorer.call("explore", subject, { seed, timeMs, schedule, isPartOfRun }),
   );
   if (defects.length === 0) return { tried, defects, margins, isRenewalKnown, notAgain: [] };
   const again = await inProcess(options, (explorer) =>
@@ -57,7 +54,7 @@ export async function explore(subject: Subject, options: ExploreOptions): Promis
 }
 
 async function inProcess<Value>(
-  { supervisor, signal, isBackground, onProgress }: ExploreOptions,
+  { supervisor, signal, onProgress }: ExploreOptions,
   ask: (explorer: Channel<Explorer, ExplorerListener>) => Promise<Value>,
 ): Promise<Value> {
   const entry = builtFile("harness/simulation/explore/entry.js");
@@ -65,7 +62,6 @@ async function inProcess<Value>(
     stdio: ["ignore", "ignore", "inherit", "ipc"],
     serialization: "advanced",
   });
-  if (isBackground && child.pid !== undefined) setPriority(child.pid, constants.priority.PRIORITY_BELOW_NORMAL);
   const silent = new HarnessError(
     `The lock kept its process busy for ${SILENT_MS / 1_000} s without a pause. Look for a loop that never awaits, or a promise that never resolves.`,
     { code: "LOCK_NEVER_YIELDS", exitCode: 2 },

@@ -116,6 +116,8 @@ export function* withOneFault(schedule: Schedule, holder: Holder, nodes: number)
       yield { ...schedule, faults: [cutOff({ ...majority, worker, forMs: 2 * TTL_MS, when: SOON })] };
   }
   if (nodes > 2) yield { ...schedule, roundMs: SILENCE_MS, faults: [silentServer(nodes)] };
+  // A renewal may take the TTL away. This shows only if the holder dies after it.
+  if (schedule.jobs.some(outlivesLease)) yield { ...schedule, faults: [deathOf(worker, LATE_MS)] };
   const sent = new Map<string, number>();
   for (const name of commands) {
     const nth = (sent.get(name) ?? 0) + 1;
@@ -153,6 +155,11 @@ function cutOff({
     told: `${when.told}, worker ${worker} did not reach ${which} for ${secondsOfMs(forMs)}.`,
   };
 }
+
+const deathOf = (worker: number, atMs: number): ScheduledFault => ({
+  plan: `worker-kill(at=${atMs}ms, target=worker:${worker})`,
+  told: `After ${secondsOfMs(atMs)}, worker ${worker} died.`,
+});
 
 /** One late reply does not delay a lock that needs only a majority of its servers. */
 const slowReplies = ({ worker, forMs, when }: Pick<FaultDraw, "worker" | "forMs" | "when">): ScheduledFault => ({
@@ -298,11 +305,7 @@ export interface Moment {
  */
 export function provoke(schedule: Schedule, { atMs, holders, sent }: Moment, random: RandomStream): Schedule[] {
   const { jobs, faults } = schedule;
-  const worker = random.whole(1, schedule.workers);
-  const death = {
-    plan: `worker-kill(at=${atMs + 1}ms, target=worker:${worker})`,
-    told: `After ${secondsOfMs(atMs + 1)}, worker ${worker} died.`,
-  };
+  const death = deathOf(random.whole(1, schedule.workers), atMs + 1);
   const withRivals = (holdMs: number, ...more: ScheduledFault[]): Schedule => ({
     ...schedule,
     workers: random.pick([schedule.workers, MAX_WORKERS]),

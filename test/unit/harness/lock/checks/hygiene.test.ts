@@ -22,7 +22,10 @@ test("unhandled errors, unplanned exits, and what stays open", () => {
     message: "close() of the lock of worker 1 had not come back after 5 s.",
   });
   const [finding] = found([
-    worker(5, "crashed", { worker: 1, detail: { code: 1, stderr: "first\nError: last words\n" } }),
+    worker(5, "crashed", {
+      worker: 1,
+      detail: { code: 1, stderr: "first\nError: last words\n    at lock.js:1\n\nNode.js v20.20.2" },
+    }),
   ]);
   expect(finding).toMatchObject({ class: "unplanned exit" });
   expect(finding?.message).toBe("worker 1 ended with code 1, unplanned: Error: last words.");

@@ -1,0 +1,49 @@
+import { setImmediate } from "node:timers/promises";
+import { expect, test } from "vitest";
+import type { Supervisor } from "../../../../../harness/core/supervisor/parent.ts";
+import type { WorkerAssignment, WorkerExit } from "../../../../../harness/lock/messages.ts";
+import {
+  type ConnectedProcess,
+  createRoundWorkers,
+  startWorkerProcess,
+} from "../../../../../harness/lock/run/worker-process.ts";
+
+/** A process that notes the calls that it gets. It answers `load` only when the test says so. */
+function slowProcess() {
+  const calls: string[] = [];
+  const control = { calls, endLoading: () => {}, exit: (_: WorkerExit) => {} };
+  const loading = new Promise<void>((resolve) => {
+    control.endLoading = resolve;
+  });
+  const exited = new Promise<WorkerExit>((resolve) => {
+    control.exit = resolve;
+  });
+  const call = async (name: string) => {
+    calls.push(name);
+    if (name === "load") await loading;
+  };
+  return { ...control, process: { exited, channel: { call }, signal() {} } as unknown as ConnectedProcess };
+}
+
+test("a worker that is still starting when its round ends does no work in a later round", async () => {
+  const [first, replacement] = [slowProcess(), slowProcess()];
+  const workers = createRoundWorkers({
+    assignments: [{ worker: 1, incarnation: 1, arm: { lock: { path: "lock.js" } } } as WorkerAssignment],
+    reassign: (assignment) => ({ ...assignment, incarnation: 2 }),
+    startProcess(options) {
+      const { process, calls } = options.assignment.incarnation === 1 ? first : replacement;
+      const recycle = () => calls.push("back in the pool");
+      return startWorkerProcess({ ...options, supervisor: {} as Supervisor, reused: process, recycle });
+    },
+  });
+  first.endLoading();
+  await workers.load();
+  first.exit({ code: 1, signal: undefined, stderr: "" });
+  await setImmediate();
+  const finished = workers.finish(60_000);
+  await setImmediate();
+  replacement.endLoading();
+  await finished;
+  await setImmediate();
+  expect(replacement.calls).toEqual(["load", "connect", "finish", "back in the pool"]);
+});
