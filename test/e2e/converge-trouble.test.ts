@@ -2,7 +2,8 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "no
 import { tmpdir } from "node:os";
 import { join, relative, resolve } from "node:path";
 import { execa } from "execa";
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { afterEach, beforeEach, describe, expect, onTestFinished, test } from "vitest";
+import { isAlive, parseProcStat, signalProcess } from "../../harness/core/supervisor/process-identity.ts";
 import type { ConvergeFailure } from "../../harness/results/converge-schema.ts";
 
 const bin = resolve("dist/harness/cli/bin.js");
@@ -190,6 +191,36 @@ test("an exhaustive search that is far from its end stops at the first Ctrl-C, w
   expect(statusReason).toContain("the others are not covered");
   expect(crdts[0].exhaustive).toMatchObject({ exhausted: false });
   expect(crdts[0].schedules).toBeGreaterThan(0);
+});
+
+test.runIf(process.platform === "linux").each([
+  { end: "passes", last: "", expected: { exitCode: 0 } },
+  { end: "is killed", last: 'process.kill(process.pid, "SIGKILL");', expected: { signal: "SIGKILL" } },
+])("processes that an adapter starts end with a run that $end", async ({ last, expected }) => {
+  writeFileSync(
+    join(folder, "starter.mjs"),
+    `import { spawn } from "node:child_process";
+import { appendFileSync, readFileSync } from "node:fs";
+import * as counter from ${JSON.stringify(fixture("bad-counter.mjs"))};
+export function createAdapter() {
+  for (const options of [{}, { detached: true, env: {} }]) {
+    const { pid } = spawn("/bin/sleep", ["600"], { stdio: "ignore", ...options });
+    appendFileSync("children", readFileSync("/proc/" + pid + "/stat"));
+  }
+  ${last}
+  return counter.createAdapter({});
+}`,
+  );
+  const ended = await harness("converge", "--crdt", "./starter.mjs", "--schedules", "1", "--threads", "1");
+  const stats = readFileSync(join(folder, "children"), "utf8").trim().split("\n");
+  const children = stats.map((stat) => ({ pid: Number.parseInt(stat, 10), startTime: parseProcStat(stat)!.startTime }));
+  onTestFinished(() => {
+    for (const child of children) signalProcess(child, "SIGKILL");
+  });
+  expect(ended).toMatchObject(expected);
+  expect(children).toHaveLength(2);
+  // The supervisor has ended by now: it had the same stderr as the command.
+  expect(children.filter((child) => isAlive(child))).toEqual([]);
 });
 
 test("a run that fails in the middle leaves no thread behind: its process ends", async () => {

@@ -2,7 +2,7 @@ import { mkdirSync } from "node:fs";
 import { dirname, join, relative, sep } from "node:path";
 import { type AnsweredShard, runOnAgents } from "../../converge/agents/campaign.ts";
 import { mergeRuns } from "../../converge/merge-shards.ts";
-import type { ConvergeOptions, ConvergeProgress } from "../../converge/options.ts";
+import type { ConvergeProgress } from "../../converge/options.ts";
 import { ORACLES } from "../../converge/oracles/registry.ts";
 import {
   ELSEWHERE,
@@ -16,6 +16,7 @@ import { findingsOf } from "../../converge/verdict.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import { builtFile } from "../../core/folders.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
+import { startMarking } from "../../core/supervisor/process-identity.ts";
 import type { Status } from "../../results/common-schema.ts";
 import type { CrdtRef } from "../../results/converge-plan.ts";
 import type { ConvergeCrdt, ConvergeResult } from "../../results/converge-schema.ts";
@@ -30,23 +31,25 @@ import type { ConvergeRequest } from "./converge.ts";
 
 /** Runs schedules, stores the result, and makes the reports. Returns the exit code. */
 export async function runConvergeCommand(request: ConvergeRequest, io: CommandIo): Promise<number> {
-  // In a worker thread, so that Ctrl-C works even if a step never returns.
-  return await reportRun(await recordConvergeRun(request, io, { unguarded: "worker" }), request, io);
+  return await reportRun(await recordConvergeRun(request, io, { ownsProcess: true }), request, io);
 }
 
-/** The run without its reports. */
+/**
+ * The run without its reports.
+ * @param ownsProcess false: the run is part of a user's program, whose other child processes must not be ended
+ */
 export async function recordConvergeRun(
   request: ConvergeRequest,
   io: CommandIo,
-  place: Pick<ConvergeOptions, "unguarded"> = {},
+  { ownsProcess = false } = {},
 ): Promise<RecordedRun<ConvergeResult>> {
   return await recordRun({ kind: "converge", request, io }, async (run) => {
-    const { schema: _, kind: _kind, ...options } = request.plan;
+    const stopMarking = ownsProcess ? await superviseAdapters(run, request.plan.crdts) : undefined;
     const startedMs = performance.now();
     let begun = false;
     const found = await runConverge({
-      ...options,
-      ...place,
+      ...request.plan,
+      unguarded: ownsProcess ? "worker" : "caller",
       signal: io.signal,
       onProgress(progress) {
         // If a data type cannot run, it is refused before the first schedule. So the folder of the run is made only now.
@@ -54,10 +57,19 @@ export async function recordConvergeRun(
         begun = true;
         io.progress.update(progressOf(progress, performance.now() - startedMs));
       },
-    });
+    }).finally(stopMarking);
     if (!begun) run.folder.writePlan(request.plan);
     return convergeResult(request, found, run, io);
   });
+}
+
+/**
+ * A user's adapter can start processes. They get the mark of the run until the returned function is called, so the supervisor ends them with
+ * the run. Built-in adapters start no processes, and need no supervisor.
+ */
+async function superviseAdapters(run: Run<"converge">, refs: readonly CrdtRef[]): Promise<() => void> {
+  if (refs.every((ref) => ownModule(ref) === undefined)) return () => {};
+  return startMarking((await run.supervisor()).runId);
 }
 
 export function beginConverge({ plan }: ConvergeRequest, run: Run<"converge">): void {

@@ -236,7 +236,8 @@ function ranLast(heartbeat: Int32Array): RanLast {
 
 /** A thread that waits for a process in a system call ends only with that process. */
 function endChild(heartbeat: Int32Array): void {
-  const pid = heartbeat[HEARTBEAT.childPid]!;
+  // The id is used only once: after the kill, the system can give it to another process.
+  const pid = Atomics.exchange(heartbeat, HEARTBEAT.childPid, 0);
   if (pid <= 0) return;
   try {
     process.kill(pid, "SIGKILL");

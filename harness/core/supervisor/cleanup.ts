@@ -78,11 +78,14 @@ function livingProcesses(register: Register, system: CleanupSystem): ProcessIden
 
 const COMMAND_TIMEOUT_MS = 15_000;
 
-/** These functions for the real system and the processes of one run. */
-export function realSystem(runId: string): CleanupSystem {
+/**
+ * These functions for the real system and the processes of one run.
+ * @param parentPid the process that runs the experiment. It can have the mark too, but its group is the user's and must get no signal
+ */
+export function realSystem(runId: string, parentPid?: number): CleanupSystem {
   return {
     isAlive: (identity) => isAlive(identity),
-    markedProcesses: () => markedProcesses(runId),
+    markedProcesses: () => markedProcesses(runId).filter(({ pid }) => pid !== parentPid),
     signal: signalProcess,
     async run([file = "", ...args]) {
       await promisify(execFile)(file, args, { timeout: COMMAND_TIMEOUT_MS, killSignal: "SIGKILL" });

@@ -10,6 +10,7 @@ for (const signal of IGNORED_SIGNALS) process.on(signal, () => {});
 // The process that runs the experiment may be gone, and with it the terminal. Writing to them must not throw.
 process.stdout.on("error", () => {});
 process.stderr.on("error", () => {});
+const system = realSystem(process.argv[2] ?? "", process.ppid);
 tell({ type: "ready" });
 
 const register = emptyRegister();
@@ -20,7 +21,7 @@ for await (const line of createInterface({ input: process.stdin })) {
   if (order?.type === "close") orderly = true;
   else if (order) updateRegister(register, order);
 }
-const report = await cleanUp(register, realSystem(process.argv[2] ?? ""), orderly ? 1 : 4);
+const report = await cleanUp(register, system, orderly ? 1 : 4);
 if (orderly) tell({ type: "cleaned", report });
 else for (const failure of report.failed) process.stderr.write(`holdfast: ${failure}\n`);
 

@@ -97,16 +97,22 @@ const lockLimitOf = (runId: string): string =>
  * or a program with an empty environment has it too. Linux no longer enforces this limit. Without `prlimit`, nothing is marked.
  */
 export function marked<Result>(runId: string, start: () => Result): Result {
-  if (process.platform !== "linux") return start();
+  const stopMarking = startMarking(runId);
+  try {
+    return start();
+  } finally {
+    stopMarking();
+  }
+}
+
+/** Like `marked`, for the processes that any thread of this process starts, until the returned function is called. */
+export function startMarking(runId: string): () => void {
+  if (process.platform !== "linux") return () => {};
   const limit = (value: string) =>
     spawnSync("prlimit", ["--pid", String(process.pid), `--locks=${value}:`], { stdio: "ignore" });
   const usual = fileLocksOf(process.pid);
   limit(lockLimitOf(runId));
-  try {
-    return start();
-  } finally {
-    limit(usual);
-  }
+  return () => void limit(usual);
 }
 
 /*
