@@ -4,14 +4,14 @@ import type { CrdtRef } from "../results/converge-plan.ts";
 import type { ConvergeCrdt, ConvergeFailure } from "../results/converge-schema.ts";
 import type { ConvergeOptions, DecidedPlan } from "./options.ts";
 import { NOT_REPEATABLE } from "./oracles/registry.ts";
-import { crdtOf, formatReplayFile } from "./replay-file.ts";
+import { crdtOf, type ReplayContent } from "./replay-file.ts";
 import type { StartThread } from "./threads/replica-thread.ts";
 import type { ReportedFailure } from "./threads/report-failures.ts";
 
 /** What is found of one CRDT. */
 export interface CrdtRun {
   crdt: ConvergeCrdt;
-  files: Record<string, string>;
+  files: Record<string, ReplayContent>;
   warnings: string[];
   interrupted: boolean;
 }
@@ -37,7 +37,7 @@ export function describeFailures(
 ): Pick<ConvergeCrdt, "failed" | "failures"> & Pick<CrdtRun, "files"> {
   const notRepeated = reported.find(({ counterexample }) => counterexample.oracle === NOT_REPEATABLE);
   if (notRepeated) return describeUnrepeatable(ref, plan, reported, notRepeated, counts);
-  const files: Record<string, string> = {};
+  const files: Record<string, ReplayContent> = {};
   const failures = reported.map(({ index, counterexample }) => {
     const { recording, ...rest } = counterexample;
     const { seed } = plan;
@@ -46,7 +46,7 @@ export function describeFailures(
     const replay = plan.mode === "exhaustive" ? `npx harness replay ${file}` : replayCommand(ref, plan, index);
     // This schedule could not run again, so the report has only its number.
     if (recording === undefined) return { ...ran, replay } satisfies ConvergeFailure;
-    files[file] = formatReplayFile({
+    files[file] = {
       crdt: crdtOf(ref),
       seed,
       index,
@@ -54,7 +54,7 @@ export function describeFailures(
       expected: rest.expected,
       actual: rest.actual,
       ...recording,
-    });
+    };
     return { ...ran, replay, file } satisfies ConvergeFailure;
   });
   return { failed: { ...counts }, failures, files };
@@ -101,7 +101,7 @@ export function cutShortWarnings({ name }: CrdtRef, failures: readonly ConvergeF
  * @param index the schedule that it runs. Undefined: all
  */
 function replayCommand(ref: CrdtRef, plan: DecidedPlan, index: number | undefined): string {
-  const { seed, regions, ops, allOracles } = plan;
+  const { seed, regions, ops, oracles } = plan;
   const words = ["npx harness converge", `--crdt ${shellQuote(ref.argument ?? ref.name)}`];
   if (ref.options !== undefined && Object.keys(ref.options).length > 0) {
     words.push(`--crdt-args ${shellQuote(JSON.stringify(ref.options))}`);
@@ -110,7 +110,7 @@ function replayCommand(ref: CrdtRef, plan: DecidedPlan, index: number | undefine
   words.push(`--seed ${seed}`);
   if (index !== undefined) words.push(`--index ${index}`);
   if (ops !== convergeDefaults.ops) words.push(`--ops ${ops}`);
-  if (allOracles) words.push("--oracles all");
+  if (oracles === "all") words.push("--oracles all");
   return words.join(" ");
 }
 

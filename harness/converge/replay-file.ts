@@ -28,6 +28,16 @@ const replaySchema = z.object({
 
 /** A counterexample as a file: everything that it takes to run it again. */
 export type ReplayFile = z.infer<typeof replaySchema>;
+export type ReplayContent = Omit<ReplayFile, "schema">;
+
+/** A counterexample that this process found stays an object until it is written. A text comes from a stored file or from an agent. */
+export type CounterexampleFile = ReplayContent | string;
+
+export const textOf = (file: CounterexampleFile): string => (typeof file === "string" ? file : formatReplayFile(file));
+
+/** @param where the path of the file, for messages */
+export const contentOf = (file: CounterexampleFile, where: string): ReplayContent =>
+  typeof file === "string" ? parseReplayFile(file, where) : file;
 
 /**
  * Reads the text of a replay file.
@@ -93,7 +103,7 @@ function impossibleIndex({ steps }: ReplayFile): string | undefined {
 }
 
 /** The text of a replay file. The same counterexample always gives the same bytes. */
-export function formatReplayFile(replay: Omit<ReplayFile, "schema">): string {
+export function formatReplayFile(replay: ReplayContent): string {
   const { crdt, steps, cells, ...rest } = replay;
   // One step a line, so that two counterexamples can be compared by eye.
   const lines = (items: readonly unknown[]) =>
@@ -106,8 +116,7 @@ export function formatReplayFile(replay: Omit<ReplayFile, "schema">): string {
  * The same file for another place: the way to a module of the user's own begins there.
  * @param path where the file will lie, absolute
  */
-export function placeReplayFile(text: string, path: string, module: string): string {
-  const { schema: _, ...replay } = parseReplayFile(text, path);
+export function placeReplayFile(replay: ReplayContent, path: string, module: string): string {
   const way = relative(dirname(path), module).replaceAll(sep, "/");
   return formatReplayFile({ ...replay, crdt: { ...replay.crdt, module: way } });
 }
@@ -119,11 +128,11 @@ export function crdtOf({ name, argument, options }: CrdtRef): ReplayFile["crdt"]
 
 export interface EmittedTest {
   /** What was found, shrunk. */
-  counterexample: Omit<ReplayFile, "schema">;
+  counterexample: ReplayContent;
   /** The steps, in words. */
   steps: readonly string[];
   /** How the test names a user's own module, from where the test lies: `../my-crdt.ts`. Absent for what is built in. */
-  module?: string;
+  module?: string | undefined;
 }
 
 const IMPORT_REPLAY = 'import { replay } from "holdfast";';
@@ -181,7 +190,7 @@ function testOf({ counterexample, steps, module }: EmittedTest): string[] {
 
 const MODULE_PLACE = "the module under test";
 
-function literalOf(counterexample: EmittedTest["counterexample"], module: string | undefined): string {
+function literalOf(counterexample: ReplayContent, module: string | undefined): string {
   if (module === undefined) return formatReplayFile(counterexample).trimEnd();
   const crdt = { ...counterexample.crdt, argument: MODULE_PLACE };
   const place = `fileURLToPath(new URL(${JSON.stringify(module)}, import.meta.url))`;

@@ -7,7 +7,7 @@ import { installVersions } from "./adapter/load-adapter.ts";
 import { type CrdtRun, cutShortWarnings, describeFailures, type RunContext } from "./crdt-run.ts";
 import { share } from "./merge-shards.ts";
 import { type ConvergeOptions, type DecidedPlan, decidePlan } from "./options.ts";
-import type { ReplayFile } from "./replay-file.ts";
+import type { CounterexampleFile, ReplayContent } from "./replay-file.ts";
 import { runExhaustive } from "./run-exhaustive.ts";
 import type { Counterexample } from "./search/counterexample.ts";
 import { Campaign, type CampaignReport } from "./threads/campaign.ts";
@@ -34,7 +34,7 @@ export interface ConvergeRun {
   warnings: string[];
   durationMs: number;
   /** Name -> text of every failure's `file`. */
-  files: Record<string, string>;
+  files: Record<string, CounterexampleFile>;
 }
 
 /**
@@ -43,8 +43,8 @@ export interface ConvergeRun {
  * @throws UnavailableError when a package that an adapter needs is not installed
  */
 export async function runConverge(options: ConvergeOptions): Promise<ConvergeRun> {
-  const { signal, onProgress, unguarded = "caller" } = options;
-  const plan = decidePlan(options);
+  const { signal, onProgress, unguarded = "caller", ...asked } = options;
+  const plan = decidePlan(asked);
   await installVersions(plan.crdts);
   const startedMs = performance.now();
   const context: RunContext = { plan, startThread: startThreadFor(plan, unguarded), signal, onProgress };
@@ -280,7 +280,7 @@ export interface RunReplayOptions {
  */
 export async function runReplay(
   ref: CrdtRef,
-  counterexample: Omit<ReplayFile, "schema">,
+  counterexample: ReplayContent,
   { threads = 1, stepDeadlineMs = convergeDefaults.stepDeadlineMs }: RunReplayOptions = {},
 ): Promise<Counterexample> {
   await installVersions([ref]);

@@ -24,10 +24,11 @@ const LONGEST_S = 7 * 24 * 3_600;
 /** Runs one CRDT through every schedule up to a depth, or as far as its time goes. */
 export async function runExhaustive(ref: CrdtRef, number: number, context: RunContext): Promise<CrdtRun> {
   const { plan, startThread, signal } = context;
-  const { timeMs, allOracles } = plan;
+  const { timeMs } = plan;
+  const { depth, symmetry = true, alphabet = "standard" } = plan.exhaustive!;
   const regions = plan.regions!;
   const threads = Math.max(1, plan.threads);
-  const search: ExhaustiveOptions = { ...plan.exhaustive, regions, allOracles };
+  const search: ExhaustiveOptions = { depth, symmetry, alphabet, regions, allOracles: plan.oracles === "all" };
   let facts: AdapterFacts | undefined;
   const open = async (thread: ReplicaThread) => {
     facts = await thread.call("open", ref, plan);

@@ -33,7 +33,10 @@ export const convergePlanSchema = z.object({
   /** Time for each CRDT. */
   timeMs: z.number().positive().optional(),
   /** The part of the schedules that this machine runs. Default: all of them. */
-  shard: z.object({ index: whole, count: z.int().positive() }).optional(),
+  shard: z
+    .object({ index: whole, count: z.int().positive() })
+    .refine(({ index, count }) => index < count, "index must be less than count")
+    .optional(),
   /** `all`: every oracle runs after every step. Default: `tiers`. */
   oracles: z.enum(["tiers", "all"]).optional(),
   /** Run only the schedule with this number. The command that runs a failure again uses this. */

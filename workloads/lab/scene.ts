@@ -217,7 +217,7 @@ function step<State>(
   why: string | undefined,
   act: (stage: Stage<State>) => Stage<State>,
 ): SceneStep<State> {
-  return why === undefined ? { say, act } : { say, why, act };
+  return { say, why, act };
 }
 
 function changed<State>(region: RegionStage<State>, outcome: State | readonly [State, Answer]): RegionStage<State> {

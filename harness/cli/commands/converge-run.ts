@@ -5,11 +5,12 @@ import { mergeRuns } from "../../converge/merge-shards.ts";
 import type { ConvergeProgress } from "../../converge/options.ts";
 import { ORACLES } from "../../converge/oracles/registry.ts";
 import {
+  contentOf,
   ELSEWHERE,
   type EmittedTest,
   emitTests,
-  parseReplayFile,
   placeReplayFile,
+  textOf,
 } from "../../converge/replay-file.ts";
 import { type ConvergeRun, runConverge } from "../../converge/run-converge.ts";
 import { findingsOf } from "../../converge/verdict.ts";
@@ -99,18 +100,18 @@ export function convergeResult(
     mode,
     threads,
     oracles: ORACLES.map(({ name }) => name),
-    crdts: found.crdts.map((crdt) => withPlaces(crdt, run.folder, io)),
+    crdts: found.crdts.map((crdt) => withReplayPaths(crdt, run.folder, io)),
     warnings,
   };
   run.storing(() => {
     writeCounterexamples(run.folder, found, plan.crdts);
-    if (emitTest !== undefined) io.stderr(toldTests(emitTest, writeTests(emitTest, found, plan.crdts), status));
+    if (emitTest !== undefined) io.stderr(testFileMessage(emitTest, writeTests(emitTest, found, plan.crdts), status));
   });
   return result;
 }
 
 /** Adds the path of the counterexample to the commands that run it again. The path is relative to the folder in which the command was called. */
-function withPlaces(crdt: ConvergeCrdt, folder: RunFolder, { cwd }: CommandIo): ConvergeCrdt {
+function withReplayPaths(crdt: ConvergeCrdt, folder: RunFolder, { cwd }: CommandIo): ConvergeCrdt {
   const failures = crdt.failures.map((failure) => {
     if (failure.file === undefined || failure.replay !== `npx harness replay ${failure.file}`) return failure;
     const way = relative(cwd, join(folder.path, failure.file));
@@ -120,12 +121,15 @@ function withPlaces(crdt: ConvergeCrdt, folder: RunFolder, { cwd }: CommandIo): 
 }
 
 function writeCounterexamples(folder: RunFolder, { files, crdts }: ConvergeRun, refs: readonly CrdtRef[]): void {
-  for (const [name, text] of Object.entries(files)) {
+  for (const [name, counterexample] of Object.entries(files)) {
     const path = join(folder.path, name);
     writing(name, () => makeFolders(dirname(path)));
     const crdt = crdts.find(({ failures }) => failures.some(({ file }) => file === name));
     const module = ownModule(refs.find((ref) => ref.name === crdt?.name));
-    folder.writeFile(name, module === undefined ? text : placeReplayFile(text, path, module));
+    folder.writeFile(
+      name,
+      module === undefined ? textOf(counterexample) : placeReplayFile(contentOf(counterexample, path), path, module),
+    );
   }
 }
 
@@ -162,8 +166,8 @@ function writeTests(path: string, { crdts, files }: ConvergeRun, refs: readonly 
     );
     return failures.flatMap(({ oracle, file, steps }, at): EmittedTest[] => {
       if (file === undefined || failures.findIndex((failure) => failure.oracle === oracle) !== at) return [];
-      const { schema: _, ...counterexample } = parseReplayFile(files[file]!, file);
-      return [{ counterexample, steps: steps.map(({ text }) => text), ...(module === undefined ? {} : { module }) }];
+      const counterexample = contentOf(files[file]!, file);
+      return [{ counterexample, steps: steps.map(({ text }) => text), module }];
     });
   });
   if (tests.length === 0) return 0;
@@ -192,7 +196,7 @@ function moduleFrom(path: string, ref: CrdtRef | undefined): string | undefined 
 }
 
 /** The message about the test file. */
-function toldTests(path: string, count: number, status: Status): string {
+function testFileMessage(path: string, count: number, status: Status): string {
   if (count === 0) {
     const why = status === "failed" ? "No failure can be repeated" : "Nothing failed";
     return `${why}, so ${path} was not written.\n`;

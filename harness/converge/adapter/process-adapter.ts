@@ -109,16 +109,16 @@ function withJsonValues(field: unknown): unknown {
 const messageStamp = (message: unknown) => (message as { stamp?: { l: number; c: number } }).stamp;
 
 /** What is looked at after every change, and therefore asked for together with it. */
-const LOOKED_AT = ["value", "state", "version", "stamp", "tombstones"] as const;
-type LookedAt = (typeof LOOKED_AT)[number];
+const PREFETCHED = ["value", "state", "version", "stamp", "tombstones"] as const;
+type Prefetched = (typeof PREFETCHED)[number];
 
 /** One replica of another process, from this side. */
 export class ProcessReplica implements Replica {
   private readonly line: Line;
   private readonly number: number;
   private readonly context: ReplicaContext;
-  private readonly looks: readonly LookedAt[];
-  private readonly seen = new Map<LookedAt, unknown>();
+  private readonly looks: readonly Prefetched[];
+  private readonly seen = new Map<Prefetched, unknown>();
   readonly state?: () => unknown;
   readonly version?: () => unknown;
   readonly stamp?: () => Stamp | undefined;
@@ -130,7 +130,7 @@ export class ProcessReplica implements Replica {
     this.line = line;
     this.number = number;
     this.context = context;
-    this.looks = LOOKED_AT.filter((look) => look === "value" || can.has(look));
+    this.looks = PREFETCHED.filter((look) => look === "value" || can.has(look));
     if (can.has("state")) this.state = () => this.seen.get("state");
     if (can.has("version")) this.version = () => this.seen.get("version");
     if (can.has("stamp")) this.stamp = () => (this.seen.get("stamp") as Stamp | null) ?? undefined;

@@ -3,6 +3,7 @@ import { z } from "zod";
 import { messageOf } from "../../core/errors.ts";
 import type { CrdtRef } from "../../results/converge-plan.ts";
 import type { ConvergeOptions, ConvergeProgress } from "../options.ts";
+import { textOf } from "../replay-file.ts";
 import type { ConvergeRun } from "../run-converge.ts";
 import {
   AGENTS_PREFIX,
@@ -136,12 +137,13 @@ async function runShard(
   const run = await options.run(optionsOf(order, job, AbortSignal.any([signal, lost]), options));
   if (lost.aborted) throw new Error(`agent ${name} was silent for too long: ${shard} is another's`);
   if (signal.aborted) throw await putBack();
+  const files = Object.fromEntries(Object.entries(run.files).map(([path, file]) => [path, textOf(file)]));
   const [cpu] = cpus();
   return {
     schema: "harness.shard-answer/1",
     agent: { name, cpu: cpu?.model.trim() || "unknown", cores: availableParallelism() },
     startedAt,
-    run,
+    run: { ...run, files },
   };
 }
 
@@ -164,21 +166,21 @@ function optionsOf(
     shard,
     threads,
     signal,
-    ...(regions === undefined ? {} : { regions }),
-    ...(ops === undefined ? {} : { ops }),
-    ...(schedules === undefined ? {} : { schedules }),
-    ...(timeMs === undefined ? {} : { timeMs }),
-    ...(oracles === undefined ? {} : { oracles }),
-    onProgress: progressTeller(job, name),
+    regions,
+    ops,
+    schedules,
+    timeMs,
+    oracles,
+    onProgress: progressReporter(job, name),
   };
 }
 
-function progressTeller(job: BullmqJob, agent: string) {
-  let toldMs = Number.NEGATIVE_INFINITY;
+function progressReporter(job: BullmqJob, agent: string) {
+  let reportedMs = Number.NEGATIVE_INFINITY;
   return ({ schedules, schedulesPerSecond, failed }: ConvergeProgress): void => {
     const nowMs = performance.now();
-    if (nowMs - toldMs < PROGRESS_EVERY_MS) return;
-    toldMs = nowMs;
+    if (nowMs - reportedMs < PROGRESS_EVERY_MS) return;
+    reportedMs = nowMs;
     // Only for the eye: one that is lost is followed by another.
     job.updateProgress({ agent, schedules, schedulesPerSecond, failed }).catch(() => {});
   };

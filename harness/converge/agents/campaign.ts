@@ -47,7 +47,7 @@ export interface AgentsProgress {
 
 /** Events may be missed while a connection is down: what is open is looked at again. */
 const LOOK_EVERY_MS = 2_000;
-const TELL_IDLE_EVERY_MS = 15_000;
+const WARN_IDLE_EVERY_MS = 15_000;
 /** An agent that lacks a module may be followed by one that has it. */
 const ATTEMPTS = 3;
 const KEPT_S = 24 * 3600;
@@ -97,7 +97,7 @@ class Collector {
   private readonly running = new Map<string, z.infer<typeof shardProgressSchema>>();
   private resolve: (answers: AnsweredShard[]) => void = () => {};
   private reject: (error: Error) => void = () => {};
-  private toldIdleMs = performance.now() - TELL_IDLE_EVERY_MS + 5_000;
+  private warnedIdleMs = performance.now() - WARN_IDLE_EVERY_MS + 5_000;
 
   constructor(queue: BullmqQueue, options: AgentCampaignOptions) {
     this.queue = queue;
@@ -142,7 +142,7 @@ class Collector {
 
   lookAtAll(): void {
     for (const id of this.open) this.look(id);
-    void this.tellWhenIdle();
+    void this.warnWhenIdle();
   }
 
   look(id: string): void {
@@ -189,7 +189,7 @@ class Collector {
     const answered = { shard, run, answer, attempts: job.attemptsStarted };
     this.answered.set(index, answered);
     this.options.onAnswer(answered);
-    this.tellProgress();
+    this.reportProgress();
     if (this.open.size === 0) this.stop();
   }
 
@@ -205,10 +205,10 @@ class Collector {
   private note(id: string, { progress }: BullmqJob): void {
     const parsed = shardProgressSchema.safeParse(progress);
     if (parsed.success) this.running.set(id, parsed.data);
-    this.tellProgress();
+    this.reportProgress();
   }
 
-  private tellProgress(): void {
+  private reportProgress(): void {
     const done = [...this.answered.values()].flatMap(({ run }) => run.crdts);
     const now = [...this.running.values()];
     this.options.onProgress({
@@ -221,10 +221,10 @@ class Collector {
     });
   }
 
-  private async tellWhenIdle(): Promise<void> {
+  private async warnWhenIdle(): Promise<void> {
     const nowMs = performance.now();
-    if (nowMs - this.toldIdleMs < TELL_IDLE_EVERY_MS || this.running.size > 0) return;
-    this.toldIdleMs = nowMs;
+    if (nowMs - this.warnedIdleMs < WARN_IDLE_EVERY_MS || this.running.size > 0) return;
+    this.warnedIdleMs = nowMs;
     const workers = await this.queue.getWorkersCount().catch(() => undefined);
     if (workers === 0) {
       this.options.tell(

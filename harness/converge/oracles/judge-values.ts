@@ -6,7 +6,7 @@ import { type Region, refusePromise } from "../world/region.ts";
 import type { World } from "../world/world.ts";
 import { judgeList, liveOperations } from "./judge-lists.ts";
 import { mismatch } from "./value-oracles.ts";
-import { asItems, asPairs, NOTHING, pathUp, readGroup, readView, strangeKey } from "./views.ts";
+import { asItems, asPairs, NOTHING, pathUp, readGroup, readView, unexpectedKey } from "./views.ts";
 
 /**
  * Looks at what a touched replica shows and compares it with what follows from the operations that it knows. Returns
@@ -225,7 +225,7 @@ function isAllOf(shown: unknown, values: readonly unknown[]): boolean {
 }
 
 function judgeMapKeys(world: World, region: number, { name, groups }: FieldGroups, shown: unknown): boolean {
-  const strange = strangeKey(shown, groups);
+  const strange = unexpectedKey(shown, groups);
   if (strange === undefined) return true;
   world.fail("RESURRECTED", region, `${name} shows no key but those written`, `the key ${show(strange)}`, name);
   return false;
@@ -252,7 +252,7 @@ function judgeSet(world: World, region: number, group: Group, shown: unknown): b
     if (world.deep && adds !== 0) noteConcurrentRemove(world, region, cell);
     if (items.includes(cell.element) !== expected) return mismatch(world, region, cell, !expected, [expected]);
   }
-  return items.length === present || judgeStrangeItems(world, region, group, items);
+  return items.length === present || judgeUnexpectedItems(world, region, group, items);
 }
 
 function noteConcurrentRemove({ truth, coverage }: World, region: number, cell: Cell): void {
@@ -268,7 +268,7 @@ function noteConcurrentRemove({ truth, coverage }: World, region: number, cell: 
   }
 }
 
-function judgeStrangeItems(world: World, region: number, group: Group, items: readonly unknown[]): boolean {
+function judgeUnexpectedItems(world: World, region: number, group: Group, items: readonly unknown[]): boolean {
   const strange = items.find((item) => !group.cells.some(({ element }) => element === item));
   const expected = `${group.label} shows each element once, and only elements that were added`;
   if (strange !== undefined)
@@ -282,7 +282,7 @@ function judgeCounter(world: World, region: number, cell: Cell, shown: unknown):
   const { field } = cell.group;
   const initial = (field.type === "counter" || field.type === "bounded-counter" ? field.initial : undefined) ?? 0;
   const resets = field.type === "counter" && field.resets === true;
-  const sum = resets ? truth.sumOf(region, cell.index) : truth.sum(region, cell.index);
+  const sum = resets ? truth.sumAfterResets(region, cell.index) : truth.sum(region, cell.index);
   const expected = initial + sum;
   const actual = shown === ABSENT ? 0 : typeof shown === "bigint" ? Number(shown) : shown;
   if (field.type === "bounded-counter" && typeof actual === "number" && actual < 0) {

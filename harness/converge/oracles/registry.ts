@@ -29,7 +29,7 @@ const RUNNER_ORACLES: readonly Oracle[] = [
   {
     name: REFUSED,
     title: "a replica refuses what the others send in the end",
-    fix: "Refuse a message only for a reason that passes. In the end, all links and clocks are right, and every replica sends everything again.",
+    fix: "Refuse a message only for a temporary reason. In the end, all links and clocks are right, and every replica sends everything again.",
     tier: "end",
     summary: "In the final exchange, a replica still refuses a message when it has everything else",
   },

@@ -42,7 +42,7 @@ function knownOperations({ truth, written }: World, region: number, cell: Cell):
   const known: KnownOperation[] = [];
   for (let operation = 0; operation < truth.count; operation++) {
     if (truth.cell[operation] !== cell.index || !truth.knows(region, operation)) continue;
-    const removal = (truth.removals[cell.index * truth.words + (operation >>> 5)]! & (1 << (operation & 31))) !== 0;
+    const removal = truth.isRemoval(operation, cell.index);
     known.push({
       value: written[operation],
       amount: truth.amount[operation]!,

@@ -23,7 +23,7 @@ export function readGroup(view: object, field: unknown, group: Group): unknown {
 }
 
 /** A key that a keyed field shows and none of these groups has; undefined when there is none. */
-export function strangeKey(shown: unknown, groups: readonly Group[]): unknown {
+export function unexpectedKey(shown: unknown, groups: readonly Group[]): unknown {
   if (typeof shown !== "object" || shown === null) return undefined;
   if (shown instanceof Map) {
     for (const key of shown.keys()) if (!hasKey(groups, key)) return key;

@@ -85,7 +85,7 @@ function withMuchUndo(templates: readonly OperationTemplate[]): readonly Operati
 
 const TAKES_AWAY: ReadonlySet<OperationKind> = new Set(["delete", "remove", "reset", "erase", "decrement"]);
 /** In such a pool, operations that add something are this many times more frequent. */
-const MANY = 6;
+const ADDING_FACTOR = 6;
 
 /** Operations on one field only, for mistakes that need many items. In every second pool, few of them remove something. */
 function narrow({ fields, templates }: Pool, number: number): readonly OperationTemplate[] {
@@ -94,7 +94,9 @@ function narrow({ fields, templates }: Pool, number: number): readonly Operation
   if (own.length === 0) return templates;
   return number % 2 === 0
     ? own
-    : own.flatMap((template) => Array<OperationTemplate>(TAKES_AWAY.has(template.kind) ? 1 : MANY).fill(template));
+    : own.flatMap((template) =>
+        Array<OperationTemplate>(TAKES_AWAY.has(template.kind) ? 1 : ADDING_FACTOR).fill(template),
+      );
 }
 
 /** A cell by the names of its field and key, and its element. */

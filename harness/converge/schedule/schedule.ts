@@ -93,15 +93,15 @@ export interface GeneratorOptions {
   /**
    * Some schedules are very long, and most of their operations are on one field, because some mistakes need hundreds of items. In the
    * first schedules, one of `everyAtFirst` is long, so that short campaigns have some. Later it is one of `every`. In every second one, the first
-   * message arrives again near the end, after `eventsToOld` events.
+   * message arrives again near the end, after `lateDuplicateEvents` events.
    */
-  long?: { everyAtFirst: number; every: number; events: number; eventsToOld: number } | undefined;
+  long?: { everyAtFirst: number; every: number; events: number; lateDuplicateEvents: number } | undefined;
 }
 
 /** Every other schedule draws its events from one of these tables, in which some kinds are rare, frequent or left out. */
 const TABLES = 32;
 const FACTORS: readonly number[] = [0, 0, 0.3, 1, 1, 3];
-const AT_FIRST = 2_000;
+const EARLY_SCHEDULES = 2_000;
 /** Without these nothing happens. */
 const NEEDED: ReadonlySet<EventKind> = new Set(["operation", "send", "deliver"]);
 
@@ -122,7 +122,7 @@ export class Generator {
     this.steady = weightTable(options.kinds, (kind) => (kind === "operation" ? 12 : NEEDED.has(kind) ? 1 : 0));
     this.tables = Array.from({ length: TABLES }, (_, number) => unusualTable(options.kinds, number));
     this.buffer = new Int32Array(
-      HEADER + STRIDE * Math.max(options.maxEvents, options.long?.events ?? 0, options.long?.eventsToOld ?? 0),
+      HEADER + STRIDE * Math.max(options.maxEvents, options.long?.events ?? 0, options.long?.lateDuplicateEvents ?? 0),
     );
   }
 
@@ -139,11 +139,11 @@ export class Generator {
     buffer[HEAD.random] = random.next() & 0xffff;
     buffer[HEAD.regions] = regions[random.below(regions.length)]!;
     const choice = random.below(2 * TABLES);
-    const isLong = long !== undefined && random.below(index < AT_FIRST ? long.everyAtFirst : long.every) === 0;
-    const hasOld = isLong && choice % 2 === 1 && this.options.kinds.has("again");
-    const table = hasOld ? this.steady : isLong ? this.busy : (tables[choice] ?? this.usual);
-    const events = hasOld
-      ? long.eventsToOld
+    const isLong = long !== undefined && random.below(index < EARLY_SCHEDULES ? long.everyAtFirst : long.every) === 0;
+    const hasLateDuplicate = isLong && choice % 2 === 1 && this.options.kinds.has("again");
+    const table = hasLateDuplicate ? this.steady : isLong ? this.busy : (tables[choice] ?? this.usual);
+    const events = hasLateDuplicate
+      ? long.lateDuplicateEvents
       : isLong
         ? long.events
         : minEvents + random.below(maxEvents - minEvents + 1);
@@ -156,7 +156,7 @@ export class Generator {
       buffer[at + 2] = (bits >>> 16) & 0xff;
       buffer[at + 3] = bits >>> 24;
     }
-    if (hasOld) {
+    if (hasLateDuplicate) {
       this.repeatFirstMessage(end);
       return end === buffer.length ? buffer : buffer.subarray(0, end);
     }
@@ -202,7 +202,7 @@ export class Generator {
     buffer.set([KIND.operation, 0, 0, 0, KIND.send, sender, 0, 0, KIND.deliver, 0, 0, 0], HEADER);
     // Several times, because other operations can hide what it brings back.
     const lastQuarter = end - STRIDE * Math.floor((end - HEADER) / STRIDE / 4);
-    for (let at = lastQuarter; at < end; at += OLD_EVERY * STRIDE) buffer.set([KIND.again, 0], at);
+    for (let at = lastQuarter; at < end; at += LATE_DUPLICATE_EVERY * STRIDE) buffer.set([KIND.again, 0], at);
   }
 
   /**
@@ -235,7 +235,7 @@ const READER_EVERY = 4;
 const ROLLBACK_EVERY = 8;
 
 /** So many events lie between two arrivals of an old message. */
-const OLD_EVERY = 16;
+const LATE_DUPLICATE_EVERY = 16;
 
 /** The same every time, whatever the seed of the campaign. */
 function unusualTable(kinds: ReadonlySet<EventKind>, number: number): Uint8Array {

@@ -108,8 +108,8 @@ function* operations(pool: Pool, region: number, regions: number, full: boolean)
     } else {
       yield [template, { choice: 0, to: -1, variant: 0 }] as const;
       const field = cell?.group.field;
-      const canSink = kind === "increment" && field?.type === "counter" && field.decrements !== false;
-      if (full && canSink) yield [template, { choice: 1, to: -1, variant: 1 }] as const;
+      const canDecrease = kind === "increment" && field?.type === "counter" && field.decrements !== false;
+      if (full && canDecrease) yield [template, { choice: 1, to: -1, variant: 1 }] as const;
     }
   }
 }

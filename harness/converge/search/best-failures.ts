@@ -18,7 +18,7 @@ export interface FoundIn {
 export const causeOf = ({ oracle, about = "" }: Pick<FoundIn, "oracle" | "about">): string => `${oracle}/${about}`;
 
 /** The failure with fewer events comes first, because there is less to shrink. */
-export const byLength = (a: FoundIn, b: FoundIn): number => a.eventsBefore - b.eventsBefore || a.index - b.index;
+const byLength = (a: FoundIn, b: FoundIn): number => a.eventsBefore - b.eventsBefore || a.index - b.index;
 
 /**
  * The shortest few of each cause, and of each how many shorter ones there are. A campaign can run in parts: each part gives its shortest failures,
@@ -52,4 +52,56 @@ export function bestFirst<Failure extends Pick<ConvergeFailure, "oracle" | "even
     seen.add(steps);
   }
   return [...sorted.filter((failure) => !repeats.has(failure)), ...repeats];
+}
+
+/** How many schedules failed by each oracle, and the shortest few of each cause. The order of adding changes nothing. */
+export class FailureCounts {
+  private readonly byOracle = new Map<string, number>();
+  private readonly byCause = new Map<string, FoundIn[]>();
+
+  add(failure: FoundIn): void {
+    this.count(failure.oracle, 1);
+    this.keep(failure);
+  }
+
+  take({ counts, best }: FailureNumbers): void {
+    for (const [oracle, count] of Object.entries(counts)) this.count(oracle, count);
+    for (const failure of best) this.keep(failure);
+  }
+
+  private count(oracle: string, count: number): void {
+    this.byOracle.set(oracle, (this.byOracle.get(oracle) ?? 0) + count);
+  }
+
+  private keep(failure: FoundIn): void {
+    const cause = causeOf(failure);
+    const kept = this.byCause.get(cause) ?? [];
+    this.byCause.set(cause, kept);
+    if (kept.length === FAILURES_PER_CAUSE && byLength(kept.at(-1)!, failure) < 0) return;
+    kept.push(failure);
+    kept.sort(byLength);
+    kept.length = Math.min(kept.length, FAILURES_PER_CAUSE);
+  }
+
+  get total(): number {
+    return [...this.byOracle.values()].reduce((sum, count) => sum + count, 0);
+  }
+
+  counts(): Record<string, number> {
+    return Object.fromEntries([...this.byOracle].sort());
+  }
+
+  /** The failures to report. */
+  best(): readonly FoundIn[] {
+    return [...this.byCause.values()].flat().sort(byLength);
+  }
+
+  numbers(): FailureNumbers {
+    return { counts: this.counts(), best: this.best() };
+  }
+}
+
+export interface FailureNumbers {
+  counts: Readonly<Record<string, number>>;
+  best: readonly FoundIn[];
 }

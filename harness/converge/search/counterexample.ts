@@ -15,7 +15,7 @@ import { type IsOver, shrink } from "./shrink.ts";
 /** A failing schedule for the report: shrunk, with a text for each step. */
 export type Counterexample = Omit<ConvergeFailure, "seed" | "index" | "replay" | "file"> & {
   /** The schedule itself, for the replay file. Absent where its steps cannot be written down. */
-  recording?: Recording;
+  recording?: Recording | undefined;
 };
 
 /** A schedule that no seed can make again, and how to run it. */
@@ -115,8 +115,8 @@ function describe(runner: Runner, run: Run, described: Described): Counterexampl
   const recording = recorded && { ...recordingOf(runner, described), steps: recorded };
   return {
     oracle: failure?.oracle ?? "",
-    ...(failure?.about === undefined ? {} : { about: failure.about }),
-    ...(field === undefined ? {} : { fieldType: field.type }),
+    about: failure?.about,
+    fieldType: field?.type,
     eventsBefore: Math.min(described.events, (failure?.event ?? described.events) + 1),
     eventsAfter: described.events,
     steps,
@@ -125,17 +125,19 @@ function describe(runner: Runner, run: Run, described: Described): Counterexampl
     expected: failure?.expected ?? "",
     actual: failure?.thrown ? `${throwerOf(runner, run)}${failure.actual}` : (failure?.actual ?? ""),
     values,
-    ...(recording === undefined ? {} : { recording }),
+    recording,
   };
 }
 
 function recordingOf({ world, allOracles }: Runner, { ending }: Described): Omit<Recording, "steps"> {
   return {
     regions: world.regions.length,
+    deep: ending.deep,
     all: allOracles,
     cells: cellNames(world.pool).map((cell) => [...cell]),
     encodings: world.encodings.map(({ name }) => name),
-    ...ending,
+    finish: ending.finish,
+    random: ending.random,
   };
 }
 
@@ -209,7 +211,7 @@ export function unfinished(
     expected: "it returns",
     actual: `the adapter ${reason}`,
     values,
-    ...(recorded === undefined ? {} : { recording: { ...recordingOf(runner, described), steps: recorded } }),
+    recording: recorded && { ...recordingOf(runner, described), steps: recorded },
   };
 }
 

@@ -1,8 +1,9 @@
 import type { CrdtRef } from "../../results/converge-plan.ts";
 import type { DecidedPlan } from "../options.ts";
+import { FailureCounts } from "../search/best-failures.ts";
 import { Coverage } from "../world/coverage.ts";
 import { absoluteNowMs } from "../world/heartbeat.ts";
-import { type Chunk, type ChunkReport, FailureCounts } from "./chunk.ts";
+import type { Chunk, ChunkReport } from "./chunk.ts";
 import {
   BrokenThread,
   OUT_OF_MEMORY,

@@ -2,7 +2,7 @@ import type { CrdtAdapter } from "../../contracts/crdt-adapter.ts";
 import type { DecidedPlan } from "../options.ts";
 import { POOLS } from "../schedule/pool.ts";
 import { eventCount, Generator, HEAD } from "../schedule/schedule.ts";
-import { byLength, causeOf, FAILURES_PER_CAUSE, type FoundIn } from "../search/best-failures.ts";
+import { FailureCounts, type FailureNumbers } from "../search/best-failures.ts";
 import { type Counterexample, shrinkAndDescribe } from "../search/counterexample.ts";
 import type { IsOver } from "../search/shrink.ts";
 import { Coverage, type CoverageNumbers } from "../world/coverage.ts";
@@ -38,7 +38,7 @@ type OnSchedule = (index: number, schedule: Int32Array) => void;
 const SLOW_MS = 0.5;
 
 /** What decides the schedules of a campaign, and how they are judged. */
-type SchedulePlan = Pick<DecidedPlan, "seed" | "regions" | "ops" | "allOracles" | "mode">;
+type SchedulePlan = Pick<DecidedPlan, "seed" | "regions" | "ops" | "oracles" | "mode">;
 
 /** Runs parts of a campaign in this thread. */
 export class ChunkRunner {
@@ -55,21 +55,21 @@ export class ChunkRunner {
   private longMs = 0;
 
   /** @param heartbeat see Runner */
-  constructor(adapter: CrdtAdapter, { seed, regions, ops, allOracles, mode }: SchedulePlan, heartbeat?: Int32Array) {
+  constructor(adapter: CrdtAdapter, { seed, regions, ops, oracles, mode }: SchedulePlan, heartbeat?: Int32Array) {
     const { minEvents, maxEvents } = eventRange(ops);
     this.heartbeat = heartbeat;
     this.maxEvents = maxEvents;
     this.runner = new Runner(adapter, {
       regions: regions ?? DEFAULT_REGIONS,
       maxEvents,
-      allOracles,
+      allOracles: oracles === "all",
       heartbeat,
       coverage: new Coverage(),
     });
     const kinds = possibleKinds(this.runner.world);
     const { times, ...often } = LONG[adapter.style];
     const events = Math.min(LONGEST, maxEvents * times);
-    const long = { ...often, events, eventsToOld: Math.min(LONGEST, maxEvents * TIMES_TO_OLD) };
+    const long = { ...often, events, lateDuplicateEvents: Math.min(LONGEST, maxEvents * LATE_DUPLICATE_LENGTH_FACTOR) };
     this.generator = new Generator({
       seed,
       minEvents,
@@ -163,58 +163,6 @@ export class ChunkRunner {
   }
 }
 
-/** How many schedules failed by each oracle, and the shortest few of each cause. The order of adding changes nothing. */
-export class FailureCounts {
-  private readonly byOracle = new Map<string, number>();
-  private readonly byCause = new Map<string, FoundIn[]>();
-
-  add(failure: FoundIn): void {
-    this.count(failure.oracle, 1);
-    this.keep(failure);
-  }
-
-  take({ counts, best }: FailureNumbers): void {
-    for (const [oracle, count] of Object.entries(counts)) this.count(oracle, count);
-    for (const failure of best) this.keep(failure);
-  }
-
-  private count(oracle: string, count: number): void {
-    this.byOracle.set(oracle, (this.byOracle.get(oracle) ?? 0) + count);
-  }
-
-  private keep(failure: FoundIn): void {
-    const cause = causeOf(failure);
-    const kept = this.byCause.get(cause) ?? [];
-    this.byCause.set(cause, kept);
-    if (kept.length === FAILURES_PER_CAUSE && byLength(kept.at(-1)!, failure) < 0) return;
-    kept.push(failure);
-    kept.sort(byLength);
-    kept.length = Math.min(kept.length, FAILURES_PER_CAUSE);
-  }
-
-  get total(): number {
-    return [...this.byOracle.values()].reduce((sum, count) => sum + count, 0);
-  }
-
-  counts(): Record<string, number> {
-    return Object.fromEntries([...this.byOracle].sort());
-  }
-
-  /** The failures to report. */
-  best(): readonly FoundIn[] {
-    return [...this.byCause.values()].flat().sort(byLength);
-  }
-
-  numbers(): FailureNumbers {
-    return { counts: this.counts(), best: this.best() };
-  }
-}
-
-interface FailureNumbers {
-  counts: Readonly<Record<string, number>>;
-  best: readonly FoundIn[];
-}
-
 export const DEEP_EVERY = { immutable: 16, mutable: 24 } as const;
 
 /** The numbers of regions if the user asked for none. Some mistakes show only with two regions, others only with five. */
@@ -228,7 +176,7 @@ const LONG = {
   mutable: { everyAtFirst: 256, every: 1_024, times: 4 },
 } as const;
 /** The same for schedules with a very old message. With fewer events, a type that forgets the first of 200 removals is not found. */
-const TIMES_TO_OLD = 8;
+const LATE_DUPLICATE_LENGTH_FACTOR = 8;
 const LONGEST = 1_600;
 /** So much time each long schedule has in any case. */
 const MIN_LONG_MS = 1_000;

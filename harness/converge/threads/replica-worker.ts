@@ -28,7 +28,7 @@ import type { IsOver } from "../search/shrink.ts";
 import { possibleSometimes, type SometimesKey } from "../world/coverage.ts";
 import { absoluteNowMs, HEARTBEAT } from "../world/heartbeat.ts";
 import type { Recording } from "../world/recorded-steps.ts";
-import { PromisedAnswer } from "../world/region.ts";
+import { AsyncAdapterError } from "../world/region.ts";
 import type { Watcher } from "../world/runner.ts";
 import { type Chunk, type ChunkReport, ChunkRunner } from "./chunk.ts";
 import type { BrokenSchedule } from "./report-failures.ts";
@@ -91,7 +91,7 @@ export class ReplicaWorker {
 
   /** A failure of a campaign, shrunk. Undefined: the schedule does not fail by this oracle any more. */
   shrinkIndex(index: number, oracle: string, untilMs: number | undefined, minRuns: number): Counterexample | undefined {
-    return this.opened.shrinkAndDescribe(index, oracle, this.isShrunkEnough(untilMs, minRuns));
+    return this.opened.shrinkAndDescribe(index, oracle, this.shrinkLimit(untilMs, minRuns));
   }
 
   /** A schedule of a campaign as it runs, without shrinking. */
@@ -133,7 +133,7 @@ export class ReplicaWorker {
   ): Counterexample | undefined {
     const schedule = Int32Array.from(request.schedule);
     const runner = runnerFor(this.adapter!, request, this.heartbeat);
-    return shrinkAndDescribe(runner, schedule, oracle, request.deep, this.isShrunkEnough(untilMs, minRuns));
+    return shrinkAndDescribe(runner, schedule, oracle, request.deep, this.shrinkLimit(untilMs, minRuns));
   }
 
   /** A schedule that is known here as it runs, without shrinking. */
@@ -162,7 +162,7 @@ export class ReplicaWorker {
     try {
       return this.opened;
     } catch (error) {
-      if (error instanceof PromisedAnswer) throw error;
+      if (error instanceof AsyncAdapterError) throw error;
       throw new UsageError(`${argument ?? name}: a replica could not be made: ${messageOf(error)}`, {
         code: "BAD_ADAPTER",
         cause: error,
@@ -176,7 +176,7 @@ export class ReplicaWorker {
   }
 
   /** At least so many runs are made, however long they take. Otherwise the size of a counterexample would depend on how busy the machine is. */
-  private isShrunkEnough(untilMs: number | undefined, minRuns: number): IsOver {
+  private shrinkLimit(untilMs: number | undefined, minRuns: number): IsOver {
     const latestMs = untilMs === undefined ? undefined : untilMs + MIN_RUNS_WITHIN_MS;
     return (runs) => this.isOver(runs >= minRuns ? untilMs : latestMs);
   }

@@ -1,8 +1,7 @@
 import { NOT_REPEATABLE } from "../oracles/registry.ts";
-import { bestFirst, bestOfEachCause, causeOf, type FoundIn } from "../search/best-failures.ts";
+import { bestFirst, bestOfEachCause, causeOf, type FailureCounts, type FoundIn } from "../search/best-failures.ts";
 import type { Counterexample, ScheduleRequest } from "../search/counterexample.ts";
 import { absoluteNowMs } from "../world/heartbeat.ts";
-import type { FailureCounts } from "./chunk.ts";
 import { BrokenThread, OUT_OF_MEMORY, type PooledThread, type ThreadPool } from "./replica-thread.ts";
 
 export interface ReportedFailure {
@@ -104,11 +103,11 @@ export async function reportInTime(
       if (rank > 0 && lateMs >= DESCRIBING_MS) continue;
       const isSure = rank === 0 && !signal?.aborted;
       const mayShrink = isSure || (lateMs < 0 && !(wasAborted && rank > 0));
-      const told = mayShrink
+      const described = mayShrink
         ? await shrunk(pool, thread, failure, endMs, isSure ? MIN_RUNS : 0)
         : await asFound(pool, thread, failure);
       const isChecked = rank === 0 && !signal?.aborted;
-      const counterexample = isChecked ? await onNewThread(pool, failure, told) : told;
+      const counterexample = isChecked ? await onNewThread(pool, failure, described) : described;
       reported.push({ index: failure.index, counterexample, cause: causeOf(failure) });
       onReported?.(reported.length, of);
     }
@@ -149,12 +148,12 @@ async function shrunk(
 async function asFound(pool: ThreadPool, thread: PooledThread, failure: FoundFailure): Promise<Counterexample> {
   const newThread: PooledThread = { call: pool.callOnNewThread };
   try {
-    const told = await failure.asFound(thread).catch((error: unknown) => {
+    const described = await failure.asFound(thread).catch((error: unknown) => {
       if (error instanceof BrokenThread && !error.wasStopped) return failure.asFound(newThread);
       throw error;
     });
-    if (told.oracle !== failure.oracle) return notRepeated(failure, told);
-    return failure.shrink === undefined ? told : { ...told, shrinkingCutShort: true };
+    if (described.oracle !== failure.oracle) return notRepeated(failure, described);
+    return failure.shrink === undefined ? described : { ...described, shrinkingCutShort: true };
   } catch (error) {
     return brokeAgain(failure, error);
   }
@@ -164,18 +163,22 @@ async function asFound(pool: ThreadPool, thread: PooledThread, failure: FoundFai
  * Runs a counterexample once more in a thread where no schedule has run before, and where a step has more time. A module with state of its
  * own can fail only because of what earlier schedules did, and a slow step looks as if it hung.
  */
-async function onNewThread(pool: ThreadPool, failure: FoundFailure, told: Counterexample): Promise<Counterexample> {
-  const { recording } = told;
-  if (recording === undefined) return told;
+async function onNewThread(
+  pool: ThreadPool,
+  failure: FoundFailure,
+  described: Counterexample,
+): Promise<Counterexample> {
+  const { recording } = described;
+  if (recording === undefined) return described;
   const isBroken = failure.shrink === undefined;
   try {
     const oracle = await pool.callOnNewThread("failingOracle", recording);
-    if (oracle === told.oracle && !isBroken) return told;
+    if (oracle === described.oracle && !isBroken) return described;
     if (oracle !== "") return notRepeatable(failure, `it failed by ${oracle} in a new thread`);
     return notRepeatable(failure, isBroken ? PASSED_WITH_TIME : PASSED_ON_NEW_THREAD);
   } catch (error) {
     const isSameStep = error instanceof BrokenThread && error.event >= recording.steps.length - 1;
-    return isBroken && isSameStep ? told : brokeAgain(failure, error);
+    return isBroken && isSameStep ? described : brokeAgain(failure, error);
   }
 }
 
@@ -193,7 +196,7 @@ function brokeAgain(failure: FoundFailure, error: unknown): Counterexample {
   if (!(error instanceof BrokenThread)) throw error;
   if (!error.wasStopped) return notRepeatable(failure, `it ${error.message}`);
   const { oracle, eventsBefore } = failure;
-  return withoutSteps(oracle, eventsBefore - 1, "no failure", "the run was ended before its steps could be told");
+  return withoutSteps(oracle, eventsBefore - 1, "no failure", "the run was ended before its steps could be described");
 }
 
 /** @param actual what the schedule did when it ran again */

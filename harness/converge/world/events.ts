@@ -4,7 +4,6 @@ import { checkRights } from "../oracles/rights-and-claims.ts";
 import { CLOCK_STEPS_MS, EVENT_KINDS, type EventKind, WRONG_DATE_STEPS_MS } from "../schedule/schedule.ts";
 import { fingerprint } from "../values.ts";
 import { SITUATION } from "./coverage.ts";
-import { MESSAGE } from "./mailbox.ts";
 import { broadcast, receiveMessage, sendMessage } from "./messages.ts";
 import { chooseOperation, performOperation } from "./operation.ts";
 import { type Region, refusePromise } from "./region.ts";
@@ -112,8 +111,8 @@ function deliver(world: World): boolean {
   if (mail.copyOf[message]! >= 0 && mail.from[message] !== region.index) coverage.met(SITUATION.forwardedAgain);
   receiveMessage(world, region, message);
   if (world.failure !== undefined || action.refusal !== undefined) return true;
-  mail.takeOut(place, MESSAGE.delivered);
-  if (world.tellsRights) checkRights(world, region);
+  mail.takeOut(place);
+  if (world.reportsRights) checkRights(world, region);
   return true;
 }
 
@@ -169,7 +168,7 @@ function deliverAgain(world: World): boolean {
   action.region = to;
   if (mail.arrivals[message]! > 0 && truth.known[to * truth.words] === 0) world.coverage.met(SITUATION.toFormerLife);
   receiveMessage(world, region, message);
-  if (world.failure === undefined && world.tellsRights) checkRights(world, region);
+  if (world.failure === undefined && world.reportsRights) checkRights(world, region);
   return true;
 }
 
@@ -218,7 +217,7 @@ function lose(world: World): boolean {
   const place = placeInFlight(world, action.message);
   if (place < 0) return false;
   action.region = mail.to[action.message]!;
-  mail.takeOut(place, MESSAGE.lost);
+  mail.takeOut(place);
   return true;
 }
 

@@ -3,11 +3,10 @@ import { judgePassages } from "../oracles/judge-lists.ts";
 import { judge } from "../oracles/judge-values.ts";
 import type { EndFacts, EndReplica } from "../oracles/oracle.ts";
 import { ReplicaCopies } from "../oracles/replica-copies.ts";
-import { strangeKey } from "../oracles/views.ts";
+import { unexpectedKey } from "../oracles/views.ts";
 import { same, show } from "../values.ts";
 import { canArrive, collect, forgetPeerVersion } from "./events.ts";
 import { HEARTBEAT } from "./heartbeat.ts";
-import { MESSAGE } from "./mailbox.ts";
 import { broadcast, isUnchanged, receiveMessage, sendMessage } from "./messages.ts";
 import { type Region, refusePromise } from "./region.ts";
 import { SERVER_ROUNDS, type World } from "./world.ts";
@@ -42,7 +41,7 @@ export function finish(
   exchangeUntilAllKnow(world);
   onMoment?.("after the exchange");
   if (world.failure !== undefined || !judgeAll(world) || !judgeEnd(world, "after the exchange")) return;
-  if (stepTierOnly || !judgeStrangeKeys(world) || !judgePassages(world) || !judgeOwn(world)) return;
+  if (stepTierOnly || !judgeUnexpectedKeys(world) || !judgePassages(world) || !judgeOwn(world)) return;
   if (!world.deep && world.finishBits >= SECOND_ROUND_BELOW) return;
   remember(world);
   exchange(world, 2);
@@ -94,11 +93,11 @@ function judgeChanges(world: World): boolean {
 }
 
 /** Keyed fields show no key that the schedule does not use. Looked for in one region: the others are compared with it. */
-function judgeStrangeKeys(world: World): boolean {
+function judgeUnexpectedKeys(world: World): boolean {
   const { view } = world.regions[0]!;
   for (const { name, groups } of world.pool.fields) {
     if (groups[0]?.keyed !== true) continue;
-    const strange = strangeKey((view as Record<string, unknown>)[name], groups);
+    const strange = unexpectedKey((view as Record<string, unknown>)[name], groups);
     if (strange === undefined) continue;
     world.fail("RESURRECTED", 0, `${name} shows no key that was never written`, `the key ${show(strange)}`, name);
     return false;
@@ -381,7 +380,7 @@ function deliverWhatCanArrive(world: World): void {
       receiveMessage(world, regions[mail.to[message]!]!, message);
       if (world.failure !== undefined) return;
       if (world.action.refusal !== undefined) continue;
-      mail.takeOut(place, MESSAGE.delivered);
+      mail.takeOut(place);
       progress = true;
     }
   }
@@ -394,7 +393,7 @@ function deliverWhatCanArrive(world: World): void {
 function sendOneByOne(world: World): void {
   const { mail, regions } = world;
   const encoding = world.encodings.findIndex(({ kind }) => kind === "operations");
-  while (mail.inFlightCount > 0) mail.takeOut(0, MESSAGE.lost);
+  while (mail.inFlightCount > 0) mail.takeOut(0);
   for (const region of regions) {
     for (let at = 0; at < region.ownCount; at++) broadcast(world, region, encoding, at, at + 1, false);
   }

@@ -1,6 +1,3 @@
-/** The state of a message. */
-export const MESSAGE = { inFlight: 0, delivered: 1, lost: 2 } as const;
-
 /**
  * Every message of a schedule, in flight or past, in the order sent. Numbers and masks in arrays that every schedule
  * uses again; only payloads and versions are the adapter's own.
@@ -10,7 +7,6 @@ export class Mailbox {
   readonly payload: unknown[] = [];
   /** The sender's version at the export, for types that have one. */
   readonly version: unknown[] = [];
-  readonly state: Int32Array;
   readonly from: Int32Array;
   /** `Region.session` of the sender. */
   readonly fromSession: Int32Array;
@@ -43,7 +39,6 @@ export class Mailbox {
   words = 1;
 
   constructor(capacity: number, maxWords: number) {
-    this.state = new Int32Array(capacity);
     this.from = new Int32Array(capacity);
     this.fromSession = new Int32Array(capacity);
     this.to = new Int32Array(capacity);
@@ -73,7 +68,6 @@ export class Mailbox {
     const message = this.count++;
     this.payload[message] = payload;
     this.version[message] = undefined;
-    this.state[message] = MESSAGE.inFlight;
     this.from[message] = from;
     this.fromSession[message] = fromSession;
     this.to[message] = to;
@@ -110,11 +104,10 @@ export class Mailbox {
   }
 
   /** The message at this place among those in flight arrives or is lost. */
-  takeOut(place: number, state: number): void {
+  takeOut(place: number): void {
     const message = this.inFlight[place]!;
     this.inFlightCount--;
     for (let at = place; at < this.inFlightCount; at++) this.inFlight[at] = this.inFlight[at + 1]!;
-    this.state[message] = state;
     this.past[this.pastCount++] = message;
   }
 }

@@ -55,7 +55,7 @@ export function performOperation(world: World): boolean {
   if (world.learnedPairs.length > 0) learnBefore(world, region);
   if (refusal !== undefined) return refused(world, region, refusal);
   const number = recordOperation(world, region, cell, operation);
-  for (const each of replaced) world.truth.replaces(number, each);
+  for (const each of replaced) world.truth.noteDominates(number, each);
   noteAccepted(world, operation.kind, number);
   if (world.hasGaps && !world.truth.isCertain(region.index)) world.truth.noteUnsure(region.index, number);
   noteRestartBetween(world, region, operation, number);
@@ -73,7 +73,7 @@ export function performOperation(world: World): boolean {
     if (operation.kind === "insert") noteTyped(world, region, cell, number, operation.index);
   }
   if (world.pool.hasUndo && cell !== undefined) noteUndoable(region, cell, operation, before);
-  if (world.tellsRights) checkRights(world, region);
+  if (world.reportsRights) checkRights(world, region);
   if (operation.kind === "claim") checkClaims(world, region, cell!, number);
   return true;
 }
@@ -151,7 +151,7 @@ const MAX_POWER = 16;
 /** One delta in 16 is 0, and one around a power of two where numbers of some width end. */
 const LARGE: readonly number[] = [2 ** 31 - 1, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 2 ** 32 + 1, 2 ** 40];
 /** What all small deltas of a schedule take together at most. */
-const SMALL_ONES = 2 ** 33;
+const SMALL_DELTAS_TOTAL = 2 ** 33;
 
 /**
  * Makes an operation from a template and the integer `choice`, for the present state of the region. Undefined if it cannot be done now.
@@ -284,18 +284,18 @@ function freshValue(world: World, cell: Cell): unknown {
 
 function chooseDelta(world: World, cell: Cell, choice: number): number {
   const { field } = cell.group;
-  const canSink = !(field.type === "counter" && field.decrements === false);
-  if (world.options.arguments === "unit") return choice % 2 === 1 && field.type === "counter" && canSink ? -1 : 1;
+  const canDecrease = !(field.type === "counter" && field.decrements === false);
+  if (world.options.arguments === "unit") return choice % 2 === 1 && field.type === "counter" && canDecrease ? -1 : 1;
   if (field.type === "bounded-counter") return 1 + (choice % 3);
   const size = chooseSize(world, choice >>> 1);
-  return choice % 2 === 1 && canSink && size > 0 ? -size : size;
+  return choice % 2 === 1 && canDecrease && size > 0 ? -size : size;
 }
 
 /** All deltas of a schedule together stay below 2^53, because no type promises more. */
 function chooseSize(world: World, choice: number): number {
   const place = choice % 16;
   if (place === 14) return 0;
-  const rest = Number.MAX_SAFE_INTEGER - SMALL_ONES - world.magnitude;
+  const rest = Number.MAX_SAFE_INTEGER - SMALL_DELTAS_TOTAL - world.magnitude;
   if (place === 15 && rest > 0) {
     const size = LARGE[choice >>> 4] ?? rest;
     if (size <= rest) {

@@ -18,33 +18,33 @@ export function recordOperation(world: World, region: Region, cell: Cell | undef
     case "set":
     case "delete":
       written[number] = operation.kind === "delete" ? ABSENT : canonical(world, operation.value);
-      truth.dominatesSeen(number, truth.effects, cellIndex);
-      truth.hasEffect(number, cellIndex);
+      truth.noteDominatesSeen(number, truth.effects, cellIndex);
+      truth.noteEffect(number, cellIndex);
       break;
     case "add":
-      truth.dominatesSeen(number, truth.removals, cellIndex);
-      truth.hasEffect(number, cellIndex);
+      truth.noteDominatesSeen(number, truth.removals, cellIndex);
+      truth.noteEffect(number, cellIndex);
       break;
     case "remove":
     case "reset":
-      truth.dominatesSeen(number, truth.effects, cellIndex);
-      truth.removes(number, cellIndex);
+      truth.noteDominatesSeen(number, truth.effects, cellIndex);
+      truth.noteRemoval(number, cellIndex);
       break;
     case "insert":
     case "move":
       written[number] = canonical(world, operation.value);
-      truth.hasEffect(number, cellIndex);
+      truth.noteEffect(number, cellIndex);
       break;
     case "erase":
-      truth.removes(number, cellIndex);
+      truth.noteRemoval(number, cellIndex);
       break;
     case "claim":
       written[number] = operation.value;
-      truth.hasEffect(number, cellIndex);
+      truth.noteEffect(number, cellIndex);
       break;
     case "increment":
     case "decrement":
-      truth.hasEffect(number, cellIndex);
+      truth.noteEffect(number, cellIndex);
       break;
   }
   region.own[region.ownCount++] = number;

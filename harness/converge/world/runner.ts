@@ -10,7 +10,7 @@ import { EVENTS } from "./events.ts";
 import { finish } from "./finish.ts";
 import { HEARTBEAT } from "./heartbeat.ts";
 import { RecordedSteps, type Recording, StaleStep } from "./recorded-steps.ts";
-import { PromisedAnswer } from "./region.ts";
+import { AsyncAdapterError } from "./region.ts";
 import { type Failure, type ScheduleSetup, World, type WorldOptions } from "./world.ts";
 
 export interface Watcher {
@@ -131,7 +131,7 @@ export class Runner {
       }
     } catch (thrown) {
       // The journal could not be written, or nothing can be judged. This is no failure of the schedule.
-      if (thrown instanceof StorageError || thrown instanceof PromisedAnswer || thrown instanceof StaleStep)
+      if (thrown instanceof StorageError || thrown instanceof AsyncAdapterError || thrown instanceof StaleStep)
         throw thrown;
       const actual = describe(thrown);
       // Numbers in a message differ from schedule to schedule.

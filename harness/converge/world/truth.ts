@@ -130,17 +130,17 @@ export class Truth {
   }
 
   /** The operation counts among those of its cell that have an effect until they are dominated. */
-  hasEffect(operation: number, cell: number): void {
+  noteEffect(operation: number, cell: number): void {
     this.effects[cell * this.words + (operation >>> 5)]! |= 1 << (operation & 31);
   }
 
   /** The operation counts among the removals of its cell. */
-  removes(operation: number, cell: number): void {
+  noteRemoval(operation: number, cell: number): void {
     this.removals[cell * this.words + (operation >>> 5)]! |= 1 << (operation & 31);
   }
 
   /** The operation dominates what it saw among the masks at `masks[cell]`. */
-  dominatesSeen(operation: number, masks: Int32Array, cell: number): void {
+  noteDominatesSeen(operation: number, masks: Int32Array, cell: number): void {
     const { words } = this;
     for (let word = 0; word < words; word++) {
       this.dominates[operation * words + word]! |= this.deps[operation * words + word]! & masks[cell * words + word]!;
@@ -148,7 +148,7 @@ export class Truth {
   }
 
   /** The operation takes the effect from another one. */
-  replaces(operation: number, other: number): void {
+  noteDominates(operation: number, other: number): void {
     this.dominates[operation * this.words + (other >>> 5)]! |= 1 << (other & 31);
   }
 
@@ -274,7 +274,7 @@ export class Truth {
   }
 
   /** Sum of the known deltas of a counter that can be reset: those that no known reset saw. */
-  sumOf(region: number, cell: number): number {
+  sumAfterResets(region: number, cell: number): number {
     const { words } = this;
     let sum = 0;
     for (let word = 0; word < words; word++) {

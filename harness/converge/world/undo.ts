@@ -107,7 +107,7 @@ export function performUndo(world: World, region: Region, operation: Operation):
   const cell = change?.group.cells.find(({ element }) => element === made.element);
   const number = recordOperation(world, region, cell, made);
   world.operations[number] = operation;
-  for (const each of replacedBy(world, region, cell, made.kind, made.value)) truth.replaces(number, each);
+  for (const each of replacedBy(world, region, cell, made.kind, made.value)) truth.noteDominates(number, each);
   if (world.hasGaps && !truth.isCertain(region.index)) truth.noteUnsure(region.index, number);
   truth.learnOne(region.index, number);
   if (judge(world, region) && undone?.group.field.type === "list") judgeReturn(world, region, undone);

@@ -95,7 +95,7 @@ export class World implements ScheduleEnvironment {
   /** A region may come back from an old backup. */
   readonly restores: boolean;
   /** The adapter has bounded counters whose rights can be transferred, and tells who has them. */
-  readonly tellsRights: boolean;
+  readonly reportsRights: boolean;
   /** Indexes of the encodings that carry state, full or delta. */
   readonly stateEncodings: readonly number[];
   readonly ownOracles: boolean;
@@ -217,7 +217,7 @@ export class World implements ScheduleEnvironment {
     this.valuesBefore = new Array(regions).fill(undefined);
     this.statesBefore = new Array(regions).fill(undefined);
     this.finalMessages = new Int32Array(regions * regions);
-    this.tellsRights =
+    this.reportsRights =
       probe.rights !== undefined &&
       adapter.fields.some((field) => field.type === "bounded-counter" && field.transfers !== false);
   }

@@ -6,7 +6,7 @@ import { builtFile } from "../../../harness/core/folders.ts";
 
 const schedules = Number(process.argv[2]);
 const adapter = await loadAdapter({ name: "document", path: builtFile("workloads/crdts/types/document.js") });
-const runner = new ChunkRunner(adapter, { seed: 1, regions: 3, ops: 20, allOracles: false, mode: "fuzz" });
+const runner = new ChunkRunner(adapter, { seed: 1, regions: 3, ops: 20, mode: "fuzz" });
 const heaps: number[] = [];
 let first = 0;
 run(schedules / 10);

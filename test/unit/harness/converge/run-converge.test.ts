@@ -2,6 +2,7 @@ import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
 import type { ConvergeOptions, ConvergeProgress } from "../../../../harness/converge/options.ts";
 import { runConverge } from "../../../../harness/converge/run-converge.ts";
+import { parseConvergePlan } from "../../../../harness/results/converge-plan.ts";
 import { convergeCrdtSchema } from "../../../../harness/results/converge-schema.ts";
 import type { Mistake } from "../../../fixtures/converge/document.ts";
 
@@ -82,18 +83,16 @@ describe("a campaign", () => {
 
 describe("options that make no sense are refused before anything starts", () => {
   test.each<[string, Partial<ConvergeOptions>, RegExp]>([
-    ["one region", { regions: 1 }, /regions is 1.*2 to 9.*nobody to converge with/],
-    ["ten regions", { regions: 10 }, /regions is 10/],
-    ["half a schedule", { schedules: 0.5 }, /schedules is 0.5/],
-    ["no time", { timeMs: 0 }, /time is 0 ms/],
-    ["a shard beyond the last", { shard: { index: 3, count: 3 } }, /shard is 4\/3/],
-    ["no CRDT", { crdts: [] }, /no CRDT to run/],
-    ["no depth", { exhaustive: { depth: 0 } }, /depth is 0/],
-  ])("%s", async (_, options, message) => {
-    await expect(run({ crdts: [ref()], ...options })).rejects.toMatchObject({
-      exitCode: 64,
-      message: expect.stringMatching(message),
-    });
+    ["one region", { regions: 1 }, /regions/],
+    ["ten regions", { regions: 10 }, /regions/],
+    ["half a schedule", { schedules: 0.5 }, /schedules/],
+    ["no time", { timeMs: 0 }, /timeMs/],
+    ["a shard beyond the last", { shard: { index: 3, count: 3 } }, /index must be less than count/],
+    ["no CRDT", { crdts: [] }, /crdts/],
+    ["no depth", { exhaustive: { depth: 0 } }, /depth/],
+  ])("a plan with %s", (_, options, message) => {
+    const plan = { schema: "harness.plan/1", kind: "converge", seed: 1, crdts: [ref()], ...options };
+    expect(() => parseConvergePlan(plan)).toThrow(message);
   });
 
   test("a search that would take years, with the number of schedules", async () => {

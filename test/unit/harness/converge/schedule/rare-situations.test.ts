@@ -81,7 +81,7 @@ test.each<[string, Mistake, boolean]>([
   ["a delta that is accepted although one write before it is missing", { gap: 1 }, true],
   ["a deletion that is forgotten after thirty days", { keptMs: 30 * 86_400_000 }, true],
 ])("some thousand schedules find %s", (_, mistake, isFound) => {
-  const plan = { seed: 1, regions: undefined, ops: 60, allOracles: false, mode: "fuzz" } as const;
+  const plan = { seed: 1, regions: undefined, ops: 60, mode: "fuzz" } as const;
   const { found } = new ChunkRunner(settings(mistake), plan).run({ first: 2_000, stride: 1, count: 3_000 });
   expect(Object.keys(found.counts).length > 0).toBe(isFound);
 });
@@ -131,7 +131,7 @@ interface Tags {
 }
 
 test("some thousand schedules find a very old message that arrives after hundreds of removals", () => {
-  const plan = { seed: 1, regions: undefined, ops: 60, allOracles: false, mode: "fuzz" } as const;
+  const plan = { seed: 1, regions: undefined, ops: 60, mode: "fuzz" } as const;
   const { found } = new ChunkRunner(prunedSet() as CrdtAdapter, plan).run({ first: 0, stride: 1, count: 3_000 });
   expect(found.counts).toHaveProperty("RESURRECTED");
 });

@@ -5,7 +5,7 @@ import type { RecordedStep } from "../../../../../harness/converge/world/recorde
 import { soundDeltas } from "../../../../fixtures/converge/sound-deltas.ts";
 import { loadAdapter } from "../../../workloads/crdts/fixture.ts";
 
-const PLAN = { seed: 1, regions: 3, ops: 30, allOracles: false, mode: "fuzz" } as const;
+const PLAN = { seed: 1, regions: 3, ops: 30, mode: "fuzz" } as const;
 
 describe("a delta may have more than its receiver asked for", () => {
   test.each(soundDeltas().map((adapter) => [adapter.name, adapter] as const))("%s", (_, adapter) => {

@@ -44,7 +44,7 @@ function engine(isForgetful: boolean, sendsOnlyOwn = false): CrdtAdapter<Log, Lo
 }
 
 const run = (adapter: CrdtAdapter<Log, Log>) => {
-  const plan = { seed: 1, regions: undefined, ops: 60, allOracles: false, mode: "fuzz" } as const;
+  const plan = { seed: 1, regions: undefined, ops: 60, mode: "fuzz" } as const;
   const chunks = new ChunkRunner(adapter as CrdtAdapter, plan);
   return { chunks, ...chunks.run({ first: 2_000, stride: 1, count: 300 }) };
 };

@@ -10,8 +10,8 @@ function make(): Truth {
 
 const write = (truth: Truth, region: number): number => {
   const operation = truth.add(region, 0, 0);
-  truth.dominatesSeen(operation, truth.effects, 0);
-  truth.hasEffect(operation, 0);
+  truth.noteDominatesSeen(operation, truth.effects, 0);
+  truth.noteEffect(operation, 0);
   truth.learnOne(region, operation);
   return operation;
 };

@@ -102,7 +102,7 @@ describe("operations", () => {
 
 /** The oracles that speak within so many schedules. */
 function alarms(adapter: CrdtAdapter, schedules: number): string[] {
-  const plan = { seed: 7, regions: 3, ops: 60, allOracles: false, mode: "fuzz" } as const;
+  const plan = { seed: 7, regions: 3, ops: 60, mode: "fuzz" } as const;
   const runner = new ChunkRunner(adapter, plan);
   const { found } = runner.run({ first: 0, stride: 1, count: schedules, stopAt: ORACLE_NAMES });
   return Object.keys(found.counts);

@@ -4,7 +4,7 @@ import { ChunkRunner } from "../../../../../harness/converge/threads/chunk.ts";
 import { loadAdapter } from "../fixture.ts";
 
 function run(adapter: CrdtAdapter, count: number) {
-  const plan = { seed: 1, regions: undefined, ops: 60, allOracles: false, mode: "fuzz" } as const;
+  const plan = { seed: 1, regions: undefined, ops: 60, mode: "fuzz" } as const;
   const chunks = new ChunkRunner(adapter, plan);
   const { found } = chunks.run({ first: 2_000, stride: 1, count });
   return { found, chunks };
