@@ -8,7 +8,7 @@ import { crdtOf, type ReplayContent } from "./replay-file.ts";
 import type { StartThread } from "./threads/replica-thread.ts";
 import type { ReportedFailure } from "./threads/report-failures.ts";
 
-/** What is found of one CRDT. */
+/** The outcome for one CRDT. */
 export interface CrdtRun {
   crdt: ConvergeCrdt;
   files: Record<string, ReplayContent>;
@@ -26,7 +26,7 @@ export interface RunContext {
 }
 
 /**
- * Failures as they stand in a result, and the text of their replay files.
+ * Makes the failures of a result, and the content of their replay files.
  * @param counts how many schedules failed by each oracle
  */
 export function describeFailures(
@@ -60,10 +60,7 @@ export function describeFailures(
   return { failed: { ...counts }, failures, files };
 }
 
-/**
- * The failures of a type that does not repeat itself. They get no files: a replay or a test could pass although the
- * fault is there.
- */
+/** The failures of a type that is not deterministic. They get no files: a replay or a test could pass although the fault is there. */
 function describeUnrepeatable(
   ref: CrdtRef,
   plan: DecidedPlan,
@@ -97,7 +94,7 @@ export function cutShortWarnings({ name }: CrdtRef, failures: readonly ConvergeF
 }
 
 /**
- * A command that finds the same failure again, as it can be pasted anywhere.
+ * A command line that finds the same failure again.
  * @param index the schedule that it runs. Undefined: all
  */
 function replayCommand(ref: CrdtRef, plan: DecidedPlan, index: number | undefined): string {

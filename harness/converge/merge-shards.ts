@@ -5,10 +5,7 @@ import type { ConvergeRun } from "./run-converge.ts";
 import { bestFirst, bestOfEachCause } from "./search/best-failures.ts";
 import { judgeOutcome } from "./verdict.ts";
 
-/**
- * What all parts of one campaign have in common, and nothing else: which part it is, how many threads ran it, and where
- * a machine keeps its modules changes no schedule.
- */
+/** The part of a plan that all shards of a campaign must share. The other fields, such as threads and paths, change no schedule. */
 export function campaignOf({ shard: _, threads: _threads, journal: _journal, crdts, ...rest }: ConvergePlan) {
   return { ...rest, crdts: crdts.map(({ name, argument, options }) => ({ name, argument, options })) };
 }
@@ -19,11 +16,11 @@ export interface ShardRun {
   run: ConvergeRun;
 }
 
-/** What decides how much a shard had to run. */
+/** The limits of the whole campaign. They show whether a shard ran to its end. */
 interface MergedCampaign {
-  /** In the order in which they ran. */
+  /** The data types, in the order in which they ran. */
   names: readonly string[];
-  /** Schedules of the whole campaign, of each data type. */
+  /** The number of schedules for each data type, in all shards together. */
   schedules?: number | undefined;
   timeMs?: number | undefined;
   /** Parts are missing, since the run was broken off. */
@@ -31,9 +28,8 @@ interface MergedCampaign {
 }
 
 /**
- * Joins what the shards of one campaign found, each given once and all given: schedules, events and coverage are summed,
- * of the failures the best of each cause stay. However a campaign was split, the same
- * failures come out, byte for byte.
+ * Merges the shards of one campaign. Each shard must be given once. Schedules, events and coverage are summed. The best failures of each cause
+ * are kept. The failures do not depend on how the campaign was split.
  */
 export function mergeRuns(
   parts: readonly ShardRun[],
@@ -65,13 +61,13 @@ export function mergeRuns(
   };
 }
 
-/** Ended by a signal, and not by its limit. */
+/** Whether a signal ended the shard before it reached its limit. */
 function isCutShort(
   { shard, crdt, run }: { shard: Shard; crdt: ConvergeCrdt; run: ConvergeRun },
   { schedules, timeMs }: Pick<MergedCampaign, "schedules" | "timeMs">,
 ): boolean {
   if (run.status === "interrupted") return true;
-  // A type that hung or crashed its thread ends before its limit, and is no less known for it.
+  // A type that hangs or crashes can end before its limit too. This is no interruption.
   if (schedules === undefined || timeMs !== undefined || crdt.failed.CRASH !== undefined) return false;
   return crdt.schedules < share(schedules, shard);
 }
@@ -79,7 +75,7 @@ function isCutShort(
 function mergeCrdts(pieces: readonly ConvergeCrdt[]): ConvergeCrdt {
   const [first] = pieces as [ConvergeCrdt];
   const schedules = sum(pieces.map((piece) => piece.schedules));
-  // Of all machines together: what one of them does in a second is their mean.
+  // The times of all shards are summed. So the speed below is the mean speed of one machine.
   const elapsedMs = sum(pieces.map((piece) => piece.elapsedMs));
   const failed = sumRecords(pieces.map((piece) => piece.failed));
   return {

@@ -10,8 +10,8 @@ interface OpenPlan extends Partial<Omit<ConvergePlan, "crdts">> {
 
 export interface ConvergeOptions extends OpenPlan {
   /**
-   * Where 0 threads run. `caller`: in the caller's own thread, which hears nothing, no signal either, until a step returns.
-   * `worker`: in a worker thread, so that a signal works even if a step never returns. Default: `caller`.
+   * Where the replicas run with `threads: 0`. `caller` (default): in the caller's thread, which handles no signal until a step returns.
+   * `worker`: in a worker thread, so that a signal works even if a step never returns.
    */
   unguarded?: "caller" | "worker";
   /** Aborted: what was found so far is reported. */
@@ -26,10 +26,10 @@ export interface ConvergeProgress {
   number: number;
   of: number;
   elapsedMs: number;
-  /** Of this CRDT; undefined where only schedules limit it. */
+  /** The time limit for this CRDT, if there is one. */
   timeMs?: number | undefined;
   schedules: number;
-  /** Of this CRDT; undefined where only time limits it. */
+  /** The number of schedules for this CRDT. Undefined: only time limits the run. */
   schedulesInAll?: number | undefined;
   schedulesPerSecond: number;
   failed: number;

@@ -12,9 +12,9 @@ const replaySchema = z.object({
   schema: z.literal(REPLAY_SCHEMA),
   crdt: z.object({
     name: z.string().min(1),
-    /** As it was named on the command line: a name, or the path of a module from where the run was started. */
+    /** The CRDT as it was named on the command line: a name, or a path relative to the working directory of the run. */
     argument: z.string().min(1),
-    /** The way from this file to a module of the user's own. */
+    /** The path of a user's module, relative to this file. */
     module: z.string().optional(),
     options: z.record(z.string(), z.unknown()).optional(),
   }),
@@ -77,7 +77,7 @@ export function parseReplayFile(text: string, where: string): ReplayFile {
   throw new UsageError(`${where} is damaged:\n${problems.join("\n")}`, { code: "BAD_REPLAY" });
 }
 
-/** The first message that a step needs and none before it has sent. */
+/** The first message that a step needs although no earlier step sent it. */
 function unsentMessage({ steps, regions }: ReplayFile): number | undefined {
   const sent = new Set<number>();
   for (const step of steps) {
@@ -113,8 +113,8 @@ export function formatReplayFile(replay: ReplayContent): string {
 }
 
 /**
- * The same file for another place: the way to a module of the user's own begins there.
- * @param path where the file will lie, absolute
+ * The text of a replay file for a user's module. It has the path of the module, relative to the file.
+ * @param path the absolute path of the file
  */
 export function placeReplayFile(replay: ReplayContent, path: string, module: string): string {
   const way = relative(dirname(path), module).replaceAll(sep, "/");
@@ -127,11 +127,10 @@ export function crdtOf({ name, argument, options }: CrdtRef): ReplayFile["crdt"]
 }
 
 export interface EmittedTest {
-  /** What was found, shrunk. */
   counterexample: ReplayContent;
   /** The steps, in words. */
   steps: readonly string[];
-  /** How the test names a user's own module, from where the test lies: `../my-crdt.ts`. Absent for what is built in. */
+  /** The path of a user's module, relative to the test file: `../my-crdt.ts`. Absent for a built-in type. */
   module?: string | undefined;
 }
 

@@ -33,14 +33,14 @@ export interface ConvergeRun {
   crdts: ConvergeCrdt[];
   warnings: string[];
   durationMs: number;
-  /** Name -> text of every failure's `file`. */
+  /** The replay files, by the name in `file` of a failure. */
   files: Record<string, CounterexampleFile>;
 }
 
 /**
- * Runs CRDTs through randomized replica schedules, or all short ones, and reports what went wrong.
- * @throws UsageError for options that make no sense, modules that give no adapter, a search that would take for ever
- * @throws UnavailableError when a package that an adapter needs is not installed
+ * Runs CRDTs through random schedules, or through all short schedules, and reports the failures.
+ * @throws UsageError if a module gives no adapter, or a search would take too long
+ * @throws UnavailableError if a package that an adapter needs is not installed
  */
 export async function runConverge(options: ConvergeOptions): Promise<ConvergeRun> {
   const { signal, onProgress, unguarded = "caller", ...asked } = options;
@@ -89,7 +89,7 @@ async function runOneByOne(context: RunContext): Promise<CrdtRun[]> {
 
 /**
  * Runs one CRDT through random schedules until a limit is reached.
- * @param number its place among those of the plan
+ * @param number the index of the CRDT in the plan
  */
 async function runFuzz(
   ref: CrdtRef,
@@ -111,7 +111,7 @@ async function runFuzz(
   return run;
 }
 
-/** A campaign as it stands in a result. */
+/** Turns the report of a campaign into its part of the result. */
 function crdtRunOf(ref: CrdtRef, plan: DecidedPlan, report: CampaignReport): CrdtRun {
   const { coverage, found, broken, elapsedMs, speeds } = report;
   const regions = plan.regions ?? MAX_REGIONS;
@@ -161,8 +161,8 @@ function warningsOf({ name, path }: CrdtRef, { broken, interrupted, readsClock }
 }
 
 /**
- * Runs every mutant, each in one thread, until an oracle that belongs to it speaks or its budget is spent. The deep oracles
- * are always asked. In one thread, since the number of schedules until it is found is what the table shows.
+ * Runs each mutant until one of its expected oracles fails, or its limit is reached. The deep oracles always run. Each mutant runs in a single
+ * thread, because the report shows how many schedules it took to find it.
  */
 async function runZoo(context: RunContext): Promise<CrdtRun[]> {
   const { plan, startThread, onProgress } = context;
@@ -173,7 +173,7 @@ async function runZoo(context: RunContext): Promise<CrdtRun[]> {
   const waiting = [...plan.crdts.entries()];
   const startedMs = performance.now();
   const work = async () => {
-    // One thread for all mutants of this worker: starting one takes longer than finding most.
+    // All mutants of this worker share a thread: starting a thread takes longer than finding most mutants.
     const thread = new ReusedThread(startThread);
     try {
       for (let next = waiting.shift(); next !== undefined && !signal.aborted; next = waiting.shift()) {
@@ -275,8 +275,8 @@ export interface RunReplayOptions {
 }
 
 /**
- * Runs a counterexample again, against what is at `ref` now. `oracle` is "" in what it gives when nothing is wrong.
- * @throws UsageError when the module gives no adapter, or one that has not what the steps name
+ * Runs a counterexample again with the present code of `ref`. If nothing fails, `oracle` of the result is "".
+ * @throws UsageError if the module gives no adapter, or the adapter lacks something that the steps use
  */
 export async function runReplay(
   ref: CrdtRef,

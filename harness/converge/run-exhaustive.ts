@@ -53,7 +53,7 @@ export async function runExhaustive(ref: CrdtRef, number: number, context: RunCo
   }
 }
 
-/** Undefined for a type that does not come back from some schedule, as the search will find out. */
+/** Estimates the size of the search. Undefined: a schedule hung or ended its thread. Reporting this is left to the search. */
 async function estimated(
   thread: PooledThread,
   search: ExhaustiveOptions,
@@ -111,7 +111,7 @@ interface Findings extends Searched {
   reported: readonly ReportedFailure[];
 }
 
-/** The search as it stands in a result. */
+/** Turns the findings of a search into its part of the result. */
 function crdtRunOf(
   ref: CrdtRef,
   { plan, signal }: RunContext,
@@ -192,9 +192,9 @@ function notesOf(search: ExhaustiveOptions, reports: readonly ExhaustiveReport[]
   ];
 }
 
-/** Shares of the space that are dealt out to threads. */
+/** The search space is split into this many parts for the threads. */
 const PARTS = 48;
-/** A thread comes back from a part so often, to say how far it is and to hear whether it goes on. */
+/** A thread interrupts its part this often, to report its progress. */
 const SLICE_MS = 250;
 
 interface Searched {
@@ -206,7 +206,7 @@ interface Searched {
   broken: BrokenThread[];
 }
 
-/** Has a pool search all parts, until there are none, the time is over or the signal comes. */
+/** Searches all parts on the threads of a pool. Ends early when the time is over or the signal comes. */
 async function searchAll(
   pool: ThreadPool,
   search: ExhaustiveOptions,
@@ -262,7 +262,7 @@ async function searchAll(
   };
   const noteBroken = (thread: BrokenThread) => {
     const key = thread.schedule.join();
-    // All parts run the shortest schedules: one that hangs in two of them hangs in all.
+    // All parts run the shortest schedules. If the same schedule hangs in two parts, it will hang in all.
     if (broken.some(({ schedule }) => schedule.join() === key)) isHopeless = true;
     else broken.push(thread);
     if (broken.length >= MAX_BROKEN) isHopeless = true;

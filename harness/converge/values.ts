@@ -4,8 +4,8 @@ import type { Field } from "../contracts/crdt-fields.ts";
 import { UsageError } from "../core/errors.ts";
 
 /**
- * Equality of what replicas show: by structure, keys in any order, NaN equal to itself, -0 unlike 0, an own property
- * that holds undefined unlike a missing one. No strings are made: this runs several times per schedule.
+ * Deep equality. The order of keys is ignored. NaN equals NaN, -0 differs from 0, and a property with the value undefined differs from a
+ * missing property. This runs several times per schedule, so it makes no strings.
  */
 export function same(a: unknown, b: unknown): boolean {
   if (Object.is(a, b)) return true;
@@ -21,7 +21,7 @@ export function same(a: unknown, b: unknown): boolean {
   return sameProperties(a, b);
 }
 
-/** The first property in which two objects differ; undefined for what are no objects, or do not differ in any. */
+/** The first property in which two objects differ. Undefined if there is none, or if a value is not an object. */
 export function differentField(a: unknown, b: unknown): string | undefined {
   if (typeof a !== "object" || typeof b !== "object" || a === null || b === null) return undefined;
   return Object.keys({ ...a, ...b }).find((key) => !same(a[key as never], b[key as never]));
@@ -67,7 +67,7 @@ function sameSets(a: ReadonlySet<unknown>, b: ReadonlySet<unknown>): boolean {
   return true;
 }
 
-/** For keys and elements that are objects of their own. */
+/** Searches by deep equality, for keys and elements that are objects. */
 function hasSame(among: Iterable<unknown>, wanted: unknown): boolean {
   for (const item of among) if (same(item, wanted)) return true;
   return false;
@@ -196,7 +196,7 @@ function mixObject(hash: number, value: object, depth: number): number {
   return result;
 }
 
-/** Four at a time: messages of libraries are hundreds of bytes long. */
+/** Mixes four bytes at a time, because messages of libraries have hundreds of bytes. */
 function mixBytes(hash: number, view: ArrayBufferView): number {
   const bytes = new Uint8Array(view.buffer, view.byteOffset, view.byteLength);
   const { length } = bytes;
@@ -254,7 +254,7 @@ export function storeValue(value: unknown): Json {
   const prototype = typeof value === "object" ? Object.getPrototypeOf(value) : undefined;
   if (prototype === Object.prototype || prototype === null) {
     const entries = Object.entries(value as object).map(([key, item]) => [key, storeValue(item)] as const);
-    // Entries, where a property by this name would mean something else.
+    // The keys `$` and `__proto__` have a special meaning. An object with such a key is stored as a list of entries.
     const isPlain = entries.every(([key]) => key !== MARK && key !== "__proto__");
     return isPlain ? Object.fromEntries(entries) : { [MARK]: "object", of: entries.map((entry) => [...entry]) };
   }

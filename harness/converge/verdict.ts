@@ -67,7 +67,7 @@ function endedEarly(runs: readonly Pick<CrdtRun, "crdt">[]): string {
     .join("");
 }
 
-/** Tells if fewer schedules ran than the user asked for. */
+/** A sentence for each type that ran fewer schedules than the user asked for. */
 function fewerThanAsked(runs: readonly Pick<CrdtRun, "crdt">[]): string {
   return runs
     .flatMap(({ crdt: { name, schedules, schedulesAsked } }) =>
@@ -81,7 +81,7 @@ function fewerThanAsked(runs: readonly Pick<CrdtRun, "crdt">[]): string {
 /** With fewer schedules than this, mistakes that need some luck to show are often missed. */
 const ENOUGH_SCHEDULES = 1_000;
 
-/** Names the data types that are so slow that little was tried. A single schedule is one that was asked for. */
+/** A sentence for each type that was too slow for enough schedules. A single schedule is taken for a run with --index. */
 function tooFew(runs: readonly Pick<CrdtRun, "crdt">[]): string {
   return runs
     .filter(({ crdt }) => crdt.schedulesAsked === undefined && crdt.exhaustive === undefined)

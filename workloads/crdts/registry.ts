@@ -5,11 +5,11 @@ import { zoo } from "./zoo.ts";
 export interface CrdtEntry extends RegistryEntry {
   /** `reference`: the project's own types. `policy`: what databases do. `library`: npm packages. `broken`: the zoo. */
   family: "reference" | "policy" | "library" | "broken";
-  /** What a campaign is expected to say. */
+  /** The expected verdict of a campaign. */
   expected: "correct" | "broken";
-  /** The oracles that catch it; for those that are expected to be broken. */
+  /** For a broken type: the oracles that catch it. */
   caughtBy?: readonly OracleName[];
-  /** What campaigns found against one that is expected to be correct, as a phrase. */
+  /** For a type that is expected to be correct: the defects that campaigns found, as a phrase. */
   found?: string;
   /** Whom a write waits for, for policies, as a phrase; `none`: nobody. */
   cost?: string;

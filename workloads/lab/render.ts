@@ -103,7 +103,7 @@ function regions(step: PlayedStep, colors: Colors, width: number): string[] {
   });
 }
 
-/** Only the link changed, if anything: there is no need to show the same twice. */
+/** Whether both regions are unchanged. Then only the link is shown. */
 function nothingMoved({ number, fra, cai }: PlayedStep): boolean {
   const isStill = (region: RegionSnapshot) =>
     region.changed.length === 0 && region.answer === undefined && !region.clockMoved;
@@ -147,7 +147,7 @@ function padded(cell: Cell | undefined, width: number): string {
 /** Breaks a text at spaces into lines of at most `width` characters; a longer word has a line of its own. */
 const wrap = (text: string, width: number): string[] => wrapAnsi(text, width).split("\n");
 
-/** The lines with a first prefix, and another for those that follow. */
+/** Wraps a text with a hanging indent: `first` is the prefix of the first line, and `rest` of the other lines. */
 export function hang(first: string, rest: string, text: string, width: number): string[] {
   return wrap(text, Math.max(1, width - rest.length)).map((line, at) => (at === 0 ? first : rest) + line);
 }

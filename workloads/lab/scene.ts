@@ -30,7 +30,7 @@ interface SceneStep<State> {
   readonly say: string;
   /** Why it matters, for a reader who sees it for the first time. */
   readonly why?: string | undefined;
-  /** Absent: nothing happens, it is only said. */
+  /** Absent: the step only shows its text. */
   readonly act?: (stage: Stage<State>) => Stage<State>;
 }
 
@@ -38,7 +38,7 @@ interface SceneStep<State> {
 export interface Line {
   readonly label: string;
   readonly value: string;
-  /** How the value is kept, for those who want to look inside. */
+  /** The internal representation of the value. */
   readonly inside?: string;
 }
 
@@ -52,7 +52,7 @@ export interface Scene<State = unknown> {
   readonly start: Stage<State>;
   readonly steps: readonly SceneStep<State>[];
   show(state: State, region: LabRegion): readonly Line[];
-  /** What to take home. */
+  /** The conclusion of the scene. */
   readonly moral: string;
 }
 

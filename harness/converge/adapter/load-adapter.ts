@@ -18,7 +18,7 @@ import { same, show, valueNumber } from "../values.ts";
 const CREATE_LIMIT_MS = 20_000;
 
 /**
- * Loads a CRDT's module and has it create its adapter.
+ * Loads the module of a CRDT, and creates its adapter.
  * @throws UsageError when the module cannot be loaded, or gives no adapter
  * @throws UnavailableError when a package that it imports is not installed
  */
@@ -47,7 +47,7 @@ export async function loadAdapter(ref: CrdtRef): Promise<CrdtAdapter> {
 
 interface Loaded {
   create: CrdtModule["createAdapter"];
-  /** Names of its options; undefined where it does not say. */
+  /** The names of the adapter's options. Undefined: the module does not declare them. */
   takes: readonly string[] | undefined;
 }
 
@@ -64,13 +64,13 @@ async function loadCreate(ref: CrdtRef): Promise<Loaded> {
   }
 }
 
-/** Several CRDTs that ship may stand in one module, which then exports them by name as `crdts`. */
+/** A module can have several built-in CRDTs. It then exports them by name in `crdts`. */
 function crdtOf(module: Record<string, unknown>, name: string): Record<string, unknown> {
   const { crdts } = module as { crdts?: Readonly<Record<string, CrdtModule>> };
   return { ...(crdts?.[name] ?? module) };
 }
 
-/** By its text: `length` does not count a parameter with a default. */
+/** Reads the source text of the function, because `length` does not count a parameter with a default. */
 const hasNoParameter = (create: unknown): boolean =>
   /^(async\s+)?(function\b\s*)?[\w$]*\s*\(\s*\)/.test(Function.prototype.toString.call(create));
 
@@ -200,7 +200,7 @@ const adapterSchema = z.looseObject({
 });
 
 /**
- * Sees that what a module gave is an adapter, as far as can be seen without running it.
+ * Checks the shape of an adapter, without making a replica.
  * @param where the module, for the message
  * @throws UsageError that lists everything that is wrong
  */
@@ -237,17 +237,17 @@ export function checkAdapter(adapter: unknown, where: string): CrdtAdapter {
   );
 }
 
-/** So many values of `fresh` are looked at. */
+/** This many values of `fresh` are checked. */
 const FRESH_VALUES = 60;
 
-/** Whether `fresh` gives a value twice. The run could not tell whose it is. */
+/** Whether `fresh` returns a value twice. Such a value would not identify the operation that wrote it. */
 function repeats(field: Field): boolean {
   if (!("fresh" in field) || field.fresh === undefined) return false;
   const values = Array.from({ length: FRESH_VALUES }, (_, number) => valueNumber(field, number));
   return values.some((value, at) => values.findIndex((other) => same(other, value)) !== at);
 }
 
-/** An adapter may have properties of its own. But one that is nearly a declaration is a mistake: the declaration would not count. */
+/** Finds properties whose names are close to a known name. Extra properties are allowed, but a misspelt declaration would be ignored. */
 function misspelt(adapter: object): string[] {
   const known = Object.keys(adapterSchema.shape);
   return Object.keys(adapter).flatMap((key) => {
@@ -267,8 +267,8 @@ export async function installVersions(refs: readonly CrdtRef[]): Promise<void> {
 }
 
 /**
- * Versions of one library side by side: the first region has the first of them, the next one the next, and so on. They do
- * together what all of them can.
+ * Mixes versions of one library: the first region gets the first version, and so on. Only the fields and encodings that all versions have are
+ * used.
  * @throws UsageError when they have no encoding or no field in common
  */
 export function mixVersions(versions: readonly CrdtAdapter[]): CrdtAdapter {

@@ -17,7 +17,7 @@ import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 export interface ProcessAdapterOptions {
   /** The program and its arguments: `["python3", "replica.py"]`. */
   command: readonly string[];
-  /** Default: the harness's own. */
+  /** Default: the working directory of the harness. */
   cwd?: string;
 }
 
@@ -51,7 +51,7 @@ export function processAdapter({ command, cwd }: ProcessAdapterOptions): CrdtAda
   return {
     ...adapter,
     create(context) {
-      // The first replica of a schedule: those of the one before are gone.
+      // The first replica begins a new schedule, so the process can forget all earlier replicas.
       const isFirst = context.number === 1;
       if (isFirst) numbers = 0;
       const before: Step[] = isFirst ? [["reset"]] : [];
@@ -70,7 +70,7 @@ const declarationSchema = z.looseObject({
   hlc: z.object({ maxDriftMs: z.number().nonnegative() }).optional(),
 });
 
-/** What a process says of its replicas: an adapter as far as it is data, and what they can do besides. */
+/** The answer to `hello`: the properties of the adapter that are data, and the optional functions of its replicas. */
 export interface Declaration {
   adapter: Omit<CrdtAdapter, "create" | "load">;
   can: ReadonlySet<(typeof abilities)[number]>;
@@ -79,7 +79,7 @@ export interface Declaration {
 /** Values that JSON keeps; a process may declare others of its own. */
 const JSON_VALUES: readonly unknown[] = [null, "", [], {}];
 
-/** Reads the answer to `hello`. The fields and the rest are checked with every other adapter's. */
+/** Reads the answer to `hello`. `checkAdapter` checks the fields and the other properties later. */
 export function readDeclaration(answer: unknown, command: string): Declaration {
   const parsed = declarationSchema.safeParse(answer);
   if (!parsed.success) {
@@ -91,7 +91,7 @@ export function readDeclaration(answer: unknown, command: string): Declaration {
   const { can, hlc, fields, ...rest } = parsed.data;
   const declared = {
     ...rest,
-    // Its messages and states come as JSON of their own.
+    // Messages and states are parsed from JSON, so they share no objects.
     style: "mutable",
     fields: Array.isArray(fields) ? fields.map(withJsonValues) : fields,
     ...(hlc === undefined ? {} : { hlc: { ...hlc, messageStamp } }),
@@ -108,11 +108,11 @@ function withJsonValues(field: unknown): unknown {
 /** A message of a type with a clock is an object that holds the sender's stamp. */
 const messageStamp = (message: unknown) => (message as { stamp?: { l: number; c: number } }).stamp;
 
-/** What is looked at after every change, and therefore asked for together with it. */
+/** The runner reads these after every change. So they are requested together with the change. */
 const PREFETCHED = ["value", "state", "version", "stamp", "tombstones"] as const;
 type Prefetched = (typeof PREFETCHED)[number];
 
-/** One replica of another process, from this side. */
+/** A proxy for a replica in another process. */
 export class ProcessReplica implements Replica {
   private readonly line: Line;
   private readonly number: number;
@@ -170,7 +170,7 @@ export class ProcessReplica implements Replica {
     return this.line.ask([step])[0];
   }
 
-  /** One line for a change and for all that is looked at after it. */
+  /** Sends a change and the requests of `PREFETCHED` in one line. */
   private change(step: Step): unknown {
     return this.changeAll([step])[0];
   }
@@ -187,7 +187,7 @@ const asRefusal = (result: unknown): string | undefined => (result === null ? un
 /** One request to the process. The second element is the number of the replica. */
 type Step = readonly [string, ...unknown[]];
 
-/** Asks the process, and starts another when one has ended. */
+/** Sends requests to the process. Starts a new process if the last one has ended. */
 class Line {
   private readonly command: readonly string[];
   private readonly cwd: string | undefined;
@@ -246,7 +246,7 @@ export class LinePipe {
     try {
       const [input, output] = [join(folder, "input"), join(folder, "output")];
       makePipes(input, output);
-      // Both ends at once, so that opening waits for nobody; the child is given one end, and we keep the other.
+      // Opening a named pipe with O_RDWR does not block. The child gets one end of each pipe, and this process keeps the other end.
       this.input = openSync(input, constants.O_RDWR);
       const childInput = openSync(input, constants.O_RDONLY);
       const both = openSync(output, constants.O_RDWR);
@@ -256,7 +256,7 @@ export class LinePipe {
         stdio: [childInput, childOutput, "inherit"],
         cwd,
       });
-      // An error is seen as the end of its output.
+      // `readLine` reports a failed start.
       this.child.on("error", () => {});
       this.child.unref();
       for (const file of [childInput, both, childOutput]) closeSync(file);
@@ -276,7 +276,7 @@ export class LinePipe {
    */
   ask(line: string): string {
     const bytes = Buffer.from(`${line}\n`);
-    // In pieces that a pipe takes whole, so that a process that answers before it has read all does not block both.
+    // `writeSync` may write only a part of the bytes.
     for (let at = 0; at < bytes.length; ) at += writeSync(this.input, bytes, at);
     return this.readLine();
   }
@@ -321,8 +321,8 @@ function makePipes(...paths: readonly string[]): void {
 }
 
 /**
- * How a thread learns the id of the process that its replicas live in, so that its parent can end that process when the
- * thread itself hangs in reading from it. Through the global object, since an adapter's module may be loaded apart.
+ * The key of a global hook that notes the id of the replicas' process. If a thread hangs while it reads from this process, the thread's parent
+ * kills the process. The hook is global because an adapter may load a second copy of this module.
  */
 const NOTE = Symbol.for("holdfast.noteChildPid");
 
@@ -332,7 +332,7 @@ interface Note {
 }
 const holder = globalThis as { [NOTE]?: Note };
 
-/** Puts the id into shared memory from now on, and 0 once that process has ended: its id may be another's then. */
+/** Makes the hook write the id into shared memory. It writes 0 when the process has ended, because the system can reuse the id. */
 export function setChildPidCell(memory: Int32Array, index: number): void {
   holder[NOTE] = {
     begun: (pid) => void Atomics.store(memory, index, pid),

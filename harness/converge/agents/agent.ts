@@ -22,38 +22,35 @@ export interface AgentOptions {
   queue: string;
   name: string;
   threads: number;
-  /** An agent that has been silent for so long has lost its shard, and another takes it, ms. */
+  /** If an agent is silent for this long, another agent takes its shard. */
   leaseMs: number;
-  /** Ends when there has been no shard for so long, ms. Absent: goes on until the signal. */
+  /** The agent ends after this time without a shard. Absent: it runs until the signal. */
   untilIdleMs?: number | undefined;
   /** Runs a shard. */
   run(options: ConvergeOptions): Promise<ConvergeRun>;
   /**
-   * Finds the data type that an order names on this machine.
-   * @param sha256 of the module, where it is a user's own
-   * @throws HarnessError when it is not there, or is another
+   * Finds the data type of an order on this machine.
+   * @param sha256 the hash of the module, if it is a user's module
+   * @throws HarnessError if the module is missing or has another hash
    */
   find(ref: CrdtRef, sha256: string | undefined): CrdtRef;
-  /** Ends the agent: the shard that it runs goes back. */
+  /** Ends the agent. Its running shard goes back into the queue. */
   signal: AbortSignal;
-  /** One line for each thing that happens. */
+  /** Prints a line of the agent's log. */
   tell(line: string): void;
 }
 
-/** If so many agents ended without an answer while they ran a shard, the shard itself probably ends them. */
+/** If this many agents ended without an answer while they ran a shard, the shard itself probably ends them. */
 const MAX_LOSSES = 5;
 const PROGRESS_EVERY_MS = 500;
 
-/**
- * Takes shards of campaigns from a queue, one at a time, until the signal or until there have been none for a while.
- * Gives the number of shards that it finished.
- */
+/** Runs shards from a queue, one at a time, until the signal comes or `untilIdleMs` has passed. Returns the number of finished shards. */
 export async function runAgent(options: AgentOptions): Promise<number> {
   const { bullmq, connection, queue, name, leaseMs, signal, tell } = options;
   let finished = 0;
   let idleSinceMs = performance.now();
   let running = 0;
-  /** Those that another agent may have by now. */
+  /** By job id: aborted when the lease is lost, because another agent may have the shard then. */
   const lost = new Map<string, AbortController>();
 
   const worker: BullmqWorker = new bullmq.Worker(
@@ -93,7 +90,7 @@ export async function runAgent(options: AgentOptions): Promise<number> {
   const ended = worker.run();
   tell(`agent ${name} takes shards from ${queue}`);
   await untilOver(options, () => (running > 0 ? 0 : performance.now() - idleSinceMs));
-  // The shard that runs hears of the signal and goes back; then nothing is left to wait for.
+  // On the signal, a running shard goes back into the queue. So closing does not take long.
   await worker.close();
   await ended.catch((error) => tell(`agent ${name}: ${messageOf(error)}`));
   if (signal.aborted) tell(`agent ${name} ends, and has finished ${finished}`);
@@ -181,10 +178,10 @@ function progressReporter(job: BullmqJob, agent: string) {
     const nowMs = performance.now();
     if (nowMs - reportedMs < PROGRESS_EVERY_MS) return;
     reportedMs = nowMs;
-    // Only for the eye: one that is lost is followed by another.
+    // Progress is only displayed, so a lost update does not matter.
     job.updateProgress({ agent, schedules, schedulesPerSecond, failed }).catch(() => {});
   };
 }
 
-/** A name that tells agents of one or several machines apart. */
+/** A name that is unique among the agents of all machines. */
 export const defaultAgentName = (): string => `${hostname()}.${process.pid}`;

@@ -18,7 +18,7 @@ export interface AgentCampaignOptions {
   /** Options of ioredis. */
   connection: object;
   queue: string;
-  /** Id of the campaign: no other has it. */
+  /** The unique id of the campaign. */
   campaign: string;
   plan: ConvergePlan;
   modules: Readonly<Record<string, string>>;
@@ -26,13 +26,13 @@ export interface AgentCampaignOptions {
   signal: AbortSignal;
   onAnswer(answered: AnsweredShard): void;
   onProgress(progress: AgentsProgress): void;
-  /** For what a person should know: that nobody takes shards. */
+  /** Prints the warning that no agent takes shards. */
   tell(line: string): void;
 }
 
 export interface AnsweredShard extends ShardRun {
   answer: ShardAnswer;
-  /** How many agents took it, those that were lost included. */
+  /** How many times an agent took the shard, including agents that were lost. */
   attempts: number;
 }
 
@@ -45,23 +45,22 @@ export interface AgentsProgress {
   failed: number;
 }
 
-/** Events may be missed while a connection is down: what is open is looked at again. */
+/** Unanswered shards are polled this often, because events are missed while a connection is down. */
 const LOOK_EVERY_MS = 2_000;
 const WARN_IDLE_EVERY_MS = 15_000;
-/** An agent that lacks a module may be followed by one that has it. */
+/** If one agent lacks a module, the next agent may have it. */
 const ATTEMPTS = 3;
 const KEPT_S = 24 * 3600;
 
 /**
- * Puts the shards of a campaign into a queue and collects what agents answer, each shard once, whoever ran it and
- * however often it was begun. Gives those that were answered: all, unless the signal came.
+ * Puts the shards of a campaign into a queue, and collects one answer for each shard. After the signal, it returns the answers so far.
  * @throws UnavailableError when agents gave a shard up, with their reason
  */
 export async function runOnAgents(options: AgentCampaignOptions): Promise<AnsweredShard[]> {
   const { bullmq, connection, queue: name, signal } = options;
   const queue = new bullmq.Queue(name, { connection, prefix: AGENTS_PREFIX });
   const events = new bullmq.QueueEvents(name, { connection, prefix: AGENTS_PREFIX });
-  // Connections are made again by themselves; what was missed meanwhile is looked up.
+  // BullMQ reconnects by itself, and polling finds what was missed.
   for (const one of [queue, events]) one.on("error", () => {});
   const collector = new Collector(queue, options);
   try {
@@ -124,7 +123,7 @@ class Collector {
       return {
         name: "shard",
         data: order,
-        // The same id is the same shard: added twice, it is there once.
+        // BullMQ ignores a second job with the same id.
         opts: {
           jobId,
           attempts: ATTEMPTS,
@@ -149,7 +148,7 @@ class Collector {
     if (!this.open.has(id) || this.looking.has(id)) return;
     this.looking.add(id);
     this.lookAt(id)
-      // Without a connection: the next look tells.
+      // The connection is down. The next poll tries again.
       .catch(() => {})
       .finally(() => this.looking.delete(id));
   }
@@ -166,7 +165,7 @@ class Collector {
     }
     const state = await job.getState();
     if (state === "completed") {
-      // Its answer came with the state or before it: what was read first may lack it.
+      // Read the job again: it may have completed after the first read.
       const ended = (await this.queue.getJob(id)) ?? job;
       this.take(id, ended);
     } else if (state === "failed") this.giveUp(job);
@@ -184,7 +183,7 @@ class Collector {
     }
     const { data: answer } = parsed;
     const shard = { index, count: this.options.shards };
-    // What the schema took is what the runner gives; only absent fields are spelled another way.
+    // The two types differ only in how they declare absent fields.
     const run = answer.run as ShardRun["run"];
     const answered = { shard, run, answer, attempts: job.attemptsStarted };
     this.answered.set(index, answered);
@@ -233,12 +232,12 @@ class Collector {
     }
   }
 
-  /** Ends with what there is. */
+  /** Resolves `all` with the answers so far. */
   stop(): void {
     this.resolve([...this.answered.values()].sort((a, b) => a.shard.index - b.shard.index));
   }
 
-  /** Takes what nobody has begun out of the queue again. */
+  /** Removes the unanswered shards that no agent is running from the queue. */
   async takeBack(): Promise<void> {
     await Promise.allSettled(
       [...this.open].map(async (id) => {
@@ -251,7 +250,7 @@ class Collector {
 
 const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
 
-/** Why a server cannot be used, as an error with what to do. */
+/** The error for a Redis of the agents that cannot be used. */
 export const agentsUnavailable = (address: string, error: unknown): UnavailableError =>
   new UnavailableError(
     `The Redis of the agents, ${address}, cannot be used: ${explained(messageOf(error).replace(/[.!]+$/, ""))}. ` +

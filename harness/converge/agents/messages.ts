@@ -3,14 +3,14 @@ import { statusSchema } from "../../results/common-schema.ts";
 import { convergePlanSchema } from "../../results/converge-plan.ts";
 import { convergeCrdtSchema } from "../../results/converge-schema.ts";
 
-/** What an agent is told: one shard of a campaign. */
+/** The order for an agent: one shard of a campaign. */
 export const shardOrderSchema = z.object({
   schema: z.literal("harness.shard/1"),
   /** Id of the campaign's result. */
   campaign: z.string(),
   /** The whole plan, with `shard`. Paths in it are those of the machine that asks. */
   plan: convergePlanSchema.required({ shard: true }),
-  /** SHA-256 of every module of a user's own, by how it is named on the command line. */
+  /** The SHA-256 of each user's module, by its name on the command line. */
   modules: z.record(z.string(), z.string()),
 });
 
@@ -18,7 +18,6 @@ export type ShardOrder = z.infer<typeof shardOrderSchema>;
 
 const fileName = z.string().regex(/^counterexamples\/[\w.-]+$/, "is no file name of a counterexample");
 
-/** What an agent answers. */
 export const shardAnswerSchema = z.object({
   schema: z.literal("harness.shard-answer/1"),
   agent: z.object({ name: z.string(), cpu: z.string(), cores: z.int() }),
@@ -38,7 +37,7 @@ export const shardAnswerSchema = z.object({
 
 export type ShardAnswer = z.infer<typeof shardAnswerSchema>;
 
-/** What an agent says of a shard while it runs. */
+/** The progress that an agent reports while it runs a shard. */
 export const shardProgressSchema = z.object({
   agent: z.string(),
   schedules: z.number(),
@@ -46,10 +45,7 @@ export const shardProgressSchema = z.object({
   failed: z.number(),
 });
 
-/**
- * The part of BullMQ that is used here. The package is a user's own, loaded when agents are asked for; whoever loads it
- * hands it in.
- */
+/** The part of BullMQ that is used here. The user installs the package. The command loads it only for agents, and passes it in. */
 export interface Bullmq {
   Queue: new (name: string, options: BullmqOptions) => BullmqQueue;
   QueueEvents: new (name: string, options: BullmqOptions) => BullmqQueueEvents;
@@ -119,5 +115,5 @@ export interface BullmqWorker {
   close(force?: boolean): Promise<void>;
 }
 
-/** Every key of agents and their campaigns begins with it. */
+/** The prefix of all Redis keys of agents and their campaigns. */
 export const AGENTS_PREFIX = "holdfast";

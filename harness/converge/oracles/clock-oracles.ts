@@ -5,7 +5,7 @@ import type { ClockFacts, ClockOracle } from "./oracle.ts";
 
 const NO_STAMP: Stamp = { l: -1, c: 0 };
 
-// One object for all acts: oracles read it at once and keep nothing.
+// This object is reused for every check. Oracles must not keep it.
 const facts: { -readonly [Key in keyof ClockFacts]: ClockFacts[Key] } = {
   act: "operation",
   mustAdvance: false,
@@ -60,7 +60,7 @@ export function checkClock(
   return true;
 }
 
-/** The common cases, in which no oracle has anything to say: the oracles are asked about all others. */
+/** A quick check of the common, correct cases. The oracles run only for the other cases. */
 function isPlainlyRight(
   { stampL, stampC, clock }: Region,
   act: ClockFacts["act"],
@@ -142,7 +142,7 @@ const hlcRegressed: ClockOracle = {
   },
 };
 
-/** Negative, 0 or positive, as the first stamp is less than, equal to or greater than the second; nodes aside. */
+/** Compares two stamps for sorting. Their nodes are ignored. */
 const compareStamps = (a: Stamp, b: Stamp): number => (a.l === b.l ? a.c - b.c : a.l - b.l);
 
 const showStamp = ({ l, c }: Stamp): string => `(${l}, ${c})`;

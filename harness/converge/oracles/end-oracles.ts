@@ -200,12 +200,12 @@ const notAssociative: LawOracle = {
   },
 };
 
-/** Gives a replica these messages; false when one of them is missing or refused, so that no law can be judged by it. */
+/** Delivers messages to a replica. False: a message is missing or refused, so the law cannot be checked. */
 function take(replica: Replica, ...messages: readonly unknown[]): boolean {
   return messages.every((message) => message !== undefined && replica.receive(message) === undefined);
 }
 
-/** How two replicas that should be equal are not: by value first, by state where the adapter shows it. */
+/** Compares two replicas that should be equal: first their values, then their states if the adapter has `state`. */
 function difference(right: Replica, wrong: Replica, ways: { right: string; wrong: string }): Violation | undefined {
   return (
     differs(ways, "shows", right.value(), wrong.value()) ??

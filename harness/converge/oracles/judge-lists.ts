@@ -6,7 +6,7 @@ import type { World } from "../world/world.ts";
 import { mismatch } from "./value-oracles.ts";
 import { asItems, readView } from "./views.ts";
 
-/** Every known item that is not erased shows once, and no two ever change places. */
+/** Checks a list: each known item that is not erased shows once, and two items never change their order. */
 export function judgeList(world: World, region: number, cell: Cell, shown: unknown): boolean {
   const items = asItems(shown);
   if (items === undefined) return mismatch(world, region, cell, shown, ["an array or a string"]);
@@ -21,7 +21,7 @@ export function judgeList(world: World, region: number, cell: Cell, shown: unkno
     const isKnown = (item: unknown) => inserts.some((insert) => same(written[insert], item));
     return mismatch(world, region, cell, shown, expected, { repeated: items.every(isKnown) && order.includes(-1) });
   }
-  // What two regions brought back by an undo at the same time is there twice, and nobody knows which is which.
+  // If two regions restore an item by concurrent undos, it shows twice. The order of the two copies cannot be checked.
   if (field.undo && hasDoubles(inserts, written)) return true;
   const swapped = world.lists!.note(order);
   if (!swapped) return true;
@@ -31,9 +31,7 @@ export function judgeList(world: World, region: number, cell: Cell, shown: unkno
   return false;
 }
 
-/**
- * By item of a list, the operation that inserted it, each one once, or -1. Written without closures: it runs at every step.
- */
+/** For each item of a list: the operation that inserted it, or -1. No operation is used twice. This runs at every step, so it has no closures. */
 function insertsOf(items: readonly unknown[], inserts: readonly number[], written: readonly unknown[]): number[] {
   const order: number[] = [];
   for (let at = 0; at < items.length; at++) {
@@ -78,13 +76,13 @@ function judgeMovable(
   return isRight || mismatch(world, region, cell, items, [distinct], { repeated });
 }
 
-/** Where the first equal item stands, or -1. Most are numbers or texts, which are found sooner. */
+/** The index of the first equal item, or -1. Most items are numbers or strings, for which `indexOf` is faster. */
 function placeOf(items: readonly unknown[], wanted: unknown): number {
   const isObject = typeof wanted === "object" && wanted !== null;
   return isObject ? items.findIndex((item) => same(item, wanted)) : items.indexOf(wanted);
 }
 
-/** Whether somebody erased an item while another moved it. */
+/** Whether an erase of the item was concurrent with its moves. */
 function isErasedMeanwhile(
   { truth, written }: World,
   region: number,
@@ -139,7 +137,7 @@ export interface Typed {
   readonly left: unknown;
   readonly right: unknown;
   readonly author: string;
-  /** False: there may have been erased items beside it, which nobody sees. */
+  /** False: invisible erased items may be next to this item. */
   readonly isSure: boolean;
 }
 

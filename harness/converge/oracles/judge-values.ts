@@ -17,7 +17,7 @@ export function judge(world: World, region: Region): boolean {
   const { index } = region;
   const view = refusePromise(region.replica.value(), "value", world.adapter);
   const learnt = truth.learnt[index]!;
-  // An immutable view that is the same object shows the same; it was right before.
+  // If an immutable view is the same object as at the last check, and the region has learnt nothing, the view is still right.
   const trusting = world.immutable && !world.deep;
   if (trusting && view === region.view && learnt === region.judgedAt) return true;
   const before = region.view;
@@ -50,8 +50,8 @@ export function judge(world: World, region: Region): boolean {
 }
 
 /**
- * VANISHED: while messages are missing it is not known what a replica should show. But what showed before, and no operation
- * that came took away, still shows.
+ * VANISHED: while messages are missing, the right value is not known. But what a replica showed must stay, unless a received operation removed
+ * it.
  */
 function judgeKept(world: World, { index, view }: Region, before: unknown): boolean {
   for (const group of world.pool.groups) {
@@ -108,7 +108,7 @@ function isRight(world: World, region: number, group: Group, shown: unknown): bo
 const isOpenAfterUndo = ({ truth }: World, { field, cells }: Group): boolean =>
   field.undo === true && field.type !== "counter" && cells.some(({ index }) => truth.hasSeveralAuthors(index));
 
-/** Above this number, not all combinations are tried, and the replica is believed. */
+/** With more open operations and effects than this, there are too many combinations to try. The value is then accepted. */
 const MAX_OPEN = 8;
 
 /**
@@ -299,8 +299,8 @@ function judgeUnique(world: World, region: number, cell: Cell, shown: unknown): 
 }
 
 /**
- * A tree has no circles, and shows each known node once, below a node to which a known operation put it. Moves at the same
- * time may exclude each other, and then any of them may win; so may an erase and a move.
+ * Checks a tree: it has no cycles, and shows each known node once, below a parent that a known operation gave it. If concurrent moves
+ * conflict, any of them may win. The same holds for an erase and a concurrent move.
  */
 function judgeTree(world: World, region: number, cell: Cell, shown: unknown): boolean {
   const pairs = asPairs(shown);
@@ -334,7 +334,7 @@ function judgeTree(world: World, region: number, cell: Cell, shown: unknown): bo
 
 /** What follows from the operations that one region knows. */
 class KnownTree {
-  /** By node: the nodes below which it was put, by any operation, and by those that no later one overruled. */
+  /** By node: the parents that it got from any operation (`placed`), and from operations that are not dominated (`live`). */
   private readonly placed = new Map<string, string[]>();
   private readonly live = new Map<string, string[]>();
   private readonly erased = new Set<string>();
@@ -359,8 +359,8 @@ class KnownTree {
   }
 
   /**
-   * The nodes below which a node may be. If its parent was erased at the same time, it may have moved up. If moves at the same time would
-   * close a circle, it may be cut open at any of its nodes.
+   * The allowed parents of a node. If its parent was erased concurrently, the node may have moved up. If concurrent moves would make a cycle,
+   * the cycle may be broken at any node.
    */
   placesOf(node: string): readonly string[] {
     const live = this.live.get(node) ?? [];
@@ -378,12 +378,12 @@ class KnownTree {
     return this.erased.has(node);
   }
 
-  /** Whether a node may be gone with one that it is or was below. */
+  /** Whether the node, or one of its present or former ancestors, was erased. */
   mayBeErased(node: string): boolean {
     return [...this.above(node)].some((each) => this.erased.has(each));
   }
 
-  /** A node, and all nodes that it is or was below. */
+  /** The node, and all its present and former ancestors. */
   private above(node: string): ReadonlySet<string> {
     const above = new Set([node]);
     for (const each of above) for (const parent of this.placed.get(each) ?? []) above.add(parent);

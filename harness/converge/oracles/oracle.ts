@@ -12,13 +12,13 @@ type Tier = "step" | "end" | "deep";
 
 export interface Oracle {
   name: OracleName;
-  /** What broke, in a few plain words that go on from the name of the data type: it stands in titles. */
+  /** What broke, in a few plain words. In titles, they follow the name of the data type. */
   title: string;
   /** What to do about it. One or more sentences. */
   fix: string;
   /** What to do about it in a field of this type, instead of `fix`. */
   fixes?: Partial<Record<Field["type"], string>>;
-  /** What to do about one failure, if its counterexample shows more than the oracle tells. Instead of `fix` and `fixes`. */
+  /** Advice that depends on the counterexample. It replaces `fix` and `fixes`. */
   fixOf?: (failure: Pick<ConvergeFailure, "steps" | "expected" | "actual" | "fieldType">) => string | undefined;
   tier: Tier;
   /** What it looks for, in one sentence without a full stop. */
@@ -33,7 +33,7 @@ export interface Violation {
   about?: string | undefined;
 }
 
-/** And at which region. */
+/** A violation, with the region in which it was found. */
 export interface LawViolation extends Violation {
   region: number;
 }
@@ -64,17 +64,17 @@ export interface KnownOperation {
   value: unknown;
   /** Delta of a counter. */
   amount: number;
-  /** Whether it takes effects away (remove, reset, erase) instead of having one. */
+  /** True for a remove, a reset or an erase. */
   removal: boolean;
-  /** Nothing known saw and overruled it. */
+  /** No known operation dominates this operation. */
   live: boolean;
 }
 
 export interface Mismatch {
   type: Field["type"];
-  /** What the replica shows in this cell: ABSENT, a value, a sum, a list; of an element of a set, whether it is there. */
+  /** What the replica shows in this cell: ABSENT, a value, a sum or a list. For an element of a set: whether it is present. */
   shown: unknown;
-  /** What it should show; of a register any of these. */
+  /** The allowed values. A register can have several. */
   expected: readonly unknown[];
   known: readonly KnownOperation[];
   /** A list or a set shows something twice. */
@@ -103,7 +103,7 @@ export interface EndFacts {
 export interface EndReplica {
   id: string;
   value: unknown;
-  /** What it showed at the moment before this one. */
+  /** The value before the second round of the final exchange. */
   valueBefore: unknown;
   state: unknown;
   stateBefore: unknown;

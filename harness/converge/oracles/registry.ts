@@ -3,7 +3,7 @@ import { END_ORACLES, LAW_ORACLES } from "./end-oracles.ts";
 import type { Oracle } from "./oracle.ts";
 import { VALUE_ORACLES } from "./value-oracles.ts";
 
-/** What the runner judges itself, where it happens. These have no code of their own. */
+/** The runner checks CRASH and `RUNNER_ORACLES` itself. So these entries have only texts. */
 const CRASH: Oracle = {
   name: "CRASH",
   title: "it threw, hung or broke the contract",
@@ -15,7 +15,7 @@ const CRASH: Oracle = {
 /** The oracle of data types whose failures cannot be repeated. */
 export const NOT_REPEATABLE = "NOT-REPEATABLE";
 
-/** The oracle of messages that are refused to the end. */
+/** The oracle of messages that are still refused in the final exchange. */
 export const REFUSED = "REFUSED";
 
 const RUNNER_ORACLES: readonly Oracle[] = [
@@ -106,10 +106,7 @@ const RUNNER_ORACLES: readonly Oracle[] = [
   },
 ];
 
-/**
- * Every oracle, in the order in which they are asked: the first that speaks gives a failure its name, so that the more
- * telling ones stand before the general ones.
- */
+/** All oracles, in the order in which they run. The first oracle that fails names the failure, so specific oracles come before general ones. */
 export const ORACLES: readonly Oracle[] = [
   CRASH,
   ...CLOCK_ORACLES,

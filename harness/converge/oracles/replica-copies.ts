@@ -3,20 +3,17 @@ import { recoded } from "../world/messages.ts";
 import { refusePromise } from "../world/region.ts";
 import type { World } from "../world/world.ts";
 
-/**
- * Copies of the replicas as they stand, in contexts of their own, on which the laws are tried. The replicas of the schedule
- * stay as they are.
- */
+/** Makes copies of the replicas, on which the laws are checked. The copies have separate contexts, and the originals do not change. */
 export class ReplicaCopies {
   readonly ids: readonly string[];
   readonly encodings: readonly string[];
   readonly survivesDuplicates: boolean;
   private readonly world: World;
   private readonly contexts: (ReplicaContext | undefined)[] = [];
-  /** Copies that were given back: as the region is, and as it is after one message. They serve again. */
+  /** Copies that were given back for reuse: unchanged copies, and copies that have received one message. */
   private readonly unused: (Replica | undefined)[] = [];
   private readonly unusedAfter: { region: number; message: unknown; replica: Replica }[] = [];
-  // Nothing changes the replicas while laws are tried on them: what was asked of one once is good for all laws.
+  // Caches for all laws. They stay valid, because the originals do not change while the laws are checked.
   private readonly saved: ({ of: unknown } | undefined)[] = [];
   private readonly wholes: ({ of: unknown } | undefined)[] = [];
   private readonly messages: { encoding: string; from: number; to: number; message: unknown }[] = [];
@@ -39,7 +36,7 @@ export class ReplicaCopies {
     return [names[first]!, names[(first + 1) % names.length]!];
   }
 
-  /** Regions to try a law on. As `pairs` and `triples`: as many as a deep schedule affords, chosen by the schedule. */
+  /** The regions on which a law is checked. `some` chooses them, as for `pairs` and `triples`. */
   regions(): readonly number[] {
     return this.some((first) => first);
   }
@@ -85,7 +82,7 @@ export class ReplicaCopies {
     );
   }
 
-  /** A copy that has taken this message; undefined when there is none, or it was refused. */
+  /** A copy that has received this message. Undefined: there is no message, or the copy refused it. */
   copyAfter(region: number, message: unknown): Replica | undefined {
     if (message === undefined) return undefined;
     const place = this.unusedAfter.findIndex((spare) => spare.region === region && spare.message === message);
@@ -98,7 +95,7 @@ export class ReplicaCopies {
    * Gives a copy back, so that it can serve again. It must be unchanged, or have taken this one message and nothing else.
    */
   giveBack(region: number, replica: Replica, message?: unknown): void {
-    // Where a fork is cheap, fresh ones serve.
+    // With `fork`, new copies are cheap, so none is reused.
     if (this.world.regions[region]!.replica.fork !== undefined) return;
     if (message === undefined) this.unused[region] = replica;
     else this.unusedAfter.push({ region, message, replica });
@@ -119,7 +116,7 @@ export class ReplicaCopies {
     return this.world.regions[region]!.replica;
   }
 
-  /** Everything that a replica knows, for any peer; undefined when no encoding can say that. */
+  /** A message for any peer with everything that the replica knows. Undefined: no encoding can make such a message. */
   full(replica: Replica): unknown {
     const region = this.world.regions.findIndex((each) => each.replica === replica);
     if (region < 0) return this.exportFull(replica);
@@ -134,8 +131,8 @@ export class ReplicaCopies {
   }
 
   /**
-   * What a peer lacks, the peer's version being known exactly. Undefined when the encoding cannot carry it (own
-   * operations, where others are lacking too) or there is nothing to say.
+   * A message with what the peer lacks, made for its exact version. Undefined: there is nothing to send, or the encoding carries only the
+   * sender's own operations and the peer lacks others too.
    */
   message(encoding: string, from: number, to: number): unknown {
     const known = this.messages.find((each) => each.encoding === encoding && each.from === from && each.to === to);
@@ -156,7 +153,7 @@ export class ReplicaCopies {
     return range && replica.export(encoding, { ...request, peer: "", since: undefined, ...range });
   }
 
-  /** The sender's own operations that the peer lacks, if they are all that it lacks and what it needs is there. */
+  /** The range of the sender's own operations that the peer lacks. Undefined if it lacks none, or also lacks other operations or causes. */
   private ownLackingAt(from: number, to: number): { from: number; to: number } | undefined {
     const { truth, regions } = this.world;
     const { own, ownCount } = regions[from]!;
@@ -174,7 +171,7 @@ export class ReplicaCopies {
     return lacking.every(needed) ? { from: first, to: ownCount } : undefined;
   }
 
-  /** The same message through the codec; undefined when there is none. */
+  /** The message after encoding and decoding. Undefined: the adapter has no codec. */
   throughCodec(message: unknown): unknown {
     const { adapter } = this.world;
     return adapter.codec && recoded(adapter, message);

@@ -4,8 +4,8 @@ import { type Region, refusePromise } from "../world/region.ts";
 import type { World } from "../world/world.ts";
 
 /**
- * RIGHTS: what all regions believe to hold of a bounded counter, and what is on its way between them, is at most the
- * counter's value over everything that anybody still knows.
+ * RIGHTS: the rights that all regions hold, plus the rights in flight, must not exceed the value of a bounded counter. This value counts every
+ * operation that some region still knows.
  */
 export function checkRights(world: World, touched: Region): boolean {
   for (const group of world.pool.groups) {
@@ -46,7 +46,7 @@ function checkRightsOf(world: World, touched: Region, group: Group): boolean {
   return false;
 }
 
-/** UNIQUENESS: a key that somebody's accepted claim holds is claimed once more. */
+/** UNIQUENESS: fails if another owner already has an accepted claim of the same key. */
 export function checkClaims(world: World, region: Region, cell: Cell, claim: number): void {
   const { truth, written, regions, operations } = world;
   for (let number = 0; number < claim; number++) {

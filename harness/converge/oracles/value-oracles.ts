@@ -152,7 +152,7 @@ const lostUpdate: ValueOracle = {
   explains: () => true,
 };
 
-/** Do the numbers at the end of two texts differ as if one of them, or a part of it, had been cut off after 32 bits? */
+/** Whether the numbers at the end of two texts differ by a multiple of 2^32. This suggests a truncation to 32 bits. */
 function isCutOff(expected: string, actual: string): boolean {
   const [right, shown] = [expected, actual].map((text) => Number(/-?\d+$/.exec(text)?.[0]));
   return right !== shown && (right! - shown!) % 2 ** 32 === 0;

@@ -7,7 +7,7 @@ export function readView(view: unknown, group: Group): unknown {
   return readGroup(view, (view as Record<string, unknown>)[group.field.name], group);
 }
 
-/** The same, the field having been looked up. */
+/** Like `readView`, for a field that was already read from the view. */
 export function readGroup(view: object, field: unknown, group: Group): unknown {
   if (!group.keyed) {
     return field !== undefined || Object.hasOwn(view, group.field.name) ? field : ABSENT;
@@ -38,7 +38,7 @@ function hasKey(groups: readonly Group[], key: unknown): boolean {
   return false;
 }
 
-/** A list or set as shown, as an array: [] when absent, undefined when it is nothing of the kind. */
+/** The items of a shown list or set: [] if it is absent, undefined if the value has another type. */
 export function asItems(shown: unknown): readonly unknown[] | undefined {
   if (Array.isArray(shown)) return shown;
   if (shown === ABSENT) return NOTHING;
@@ -48,7 +48,7 @@ export function asItems(shown: unknown): readonly unknown[] | undefined {
 
 export const NOTHING: readonly unknown[] = [];
 
-/** A tree as shown, as pairs of a node and the one above it; undefined when it is nothing of the kind. */
+/** The pairs [node, parent] of a shown tree. Undefined if the value has another type. */
 export function asPairs(shown: unknown): readonly (readonly [string, string])[] | undefined {
   if (shown === ABSENT) return [];
   const pairs = shown instanceof Map ? [...shown] : shown;
@@ -57,7 +57,7 @@ export function asPairs(shown: unknown): readonly (readonly [string, string])[] 
   return Array.isArray(pairs) && pairs.every(isPair) ? pairs : undefined;
 }
 
-/** The nodes above a node of a tree, the nearest first; "" at the top. It ends where a circle closes. */
+/** The ancestors of a node, the nearest first. The root is "". In a cycle, the path ends before a node repeats. */
 export function pathUp(node: string, parents: ReadonlyMap<string, string>): string[] {
   const path: string[] = [];
   for (let above = parents.get(node); above !== undefined && !path.includes(above); above = parents.get(above)) {

@@ -24,7 +24,7 @@ export interface Group {
   /** True for keys such as `a`. False for keys that every object has, such as `constructor`. */
   readonly plainKey: boolean;
   readonly cells: Cell[];
-  /** As it stands in messages: `fields.price`. */
+  /** The name in messages: `fields.price`. */
   readonly label: string;
 }
 
@@ -47,7 +47,7 @@ export interface Pool {
   readonly cells: readonly Cell[];
   /** The groups by field, in the order of the adapter's fields. */
   readonly fields: readonly FieldGroups[];
-  /** By cell, the index of its field; behind the last, one for operations of the adapter's own. */
+  /** By cell: the index of its field. An extra last entry is for the adapter's own operations. */
   readonly cellFields: Int32Array;
   /** The operations to choose from. A more frequent operation is in the list several times. */
   readonly templates: readonly OperationTemplate[];
@@ -84,7 +84,7 @@ function withMuchUndo(templates: readonly OperationTemplate[]): readonly Operati
 }
 
 const TAKES_AWAY: ReadonlySet<OperationKind> = new Set(["delete", "remove", "reset", "erase", "decrement"]);
-/** In such a pool, operations that add something are this many times more frequent. */
+/** In every second narrow pool, operations that add something are this many times more frequent. */
 const ADDING_FACTOR = 6;
 
 /** Operations on one field only, for mistakes that need many items. In every second pool, few of them remove something. */

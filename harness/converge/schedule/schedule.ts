@@ -13,7 +13,7 @@ export const HEAD = {
   pool: 0,
   /** Encodings and orders of the final exchange. */
   finish: 1,
-  /** If this number is divisible by 16 (libraries: 20), the schedule runs the slow checks. */
+  /** If this number is divisible by `DEEP_EVERY`, the schedule runs the slow checks. */
   deep: 2,
   /** Seed of `context.random`. */
   random: 3,
@@ -47,7 +47,7 @@ export const KIND = Object.fromEntries(EVENT_KINDS.map((kind, number) => [kind, 
 
 export const eventCount = (schedule: Int32Array): number => (schedule.length - HEADER) / STRIDE;
 
-/** How often each kind is drawn in every other schedule, in parts of the sum of those that the adapter can do. */
+/** The relative frequency of each kind of event. Half of the schedules use these weights unchanged. */
 const EVENT_WEIGHTS: Readonly<Record<EventKind, number>> = {
   operation: 80,
   clock: 22,
@@ -91,9 +91,9 @@ export interface GeneratorOptions {
   /** The first region is a server. */
   hasServer?: boolean;
   /**
-   * Some schedules are very long, and most of their operations are on one field, because some mistakes need hundreds of items. In the
-   * first schedules, one of `everyAtFirst` is long, so that short campaigns have some. Later it is one of `every`. In every second one, the first
-   * message arrives again near the end, after `lateDuplicateEvents` events.
+   * Some schedules are very long, and most of their operations are on one field, because some mistakes need hundreds of items. Among the early
+   * schedules, one in `everyAtFirst` is long, so that short campaigns have some. Later it is one in `every`. Half of the long schedules have
+   * `lateDuplicateEvents` events, and their first message arrives again near the end.
    */
   long?: { everyAtFirst: number; every: number; events: number; lateDuplicateEvents: number } | undefined;
 }
@@ -126,9 +126,7 @@ export class Generator {
     );
   }
 
-  /**
-   * The schedule with this index. The array is a view on a buffer that the next call overwrites: copy what is to stay.
-   */
+  /** The schedule with this index. The next call overwrites the array, so copy it to keep it. */
   generate(index: number): Int32Array {
     const { random, buffer, tables } = this;
     const { seed, minEvents, maxEvents, pools, regions, long } = this.options;
@@ -200,14 +198,14 @@ export class Generator {
     const sender = hasServer ? 1 : 0;
     for (let at = HEADER; at < end && !hasServer; at += STRIDE) if (buffer[at] === KIND.operation) buffer[at + 1] = 1;
     buffer.set([KIND.operation, 0, 0, 0, KIND.send, sender, 0, 0, KIND.deliver, 0, 0, 0], HEADER);
-    // Several times, because other operations can hide what it brings back.
+    // The message arrives several times, because other operations can hide what it brings back.
     const lastQuarter = end - STRIDE * Math.floor((end - HEADER) / STRIDE / 4);
     for (let at = lastQuarter; at < end; at += LATE_DUPLICATE_EVERY * STRIDE) buffer.set([KIND.again, 0], at);
   }
 
   /**
-   * At the end, a region tells another one what it knows, and comes back from an older backup before the answer arrives. Random events seldom
-   * do this so late that no other write hides what is missing then.
+   * At the end, a region sends its state to a peer, and is restored from an older backup before the answer arrives. Random events seldom do
+   * this late enough: a later write usually hides what is missing.
    */
   private rollBackBeforeDelivery(reader: number, end: number): void {
     const { buffer } = this;
@@ -229,15 +227,15 @@ export class Generator {
   }
 }
 
-/** In one of so many schedules, one region only reads. */
+/** In one of this many schedules, one region only reads. */
 const READER_EVERY = 4;
-/** In one of so many, a message reaches a region that has forgotten what the message builds on. */
+/** In one of this many schedules, a message reaches a region that has forgotten what the message builds on. */
 const ROLLBACK_EVERY = 8;
 
-/** So many events lie between two arrivals of an old message. */
+/** The old message arrives again after this many events. */
 const LATE_DUPLICATE_EVERY = 16;
 
-/** The same every time, whatever the seed of the campaign. */
+/** A table with changed weights. It does not depend on the seed of the campaign. */
 function unusualTable(kinds: ReadonlySet<EventKind>, number: number): Uint8Array {
   const random = new Random().seed(0x5a4d, number);
   return weightTable(kinds, (kind) => {

@@ -4,7 +4,7 @@ import { CLOCK_STEPS_MS, type EventKind, KIND } from "../schedule/schedule.ts";
 import { THROUGH_CODEC } from "../world/events.ts";
 import type { Snapshot } from "./exhaustive-search.ts";
 
-/** One event that could come next, as it would stand in a schedule, and what it touches. */
+/** A possible next event of a schedule, with the regions and the message that it touches. */
 export interface Candidate {
   readonly event: readonly [number, number, number, number];
   /** A number for what happens: the kind of event and its variant, without regions and messages. */
@@ -29,11 +29,11 @@ export type AlphabetSize = "standard" | "full";
 
 const CLOCK_STEPS: readonly number[] = [1_000, -1_000, 120_000, -120_000].map((step) => CLOCK_STEPS_MS.indexOf(step));
 
-/** The pool that an alphabet draws its keys and elements from: the simplest; the first of those with the most of both. */
+/** The number of the pool for an alphabet. `standard` uses the simplest pool. `full` uses the first pool with the most cells. */
 export function poolOf(poolNumber: (number: number) => Pool, size: AlphabetSize): number {
   if (size === "standard") return 0;
   let best = 0;
-  // Those of the ordinary keys and elements, see pool.ts.
+  // Only pools with ordinary keys and elements: see `isOrdinary` in pool.ts.
   for (let number = 1; number < POOLS / 2; number += 4) {
     if (poolNumber(number).cells.length > poolNumber(best).cells.length) best = number;
   }
@@ -44,7 +44,7 @@ export interface Alphabet {
   size: AlphabetSize;
   regions: number;
   can: ReadonlySet<EventKind>;
-  /** Operations touch what other regions see, beside the messages. */
+  /** True: operations use state that other regions see without a message. */
   coordinates: boolean;
 }
 
@@ -84,7 +84,7 @@ export function ownEvents(
   return candidates;
 }
 
-/** The argument of a send that means this peer, and the codec on the way. */
+/** The argument b of a send that chooses this peer and the codec. */
 function throughCodec(peer: number, peers: number): number {
   const first = THROUGH_CODEC << 5;
   return first + ((peer - (first % peers) + peers) % peers);

@@ -1,9 +1,6 @@
 import type { ConvergeFailure } from "../../results/converge-schema.ts";
 
-/**
- * How many failures of each cause are reported. What is known of a cause before it is understood: the oracle, and the field
- * that is wrong or the exception.
- */
+/** How many failures of each cause are reported. A cause is an oracle together with the wrong field or the exception. */
 export const FAILURES_PER_CAUSE = 5;
 
 export interface FoundIn {
@@ -21,8 +18,8 @@ export const causeOf = ({ oracle, about = "" }: Pick<FoundIn, "oracle" | "about"
 const byLength = (a: FoundIn, b: FoundIn): number => a.eventsBefore - b.eventsBefore || a.index - b.index;
 
 /**
- * The shortest few of each cause, and of each how many shorter ones there are. A campaign can run in parts: each part gives its shortest failures,
- * and this function chooses again among them.
+ * The shortest failures of each cause. `rank` is the position within the cause, from 0. If a campaign runs in parts, this function chooses
+ * again among the shortest failures of all parts.
  */
 export function bestOfEachCause<Failure extends FoundIn>(
   failures: readonly Failure[],

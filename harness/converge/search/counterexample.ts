@@ -30,13 +30,13 @@ export interface ScheduleRequest {
   schedule: readonly number[];
 }
 
-/** A counterexample runs so many times more: a type that uses random numbers of its own may fail in one run, and pass in the next. */
+/** A shrunk counterexample runs this many more times: a type with its own random numbers may fail in one run, and pass in the next. */
 const REPEATS = 5;
 
 /**
- * Shrinks a schedule that fails by this oracle, and traces what is left.
- * @param deep whether the deep oracles are asked, as they were when the failure was found: they speak before others
- * @returns undefined when the schedule does not fail by this oracle. Its `oracle` is another one when the shrunk schedule does not always fail
+ * Shrinks a schedule that fails by this oracle, and describes the remaining steps.
+ * @param deep whether the deep oracles run. It must be the same as when the failure was found, because they can fail before other oracles
+ * @returns undefined if the schedule does not fail by this oracle. If the shrunk schedule does not always fail, `oracle` of the result differs
  */
 export function shrinkAndDescribe(
   runner: Runner,
@@ -82,7 +82,7 @@ export function shrinkAndDescribe(
   };
 }
 
-/** A schedule as it runs, with its failure in words. */
+/** Runs a schedule, and describes its steps and its failure. */
 export function describeSchedule(runner: Runner, schedule: Int32Array, deep: boolean): Counterexample {
   return describe(runner, (each, watcher) => each.run(schedule, deep, watcher), {
     events: eventCount(schedule),
@@ -91,7 +91,7 @@ export function describeSchedule(runner: Runner, schedule: Int32Array, deep: boo
   });
 }
 
-/** A recorded schedule as it runs now. `oracle` is "" in what it gives when nothing is wrong. */
+/** Runs and describes a recorded schedule. If nothing fails, `oracle` of the result is "". */
 export function describeRecording(runner: Runner, recording: Recording): Counterexample {
   const { steps, finish, random, deep } = recording;
   return describe(runner, (each, watcher) => each.replay(recording, watcher), {
@@ -193,7 +193,7 @@ export function unfinished(
     if (eventKind === "forward") world.action.region = world.mail.to[world.action.original]!;
     if (eventKind === "send" || eventKind === "forward") world.action.message = world.mail.count;
     world.action.refusal = undefined;
-    // What other kinds tell is known only after they have run.
+    // Other kinds of events can be described only after they have run.
     text =
       isReceived || eventKind === "operation"
         ? describeEvent(world, isReceived ? "deliver" : eventKind, true)
@@ -226,8 +226,8 @@ export function runnerFor(
 }
 
 /**
- * Runs a recorded schedule once more. `oracle` is "" in what it gives when nothing is wrong now.
- * @throws StaleStep when the adapter has not what a step names
+ * Runs a recorded schedule again. If nothing fails, `oracle` of the result is "".
+ * @throws StaleStep if the adapter lacks something that a step uses
  */
 export function replayRecording(adapter: CrdtAdapter, recording: Recording, heartbeat?: Int32Array): Counterexample {
   refuseUndeclared(adapter, recording);
@@ -259,7 +259,7 @@ function refuseUndeclared({ survivesOldBackups, network }: CrdtAdapter, { steps 
   }
 }
 
-/** Of these kinds, a correct type has to refuse some operations. */
+/** A correct type has to refuse some operations of these kinds. */
 const MAY_BE_REFUSED: ReadonlySet<string> = new Set(["decrement", "transfer", "claim", "move", "undo", "own"]);
 
 /**
@@ -283,10 +283,10 @@ function refuseRefusals({ steps }: Recording, replayed: Counterexample): void {
 
 interface Trace {
   steps: ConvergeStep[];
-  /** Those that did something, as a file keeps them; undefined where one of them cannot be written down. */
+  /** The steps that did something, for the replay file. Undefined: a step has a value that cannot be stored. */
   recorded: RecordedStep[] | undefined;
   failure: Failure | undefined;
-  /** Index of the step at which it was seen; the number of steps when it was seen at the end. */
+  /** The index of the step that failed. For a failure at the end: the number of steps. */
   failedAt: number;
   /** What every region shows at the moment of the failure, or at the end. */
   values: string[];
@@ -313,7 +313,7 @@ function trace(runner: Runner, run: Run, { events, kindOf }: Described): Trace {
   return { steps, recorded, failure, failedAt, values: world.regions.map((region) => shownBy(region.replica)) };
 }
 
-/** Adds what `world.action` says. Undefined where one of the steps cannot be written down. */
+/** Appends the step in `world.action`. Undefined: this step or an earlier step cannot be stored. */
 function withStep(recorded: RecordedStep[] | undefined, world: World, kind: EventKind): RecordedStep[] | undefined {
   try {
     recorded?.push(recordStep(world, kind));
@@ -487,7 +487,7 @@ const PARTS: ReadonlySet<string> = new Set(["codec", "hlc"]);
 function watchThrower(watched: CrdtAdapter): { adapter: CrdtAdapter; thrower(): string | undefined } {
   let thrower: string | undefined;
   const watch = <Watched extends object>(object: Watched, prefix = ""): Watched =>
-    // On an empty target, since a proxy must give frozen properties of its target as they are.
+    // The target is empty, because a proxy must return frozen properties of its target unchanged.
     new Proxy({} as Watched, {
       get(_, key) {
         const value: unknown = object[key as keyof Watched];

@@ -12,23 +12,23 @@ import { FAILURES_PER_CAUSE } from "./best-failures.ts";
 
 export interface ExhaustiveOptions {
   regions: number;
-  /** Every schedule of up to so many events. */
+  /** The search runs every schedule of up to this many events. */
   depth: number;
-  /** Of schedules that differ only in the names of regions, run one. */
+  /** True: if schedules differ only in the names of regions, only one of them runs. */
   symmetry: boolean;
   alphabet: AlphabetSize;
-  /** Every oracle always. */
+  /** Every oracle runs after every step. */
   allOracles: boolean;
 }
 
-/** One of `parts` shares of the search, which together are all of it. */
+/** One part of a search that is split into `parts` parts. */
 export interface ExhaustivePart extends ExhaustiveOptions {
   part: number;
   parts: number;
 }
 
 export interface ExhaustiveReport {
-  /** Events that need no message: what may come first. Each message adds its own: delivery, repetition, forwarding. */
+  /** The number of possible first events. Later, each message adds more events: delivery, repetition, forwarding. */
   rootEvents: number;
   /** Schedules that ran: those in normal form. */
   schedules: number;
@@ -41,7 +41,7 @@ export interface ExhaustiveReport {
   failures: readonly { oracle: string; index: number; schedule: readonly number[] }[];
 }
 
-/** From here on down, branches are dealt out to the parts. */
+/** The branches at this depth are distributed among the parts. */
 const SHARED_DEPTH = 2;
 
 /** Runs one share of all schedules up to a depth, the shorter ones included. */
@@ -51,7 +51,7 @@ export function searchPart(adapter: CrdtAdapter, part: ExhaustivePart, heartbeat
   return search.report();
 }
 
-/** A schedule that ran, and those that go on from it and are still to come. */
+/** A node of the search tree: a schedule that ran, and its branches that have not run yet. */
 interface Node {
   readonly past: readonly Past[];
   readonly messagesBefore: number;
@@ -63,7 +63,7 @@ export class Search {
   private readonly runner: Runner;
   private readonly own: readonly Candidate[];
   private readonly alphabet: Alphabet;
-  /** What its thread's parent sees, the schedule that runs included. */
+  /** Shared with the parent of this thread. It also holds the running schedule. */
   private readonly heartbeat: Int32Array;
   private readonly buffer: Int32Array;
   private readonly views: readonly Int32Array[];
@@ -98,16 +98,16 @@ export class Search {
     this.views = Array.from({ length: depth + 1 }, (_, events) => this.buffer.subarray(0, HEADER + events * STRIDE));
     this.watcher = {
       before: (event) => {
-        // Nothing goes on from the longest.
+        // A schedule of full depth has no branches, so it needs no snapshot.
         if (event === this.events && event < depth) this.snapshot = snapshotOf(world);
       },
     };
   }
   private events = 0;
-  /** The way down to where it is; undefined before it begins. */
+  /** The path from the root to the present node. Undefined before the search begins. */
   private way: Node[] | undefined;
 
-  /** Whether any of these events has a replica read another's state beside the messages. */
+  /** Whether one of these events makes a replica read shared state, or the state of another replica, without a message. */
   private areCoordinated(own: readonly Candidate[]): boolean {
     const { world } = this.runner;
     for (const { event } of own) {
@@ -118,8 +118,8 @@ export class Search {
   }
 
   /**
-   * Goes on from where it was, and gives whether there is nothing left.
-   * @param isOver asked after every schedule: whether to come back for now
+   * Continues the search. Returns true when it is complete.
+   * @param isOver called after every schedule. True pauses the search
    */
   advance(isOver: () => boolean = () => false): boolean {
     if (this.way === undefined) {
@@ -142,7 +142,7 @@ export class Search {
     return true;
   }
 
-  /** Runs the schedule of these events; those that go on from it are next. */
+  /** Runs the schedule of these events, and puts its node on the path if the schedule can be extended. */
   private enter(way: Node[], past: readonly Past[], named: number): void {
     const { snapshot, isWhole } = this.run(past);
     if (snapshot === undefined || !isWhole || past.length === this.part.depth) return;
@@ -174,7 +174,7 @@ export class Search {
     }
   }
 
-  /** Runs one schedule. It is not whole when it failed, or its last event found nothing to do: nothing goes on from it. */
+  /** Runs one schedule. `isWhole` is false if it failed, or if its last event had nothing to do. Such a schedule is not extended. */
   private run(past: readonly Past[]): { snapshot: Snapshot | undefined; isWhole: boolean } {
     const { runner, buffer } = this;
     const { coverage } = runner.world;
@@ -186,7 +186,7 @@ export class Search {
     const failure = runner.run(this.views[past.length]!, this.part.allOracles, this.watcher);
     const { snapshot } = this;
     if (coverage.skipped > skipped) return { snapshot, isWhole: false };
-    // What all parts run to find their branches counts in the first.
+    // All parts run the shortest schedules, but only the first part counts them.
     if (past.length >= SHARED_DEPTH || this.part.part === 0) this.count(failure?.oracle, past.length);
     return { snapshot, isWhole: failure === undefined };
   }
@@ -213,8 +213,8 @@ export class Search {
   }
 
   /**
-   * One random way down; gives how many schedules there would be if every way were like it. The mean over many ways is
-   * the number of schedules. Source: Knuth, "Estimating the efficiency of backtrack programs", 1975.
+   * Follows one random path from the root. Returns the size that the tree would have if all paths branched like it. The mean over many paths
+   * estimates the number of schedules. Source: Knuth, "Estimating the efficiency of backtrack programs", 1975.
    */
   probe(random: Random): number {
     let past: readonly Past[] = [];
@@ -252,8 +252,8 @@ const PROBES = 400;
 const LONGEST_MS = 2_000;
 
 /**
- * Guesses the size of a search from random ways down. The same every time, up to the speed.
- * @param longestMs what it may take
+ * Estimates the size of a search from random paths. Their seed is fixed.
+ * @param longestMs the time limit
  */
 export function estimateSearch(
   adapter: CrdtAdapter,
@@ -278,14 +278,14 @@ export function estimateSearch(
   return { schedules: Math.round(sum / probes), schedulesPerSecond: search.schedules / seconds };
 }
 
-/** The messages as they stand after the events of a schedule, before its end: what could happen next depends on them. */
+/** The messages and links after the last event of a schedule, before the final exchange. They decide which events can follow. */
 export interface Snapshot {
   readonly inFlight: readonly number[];
   readonly past: readonly number[];
   readonly from: readonly number[];
   readonly to: readonly number[];
   readonly arrivals: readonly number[];
-  /** How many there are. */
+  /** The number of messages. */
   readonly count: number;
   /** Links that are cut, each by its ends, in the order in which `heal` counts them. */
   readonly cuts: readonly (readonly [number, number])[];
@@ -340,8 +340,8 @@ export function isNormal(past: readonly Past[], next: Candidate): boolean {
 }
 
 /**
- * How many regions have a name after `next`, when `named` had one before; regions get their names in the order in which
- * they first act or are named. -1: the schedule is another one's with the regions renamed.
+ * Regions must first appear in the order of their numbers. `named` regions have appeared so far. Returns their count after this event. Returns
+ * -1 if the event breaks the order: the schedule is then a renaming of another schedule.
  */
 export function nameRegions(named: number, { region, mentions }: Candidate): number {
   if (region > named) return -1;
@@ -350,15 +350,14 @@ export function nameRegions(named: number, { region, mentions }: Candidate): num
   return mentions > after ? -1 : Math.max(after, mentions + 1);
 }
 
-/** Beyond so many regions that have a name, not every renaming is tried: more than one naming of a schedule is run. */
+/** With more named regions than this, `isLeast` tries no renamings. Some equivalent schedules then run more than once. */
 const MAX_NAMED = 4;
 /** As many as a mask of 32 bits holds. */
 const MAX_EVENTS = 31;
 
 /**
- * Whether a schedule in normal form is the least of all that it becomes when its regions are renamed and independent
- * events put in order again: of a class of schedules under both, exactly one is. A beginning of a least schedule is a
- * least schedule, so that a search may leave out all that goes on from another.
+ * Whether a schedule in normal form is the least of its equivalence class. Schedules are equivalent if they differ only in the names of
+ * regions and the order of independent events. Each prefix of a least schedule is least too. So the search need not extend other schedules.
  * @param past the whole schedule
  * @param named how many regions have a name in it
  */
@@ -369,7 +368,7 @@ export function isLeast(past: readonly Past[], named: number): boolean {
   return true;
 }
 
-/** An event, named so that a change of order changes nothing about it. */
+/** An event, in a form that does not depend on the order of independent events. */
 interface Letter {
   readonly candidate: Candidate;
   /** Place of the event that made the message which this one works on, -1 if none. */
@@ -406,7 +405,7 @@ function isBelow(letters: readonly Letter[], names: readonly number[]): boolean 
   return false;
 }
 
-/** Of the events whose causes are done, the one of the first region under its new name. */
+/** The index of the ready event whose region has the lowest new name. An event is ready when its causes are done. */
 function earliest(letters: readonly Letter[], names: readonly number[], done: number): number {
   let found = -1;
   for (let at = 0; at < letters.length; at++) {
@@ -426,7 +425,7 @@ function isReady(letters: readonly Letter[], at: number, done: number): boolean 
   return true;
 }
 
-/** The letter at `renamed`, under new names, against the one at `plain` as it stands. */
+/** Compares the letter at `renamed`, with the new names, and the letter at `plain`, with the old names. */
 function compare(letters: readonly Letter[], names: readonly number[], renamed: number, plain: number): number {
   const [a, b] = [letters[renamed]!, letters[plain]!];
   const [first, second] = regionsOf(a.candidate, names);
@@ -439,7 +438,7 @@ function compare(letters: readonly Letter[], names: readonly number[], renamed: 
   return names[maker.candidate.region]! - ownMaker.candidate.region || maker.number - ownMaker.number;
 }
 
-/** Where the event happens, and whom it names; of a link, its ends in order. */
+/** The region of the event, and the other region that it names. For a link: its two ends, sorted. */
 function regionsOf(candidate: Candidate, names?: readonly number[]): readonly [number, number] {
   const { region, mentions } = candidate;
   const first = names?.[region] ?? region;
@@ -451,7 +450,7 @@ const isLink = ({ event }: Candidate): boolean => event[0] === KIND.cut || event
 
 const known: (readonly (readonly number[])[] | undefined)[] = [];
 
-/** Every way to rename so many regions, but the one that leaves all names. */
+/** All permutations of this many regions, except the identity. */
 function renamings(count: number): readonly (readonly number[])[] {
   known[count] ??= permutations(Array.from({ length: count }, (_, name) => name)).slice(1);
   return known[count];

@@ -5,14 +5,14 @@ import type { RecordedStep, Recording } from "../world/recorded-steps.ts";
 import { REGION_IDS } from "../world/region.ts";
 
 /**
- * All runs together have no more steps than this: a library that takes 30 µs for a step is done within 15 s. It is no limit of time, so that the
- * same seed gives the same counterexample. Most are as short as they get after 5,000 steps.
+ * The limit for the steps of all attempts together: 15 s for a library that takes 30 µs for a step. It counts steps and not time, so that the
+ * same seed gives the same counterexample. Most counterexamples are minimal after 5,000 steps.
  */
 const MAX_STEPS = 500_000;
-/** Making the replicas and the final exchange count as so many steps. */
+/** Making the replicas and the final exchange count as this many steps. */
 const STEPS_AROUND = 100;
 
-/** Of recordings that are still this long, pairs of steps are tried as well. */
+/** Pairs of steps are tried only in recordings of at most this many steps. */
 const MAX_STEPS_FOR_PAIRS = 16;
 
 interface ShrinkOptions {
@@ -24,7 +24,7 @@ interface ShrinkOptions {
   isOver?: IsOver | undefined;
 }
 
-/** Asked before every run, with how many were made: whether to end with what there is. */
+/** Called before each attempt, with the number of attempts so far. True ends the shrinking. */
 export type IsOver = (runs: number) => boolean;
 
 interface Shrunk {
@@ -51,7 +51,7 @@ export function shrink(recording: Recording, options: ShrinkOptions): Shrunk {
   return { recording: current, wasCutShort: attempts.wasCutShort };
 }
 
-/** Asks once per recording, and no more often than is allowed. */
+/** Runs candidates within the limits, and caches the answers. */
 class Attempts {
   /** How many steps may still run. */
   left = MAX_STEPS;
@@ -157,7 +157,7 @@ function useEarlierMessages(recording: Recording, attempts: Attempts): Recording
   return attempts.first(recording, candidates());
 }
 
-/** Fresh values in the order in which they are written, amounts of 1, and all operations in one region. */
+/** Tries to renumber all values in the order of their writes, to set all amounts to 1, and to move all operations to one region. */
 function simplifyAllAtOnce(recording: Recording, attempts: Attempts): Recording {
   // By field and old value: later steps name an item or a node by its value.
   const renamed = new Map<string, string>();
@@ -188,7 +188,7 @@ function simplifyAllAtOnce(recording: Recording, attempts: Attempts): Recording 
   return gatherOperations(simplest, attempts);
 }
 
-/** Brings all operations to one region. Of a mistake that needs many operations, one line is then left. */
+/** Tries to move all operations to one region. This simplifies counterexamples that need many operations. */
 function gatherOperations(recording: Recording, attempts: Attempts): Recording {
   const { steps } = recording;
   const regions = new Set(steps.flatMap((step) => (step.event === "operation" ? [step.region] : [])));
@@ -259,7 +259,7 @@ function simpler({ encodings }: Recording, step: RecordedStep): RecordedStep[] {
   }
 }
 
-/** The first keys and elements of their fields, and none that no step uses. */
+/** Tries to drop unused keys and elements, and to rename the others to the first names of their fields. */
 function simplifyNames(recording: Recording, attempts: Attempts): Recording {
   const used = recording.cells.filter(([field, key, element]) =>
     recording.steps.some(
@@ -316,7 +316,7 @@ function renameAll(
 /** With other regions, the final exchange has another order. So this many orders are tried. */
 const FINISHES = 16;
 
-/** The regions in the order in which they come up, and none that no step needs. */
+/** Tries to rename the regions in the order of their first use, and to drop unused regions. */
 function simplifyRegions(recording: Recording, attempts: Attempts): Recording {
   const named = recording.steps.flatMap((step) => [
     ...("region" in step ? [step.region] : []),

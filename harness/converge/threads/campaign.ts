@@ -44,16 +44,16 @@ export interface CampaignReport {
   found: FailureCounts;
   broken: readonly BrokenSchedule[];
   elapsedMs: number;
-  /** Schedules a second, by slices of a second. */
+  /** The schedules per second, measured about once a second. */
   speeds: readonly number[];
   /** True: the type asked for the time of the machine. */
   readsClock: boolean;
   interrupted: boolean;
-  /** The failures to report, shrunk and told, in the order of their index. */
+  /** The failures to report, shrunk and described, in the order of `bestFirst`. */
   failures: readonly ReportedFailure[];
 }
 
-/** A thread that has done its chunk waits for the next, 1 to 2 ms where all cores are busy. */
+/** The time that a chunk should take. It is long compared with the wait for the next chunk: 1 to 2 ms if all cores are busy. */
 const CHUNK_MS = 250;
 const FIRST_CHUNK = 16;
 const MAX_CHUNK = 20_000;
@@ -83,7 +83,7 @@ export class Campaign {
   private slice = { schedules: 0, startedMs: 0 };
   private facts: AdapterFacts | undefined;
 
-  /** @param plan its `schedules` are those of its shard */
+  /** @param plan its `schedules` counts only the schedules of this shard */
   constructor(ref: CrdtRef, plan: DecidedPlan, options: CampaignOptions) {
     this.ref = ref;
     this.plan = plan;
@@ -146,7 +146,7 @@ export class Campaign {
     const waiting = this.waiting.shift();
     if (waiting !== undefined) return { ...waiting, untilMs, stopAt };
     const perChunk = this.speed === 0 ? FIRST_CHUNK : Math.ceil(this.speed * CHUNK_MS);
-    // Towards the end smaller ones, so that the threads finish together.
+    // Chunks get smaller towards the end, so that the threads finish together.
     const rest = schedules - this.handedOut;
     const count = Math.min(
       perChunk,
@@ -194,7 +194,7 @@ export class Campaign {
     });
   }
 
-  /** What ran of the chunk was lost with the thread, and runs again, without the schedule that broke it. */
+  /** The results of the chunk were lost with the thread. So the chunk runs again, without the schedule that broke the thread. */
   private noteBroken({ first, stride, count }: Chunk, { index, event, message }: BrokenThread): void {
     this.brokenSchedules.push({ index, event, reason: message });
     // A type that keeps too much memory would do so again, and filling the memory takes seconds each time.

@@ -42,7 +42,7 @@ type SchedulePlan = Pick<DecidedPlan, "seed" | "regions" | "ops" | "oracles" | "
 
 /** Runs parts of a campaign in this thread. */
 export class ChunkRunner {
-  /** Of the number of regions that most schedules have. */
+  /** The runner for the most frequent number of regions. */
   readonly runner: Runner;
   /** By number of regions, for schedules of the usual length and for long ones. */
   private readonly runners = new Map<string, Runner>();
@@ -175,10 +175,10 @@ const LONG = {
   immutable: { everyAtFirst: 128, every: 4_096, times: 20 },
   mutable: { everyAtFirst: 256, every: 1_024, times: 4 },
 } as const;
-/** The same for schedules with a very old message. With fewer events, a type that forgets the first of 200 removals is not found. */
+/** A schedule with a late duplicate is this many times longer. With fewer events, a type that forgets the first of 200 removals is not found. */
 const LATE_DUPLICATE_LENGTH_FACTOR = 8;
 const LONGEST = 1_600;
-/** So much time each long schedule has in any case. */
+/** Each long schedule gets at least this much time. */
 const MIN_LONG_MS = 1_000;
 
 /** `--ops N` gives schedules of two to four thirds of N events: longer ones show rare faults, shorter ones are quicker. */

@@ -16,7 +16,7 @@ Date.now = () => {
 heartbeat[HEARTBEAT.threadId] = threadId();
 setChildPidCell(heartbeat, HEARTBEAT.childPid);
 
-/** The number that the system has given this thread, 0 where it does not tell it. */
+/** The id of this thread in the operating system. 0: unknown. */
 function threadId(): number {
   try {
     return Number(basename(readlinkSync("/proc/thread-self")));

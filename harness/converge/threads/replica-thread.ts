@@ -18,7 +18,7 @@ export interface ReplicaThread {
    * @throws HarnessError when the adapter cannot be used
    */
   call: CallWorker;
-  /** Has the call that runs end soon, with what it has. Later calls run as ever. */
+  /** Asks the running call to return early with its results so far. Later calls are not affected. */
   stop(): void;
   close(): Promise<void>;
 }
@@ -42,7 +42,7 @@ export class BrokenThread extends Error {
   /** It did not stop when it was told to. This is no failure of the schedule. */
   readonly wasStopped: boolean;
 
-  /** @param reason what happened, to go on from "it ...": `did not return within 5000 ms` */
+  /** @param reason completes the sentence "it ...", such as `did not return within 5000 ms` */
   constructor(reason: string, { index, event, schedule }: RanLast, wasStopped = false) {
     super(reason);
     this.name = "BrokenThread";
@@ -53,12 +53,12 @@ export class BrokenThread extends Error {
   }
 }
 
-/** Loading a module may take longer than a step of it. A promise of `createAdapter` has as much time. */
+/** The deadline for loading a module, which may take longer than a step. `createAdapter` has the same limit. */
 const LOAD_DEADLINE_MS = 20_000;
 const HEAP_LIMIT_MB = 512;
 /** The reason of a `BrokenThread` whose replicas needed more than that. */
 export const OUT_OF_MEMORY = `ran out of memory (${HEAP_LIMIT_MB} MB of heap)`;
-/** A thread that was to stop and still runs its call is ended. */
+/** After `stop`, a thread has this long to return from its call. Then it is terminated. */
 const STOP_GRACE_MS = 1_500;
 
 /**
@@ -118,7 +118,7 @@ export async function startWorkerThread(stepDeadlineMs: number | undefined): Pro
   };
 }
 
-/** Without any schedule, the adapter itself is to blame for a thread that breaks. */
+/** No schedule runs during `open`. So if the thread breaks, the adapter cannot be used at all. */
 function refuseAdapter(error: unknown): never {
   if (!(error instanceof BrokenThread) || error.wasStopped) throw error;
   throw new UsageError(
@@ -146,18 +146,15 @@ export async function startInCallersThread(): Promise<ReplicaThread> {
   };
 }
 
-/** Words between what one thread writes and what others do. Lines of caches are 64 or 128 bytes. */
+/** Padding around the shared words, in words of 4 bytes. A cache line has 64 or 128 bytes. */
 const MARGIN = 32;
 
-/**
- * Shared words on lines of their own: a thread writes some of them at every event, and would wait for the other cores each
- * time if they wrote to the same line.
- */
+/** Allocates shared words on separate cache lines, to avoid false sharing: a thread writes some of them at every event. */
 function sharedWords(length: number): Int32Array {
   return new Int32Array(new SharedArrayBuffer(4 * (MARGIN + length + MARGIN)), 4 * MARGIN, length);
 }
 
-/** Looks for progress until it is told not to. */
+/** Calls `onHang` if the thread makes no progress within the deadline. Returns a function that ends the watching. */
 function watch(heartbeat: Int32Array, deadlineMs: number | undefined, onHang: (reason: string) => void): () => void {
   if (deadlineMs === undefined) return () => {};
   const periodMs = Math.max(10, deadlineMs / 8);
@@ -174,7 +171,7 @@ function watch(heartbeat: Int32Array, deadlineMs: number | undefined, onHang: (r
   return () => clearInterval(timer);
 }
 
-/** The processor time of a thread, and that of the whole process where the system does not tell it (it is not Linux). */
+/** The processor time of a thread. Outside Linux it is not available, and the time of the whole process is used. */
 function threadTimeMs(heartbeat: Int32Array): number {
   try {
     // The first number is the time in ns.
@@ -234,7 +231,7 @@ function ranLast(heartbeat: Int32Array): RanLast {
   };
 }
 
-/** A thread that waits for a process in a system call ends only with that process. */
+/** Kills the replicas' process. A thread that is blocked in reading from this process cannot be terminated before. */
 function endChild(heartbeat: Int32Array): void {
   // The id is used only once: after the kill, the system can give it to another process.
   const pid = Atomics.exchange(heartbeat, HEARTBEAT.childPid, 0);

@@ -33,10 +33,10 @@ import type { Watcher } from "../world/runner.ts";
 import { type Chunk, type ChunkReport, ChunkRunner } from "./chunk.ts";
 import type { BrokenSchedule } from "./report-failures.ts";
 
-/** What must be known of an adapter that only a thread has loaded. */
+/** What the main thread needs to know about an adapter that only another thread has loaded. */
 export interface AdapterFacts {
   name: string;
-  /** What its campaigns can meet. */
+  /** The situations that can occur with this adapter. */
   sometimes: readonly SometimesKey[];
   broken: { wrongThought: string; caughtBy: readonly string[] } | undefined;
   /** Whom a write waits for; undefined: nobody. */
@@ -46,8 +46,8 @@ export interface AdapterFacts {
 }
 
 /**
- * What a thread does for the one that started it, with one adapter at a time. Times until which something may take are of
- * `absoluteNowMs`; undefined: until it is done.
+ * The functions that a thread offers to its parent. It has one adapter open at a time. Each `untilMs` is a time of `absoluteNowMs`. Undefined
+ * means no limit.
  */
 export class ReplicaWorker {
   private readonly heartbeat: Int32Array;
@@ -89,18 +89,18 @@ export class ReplicaWorker {
     return { ...report, readsClock: this.clockReads() > before };
   }
 
-  /** A failure of a campaign, shrunk. Undefined: the schedule does not fail by this oracle any more. */
+  /** Shrinks the schedule with this index. Undefined: it does not fail by this oracle any more. */
   shrinkIndex(index: number, oracle: string, untilMs: number | undefined, minRuns: number): Counterexample | undefined {
     return this.opened.shrinkAndDescribe(index, oracle, this.shrinkLimit(untilMs, minRuns));
   }
 
-  /** A schedule of a campaign as it runs, without shrinking. */
+  /** Describes the schedule with this index, without shrinking. */
   describeIndex(index: number): Counterexample {
     const schedule = this.opened.schedule(index);
     return describeSchedule(this.opened.runnerOf(schedule), schedule, this.opened.isDeep(schedule));
   }
 
-  /** A schedule that never came back from an event. */
+  /** Describes a schedule in which an event hung or ended the thread. */
   describeUnfinished({ index, event, reason, request }: BrokenSchedule): Counterexample {
     if (request !== undefined) {
       const runner = runnerFor(this.adapter!, request, this.heartbeat);
@@ -115,8 +115,8 @@ export class ReplicaWorker {
   }
 
   /**
-   * Searches a slice of a part of all short schedules. The report is of all slices so far.
-   * @param goesOn from where the slice before ended; else from the beginning
+   * Searches a part of an exhaustive search until `untilMs`. The report covers all slices of this part so far.
+   * @param goesOn true: continue after the last slice. False: begin a new part
    */
   searchSlice(part: ExhaustivePart, goesOn: boolean, untilMs: number): ExhaustiveReport & { isDone: boolean } {
     if (!goesOn || this.search === undefined) this.search = new Search(this.adapter!, part, this.heartbeat);
@@ -124,7 +124,7 @@ export class ReplicaWorker {
     return { ...this.search.report(), isDone };
   }
 
-  /** A schedule that is known here, shrunk. Undefined: it does not fail by this oracle any more. */
+  /** Shrinks the given schedule. Undefined: it does not fail by this oracle any more. */
   shrinkSchedule(
     request: ScheduleRequest,
     oracle: string,
@@ -136,7 +136,7 @@ export class ReplicaWorker {
     return shrinkAndDescribe(runner, schedule, oracle, request.deep, this.shrinkLimit(untilMs, minRuns));
   }
 
-  /** A schedule that is known here as it runs, without shrinking. */
+  /** Describes the given schedule, without shrinking. */
   describeSchedule(request: ScheduleRequest): Counterexample {
     const runner = runnerFor(this.adapter!, request, this.heartbeat);
     return describeSchedule(runner, Int32Array.from(request.schedule), request.deep);
@@ -157,7 +157,7 @@ export class ReplicaWorker {
     this.search = undefined;
   }
 
-  /** A replica is made here for the first time. */
+  /** Makes the first replica. An error here means that the adapter cannot be used. */
   private firstOpened({ name, argument }: CrdtRef): ChunkRunner {
     try {
       return this.opened;
@@ -175,7 +175,10 @@ export class ReplicaWorker {
     return this.chunks;
   }
 
-  /** At least so many runs are made, however long they take. Otherwise the size of a counterexample would depend on how busy the machine is. */
+  /**
+   * Shrinking ends at `untilMs`, but the first `minRuns` attempts get extra time. Otherwise the size of a counterexample would depend on how
+   * busy the machine is.
+   */
   private shrinkLimit(untilMs: number | undefined, minRuns: number): IsOver {
     const latestMs = untilMs === undefined ? undefined : untilMs + MIN_RUNS_WITHIN_MS;
     return (runs) => this.isOver(runs >= minRuns ? untilMs : latestMs);
@@ -203,14 +206,14 @@ function untestedBy({ survivesOldBackups, network = {} }: CrdtAdapter): string[]
   ];
 }
 
-/** The least number of runs may take so much longer than the limit of time. A run of a slow type, with thousands of steps, can take 0.1 s. */
+/** The extra time for the first `minRuns` attempts. An attempt of a slow type, with thousands of steps, can take 0.1 s. */
 const MIN_RUNS_WITHIN_MS = 10_000;
 
 const ELSEWHERE = "another file with --journal";
 
 /**
- * A journal for crashes that take the whole process along, as native code does: every schedule and every step is written
- * out before it runs. The last lines tell what ran last.
+ * A journal for crashes that end the whole process, as in native code. Each schedule and each step is written before it runs. So the last
+ * lines show what crashed.
  * @throws StorageError where it cannot be written
  */
 export class Journal implements Watcher {

@@ -12,32 +12,29 @@ export interface ReportedFailure {
 /** A failure that is to be reported. */
 export interface FoundFailure extends FoundIn {
   /**
-   * Gives the counterexample, as small as it gets until this time, or after so many runs if that is later. Undefined: the
-   * schedule does not fail by this oracle any more. Absent where nothing can be shrunk.
+   * Shrinks the failure until `untilMs`, or for `minRuns` attempts if they take longer. Returns undefined if the schedule does not fail by
+   * this oracle any more. Absent if the schedule broke its thread.
    */
   shrink?(thread: PooledThread, untilMs: number | undefined, minRuns: number): Promise<Counterexample | undefined>;
   asFound(thread: PooledThread): Promise<Counterexample>;
 }
 
 interface ReportOptions {
-  /**
-   * When shrinking is to be over, of `absoluteNowMs`. Absent: every failure is shrunk as far
-   * as it goes, and what comes out is the same every time.
-   */
+  /** The deadline for shrinking, as a time of `absoluteNowMs`. Absent: there is no time limit, and the result is deterministic. */
   untilMs?: number | undefined;
   /**
-   * Aborted before: a second is left for the first failure of each cause. Aborted meanwhile: shrinking ends at once.
-   * What is not shrunk is reported as it was found.
+   * If the signal came earlier, the first failures of the causes get one second together. If it comes during shrinking, shrinking ends at
+   * once. The remaining failures are reported unshrunk.
    */
   signal?: AbortSignal | undefined;
-  /** After each, with how many there are in all. */
+  /** Called after each failure. `of` is the number of all failures. */
   onReported?: ((reported: number, of: number) => void) | undefined;
 }
 
 const AFTER_SIGNAL_MS = 1_000;
-/** How long failures may still be described, without shrinking, when the time is over. The first of each cause always is. */
+/** After the deadline, failures are still described for this long, without shrinking. The first failure of each cause is always described. */
 const DESCRIBING_MS = 500;
-/** The first failure of each cause is shrunk by so many runs whatever the time: that leaves few events of a hundred. */
+/** The first failure of each cause gets this many attempts, even after the deadline. They shrink a hundred events to a few. */
 const MIN_RUNS = 400;
 
 /**
@@ -82,7 +79,7 @@ const tooMuchMemory = (event: number): Counterexample =>
     `the adapter ${OUT_OF_MEMORY}. Either the module keeps what earlier schedules made, or one schedule needs too much`,
   );
 
-/** Shrinks and describes failures one after the other: the shortest of each cause before the second of any. */
+/** Shrinks and describes failures. The shortest failure of each cause comes first, then the second of each cause, and so on. */
 export async function reportInTime(
   pool: ThreadPool,
   failures: readonly FoundFailure[],
@@ -118,7 +115,7 @@ export async function reportInTime(
   } finally {
     signal?.removeEventListener("abort", onAbort);
   }
-  // If one of a cause depends on earlier schedules, the others of this cause are not reliable.
+  // If a failure cannot be repeated, the other failures of the same cause are not reliable.
   const isUnrepeatable = ({ counterexample }: ReportedFailure) => counterexample.oracle === NOT_REPEATABLE;
   const unreliable = new Set(reported.filter(isUnrepeatable).map(({ cause }) => cause));
   const kept = reported.filter((each) => isUnrepeatable(each) || !unreliable.has(each.cause));
@@ -144,7 +141,7 @@ async function shrunk(
   }
 }
 
-/** If the thread breaks, a new one tries it again, where a step has more time. */
+/** Describes a failure without shrinking. If the thread breaks, a new thread tries again with a longer step deadline. */
 async function asFound(pool: ThreadPool, thread: PooledThread, failure: FoundFailure): Promise<Counterexample> {
   const newThread: PooledThread = { call: pool.callOnNewThread };
   try {
@@ -191,7 +188,10 @@ const PASSED_WITH_TIME =
 const notRepeated = (failure: FoundFailure, { oracle }: Counterexample): Counterexample =>
   notRepeatable(failure, oracle === "" ? "it passed" : `it failed by ${oracle}`);
 
-/** @throws the error, unless it is that of a thread that broke */
+/**
+ * Describes a failure whose schedule broke the thread when it ran again. Rethrows any other error.
+ * @throws the error, unless it is that of a thread that broke
+ */
 function brokeAgain(failure: FoundFailure, error: unknown): Counterexample {
   if (!(error instanceof BrokenThread)) throw error;
   if (!error.wasStopped) return notRepeatable(failure, `it ${error.message}`);
@@ -221,8 +221,8 @@ const MIN_MS = 2_000;
 const MAX_MS = 10_000;
 
 /**
- * What all counterexamples of a run with a limit of time may take together beyond it: a quarter of it, 2 s at least and
- * 10 s at most. A run that only schedules limit has no such limit, so that the same seed gives the same bytes.
+ * The extra time for shrinking after a run with a time limit: a quarter of the limit, between 2 s and 10 s. Other runs shrink without a time
+ * limit, so that the same seed gives the same bytes.
  */
 export function shrinkTimeMs(timeMs: number): number {
   return Math.min(MAX_MS, Math.max(MIN_MS, timeMs * SHARE));
@@ -233,7 +233,7 @@ export interface BrokenSchedule {
   index: number;
   event: number;
   reason: string;
-  /** How it runs; absent where its index says it. */
+  /** The schedule itself. Absent if it can be generated from its index. */
   request?: ScheduleRequest;
 }
 

@@ -79,7 +79,7 @@ export class Coverage {
     return { ...counts, "nothing to do": this.skipped };
   }
 
-  /** @param possible what can be met at all; what cannot is left out, unless it was met */
+  /** @param possible the situations that can occur. Other situations are listed only if they did occur */
   sometimesCounts(possible: readonly SometimesKey[] = SOMETIMES_KEYS): Record<string, number> {
     const shown = SOMETIMES_KEYS.filter((key) => possible.includes(key) || this.sometimes[SITUATION[key]]! > 0);
     return Object.fromEntries(shown.map((key) => [SOMETIMES[key], this.sometimes[SITUATION[key]]!]));
@@ -119,8 +119,8 @@ export interface CoverageNumbers {
 }
 
 /**
- * What a campaign of this adapter can meet at all: a type without sets has no remove that meets an add. Whether a type
- * ever refuses anything, nobody knows beforehand; those that hold rights or unique keys are expected to.
+ * The situations that can occur with this adapter. For example, a type without sets has no remove that meets an add. Refused operations are
+ * expected only of types with bounded counters or unique keys.
  */
 export function possibleSometimes(world: World): SometimesKey[] {
   const { adapter, encodings, causal, fifo, regions, sendsState, collects } = world;

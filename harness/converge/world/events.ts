@@ -44,7 +44,7 @@ function chooseRegion({ action, regions }: World, a: number): boolean {
   return true;
 }
 
-/** The three highest bits of an argument b that mean: through the codec. */
+/** A message goes through the codec if the three highest bits of its argument b have this value. */
 export const THROUGH_CODEC = 7;
 
 /**
@@ -68,7 +68,7 @@ function chooseMessage(world: World, a: number, b: number, c: number): boolean {
   return true;
 }
 
-/** The b-th peer of a region; of a client its server. */
+/** The b-th peer of a region. The only peer of a client is its server. */
 function peerOf({ regions, hasServer }: World, region: number, b: number): number {
   return hasServer && region > 0 ? 0 : (region + 1 + (b % (regions.length - 1))) % regions.length;
 }
@@ -265,10 +265,10 @@ function setLink(world: World, state: 0 | 1): boolean {
   return true;
 }
 
-/** From this argument b on, a clock step is one of a wrong date: in one of 32. */
+/** If argument b is at least this, the clock steps to a wrong date. That is one step in 32. */
 const WRONG_DATE = 248;
 
-/** The wall clock of region a, by entry b of CLOCK_STEPS_MS. */
+/** Steps the wall clock of region a by entry b of the list of steps. */
 function chooseClockStep({ regions, action, adapter }: World, a: number, b: number): boolean {
   const steps = b >= WRONG_DATE && adapter.hlc === undefined ? WRONG_DATE_STEPS_MS : CLOCK_STEPS_MS;
   action.region = a % regions.length;
@@ -284,7 +284,7 @@ function stepClock({ regions, action, coverage }: World): boolean {
   return true;
 }
 
-/** Region a, which loses besides entry b - 1 of what it claims to survive losing. */
+/** Region a restarts. b chooses what it loses: nothing, or an entry of `survives`. */
 function chooseRestart({ regions, action, adapter }: World, a: number, b: number): boolean {
   const losses = (adapter.survives ?? []).filter((loss) => loss !== "identity");
   const choice = b % (losses.length + 1);
@@ -389,8 +389,8 @@ function restore(world: World): boolean {
 }
 
 /**
- * The receiver of the a-th message in flight, since this message was made for what the region knew. Without one, region a. Under the same id
- * when b is odd and the type claims to survive it.
+ * Chooses the receiver of the a-th message in flight, because this message builds on what the region knew. If no message is in flight, it
+ * chooses region a. The region keeps its id if b is odd and the type declares that it survives this.
  */
 function chooseAmnesia({ regions, action, adapter, mail }: World, a: number, b: number): boolean {
   const { inFlight, inFlightCount, to } = mail;
@@ -485,13 +485,13 @@ export function collect(world: World, region: Region): void {
 export function possibleKinds(world: World): ReadonlySet<EventKind> {
   const { survivesLoss, survivesDuplicates, sendsState, collects, causal, fifo, regions, restores, hasServer } = world;
   const impossible: Readonly<Partial<Record<EventKind, boolean>>> = {
-    // The network sends again what was lost, so that nothing is.
+    // The type needs a network that resends lost messages.
     lose: !survivesLoss,
     again: !survivesDuplicates,
     // A type that only broadcasts operations cannot bring an empty replica up to date.
     amnesia: !sendsState,
     collect: !collects,
-    // A message on a way of its own breaks the order of its sender's.
+    // A forwarded message could overtake other messages of its sender.
     forward: causal || fifo || hasServer || regions.length < 3,
     backup: !restores,
     restore: !restores,

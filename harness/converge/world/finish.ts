@@ -92,7 +92,7 @@ function judgeChanges(world: World): boolean {
   return judgeEnd(world, "after the second round");
 }
 
-/** Keyed fields show no key that the schedule does not use. Looked for in one region: the others are compared with it. */
+/** Checks that keyed fields show only keys that the schedule uses. One region is enough, because the others were compared with it. */
 function judgeUnexpectedKeys(world: World): boolean {
   const { view } = world.regions[0]!;
   for (const { name, groups } of world.pool.fields) {
@@ -150,7 +150,7 @@ function isNothingNew({ regions, valuesBefore, statesBefore }: World): boolean {
   return true;
 }
 
-/** Whether two that show different values have versions of equal structure. */
+/** Whether two replicas have equal versions but show different values. */
 function isSomeInSync(regions: World["regions"]): boolean {
   for (let one = 0; one < regions.length; one++) {
     const { view, replica } = regions[one]!;
@@ -179,7 +179,7 @@ function endReplica({ regions, valuesBefore, statesBefore, adapter }: World, ind
 function judgeLaws(world: World): boolean {
   const copies = new ReplicaCopies(world, world.allOracles);
   for (const law of LAW_ORACLES) {
-    // The others merge every replica with every other.
+    // The other laws merge any two replicas, but clients exchange messages only with their server.
     if (world.hasServer && law.name !== "LIVE-RELOAD") continue;
     world.heartbeat[HEARTBEAT.progress]!++;
     const finding = law.judge(copies);
@@ -220,7 +220,7 @@ function exchange(world: World, round: 1 | 2): void {
   if (world.sendsState) {
     mail.inFlightCount = 0;
     const encoding = world.stateEncodings[round === 1 ? world.finishBits % world.stateEncodings.length : 0]!;
-    // One look at each message when all have taken it, in the first round, is enough here.
+    // Here each fingerprint is checked only once: at the end of the first round.
     world.checksFingerprints = world.deep && round === 1;
     world.remembersVersions = needsVersions(world, round);
     const first = mail.count;
@@ -239,7 +239,7 @@ function exchange(world: World, round: 1 | 2): void {
   deliverAllInFlight(world);
 }
 
-/** Whether what is exchanged in the second round, or a collection after it, depends on what is known of the peers. */
+/** Whether the regions must remember the versions of their peers: for deltas in the second round, or for a garbage collection. */
 function needsVersions({ encodings, stateEncodings, collects, deep }: World, round: 1 | 2): boolean {
   const isDelta = encodings[stateEncodings[0]!]!.kind === "delta";
   return (round === 1 && isDelta) || (collects && deep);
@@ -406,7 +406,7 @@ function requireDelivered(world: World): void {
   const region = regions[mail.to[message]!]!;
   const expected = `${region.id} takes message ${message} of ${regions[mail.from[message]!]!.id}`;
   const isRefused = canArrive(world, message);
-  // Once more, for the code.
+  // Deliver the message again, to get the code of the refusal.
   if (isRefused) receiveMessage(world, region, message);
   const actual = isRefused ? `${region.id} refuses it: ${world.action.refusal}` : "it waits for what nobody sends";
   world.fail("REFUSED", region.index, expected, actual);

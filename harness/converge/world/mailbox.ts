@@ -1,6 +1,6 @@
 /**
- * Every message of a schedule, in flight or past, in the order sent. Numbers and masks in arrays that every schedule
- * uses again; only payloads and versions are the adapter's own.
+ * All messages of a schedule, in flight or past, in the order of sending. Each property of a message is an array by message number. All
+ * schedules reuse these arrays.
  */
 export class Mailbox {
   count = 0;
@@ -14,7 +14,7 @@ export class Mailbox {
   /** The region that sent it last: the original sender, or one that forwarded it. */
   readonly via: Int32Array;
   readonly encoding: Int32Array;
-  /** Number among the messages of its sender, forwarded copies keep the original's. */
+  /** The number of the message among those of its sender. A forwarded copy keeps the number of its original. */
   readonly sequence: Int32Array;
   /** How often it has arrived. */
   readonly arrivals: Int32Array;
@@ -25,8 +25,8 @@ export class Mailbox {
   /** Fingerprint at the export, in schedules that take them. */
   readonly fingerprint: Float64Array;
   /**
-   * Sets of operations as bit masks: those that are surely in the message, those it needs, and all that its sender may have known. Each of
-   * these may be in the message too: a merge of what is already there changes nothing, so a delta can have more than its receiver lacks.
+   * Sets of operations, as bit masks. `carried`: surely in the message. `needs`: what the message builds on. `knowledge`: all that the sender
+   * may have known. These may be in the message too, because a delta can have more than its receiver lacks.
    */
   readonly carried: Int32Array;
   readonly needs: Int32Array;

@@ -9,8 +9,8 @@ import type { Truth } from "./truth.ts";
 import type { World } from "./world.ts";
 
 /**
- * Has a region export a message for a peer and puts it in flight, with what the truth knows about it. Returns its
- * number, or -1 when there was nothing to send.
+ * Exports a message of a region for a peer, puts it in flight, and notes which operations it carries. Returns its number, or -1 if there was
+ * nothing to send.
  * @param encoding index into the adapter's encodings
  * @param throughCodec encode and decode it on the way
  */
@@ -56,10 +56,7 @@ function ownOperations({ words }: Truth, { own, ownCount }: Region): Int32Array 
   return mask;
 }
 
-/**
- * Has a region export its own operations number `first` up to `end` for everybody. Puts one message per other region
- * in flight; returns how many.
- */
+/** Exports a region's own operations from `first` to before `end`. Puts one message in flight for each other region, and returns their count. */
 export function broadcast(
   world: World,
   from: Region,
@@ -134,10 +131,10 @@ export function receiveMessage(world: World, region: Region, message: number): v
   const { replica } = region;
   world.heartbeat[HEARTBEAT.progress]!++;
   const payload = mail.payload[message];
-  // Nobody has looked at a new replica yet.
+  // A new replica has no view yet.
   region.view ??= refusePromise(replica.value(), "value", world.adapter);
   const remote = world.adapter.hlc?.messageStamp(payload);
-  // Whether it is a Promise is asked where it is compared: this runs for every message.
+  // `checkUntouched` checks for a Promise. Here the check would cost time for every message.
   const stateBefore = replica.state?.();
   const refusal = refusePromise(replica.receive(payload), "receive", world.adapter);
   if (refusal !== undefined && typeof refusal !== "string") {
@@ -178,7 +175,7 @@ function learn(world: World, region: Region, message: number): void {
   const { truth, mail, buffered, hasGaps, regions } = world;
   const offset = message * truth.words;
   if (world.hasServer && region.index > 0) {
-    // Who counts on the order of messages need not recognize an old one. Only a second copy can come so late there.
+    // A type that needs FIFO order need not recognize an old message. In such a network, only a duplicate can arrive this late.
     const mayForget = regions[0]!.session > 0 || world.fifo;
     const sure = ownOperations(truth, region);
     if (!isVague(world, region, message)) addMask(sure, mail.carried, offset);
@@ -197,8 +194,8 @@ function addMask(sum: Int32Array, masks: Int32Array, offset: number): void {
 }
 
 /**
- * Whether it is open what a delta has for this region, because the region lacks what the delta builds on. The delta leaves out operations that
- * changed nothing there, such as a second removal or a write that lost.
+ * Whether the region lacks what a delta builds on. It is then open which operations the region learns: a delta leaves out operations that had
+ * no effect, such as a second removal or a write that lost.
  */
 const isVague = ({ truth, mail, partial, encodings }: World, region: Region, message: number): boolean =>
   !partial &&
@@ -244,7 +241,7 @@ function checkUntouched(world: World, region: Region, stateBefore: unknown): voi
     fail(world, region, `the state ${show(stateBefore)}`, show(state));
     return;
   }
-  // In the final exchange what it shows is not looked at after each message.
+  // In the final exchange, values are not checked after each message.
   if (!world.judgesEachMessage) return;
   const view = replica.value();
   if (view !== region.view && !same(view, region.view)) fail(world, region, show(region.view), show(view));

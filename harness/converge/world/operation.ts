@@ -12,7 +12,7 @@ import { type Region, refusePromise } from "./region.ts";
 import { noteUndoable, performUndo } from "./undo.ts";
 import type { World } from "./world.ts";
 
-/** A local operation: region a does what template b makes of c. */
+/** Chooses a local operation: a is the region, b the template, and c chooses the arguments. */
 export function chooseOperation(world: World, a: number, b: number, c: number): boolean {
   const { action, regions, pool } = world;
   const region = world.hasServer ? regions[1 + (a % (regions.length - 1))]! : regions[a % regions.length]!;
@@ -78,7 +78,7 @@ export function performOperation(world: World): boolean {
   return true;
 }
 
-/** A replica gets a copy, so that the operation stays what it is for the truth and for reports. INPUT-MUTATED: the replica has changed it. */
+/** Applies a copy of the operation, because the truth and the reports need the original. INPUT-MUTATED: the replica changed the copy. */
 function applyTo(world: World, region: Region, operation: Operation): string | undefined {
   const given = { ...operation };
   const before = world.deep ? fingerprint(operation) : undefined;
@@ -92,7 +92,7 @@ function applyTo(world: World, region: Region, operation: Operation): string | u
   return refusal;
 }
 
-/** A removal of what is not there says nothing about removals. */
+/** Notes that this kind of operation was accepted. A removal counts only if it removed something. */
 function noteAccepted({ truth, coverage }: World, kind: OperationKind, number: number): void {
   if ((kind !== "remove" && kind !== "delete") || truth.dominatesAny(number)) {
     coverage.accepted |= 1 << OPERATION_KINDS.indexOf(kind);
@@ -146,11 +146,11 @@ function noteRestartBetween({ truth, coverage }: World, region: Region, { kind }
   }
 }
 
-/** Deltas of counters are powers of three, so that a sum tells which of them it holds, and how often. */
+/** Deltas of counters are powers of three, so that a sum shows which deltas it contains, and how often. */
 const MAX_POWER = 16;
-/** One delta in 16 is 0, and one around a power of two where numbers of some width end. */
+/** One delta in 16 is 0, and one in 16 is large. These large deltas overflow integers of a fixed width. */
 const LARGE: readonly number[] = [2 ** 31 - 1, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 2 ** 32 + 1, 2 ** 40];
-/** What all small deltas of a schedule take together at most. */
+/** An upper bound for the sum of all small deltas of a schedule. */
 const SMALL_DELTAS_TOTAL = 2 ** 33;
 
 /**
@@ -211,7 +211,7 @@ function makeOperation(
 const shownItems = (region: Region, cell: Cell): readonly unknown[] =>
   asItems(readView(region.view ?? region.replica.value(), cell.group)) ?? [];
 
-/** People mostly type on, so every second item stands behind or before the last one that this region typed. */
+/** People mostly continue where they typed last. So half of the items go directly after or before the last item that this region typed. */
 function chooseIndex({ typed }: World, region: Region, cell: Cell, choice: number): number {
   const items = shownItems(region, cell);
   const way = choice >>> 6;
@@ -266,12 +266,12 @@ function chooseValue(world: World, region: Region, cell: Cell, choice: number): 
   const { field } = cell.group;
   const special = (field.type === "register" || field.type === "map" ? field.values : undefined) ?? DEFAULT_VALUES;
   if (world.options.arguments === "unit" || choice % 4 !== 3) return freshValue(world, cell);
-  // Where undo brings back what was there before, most values tell which write that was. Some are written again over the same value.
+  // With undo, most values are fresh, so that a restored value identifies its write. The other writes repeat the present value.
   if (world.pool.hasUndo) return valueInForce(world, region, cell) ?? freshValue(world, cell);
   return special.length === 0 ? freshValue(world, cell) : special[(choice >>> 2) % special.length];
 }
 
-/** What somebody has written here, as the region knows it. */
+/** The value of the last live write that the region knows in this cell. */
 const valueInForce = (world: World, region: Region, cell: Cell): unknown =>
   liveOperations(world, region.index, cell)
     .map((write) => world.operations[write]!.value)

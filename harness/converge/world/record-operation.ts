@@ -72,10 +72,10 @@ export function replacedBy(
   if (cell === undefined || (kind !== "erase" && kind !== "move")) return NONE;
   const isPlaced = (each: number) => same(world.written[each], item);
   const placed = liveOperations(world, region.index, cell).filter(isPlaced);
-  // It shows the item, so it has an insert of it, also where this was open.
+  // The region shows the item. So it has an insert of the item, even if this was open so far.
   if (placed.length === 0) return world.truth.openOperations(region.index, [cell]).filter(isPlaced);
   const { field } = cell.group;
   if (field.type !== "list" || field.moves || placed.length < 2) return placed;
-  // An undo brought it back twice: it is there twice, and one of the two goes.
+  // Undos restored the item twice. Only one of the two copies is erased.
   return [placed.find((each) => world.truth.region[each] === region.index) ?? placed[0]!];
 }

@@ -96,7 +96,7 @@ export const recordingSchema = z.object({
 
 export type Recording = z.infer<typeof recordingSchema>;
 
-/** What `world.action` says, as it stands before or after the event has run. */
+/** Records the step in `world.action`. This works before and after the event has run. */
 export function recordStep({ action, encodings }: World, event: EventKind): RecordedStep {
   const at = REGION_IDS[action.region]!;
   const to = REGION_IDS[action.peer]!;
@@ -164,7 +164,7 @@ export class StaleStep extends UsageError {
 /** Runs recorded steps, one after the other, in a world that has just begun. */
 export class RecordedSteps {
   private readonly world: World;
-  /** By number in the record: the message now. A message that its sender does not send any more is missing. */
+  /** Maps the recorded number of a message to its number in this run. A message that is not sent any more has no entry. */
   private readonly messages = new Map<number, number>();
   private count = 0;
 
@@ -173,8 +173,8 @@ export class RecordedSteps {
   }
 
   /**
-   * Gives whether there was something to do.
-   * @throws StaleStep when the adapter has not what the step names
+   * Returns whether the step did something.
+   * @throws StaleStep if the adapter lacks something that the step uses
    */
   perform(step: RecordedStep): boolean {
     const { world, messages } = this;

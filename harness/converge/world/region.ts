@@ -54,7 +54,7 @@ class Context implements ReplicaContext {
     this.randomNumbers = undefined;
   }
 
-  /** Users take it out of the context by destructuring, so that it needs no `this`. */
+  /** An arrow function, because users may destructure the context. */
   readonly random = (): number => {
     this.randomNumbers ??= new Random().seed(this.environment.randomSeed, this.stream);
     return this.randomNumbers.fraction();
@@ -98,7 +98,7 @@ export class Region {
   id = "";
   /** How many ids it has had before this one. */
   earlierIds = 0;
-  /** How often it has forgotten something. A message from an earlier session does not tell what the region knows now. */
+  /** How often the region has forgotten something. A message from an earlier session does not show what the region knows now. */
   session = 0;
   /** Its last backup. */
   backup: Backup | undefined;
@@ -203,7 +203,7 @@ export class Region {
   }
 }
 
-/** A replica gave a Promise where an answer belongs: no schedule says anything about such a type. */
+/** A synchronous function of an adapter returned a Promise. Such a type cannot be tested. */
 export class AsyncAdapterError extends UsageError {
   constructor(what: string, adapter: string) {
     super(

@@ -21,7 +21,7 @@ export interface Watcher {
   onMoment?(moment: EndFacts["moment"]): void;
   /** Only the events, without the final exchange. */
   readonly skipsFinish?: boolean;
-  /** Up to the laws, which are tried before the final exchange. */
+  /** Ends the schedule after the laws, before the final exchange. */
   readonly skipsExchange?: boolean;
 }
 
@@ -38,7 +38,7 @@ export class Runner {
   readonly allOracles: boolean;
   private readonly options: RunnerOptions;
   private readonly stepTierOnly: boolean;
-  /** Everything of the schedule that runs but its events. One object serves all schedules. */
+  /** The setup of the running schedule. All schedules reuse this object. */
   private setup: ScheduleSetup;
   /** The cells of the last recording, and the pool that was made of them. */
   private replayed: { cells: Recording["cells"]; pool: Pool } | undefined;
@@ -52,7 +52,7 @@ export class Runner {
     this.setup = { pool: this.world.poolNumber(0), finishBits: 0, randomSeed: 0 };
   }
 
-  /** Another one that runs the same schedules, with more or fewer regions or events. */
+  /** A runner with the same adapter and options, for another number of regions or events. */
   withSize(regions: number, maxEvents = this.options.maxEvents): Runner {
     return new Runner(this.world.adapter, { ...this.options, regions, maxEvents });
   }
@@ -85,7 +85,7 @@ export class Runner {
 
   /**
    * Runs recorded steps instead of a schedule.
-   * @throws StaleStep when the adapter has not what a step names
+   * @throws StaleStep if the adapter lacks something that a step uses
    */
   replay({ cells, finish, random, deep, steps }: Recording, watcher?: Watcher): Failure | undefined {
     const { world } = this;
@@ -159,7 +159,7 @@ export class Runner {
   }
 }
 
-/** Without the stack: the same text on every machine. */
+/** Leaves out the stack, so that the text is the same on every machine. */
 function describe(thrown: unknown): string {
   const name = thrown instanceof Error ? thrown.name : typeof thrown;
   return `threw ${name}: ${messageOf(thrown)}`;

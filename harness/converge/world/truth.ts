@@ -1,6 +1,18 @@
 /**
- * The ground truth: which operations each replica knows, directly or through other replicas. Each operation is one bit in a mask. The
- * masks are updated step by step, and all schedules use the same arrays.
+ * The ground truth: which operations each replica knows, directly or through other replicas. Each operation is one bit in a mask. The masks
+ * are updated step by step, and all schedules use the same arrays.
+ *
+ * For one region, an operation can be:
+ * - received: it has surely arrived, but may still wait for its causes.
+ * - known: it has surely been applied. The value of the region must follow from the known operations.
+ * - possible: it may have arrived. The sender of a message may have had it, and a message can carry more than it must.
+ * - open: received or possible, but not known. A value is right with or without it.
+ * - dominated: a known operation has removed its effect, as a later write does.
+ * - live: known, and not dominated.
+ *
+ * An operation saw what its region knew when it was made. These are its causes. A region is closed if it knows the causes of all known
+ * operations. It is certain if it also knows all possible operations. An operation is unsure if its region was not certain, so it may have
+ * seen more.
  */
 export class Truth {
   words = 1;
@@ -49,15 +61,15 @@ export class Truth {
   private cellFields: Int32Array = new Int32Array(0);
   /** By region and cell: sum of the known deltas. */
   readonly sums: Float64Array;
-  /** Cells of the largest pool, and one for operations of an adapter's own. */
+  /** The number of cells in the largest pool, plus one for the adapter's own operations. */
   readonly cells: number;
 
   /** All arrays that must be 0 at the start of a schedule, in one block of memory. */
   private readonly blank: Int32Array;
 
   /**
-   * @param cells of the largest pool, and one for operations of an adapter's own
-   * @param fields of the adapter, and one for the same
+   * @param cells the number of cells in the largest pool, plus one for the adapter's own operations
+   * @param fields the number of fields, plus one for these operations
    */
   constructor(regions: number, maxOperations: number, cells: number, fields: number) {
     const words = Math.max(1, Math.ceil(maxOperations / 32));
@@ -99,8 +111,8 @@ export class Truth {
   }
 
   /**
-   * @param operations at most so many will follow
-   * @param cellFields by cell of the pool, its field
+   * @param operations the schedule has at most this many
+   * @param cellFields the field of each cell of the pool
    */
   begin(operations: number, cellFields: Int32Array): void {
     const words = Math.max(1, (operations + 31) >>> 5);
@@ -129,17 +141,17 @@ export class Truth {
     return operation;
   }
 
-  /** The operation counts among those of its cell that have an effect until they are dominated. */
+  /** Adds the operation to the `effects` of its cell. */
   noteEffect(operation: number, cell: number): void {
     this.effects[cell * this.words + (operation >>> 5)]! |= 1 << (operation & 31);
   }
 
-  /** The operation counts among the removals of its cell. */
+  /** Adds the operation to the `removals` of its cell. */
   noteRemoval(operation: number, cell: number): void {
     this.removals[cell * this.words + (operation >>> 5)]! |= 1 << (operation & 31);
   }
 
-  /** The operation dominates what it saw among the masks at `masks[cell]`. */
+  /** Notes that the operation dominates all operations in `masks[cell]` that it saw. */
   noteDominatesSeen(operation: number, masks: Int32Array, cell: number): void {
     const { words } = this;
     for (let word = 0; word < words; word++) {
@@ -147,7 +159,7 @@ export class Truth {
     }
   }
 
-  /** The operation takes the effect from another one. */
+  /** Notes that the operation removes the effect of `other`. */
   noteDominates(operation: number, other: number): void {
     this.dominates[operation * this.words + (other >>> 5)]! |= 1 << (other & 31);
   }
@@ -191,7 +203,7 @@ export class Truth {
           waiting ^= bit;
           const operation = word * 32 + 31 - Math.clz32(bit);
           if (!this.covers(region, this.deps, operation * words)) continue;
-          // It may have more causes than is sure, and then it still waits.
+          // An unsure operation may have more causes, and may still wait for them.
           if (this.isUnsureOperation(operation) && !this.covers(region, this.maySee, operation * words)) continue;
           this.learnWord(region, word, bit);
           again = true;
@@ -314,8 +326,8 @@ export class Truth {
   }
 
   /**
-   * What a region knows now, to go back to.
-   * @param pending with what waits for its causes
+   * A snapshot of what a region knows, for `restore`.
+   * @param pending include operations that wait for their causes
    */
   knowledgeOf(region: number, pending: boolean): Knowledge {
     const { words, known, received, possible } = this;
@@ -323,7 +335,7 @@ export class Truth {
     return { known: of(known), received: of(pending ? received : known), possible: of(possible) };
   }
 
-  /** The region knows again what it knew then, and no more. Returns whether it has forgotten anything. */
+  /** Resets the region to a snapshot. Returns whether it has forgotten a known operation. */
   restore(region: number, { known, received, possible }: Knowledge): boolean {
     const { words } = this;
     const forgot = !this.coveredBy(known, region);
@@ -342,7 +354,7 @@ export class Truth {
     return true;
   }
 
-  /** What waited for its causes is lost. Returns whether anything was. */
+  /** Drops the operations that wait for their causes. Returns whether there were any. */
   forgetPending(region: number): boolean {
     const { words } = this;
     let lost = false;
@@ -439,7 +451,7 @@ export class Truth {
     return ((this.known[at]! | this.received[at]! | this.possible[at]!) & (1 << (operation & 31))) !== 0;
   }
 
-  /** The same for any operation on the cell of which this is true. */
+  /** Whether the region may have an operation on this cell that satisfies `isTrue`. */
   mayKnow(region: number, cell: number, isTrue: (operation: number) => boolean): boolean {
     for (let operation = 0; operation < this.count; operation++) {
       if (this.mayHave(region, operation) && this.cell[operation] === cell && isTrue(operation)) return true;
@@ -447,7 +459,7 @@ export class Truth {
     return false;
   }
 
-  /** Whether an operation takes the effect from one of which this is true. */
+  /** Whether the operation dominates an operation that satisfies `isTrue`. */
   hasDominated(operation: number, isTrue: (other: number) => boolean): boolean {
     for (let other = 0; other < operation; other++) {
       const word = this.dominates[operation * this.words + (other >>> 5)]!;
@@ -456,7 +468,7 @@ export class Truth {
     return false;
   }
 
-  /** Whether any operation takes the effect from this one, also one that nobody knows any more. */
+  /** Whether any later operation dominates this operation, even if no region knows the later operation any more. */
   isEverDominated(operation: number): boolean {
     const bit = 1 << (operation & 31);
     for (let later = operation + 1; later < this.count; later++) {
@@ -480,7 +492,7 @@ export class Truth {
     return (this.removals[cell * this.words + (operation >>> 5)]! & (1 << (operation & 31))) !== 0;
   }
 
-  /** It is not sure what the operation saw. It may have seen what its region may know, and all causes of it. */
+  /** Marks the operation as unsure. It may have seen the possible operations of its region, and the causes of the known operations. */
   noteUnsure(region: number, operation: number): void {
     const { words } = this;
     this.unsure[operation >>> 5]! |= 1 << (operation & 31);
@@ -499,12 +511,12 @@ export class Truth {
     return (this.unsure[operation >>> 5]! & (1 << (operation & 31))) !== 0;
   }
 
-  /** Operations on these cells of which it is open whether the region knows them. */
+  /** The operations on these cells that are open for the region. */
   openOperations(region: number, cells: readonly { readonly index: number }[]): number[] {
     return this.operationsOn(cells, (operation) => !this.knows(region, operation) && this.mayHave(region, operation));
   }
 
-  /** Operations on these cells of which it is open whether another one, which the region may know, has seen them. */
+  /** The operations on these cells whose effect is in doubt: the region may have an unsure operation that saw them. */
   openEffects(region: number, cells: readonly { readonly index: number }[]): number[] {
     const { words, maySee } = this;
     const seen = new Int32Array(words);
@@ -530,8 +542,8 @@ export class Truth {
   }
 
   /**
-   * What would follow if a region knew these operations too, and others had no effect any more. Returns the number of a region that exists
-   * only for this question, until the next one.
+   * Makes a hypothetical copy of a region that also knows `known`, and in which `withoutEffect` are dominated. Returns its region number,
+   * which is valid until the next call.
    */
   suppose(region: number, known: readonly number[], withoutEffect: readonly number[]): number {
     const { words, cells, regions: supposed } = this;
@@ -546,7 +558,7 @@ export class Truth {
     return supposed;
   }
 
-  /** Whether the region knows an operation on this cell of which it is not known what it saw. */
+  /** Whether the region knows an unsure operation on this cell. */
   isUnsure(region: number, cell: number): boolean {
     const { words } = this;
     for (let word = 0; word < words; word++) {
@@ -580,7 +592,7 @@ export class ListOrder {
     this.before.fill(0, 0, operations * words);
   }
 
-  /** Notes an order of inserts. Returns two that changed places since an order noted before: first the one that stood first. */
+  /** Notes the order of these inserts. If two of them had the opposite order before, returns them in that earlier order. */
   note(inserts: readonly number[]): readonly [number, number] | undefined {
     const { words, before } = this;
     for (let later = 1; later < inserts.length; later++) {

@@ -12,12 +12,12 @@ import type { World } from "./world.ts";
 /** What one operation changed in what a region shows of a field, or of one key of it. */
 export interface Change {
   readonly group: Group;
-  /** The value, the item or the element that is gone, and the one that came; ABSENT where there is none. */
+  /** The value, item or element that was removed (`gone`) or added (`came`). ABSENT: none. */
   readonly gone: unknown;
   readonly came: unknown;
   /** By how much a counter rose. */
   readonly amount: number;
-  /** The items of a list before one of them was gone. */
+  /** The items of the list before `gone` was removed. */
   readonly among: readonly unknown[];
   /** False: it is not known whether the replica still remembers it. */
   readonly isRemembered: boolean;
@@ -32,13 +32,13 @@ export function noteUndoable(region: Region, { group, element }: Cell, { kind }:
     region.undoable.push(change);
     return;
   }
-  // It changed nothing yet. If others take away what showed before, its undo can change something.
+  // The operation changed nothing visible. But its undo can change something, if other regions remove what showed before.
   const { type } = group.field;
   const came = type === "register" || type === "map" ? after : kind === "add" ? element : ABSENT;
   region.undoable.push({ group, gone: ABSENT, came, amount: 0, among: [], isRemembered: false });
 }
 
-/** The changes between two states of a field or key; of a list or a set one for each item. */
+/** The changes between two states of a field or key. A list or a set has one change for each added or removed item. */
 function changesOf(group: Group, before: unknown, after: unknown): Change[] {
   const change = (gone: unknown, came: unknown, amount = 0, among: readonly unknown[] = []) => ({
     group,
@@ -134,7 +134,7 @@ function takeBack(world: World, region: Region, changes: readonly Change[]): str
   return undefined;
 }
 
-/** What is right for certain. `newest`: the newest operation that must be taken back, unless a later one can be. */
+/** The text for `expected` of a wrong undo. `newest` is the newest operation that the replica must be able to undo. */
 function expectedOf({ id, undoable }: Region, newest: Change | undefined): string {
   if (undoable.length === 0) return "an undo changes nothing";
   if (newest !== undefined && newest === undoable.at(-1)) return `an undo takes back: ${describe([newest])}`;
@@ -163,8 +163,8 @@ function judgeReturn(world: World, region: Region, erase: Change): void {
 }
 
 /**
- * Whether an undo takes away what others wrote. Values do not tell this: two replicas can write the same value. After the undo, a register shows
- * a write that no write of the others has replaced, and a set keeps an element that others have added.
+ * Whether an undo removes a write of another replica. Values alone do not show this, because two replicas can write the same value. After the
+ * undo, a register must show a write that no other replica has replaced, and a set must keep an element that others have added.
  */
 function takesFromOthers(world: World, region: Region, { group, gone, came }: Change): boolean {
   const { truth, written } = world;
@@ -215,8 +215,8 @@ function mustBeTakenBack(world: World, region: Region, { group, gone, came, isRe
 }
 
 /**
- * Whether the region knows of nobody else who has erased, moved or brought back an item of a list. Who typed it can also have undone this while
- * it was erased, which nobody sees.
+ * Whether no other replica has erased, moved or restored an item of a list, as far as the region may know. Any undo by the item's author
+ * counts too: it may have undone the insert while the item was erased, which is not visible.
  */
 function isUntouched({ truth, written, operations }: World, region: Region, { cells }: Group, item: unknown): boolean {
   const { index } = cells[0]!;
@@ -231,7 +231,7 @@ function isUntouched({ truth, written, operations }: World, region: Region, { ce
   return true;
 }
 
-/** Whether the region knows of no operation by anybody else there. */
+/** Whether the region surely has no operation of another replica on these cells. */
 function isAlone({ truth }: World, region: Region, { cells }: Group): boolean {
   const isForeign = (operation: number) => truth.author[operation] !== region.context.number;
   return !cells.some(({ index }) => truth.mayKnow(region.index, index, isForeign));

@@ -19,7 +19,7 @@ export interface WorldOptions {
   arguments?: "any" | "unit";
   /** Names of the encodings that are used, in this order. Default: all of the adapter. */
   encodings?: readonly string[];
-  /** Where what runs is counted. Default: a new one. */
+  /** Counts the events and situations. Default: a new `Coverage`. */
   coverage?: Coverage;
   /**
    * Memory in which another thread sees progress. The first word grows with each schedule and each message that arrives, and the second is the
@@ -28,9 +28,7 @@ export interface WorldOptions {
   heartbeat?: Int32Array | undefined;
 }
 
-/**
- * Rounds of the final exchange with a server: clients see what it lacks, send this again, and get the whole.
- */
+/** The rounds of the final exchange with a server: clients learn what the server lacks, send it again, and get the complete state. */
 export const SERVER_ROUNDS = 3;
 
 const REPLICA_FUNCTIONS = ["apply", "export", "receive", "value", "save"] as const;
@@ -94,7 +92,7 @@ export class World implements ScheduleEnvironment {
   isServerComplete = false;
   /** A region may come back from an old backup. */
   readonly restores: boolean;
-  /** The adapter has bounded counters whose rights can be transferred, and tells who has them. */
+  /** The adapter has bounded counters whose rights can be transferred, and its replicas have `rights`. */
   readonly reportsRights: boolean;
   /** Indexes of the encodings that carry state, full or delta. */
   readonly stateEncodings: readonly number[];
@@ -112,7 +110,7 @@ export class World implements ScheduleEnvironment {
   /** `--oracles all`: every oracle is asked after every step, and laws are tried on all regions. */
   allOracles = false;
   failure: Failure | undefined;
-  /** A value is compared with what only might be. If it differs, this is no failure. */
+  /** True while a value is compared with one of several possible truths. A difference is no failure then. */
   supposes = false;
   event = 0;
   /** The request for `export`. It is used again each time, because an adapter must not keep it. */
@@ -164,7 +162,7 @@ export class World implements ScheduleEnvironment {
   /** Collections of garbage so far. */
   collections = 0;
 
-  /** Whether a region may have forgotten messages that it had received: a network with order, or without loss, delivers them once. */
+  /** Whether a region may forget messages that it has received. A FIFO or lossless network would not deliver them again. */
   get forgivesGaps(): boolean {
     return this.survivesLoss && !this.fifo;
   }
@@ -252,7 +250,7 @@ export class World implements ScheduleEnvironment {
     return this.pools[at];
   }
 
-  /** @param operations at most so many will follow */
+  /** @param operations the schedule has at most this many */
   begin({ pool, finishBits, randomSeed }: ScheduleSetup, operations: number, deep: boolean): void {
     this.pool = pool;
     this.finishBits = finishBits;
@@ -362,7 +360,7 @@ export class World implements ScheduleEnvironment {
   }
 }
 
-/** The name under which `value()` seems to show a field that it does not show. */
+/** If `value()` lacks a declared field: the undeclared property that is probably meant for it. */
 function undeclaredField(view: unknown, field: string, { fields }: CrdtAdapter): string | undefined {
   const shown = Object.keys(view ?? {});
   const strange = shown.filter((name) => !fields.some((declared) => declared.name === name));
@@ -370,7 +368,7 @@ function undeclaredField(view: unknown, field: string, { fields }: CrdtAdapter):
   return strange.length === shown.length ? strange[0] : strange.find((name) => nearestName(name, [field]));
 }
 
-/** @throws UsageError for one that the adapter has not */
+/** @throws UsageError if the adapter lacks one of these encodings */
 function encodingsOf({ name, encodings }: CrdtAdapter, names: WorldOptions["encodings"]): readonly Encoding[] {
   return (
     names?.map((wanted) => {
@@ -388,7 +386,7 @@ function encodingsOf({ name, encodings }: CrdtAdapter, names: WorldOptions["enco
 export interface Failure {
   /** One of ORACLE_NAMES, or an adapter's own. */
   oracle: string;
-  /** Index of the event at which it was seen; the number of events when it was seen at the end. */
+  /** The index of the event that failed. For a failure at the end: the number of events. */
   event: number;
   /** Index of the region where it was seen. */
   region: number;
@@ -400,10 +398,7 @@ export interface Failure {
   thrown: boolean;
 }
 
-/**
- * What the event that runs does, and what came of it. One object for all events: each kind reads only the properties that
- * belong to it.
- */
+/** The arguments and the outcome of the running event. All events reuse this object. Each kind reads only its own properties. */
 export class Action {
   /** Index of the region where it happens. */
   region = 0;
@@ -421,7 +416,7 @@ export class Action {
   stepMs = 0;
   template: OperationTemplate | undefined;
   operation: Operation | undefined;
-  /** What a restart takes besides. */
+  /** What the region loses in a restart. */
   lost: Loss | undefined;
   /** After a loss of everything the region keeps its id. */
   sameId = false;

@@ -1,7 +1,7 @@
 import type { CrdtAdapter, CrdtModule, Mutant } from "../../../harness/contracts/crdt-adapter.ts";
 import { zoo } from "../zoo.ts";
 
-/** What every CRDT that is broken on purpose says of itself. It stands in the list of the zoo. */
+/** The name and the mistake of a CRDT that is broken on purpose. Both come from zoo.ts. */
 export interface BrokenHead {
   name: string;
   broken: Mutant;
@@ -14,8 +14,8 @@ type Maker = (broken: BrokenHead, options: Readonly<Record<string, unknown>>) =>
 
 /**
  * The CRDTs of one module, by name.
- * @param makers by the name in the zoo's list: what makes the adapter
- * @param adapterOptions of those that take any, by the same name
+ * @param makers the functions that make the adapters, by their names in zoo.ts
+ * @param adapterOptions the options of the adapters that have any, by the same names
  */
 export function brokenCrdts(
   makers: Readonly<Record<string, Maker>>,

@@ -16,7 +16,7 @@ import { brokenCrdts } from "./broken-crdts.ts";
 
 export const crdts = brokenCrdts(
   {
-    /** It does not claim to have a hybrid logical clock: what it does to the data is what counts. */
+    /** This type declares no hybrid logical clock, so only its values are checked. */
     "wall-clock-lww": (broken) => {
       const { hlc: _, ...adapter } = documentAdapter({ ...broken, fields: WRITES_ONLY, replica: WallClockLww });
       return adapter;
@@ -51,7 +51,7 @@ export const crdts = brokenCrdts(
   { "counter-overflow": { bits: "Width of the counter, 2 by default" } },
 );
 
-/** A document whose fields are merged by `choose`, and all else as it should be. */
+/** A document that merges its fields with `choose`. Everything else is correct. */
 function fieldsBy(choose: (ours: Register, theirs: Register) => Register): DocumentReplicaClass {
   const merges = {
     ...DOCUMENT_MERGES,
@@ -64,7 +64,7 @@ function fieldsBy(choose: (ours: Register, theirs: Register) => Register): Docum
   };
 }
 
-/** Fields that are written and never deleted: what goes wrong with timestamps shows as one write over another. */
+/** Fields without deletions. So a mistake with timestamps always shows as the wrong write winning. */
 const WRITES_ONLY: readonly Field[] = [
   { name: "fields", type: "map", keys: DEFAULT_KEYS, conflict: "lww", deletable: false },
 ];
@@ -150,7 +150,7 @@ class DriftRefusedTooLate extends DocumentReplica {
   }
 }
 
-/** @param bits 16 in the field; narrower here, so that it overflows within a short schedule as 16 bits do within a burst */
+/** @param bits the width of the counter. Real clocks have 16 bits. Fewer bits overflow within a short schedule */
 function overflowing(bits: number): DocumentReplicaClass {
   const mask = 2 ** bits - 1;
   return class extends DocumentReplica {

@@ -21,7 +21,7 @@ export const crdts = brokenCrdts({
 
   "collects-by-age": (broken) => pureAdapter({ ...collectsByAge, ...broken }),
 
-  /** It collects whenever a message came in, by the versions of those that it reaches. */
+  /** This set collects after each message, and considers only the regions that it can reach. */
   "collects-by-live-members": (broken) =>
     pureAdapter({
       ...collectedSetType,
@@ -74,12 +74,12 @@ function mergeTrustingTombstones(region: string, ours: CollectedSet, theirs: Col
   return mergeCollectedSets(region, ours, withAdds(theirs, ours));
 }
 
-/** As above, and an add that was collected here is taken in again as well. */
+/** Like `mergeTrustingTombstones`, but also accepts an add again that this replica has collected. */
 function mergeForgetting(region: string, ours: CollectedSet, theirs: CollectedSet): CollectedSet {
   return mergeCollectedSets(region, withAdds(ours, theirs), withAdds(theirs, ours));
 }
 
-/** A collection at the right time: of what every region is known to have seen. */
+/** A correct collection: it drops only what every region is known to have seen. */
 function collectStable(set: CollectedSet, regions: readonly string[]): CollectedSet {
   return collectTombstones(set, stableCut(set, regions));
 }
@@ -105,7 +105,7 @@ interface AgeingSet {
 
 const GRACE_MS = 60_000;
 
-/** It collects whenever a message came in. */
+/** This set collects old tombstones after each message. */
 const collectsByAge: Unnamed<PureType<AgeingSet, CollectedSet, VersionVector>> = {
   fields: collectedSetType.fields,
   initial: (context) => ({ set: collectedSetType.initial(context), seenAtMs: emptyMap() }),

@@ -139,7 +139,7 @@ export const crdts = brokenCrdts({
       },
     }),
 
-  /** Operations are told apart one by one and applied as they come. */
+  /** This set detects duplicates by their tags, but applies operations without waiting for their causes. */
   "remove-before-add-dropped": (broken) =>
     pureAdapter({
       ...opSetType,

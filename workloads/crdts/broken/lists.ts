@@ -46,7 +46,7 @@ export const crdts = brokenCrdts({
   "undo-of-anybody": (broken) =>
     pureAdapter({ ...outlineType({ ...outlineRules, toUndo: (log) => newestOf(log) }), ...broken }),
 
-  /** A place is left when a move says so: two moves at the same time leave the same one, and make two. */
+  /** A move frees the old place and makes a new place. So two concurrent moves of an item make two places. */
   "move-as-erase-and-insert": (broken) =>
     pureAdapter({
       ...outlineType({

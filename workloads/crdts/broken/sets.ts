@@ -104,7 +104,7 @@ const twoPhaseSet: Unnamed<PureType<TwoPhaseSet>> = {
   show: ({ added, removed }) => ({ elements: added.filter((element) => !removed.includes(element)) }),
 };
 
-/** The key that the sorted list finds for an element: one that the language takes for the same. */
+/** The existing key that equals the element in this locale, or else the element itself. */
 function found(set: OrSet, element: string, locale: string): string {
   return set.keys.find((key) => key.localeCompare(element, locale) === 0) ?? element;
 }

@@ -213,7 +213,7 @@ function takesEmptyKeys(automerge: Automerge): boolean {
   }
 }
 
-/** A document with its containers, the same for all: two that were made apart would be two containers. */
+/** The first document of all replicas. They must share its containers, because separately made containers do not merge. */
 function makeGenesis(automerge: Automerge): AutomergeSaved {
   const empty = automerge.init<Content>({ actor: GENESIS_ACTOR });
   const made = automerge.change(empty, { time: 0 }, (draft) => {
@@ -235,7 +235,7 @@ const SINCE_ENCODINGS: readonly Encoding[] = [
   { name: "sync-since", kind: "delta" },
 ];
 
-/** In versions before 3 strings are texts in a part of their own, which had two names. */
+/** Before version 3, the API with strings as texts is in the namespace `next` or `unstable`. */
 function withTexts(automerge: Automerge): Automerge {
   const { next, unstable } = automerge as unknown as Partial<Record<"next" | "unstable", Automerge>>;
   return automerge.splice === undefined ? (next ?? unstable ?? automerge) : automerge;

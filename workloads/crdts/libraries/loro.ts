@@ -41,7 +41,7 @@ interface LoroSaved {
 
 type Context = ReplicaContext<LoroSaved>;
 
-/** Where a change comes from that the undo manager leaves alone. */
+/** The origin of changes that the undo manager ignores. */
 const NOT_UNDONE = "not-undone";
 
 /** Without NaN, which the JSON encodings turn into null. */
@@ -201,7 +201,7 @@ class LoroReplica implements Replica<LoroMessage, LoroSaved, LoroVersion> {
   }
 }
 
-/** Nodes bear the names of the schedule in their data. */
+/** A node of the tree. `meta.name` is its name in the schedule. */
 interface Node {
   id: TreeID;
   meta: { name: string };

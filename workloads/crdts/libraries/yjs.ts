@@ -27,7 +27,7 @@ interface YjsSaved {
   readonly own: readonly (Uint8Array | undefined)[];
 }
 
-/** A state vector says nothing of deletions, so that two documents with equal ones may differ: `seen` tells them apart. */
+/** A state vector does not cover deletions, so documents with equal vectors can differ. `seen` has the deletions. */
 interface YjsVersion {
   readonly vector: Uint8Array;
   readonly seen: string;
@@ -63,7 +63,7 @@ class YjsReplica implements Replica<YjsMessage, YjsSaved, YjsVersion> {
     this.document.clientID = context.number;
     this.own = [...(saved?.own ?? [])];
     this.document.on("afterTransaction", (transaction) => {
-      // What is received again shows what showed before.
+      // A duplicate update changes nothing, so the cached value stays valid.
       if (!changedSomething(transaction)) return;
       this.shown = undefined;
       this.known = undefined;
@@ -161,14 +161,14 @@ class YjsReplica implements Replica<YjsMessage, YjsSaved, YjsVersion> {
     return shown;
   }
 
-  /** What is deleted. */
+  /** The delete set, as text. */
   private describeSeen(): string {
     const { clients } = this.yjs.createDeleteSetFromStructStore(this.document.store);
     return clients.size === 0 ? "[]" : JSON.stringify([...clients].sort(([a], [b]) => a - b));
   }
 }
 
-/** Whether Yjs has an update to tell of. */
+/** Whether the transaction inserted or deleted something. */
 function changedSomething({ deleteSet, beforeState, afterState }: Transaction): boolean {
   if (deleteSet.clients.size > 0) return true;
   for (const [client, clock] of afterState) if (beforeState.get(client) !== clock) return true;

@@ -3,7 +3,7 @@ import type { Operation } from "../../../harness/contracts/crdt-fields.ts";
 import { decodeState, encodeState } from "../types/codec.ts";
 import { changeRow, emptyRow, type PlainRow, ROW_FIELDS, showRow } from "./row.ts";
 
-/** A row as of a place in the one order of all writes. */
+/** A row at a position in the total order of all writes. */
 interface CommittedRow {
   readonly row: PlainRow;
   /** Counts the writes of all regions, in the order agreed on. */
@@ -14,7 +14,7 @@ interface CommittedRow {
 interface Quorum {
   latest: CommittedRow;
   writer: number;
-  /** Places of members that lost their disks. A replacement may ask for writes and has no vote. */
+  /** The indexes of members that lost their disks. A replacement may ask for writes, but has no vote. */
   readonly lost: Set<number>;
 }
 

@@ -15,7 +15,7 @@ interface HomeRow {
 
 type HomeRows = SortedMap<HomeRow>;
 
-/** Every row, here one per key, has a home that takes its writes; elsewhere they are refused, with the home's name. */
+/** Each key is a row with a home region. Other regions refuse writes to this row. */
 const homeRegionType: PureType<HomeRows> = {
   name: "home-region",
   fields: ROW_FIELDS,

@@ -16,7 +16,7 @@ type ConflictHandler = (local: PlainRow, remote: PlainRow) => PlainRow;
 
 interface VersionedRow {
   readonly row: PlainRow;
-  /** Tells a conflict from a mere update. */
+  /** Distinguishes a conflict from a plain update. */
   readonly version: VersionVector;
 }
 
@@ -46,14 +46,14 @@ function rowHandlerType(name: string, handler: ConflictHandler): PureType<Versio
   };
 }
 
-/** As careful as it gets with two rows: keeps every key, the greater value, the lower stock and all tags. */
+/** The best that a handler can do with two rows: it keeps every key, the greater value, the lower stock and all tags. */
 const carefulHandler: ConflictHandler = (local, remote) => ({
   fields: mergeMaps(local.fields, remote.fields, (a, b) => (sortKey(a) >= sortKey(b) ? a : b)),
   counters: mergeMaps(local.counters, remote.counters, Math.min),
   sets: mergeMaps(local.sets, remote.sets, (a, b) => [...new Set([...a, ...b])].sort()),
 });
 
-/** Looks symmetrical, "the one that came in is newer", and is not: each region takes the other's row. */
+/** Takes the incoming row for the newer row. This is not commutative: each region takes the values of the other. */
 const remoteFirstHandler: ConflictHandler = (local, remote) => {
   const remoteFirst = <Value>(ours: SortedMap<Value>, theirs: SortedMap<Value>) => mergeMaps(ours, theirs, (_, b) => b);
   return {
@@ -74,7 +74,7 @@ export function createAdapter({ handler = "careful" }: Readonly<Record<string, u
   return pureAdapter(rowHandlerType("row-handler", chosen)) as CrdtAdapter;
 }
 
-/** Any total order will do, as long as it is the same everywhere and tells apart what is shown apart. */
+/** Any total order works, if it is the same in all regions and distinguishes different values. */
 function sortKey(value: unknown): string {
   return Object.is(value, -0) ? "number:-0" : `${typeof value}:${JSON.stringify(value) ?? ""}:${String(value)}`;
 }

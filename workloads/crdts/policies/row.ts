@@ -1,7 +1,7 @@
 import { DEFAULT_KEYS, type Field, type Operation } from "../../../harness/contracts/crdt-fields.ts";
 import { emptyMap, mapEntries, mapGet, mapWith, mapWithout, type SortedMap } from "../types/sorted-map.ts";
 
-/** A row as a database without CRDTs keeps it: values, with nothing that tells how they came about. */
+/** A row of a database without CRDTs: only values, without their history. */
 export interface PlainRow {
   readonly fields: SortedMap<unknown>;
   readonly counters: SortedMap<number>;
@@ -14,7 +14,7 @@ export function emptyRow(): PlainRow {
   return EMPTY;
 }
 
-/** Reads, changes, writes. */
+/** Applies an operation as a read-modify-write. */
 export function changeRow(row: PlainRow, { kind, key, value, element, amount }: Operation): PlainRow {
   const { fields, counters, sets } = row;
   if (kind === "set") return { fields: mapWith(fields, key, value), counters, sets };

@@ -4,7 +4,7 @@ import { emptyMap, mapGet, mapHas, mapWith, mergeMaps, type SortedMap } from "..
 import { compareTags, type Tag } from "../types/version-vector.ts";
 import { homeOfKey, NotHomeError } from "./home-region.ts";
 
-/** Someone was given an address. */
+/** An address was given to this owner. */
 interface Claim {
   readonly owner: string;
   readonly tag: Tag;
@@ -33,7 +33,10 @@ export function emptyDirectory(): Directory {
   return emptyMap();
 }
 
-/** Claims an address that is free as far as this state knows, which is not enough. @throws TakenError */
+/**
+ * Claims an address that is free in this state. Another region can give it away at the same time.
+ * @throws TakenError
+ */
 export function claimLocally(directory: Directory, address: string, owner: string, tag: Tag): Directory {
   const [holder] = mapGet(directory, address) ?? [];
   if (holder !== undefined) throw new TakenError(address, holder.owner);
@@ -80,7 +83,7 @@ interface ClaimingDirectory {
 
 const ADDRESSES = ["ada@example.com", "adel@example.com"] as const;
 
-/** Every region says yes to an address that it believes to be free. */
+/** Every region accepts a claim of an address that is free in its own state. */
 export const uniqueLocalType: PureType<ClaimingDirectory, Directory> = {
   name: "unique-local",
   fields: [{ name: "accounts", type: "unique", keys: ADDRESSES }],
@@ -96,7 +99,7 @@ export const uniqueLocalType: PureType<ClaimingDirectory, Directory> = {
   essence: ({ directory }) => directory,
 };
 
-/** Only the home of an address says yes; the others name it. */
+/** Only the home of an address accepts a claim. Other regions refuse it. */
 export const uniqueHomeType: PureType<ClaimingDirectory, Directory> = {
   ...uniqueLocalType,
   name: "unique-home",

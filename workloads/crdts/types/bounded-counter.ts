@@ -48,7 +48,10 @@ export function decrease(counter: BoundedCounter, region: string, amount: number
   };
 }
 
-/** Gives rights away: gone here at once, there when the state arrives. @throws InsufficientRightsError */
+/**
+ * Transfers rights. The sender loses them at once. The receiver gets them when the state arrives.
+ * @throws InsufficientRightsError
+ */
 export function transferRights(counter: BoundedCounter, from: string, to: string, amount: number): BoundedCounter {
   assertRights(counter, from, amount);
   return from === to ? counter : grant(counter, from, to, amount);
@@ -78,7 +81,7 @@ export function boundedCounterValue({ granted, used }: BoundedCounter): number {
   return value;
 }
 
-/** Entry by entry the greater one: only the region of a row writes it, and it only grows. */
+/** Takes the maximum of each entry. This is right because an entry has one writer and only grows. */
 export function mergeBoundedCounters(a: BoundedCounter, b: BoundedCounter): BoundedCounter {
   if (a === b) return a;
   const granted = mergeMaps(a.granted, b.granted, mergeAmounts);
@@ -125,7 +128,7 @@ export const boundedCounterType: PureType<BoundedCounter> = {
   rights: (counter, _key, { id }) => rightsOf(counter, id),
 };
 
-/** Dealt out one by one, so that every replica starts from the same state. */
+/** Distributes the units among the regions in turn. Every replica starts from this same state. */
 function initialStock(regions: readonly string[]): BoundedCounter {
   let counter = emptyBoundedCounter();
   for (let unit = 0; unit < INITIAL; unit += 1) {

@@ -15,7 +15,7 @@ export function decodeState(text: string): unknown {
 /** Marks an escape. Keys that begin with it are doubled, so that no object is taken for an escape. */
 const MARK = "$";
 
-/** Whether JSON keeps all of it as it is. Most states are so, and a look at them is cheaper than a copy. */
+/** Whether JSON keeps the value unchanged. This is true of most states, and checking is cheaper than copying. */
 function isPlain(value: unknown): boolean {
   switch (typeof value) {
     case "string":

@@ -17,7 +17,7 @@ import {
   withTag,
 } from "./version-vector.ts";
 
-/** An add that was taken away, and the remove that did it (of several, the first by order of tags). */
+/** A removed add, and its remove. If there are several removes, `by` is the least tag. */
 interface Tombstone {
   readonly tag: Tag;
   readonly by: Tag;
@@ -63,7 +63,7 @@ export function addToCollectedSet(set: CollectedSet, region: string, element: st
   return advance(set, region, tag, element, { live: unionTags(live, [tag]), tombstones });
 }
 
-/** Takes the adds seen here. The same set if the element is not in it. */
+/** Removes the adds that this replica has seen. Returns the same set if the element is absent. */
 export function removeFromCollectedSet(set: CollectedSet, region: string, element: string): CollectedSet {
   const { live, tombstones } = mapGet(set.elements, element) ?? ABSENT;
   if (live.length === 0) return set;
@@ -77,7 +77,7 @@ export function collectedSetValues({ elements }: CollectedSet): string[] {
   return elements.keys.filter((_, index) => (elements.values[index] as CollectedMembership).live.length > 0);
 }
 
-/** @param region whose state `ours` is: it now knows what the merged version says */
+/** @param region the owner of `ours`. Its row of the matrix becomes the merged version */
 export function mergeCollectedSets(region: string, ours: CollectedSet, theirs: CollectedSet): CollectedSet {
   const ignored = dominates(ours.version, theirs.version);
   const version = ignored ? ours.version : mergeVersions(ours.version, theirs.version);
@@ -165,7 +165,7 @@ function mergeMembership(
     : { live, tombstones };
 }
 
-/** A tombstone that is unknown here although its remove is known was collected, and stays so. */
+/** If this replica knows a remove but lacks its tombstone, it has collected the tombstone. It does not take it again. */
 function mergeTombstones(
   ours: readonly Tombstone[],
   theirs: readonly Tombstone[],
@@ -202,7 +202,7 @@ export const collectedSetType: PureType<CollectedSet, CollectedSet, VersionVecto
     }),
   }),
   version: ({ version }) => version,
-  /** Both say what every region has seen: the type's own matrix, which also learns from third regions, and the runner. */
+  /** Two sources show what every region has seen: the type's matrix, which also learns from third regions, and the runner's versions. */
   collect(set, { regions, versions }) {
     const heard = commonVersion(versions.map((version) => version ?? emptyVersion()));
     return collectTombstones(set, mergeVersions(stableCut(set, regions), heard));

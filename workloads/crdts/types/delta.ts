@@ -40,14 +40,14 @@ export interface DeltaState<State, Change> {
   readonly log: readonly Delta<Change>[];
 }
 
-/** What a data type brings along to be replicated by deltas. */
+/** The functions that a data type needs for replication by deltas. */
 export interface DeltaType<State, Change> {
   readonly empty: State;
   /** The state after a change. `version` is what the state knows. */
   join(state: State, version: VersionVector, change: Change): State;
-  /** One change instead of two. */
+  /** Combines two changes into one. */
   joinChanges(earlier: Change, later: Change): Change;
-  /** The state after meeting a whole other state. */
+  /** Merges two whole states. */
   joinStates(ours: State, ourVersion: VersionVector, theirs: State, theirVersion: VersionVector): State;
 }
 
@@ -114,7 +114,7 @@ export function receiveDelta<State, Change>(
   };
 }
 
-/** Meets the whole state of a peer, its log included. */
+/** Merges the whole state of a peer, including its log. */
 export function mergeDeltaStates<State, Change>(
   type: DeltaType<State, Change>,
   ours: DeltaState<State, Change>,
@@ -246,12 +246,15 @@ export const deltaSet: DeltaType<LiveAdds, SetChange> = {
     ),
 };
 
-/** The change that adding makes: the new add takes the place of those seen. @param tag that of this very operation */
+/**
+ * The change for an add: the new add replaces the adds that it has seen.
+ * @param tag the tag of this operation
+ */
 export function addChange(live: LiveAdds, element: string, tag: Tag): SetChange {
   return { live: mapOf([[element, [tag]]]), context: unionTags(mapGet(live, element) ?? NO_TAGS, [tag]) };
 }
 
-/** The change that removing makes: the adds seen are gone. */
+/** The change for a remove: it drops the adds that it has seen. */
 export function removeChange(live: LiveAdds, element: string): SetChange {
   return { live: emptyMap(), context: mapGet(live, element) ?? NO_TAGS };
 }

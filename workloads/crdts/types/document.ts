@@ -190,7 +190,7 @@ export class DocumentReplica implements Replica<DocumentMessage, DocumentSaved> 
     return undefined;
   }
 
-  /** Part by part, since most operations change one part only. */
+  /** Each part is cached separately, because most operations change only one part. */
   value(): unknown {
     const { document, shown } = this;
     if (document === shown && this.shownValue !== undefined) return this.shownValue;
@@ -249,7 +249,7 @@ interface DocumentAdapterOptions {
   maxDriftMs?: number;
   /** What a schedule uses of the document. Default: all of it. */
   fields?: readonly Field[];
-  /** A deviation, for the zoo. */
+  /** A broken replica class, for the zoo. */
   replica?: DocumentReplicaClass;
   broken?: Mutant;
 }

@@ -31,7 +31,7 @@ export function deleteRegister<Value>(timestamp: Timestamp): Register<Value> {
   return { value: undefined, timestamp, deleted: true };
 }
 
-/** The one with the greater timestamp. */
+/** The register with the greater timestamp. */
 export function laterRegister<Value>(a: Register<Value>, b: Register<Value>): Register<Value> {
   return compareTimestamps(a.timestamp, b.timestamp) >= 0 ? a : b;
 }

@@ -95,7 +95,7 @@ export function ownOperations<State, Payload>(
   return log.filter(({ tag }) => tag.region === region && tag.sequence >= from && tag.sequence <= to);
 }
 
-/** Applies what waits for nothing any more, until nothing is left that could be. */
+/** Applies waiting operations until none of them has all its causes. */
 function drain<State, Payload>(
   ours: OperationState<State, Payload>,
   effect: Effect<State, Payload>,
@@ -187,7 +187,7 @@ export function byOperation<State, Payload>({
   };
 }
 
-/** How much of a region's increments a reset took back: its first `sequence` operations, `total` in all. */
+/** A reset cancelled the first `sequence` operations of a region. `total` is the sum of their increments. */
 interface TakenBack {
   readonly sequence: number;
   readonly total: number;

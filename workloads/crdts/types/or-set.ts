@@ -33,7 +33,7 @@ export function addToSet(set: OrSet, element: string, tag: Tag): OrSet {
   );
 }
 
-/** Takes the adds seen here. The same set if the element is not in it. */
+/** Removes the adds that this replica has seen. Returns the same set if the element is absent. */
 export function removeFromSet(set: OrSet, element: string): OrSet {
   const membership = mapGet(set, element);
   if (membership === undefined || membership.live.length === 0) return set;
@@ -61,7 +61,7 @@ function mergeMemberships(a: Membership, b: Membership): Membership {
   return { live, removed };
 }
 
-/** Both are subsets or unions of each other here, so that length decides unless tags were replaced. */
+/** `unionTags` returns `a` itself if `b` adds nothing. With equal lengths, both then have the same tags. */
 function sameTags(a: Tags, b: Tags): boolean {
   return a === b || (a.length === b.length && unionTags(a, b) === a);
 }

@@ -26,7 +26,7 @@ export interface Outline {
   readonly log: readonly Entry[];
 }
 
-/** What the outlines that are broken on purpose do in another way. */
+/** The rules that the broken outlines replace. */
 export interface OutlineRules {
   /** The operation that the next undo of this region takes back. */
   toUndo(log: readonly Entry[], region: string): Entry | undefined;
@@ -40,7 +40,7 @@ export const idOf = ({ counter, region }: Entry): string => `${counter}/${region
 
 const compare = (a: Entry, b: Entry): number => a.counter - b.counter || (a.region < b.region ? -1 : 1);
 
-/** Where erased nodes hang. */
+/** The parent of erased nodes. */
 const TRASH = "(erased)";
 
 export const outlineRules: OutlineRules = {
@@ -55,7 +55,7 @@ export const outlineRules: OutlineRules = {
   },
 };
 
-/** The newest entry that can be taken back and is not. */
+/** The newest entry that can be undone and has not been undone yet. */
 export function newestOf(log: readonly Entry[]): Entry | undefined {
   const undone = undoneIn(log);
   return log.findLast((entry) => entry.kind !== "undo" && entry.field !== "folders" && !undone.has(idOf(entry)));
@@ -92,7 +92,7 @@ function showNotes(outline: Outline): Map<string, unknown> {
   return notes;
 }
 
-/** Moves one after the other: one that would close a circle is left out, at every replica. */
+/** Applies the moves in the order of the log. Every replica skips the same moves: those that would make a cycle. */
 function showFolders(outline: Outline, { mayHang }: OutlineRules): [string, string][] {
   const parents = new Map<string, string>();
   for (const { kind, value, below } of inForce(outline, "folders")) {

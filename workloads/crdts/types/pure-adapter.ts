@@ -27,7 +27,7 @@ export interface PureType<State extends object, Message = State, Version = unkno
   underGaps?: "applied" | "buffered" | "partial";
   exportsPending?: boolean;
   survives?: readonly Loss[];
-  /** Given with `stamp`: the drift guard of the type's hybrid logical clock, and what a message tells of the sender's. */
+  /** For a type with `stamp`: the drift limit of its hybrid logical clock, and how to read the sender's stamp from a message. */
   hlc?: { maxDriftMs: number; messageStamp(message: Message): Stamp | undefined };
   broken?: Mutant;
   initial(context: PureContext): State;

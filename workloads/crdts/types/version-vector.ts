@@ -20,7 +20,7 @@ export function covers(version: VersionVector, { region, sequence }: Tag): boole
   return sequence <= sequenceOf(version, region);
 }
 
-/** The version with this operation, and those of its region before it, known. */
+/** The version that also covers this operation, and all earlier operations of its region. */
 export function withTag(version: VersionVector, tag: Tag): VersionVector {
   return covers(version, tag) ? version : mapWith(version, tag.region, tag.sequence);
 }
@@ -43,7 +43,7 @@ export function dominates(a: VersionVector, b: VersionVector): boolean {
   return true;
 }
 
-/** What all of them know. An empty list knows nothing. */
+/** The operations that all these versions cover. For an empty list: the empty version. */
 export function commonVersion(versions: readonly VersionVector[]): VersionVector {
   const [first, ...rest] = versions;
   if (first === undefined) return emptyVersion();

@@ -33,7 +33,7 @@ export interface Mug {
   readonly sequence: number;
 }
 
-/** Wide enough for a Cairo that is 120 s behind. */
+/** The drift limit in the scenes. It allows for Cairo's clock, which is 120 s behind. */
 export const LAB_GUARD_MS = 300_000;
 
 type At = RegionStage<Mug>;
