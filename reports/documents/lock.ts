@@ -39,14 +39,14 @@ import {
 
 /** The report of `harness lock`: what went wrong, and the same jobs without and with the lock. */
 export function lockDocument(result: LockResult): ReportDocument {
-  const { status, plan, seed, durationMs, findings } = result;
+  const { status, plan, parts, seed, durationMs, findings } = result;
   const causes = causesOf(findings).map((cause) => ({ ...cause, faults: faultsNear(result, cause.findings[0]) }));
   const { worst, others } = causeBlocks(status, causes);
   const bars: Block = { picture: () => duplicateBars(result) };
   const faults = plan.profile === null ? "own faults" : `faults ${visible(plan.profile, 60)}`;
   return {
     kind: "lock report",
-    setting: `${plural(plan.rounds, "round")} of ${formatDuration(plan.roundMs)} each, ${faults}, seed ${seed}, ${formatLength(durationMs)}.`,
+    setting: `${plural(plan.rounds * (parts?.done ?? 1), "round")} of ${formatDuration(plan.roundMs)} each, ${faults}, seed ${seed}, ${formatLength(durationMs)}.${partsText(parts)}`,
     evidence: worst.length > 0 ? worst : [bars],
     sections: [
       others,
@@ -85,20 +85,27 @@ export function lockDocument(result: LockResult): ReportDocument {
   };
 }
 
-/** The worst cause stands with the verdict if it is the reason for it. The others have a section. */
+function partsText(parts: LockResult["parts"]): string {
+  if (!parts) return "";
+  const { planned, done, shown } = parts;
+  const ran = done < planned ? `ended after part ${done} of ${planned}` : `had ${plural(done, "part")}`;
+  return ` The run ${ran}. Only part ${shown} is stored, and shown round by round.`;
+}
+
+/** If the worst cause failed the run, it is shown beside the verdict. The other causes have a section. */
 export function causeBlocks(status: Status, causes: readonly ShownCause[]): { worst: Block[]; others: Section } {
-  const told = status === "failed" && causes[0]?.inherent === false ? 1 : 0;
+  const withVerdict = status === "failed" && causes[0]?.inherent === false ? 1 : 0;
   return {
-    worst: told > 0 ? [{ causes: causes.slice(0, told) }] : [],
+    worst: withVerdict > 0 ? [{ causes: causes.slice(0, withVerdict) }] : [],
     others: {
       id: "findings",
-      title: told > 0 ? "What else happened" : "What happened",
-      blocks: [{ causes: causes.slice(told) }],
+      title: withVerdict > 0 ? "What else happened" : "What happened",
+      blocks: [{ causes: causes.slice(withVerdict) }],
     },
   };
 }
 
-/** The terminal has no room for it. */
+/** The advice is only on the page and in Markdown, because the terminal has no room for it. */
 function advice(result: LockResult): Block[] {
   const list = adviceSentences(result).map(({ topic, text }) => `${topic}: ${text}`);
   return [
@@ -229,11 +236,11 @@ export function faultDetails(faults: readonly FaultRecord[]): Block[] {
 
 interface Measure {
   label: string;
-  /** What the label means, for those who ask. */
+  /** An explanation of the label. */
   hint?: string;
   /** True: part of the row above. */
   part?: boolean;
-  /** True: what the run is about. */
+  /** True: the central figure of the run, shown in bold. */
   key?: boolean;
   /** True: one of the few figures that a reader wants first. */
   main?: boolean;
@@ -268,7 +275,7 @@ function tableOf(arms: readonly ArmResult[], all: readonly Measure[], withArticl
     ],
     align: `l${"r".repeat(arms.length + 1)}`,
     rows: rows.map(({ label, hint, part, key, cell, article: quoted = "" }) => [
-      // A part of the row above stands further to the right.
+      // Indent a row that is a part of the row above.
       { text: part ? `\u00a0\u00a0${label}` : label, small: hint, tone: key ? "strong" : "plain" },
       ...arms.map(cell),
       ...(withArticle ? [{ text: quoted, tone: "quiet" as const }] : []),
@@ -396,7 +403,7 @@ const outsideFaults: Measure[] = [
   },
 ];
 
-/** What becomes of those who ask for a key that is held, and what a hold costs its servers. */
+/** How long workers wait for a held key, and how many commands a hold costs. */
 const contention: Measure[] = [
   {
     label: "Waited for the lock, P50 / max",

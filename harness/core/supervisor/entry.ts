@@ -11,7 +11,7 @@ for (const signal of IGNORED_SIGNALS) process.on(signal, () => {});
 process.stdout.on("error", () => {});
 process.stderr.on("error", () => {});
 const system = realSystem(process.argv[2] ?? "", process.ppid);
-tell({ type: "ready" });
+send({ type: "ready" });
 
 const register = emptyRegister();
 let orderly = false;
@@ -22,10 +22,10 @@ for await (const line of createInterface({ input: process.stdin })) {
   else if (order) updateRegister(register, order);
 }
 const report = await cleanUp(register, system, orderly ? 1 : 4);
-if (orderly) tell({ type: "cleaned", report });
+if (orderly) send({ type: "cleaned", report });
 else for (const failure of report.failed) process.stderr.write(`holdfast: ${failure}\n`);
 
-function tell(notice: Notice): void {
+function send(notice: Notice): void {
   process.stdout.write(toLine(notice));
 }
 
