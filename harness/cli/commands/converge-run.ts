@@ -2,20 +2,22 @@ import { mkdirSync } from "node:fs";
 import { dirname, join, relative, sep } from "node:path";
 import { type AnsweredShard, runOnAgents } from "../../converge/agents/campaign.ts";
 import { mergeRuns } from "../../converge/merge-shards.ts";
-import type { ConvergeOptions, ConvergeProgress } from "../../converge/options.ts";
+import type { ConvergeProgress } from "../../converge/options.ts";
 import { ORACLES } from "../../converge/oracles/registry.ts";
 import {
+  contentOf,
   ELSEWHERE,
   type EmittedTest,
   emitTests,
-  parseReplayFile,
   placeReplayFile,
+  textOf,
 } from "../../converge/replay-file.ts";
 import { type ConvergeRun, runConverge } from "../../converge/run-converge.ts";
 import { findingsOf } from "../../converge/verdict.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import { builtFile } from "../../core/folders.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
+import { startMarking } from "../../core/supervisor/process-identity.ts";
 import type { Status } from "../../results/common-schema.ts";
 import type { CrdtRef } from "../../results/converge-plan.ts";
 import type { ConvergeCrdt, ConvergeResult } from "../../results/converge-schema.ts";
@@ -30,23 +32,25 @@ import type { ConvergeRequest } from "./converge.ts";
 
 /** Runs schedules, stores the result, and makes the reports. Returns the exit code. */
 export async function runConvergeCommand(request: ConvergeRequest, io: CommandIo): Promise<number> {
-  // In a worker thread, so that Ctrl-C works even if a step never returns.
-  return await reportRun(await recordConvergeRun(request, io, { unguarded: "worker" }), request, io);
+  return await reportRun(await recordConvergeRun(request, io, { ownsProcess: true }), request, io);
 }
 
-/** The run without its reports. */
+/**
+ * The run without its reports.
+ * @param ownsProcess false: the run is part of a user's program, whose other child processes must not be ended
+ */
 export async function recordConvergeRun(
   request: ConvergeRequest,
   io: CommandIo,
-  place: Pick<ConvergeOptions, "unguarded"> = {},
+  { ownsProcess = false } = {},
 ): Promise<RecordedRun<ConvergeResult>> {
   return await recordRun({ kind: "converge", request, io }, async (run) => {
-    const { schema: _, kind: _kind, ...options } = request.plan;
+    const stopMarking = ownsProcess ? await superviseAdapters(run, request.plan.crdts) : undefined;
     const startedMs = performance.now();
     let begun = false;
     const found = await runConverge({
-      ...options,
-      ...place,
+      ...request.plan,
+      unguarded: ownsProcess ? "worker" : "caller",
       signal: io.signal,
       onProgress(progress) {
         // If a data type cannot run, it is refused before the first schedule. So the folder of the run is made only now.
@@ -54,10 +58,19 @@ export async function recordConvergeRun(
         begun = true;
         io.progress.update(progressOf(progress, performance.now() - startedMs));
       },
-    });
+    }).finally(stopMarking);
     if (!begun) run.folder.writePlan(request.plan);
     return convergeResult(request, found, run, io);
   });
+}
+
+/**
+ * A user's adapter can start processes. They get the mark of the run until the returned function is called, so the supervisor ends them with
+ * the run. Built-in adapters start no processes, and need no supervisor.
+ */
+async function superviseAdapters(run: Run<"converge">, refs: readonly CrdtRef[]): Promise<() => void> {
+  if (refs.every((ref) => ownModule(ref) === undefined)) return () => {};
+  return startMarking((await run.supervisor()).runId);
 }
 
 export function beginConverge({ plan }: ConvergeRequest, run: Run<"converge">): void {
@@ -87,18 +100,18 @@ export function convergeResult(
     mode,
     threads,
     oracles: ORACLES.map(({ name }) => name),
-    crdts: found.crdts.map((crdt) => withPlaces(crdt, run.folder, io)),
+    crdts: found.crdts.map((crdt) => withReplayPaths(crdt, run.folder, io)),
     warnings,
   };
   run.storing(() => {
     writeCounterexamples(run.folder, found, plan.crdts);
-    if (emitTest !== undefined) io.stderr(toldTests(emitTest, writeTests(emitTest, found, plan.crdts), status));
+    if (emitTest !== undefined) io.stderr(testFileMessage(emitTest, writeTests(emitTest, found, plan.crdts), status));
   });
   return result;
 }
 
 /** Adds the path of the counterexample to the commands that run it again. The path is relative to the folder in which the command was called. */
-function withPlaces(crdt: ConvergeCrdt, folder: RunFolder, { cwd }: CommandIo): ConvergeCrdt {
+function withReplayPaths(crdt: ConvergeCrdt, folder: RunFolder, { cwd }: CommandIo): ConvergeCrdt {
   const failures = crdt.failures.map((failure) => {
     if (failure.file === undefined || failure.replay !== `npx harness replay ${failure.file}`) return failure;
     const way = relative(cwd, join(folder.path, failure.file));
@@ -108,12 +121,15 @@ function withPlaces(crdt: ConvergeCrdt, folder: RunFolder, { cwd }: CommandIo): 
 }
 
 function writeCounterexamples(folder: RunFolder, { files, crdts }: ConvergeRun, refs: readonly CrdtRef[]): void {
-  for (const [name, text] of Object.entries(files)) {
+  for (const [name, counterexample] of Object.entries(files)) {
     const path = join(folder.path, name);
     writing(name, () => makeFolders(dirname(path)));
     const crdt = crdts.find(({ failures }) => failures.some(({ file }) => file === name));
     const module = ownModule(refs.find((ref) => ref.name === crdt?.name));
-    folder.writeFile(name, module === undefined ? text : placeReplayFile(text, path, module));
+    folder.writeFile(
+      name,
+      module === undefined ? textOf(counterexample) : placeReplayFile(contentOf(counterexample, path), path, module),
+    );
   }
 }
 
@@ -150,8 +166,8 @@ function writeTests(path: string, { crdts, files }: ConvergeRun, refs: readonly 
     );
     return failures.flatMap(({ oracle, file, steps }, at): EmittedTest[] => {
       if (file === undefined || failures.findIndex((failure) => failure.oracle === oracle) !== at) return [];
-      const { schema: _, ...counterexample } = parseReplayFile(files[file]!, file);
-      return [{ counterexample, steps: steps.map(({ text }) => text), ...(module === undefined ? {} : { module }) }];
+      const counterexample = contentOf(files[file]!, file);
+      return [{ counterexample, steps: steps.map(({ text }) => text), module }];
     });
   });
   if (tests.length === 0) return 0;
@@ -180,7 +196,7 @@ function moduleFrom(path: string, ref: CrdtRef | undefined): string | undefined 
 }
 
 /** The message about the test file. */
-function toldTests(path: string, count: number, status: Status): string {
+function testFileMessage(path: string, count: number, status: Status): string {
   if (count === 0) {
     const why = status === "failed" ? "No failure can be repeated" : "Nothing failed";
     return `${why}, so ${path} was not written.\n`;

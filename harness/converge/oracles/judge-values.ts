@@ -6,7 +6,7 @@ import { type Region, refusePromise } from "../world/region.ts";
 import type { World } from "../world/world.ts";
 import { judgeList, liveOperations } from "./judge-lists.ts";
 import { mismatch } from "./value-oracles.ts";
-import { asItems, asPairs, NOTHING, pathUp, readGroup, readView, strangeKey } from "./views.ts";
+import { asItems, asPairs, NOTHING, pathUp, readGroup, readView, unexpectedKey } from "./views.ts";
 
 /**
  * Looks at what a touched replica shows and compares it with what follows from the operations that it knows. Returns
@@ -17,7 +17,7 @@ export function judge(world: World, region: Region): boolean {
   const { index } = region;
   const view = refusePromise(region.replica.value(), "value", world.adapter);
   const learnt = truth.learnt[index]!;
-  // An immutable view that is the same object shows the same; it was right before.
+  // If an immutable view is the same object as at the last check, and the region has learnt nothing, the view is still right.
   const trusting = world.immutable && !world.deep;
   if (trusting && view === region.view && learnt === region.judgedAt) return true;
   const before = region.view;
@@ -50,8 +50,8 @@ export function judge(world: World, region: Region): boolean {
 }
 
 /**
- * VANISHED: while messages are missing it is not known what a replica should show. But what showed before, and no operation
- * that came took away, still shows.
+ * VANISHED: while messages are missing, the right value is not known. But what a replica showed must stay, unless a received operation removed
+ * it.
  */
 function judgeKept(world: World, { index, view }: Region, before: unknown): boolean {
   for (const group of world.pool.groups) {
@@ -108,7 +108,7 @@ function isRight(world: World, region: number, group: Group, shown: unknown): bo
 const isOpenAfterUndo = ({ truth }: World, { field, cells }: Group): boolean =>
   field.undo === true && field.type !== "counter" && cells.some(({ index }) => truth.hasSeveralAuthors(index));
 
-/** Above this number, not all combinations are tried, and the replica is believed. */
+/** With more open operations and effects than this, there are too many combinations to try. The value is then accepted. */
 const MAX_OPEN = 8;
 
 /**
@@ -225,7 +225,7 @@ function isAllOf(shown: unknown, values: readonly unknown[]): boolean {
 }
 
 function judgeMapKeys(world: World, region: number, { name, groups }: FieldGroups, shown: unknown): boolean {
-  const strange = strangeKey(shown, groups);
+  const strange = unexpectedKey(shown, groups);
   if (strange === undefined) return true;
   world.fail("RESURRECTED", region, `${name} shows no key but those written`, `the key ${show(strange)}`, name);
   return false;
@@ -252,7 +252,7 @@ function judgeSet(world: World, region: number, group: Group, shown: unknown): b
     if (world.deep && adds !== 0) noteConcurrentRemove(world, region, cell);
     if (items.includes(cell.element) !== expected) return mismatch(world, region, cell, !expected, [expected]);
   }
-  return items.length === present || judgeStrangeItems(world, region, group, items);
+  return items.length === present || judgeUnexpectedItems(world, region, group, items);
 }
 
 function noteConcurrentRemove({ truth, coverage }: World, region: number, cell: Cell): void {
@@ -268,7 +268,7 @@ function noteConcurrentRemove({ truth, coverage }: World, region: number, cell: 
   }
 }
 
-function judgeStrangeItems(world: World, region: number, group: Group, items: readonly unknown[]): boolean {
+function judgeUnexpectedItems(world: World, region: number, group: Group, items: readonly unknown[]): boolean {
   const strange = items.find((item) => !group.cells.some(({ element }) => element === item));
   const expected = `${group.label} shows each element once, and only elements that were added`;
   if (strange !== undefined)
@@ -282,7 +282,7 @@ function judgeCounter(world: World, region: number, cell: Cell, shown: unknown):
   const { field } = cell.group;
   const initial = (field.type === "counter" || field.type === "bounded-counter" ? field.initial : undefined) ?? 0;
   const resets = field.type === "counter" && field.resets === true;
-  const sum = resets ? truth.sumOf(region, cell.index) : truth.sum(region, cell.index);
+  const sum = resets ? truth.sumAfterResets(region, cell.index) : truth.sum(region, cell.index);
   const expected = initial + sum;
   const actual = shown === ABSENT ? 0 : typeof shown === "bigint" ? Number(shown) : shown;
   if (field.type === "bounded-counter" && typeof actual === "number" && actual < 0) {
@@ -299,8 +299,8 @@ function judgeUnique(world: World, region: number, cell: Cell, shown: unknown): 
 }
 
 /**
- * A tree has no circles, and shows each known node once, below a node to which a known operation put it. Moves at the same
- * time may exclude each other, and then any of them may win; so may an erase and a move.
+ * Checks a tree: it has no cycles, and shows each known node once, below a parent that a known operation gave it. If concurrent moves
+ * conflict, any of them may win. The same holds for an erase and a concurrent move.
  */
 function judgeTree(world: World, region: number, cell: Cell, shown: unknown): boolean {
   const pairs = asPairs(shown);
@@ -334,7 +334,7 @@ function judgeTree(world: World, region: number, cell: Cell, shown: unknown): bo
 
 /** What follows from the operations that one region knows. */
 class KnownTree {
-  /** By node: the nodes below which it was put, by any operation, and by those that no later one overruled. */
+  /** By node: the parents that it got from any operation (`placed`), and from operations that are not dominated (`live`). */
   private readonly placed = new Map<string, string[]>();
   private readonly live = new Map<string, string[]>();
   private readonly erased = new Set<string>();
@@ -359,8 +359,8 @@ class KnownTree {
   }
 
   /**
-   * The nodes below which a node may be. If its parent was erased at the same time, it may have moved up. If moves at the same time would
-   * close a circle, it may be cut open at any of its nodes.
+   * The allowed parents of a node. If its parent was erased concurrently, the node may have moved up. If concurrent moves would make a cycle,
+   * the cycle may be broken at any node.
    */
   placesOf(node: string): readonly string[] {
     const live = this.live.get(node) ?? [];
@@ -378,12 +378,12 @@ class KnownTree {
     return this.erased.has(node);
   }
 
-  /** Whether a node may be gone with one that it is or was below. */
+  /** Whether the node, or one of its present or former ancestors, was erased. */
   mayBeErased(node: string): boolean {
     return [...this.above(node)].some((each) => this.erased.has(each));
   }
 
-  /** A node, and all nodes that it is or was below. */
+  /** The node, and all its present and former ancestors. */
   private above(node: string): ReadonlySet<string> {
     const above = new Set([node]);
     for (const each of above) for (const parent of this.placed.get(each) ?? []) above.add(parent);

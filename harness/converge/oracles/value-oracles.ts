@@ -42,7 +42,7 @@ function knownOperations({ truth, written }: World, region: number, cell: Cell):
   const known: KnownOperation[] = [];
   for (let operation = 0; operation < truth.count; operation++) {
     if (truth.cell[operation] !== cell.index || !truth.knows(region, operation)) continue;
-    const removal = (truth.removals[cell.index * truth.words + (operation >>> 5)]! & (1 << (operation & 31))) !== 0;
+    const removal = truth.isRemoval(operation, cell.index);
     known.push({
       value: written[operation],
       amount: truth.amount[operation]!,
@@ -152,7 +152,7 @@ const lostUpdate: ValueOracle = {
   explains: () => true,
 };
 
-/** Do the numbers at the end of two texts differ as if one of them, or a part of it, had been cut off after 32 bits? */
+/** Whether the numbers at the end of two texts differ by a multiple of 2^32. This suggests a truncation to 32 bits. */
 function isCutOff(expected: string, actual: string): boolean {
   const [right, shown] = [expected, actual].map((text) => Number(/-?\d+$/.exec(text)?.[0]));
   return right !== shown && (right! - shown!) % 2 ** 32 === 0;

@@ -1,8 +1,7 @@
 import { NOT_REPEATABLE } from "../oracles/registry.ts";
-import { bestFirst, bestOfEachCause, causeOf, type FoundIn } from "../search/best-failures.ts";
+import { bestFirst, bestOfEachCause, causeOf, type FailureCounts, type FoundIn } from "../search/best-failures.ts";
 import type { Counterexample, ScheduleRequest } from "../search/counterexample.ts";
 import { absoluteNowMs } from "../world/heartbeat.ts";
-import type { FailureCounts } from "./chunk.ts";
 import { BrokenThread, OUT_OF_MEMORY, type PooledThread, type ThreadPool } from "./replica-thread.ts";
 
 export interface ReportedFailure {
@@ -13,32 +12,29 @@ export interface ReportedFailure {
 /** A failure that is to be reported. */
 export interface FoundFailure extends FoundIn {
   /**
-   * Gives the counterexample, as small as it gets until this time, or after so many runs if that is later. Undefined: the
-   * schedule does not fail by this oracle any more. Absent where nothing can be shrunk.
+   * Shrinks the failure until `untilMs`, or for `minRuns` attempts if they take longer. Returns undefined if the schedule does not fail by
+   * this oracle any more. Absent if the schedule broke its thread.
    */
   shrink?(thread: PooledThread, untilMs: number | undefined, minRuns: number): Promise<Counterexample | undefined>;
   asFound(thread: PooledThread): Promise<Counterexample>;
 }
 
 interface ReportOptions {
-  /**
-   * When shrinking is to be over, of `absoluteNowMs`. Absent: every failure is shrunk as far
-   * as it goes, and what comes out is the same every time.
-   */
+  /** The deadline for shrinking, as a time of `absoluteNowMs`. Absent: there is no time limit, and the result is deterministic. */
   untilMs?: number | undefined;
   /**
-   * Aborted before: a second is left for the first failure of each cause. Aborted meanwhile: shrinking ends at once.
-   * What is not shrunk is reported as it was found.
+   * If the signal came earlier, the first failures of the causes get one second together. If it comes during shrinking, shrinking ends at
+   * once. The remaining failures are reported unshrunk.
    */
   signal?: AbortSignal | undefined;
-  /** After each, with how many there are in all. */
+  /** Called after each failure. `of` is the number of all failures. */
   onReported?: ((reported: number, of: number) => void) | undefined;
 }
 
 const AFTER_SIGNAL_MS = 1_000;
-/** How long failures may still be described, without shrinking, when the time is over. The first of each cause always is. */
+/** After the deadline, failures are still described for this long, without shrinking. The first failure of each cause is always described. */
 const DESCRIBING_MS = 500;
-/** The first failure of each cause is shrunk by so many runs whatever the time: that leaves few events of a hundred. */
+/** The first failure of each cause gets this many attempts, even after the deadline. They shrink a hundred events to a few. */
 const MIN_RUNS = 400;
 
 /**
@@ -83,7 +79,7 @@ const tooMuchMemory = (event: number): Counterexample =>
     `the adapter ${OUT_OF_MEMORY}. Either the module keeps what earlier schedules made, or one schedule needs too much`,
   );
 
-/** Shrinks and describes failures one after the other: the shortest of each cause before the second of any. */
+/** Shrinks and describes failures. The shortest failure of each cause comes first, then the second of each cause, and so on. */
 export async function reportInTime(
   pool: ThreadPool,
   failures: readonly FoundFailure[],
@@ -104,11 +100,11 @@ export async function reportInTime(
       if (rank > 0 && lateMs >= DESCRIBING_MS) continue;
       const isSure = rank === 0 && !signal?.aborted;
       const mayShrink = isSure || (lateMs < 0 && !(wasAborted && rank > 0));
-      const told = mayShrink
+      const described = mayShrink
         ? await shrunk(pool, thread, failure, endMs, isSure ? MIN_RUNS : 0)
         : await asFound(pool, thread, failure);
       const isChecked = rank === 0 && !signal?.aborted;
-      const counterexample = isChecked ? await onNewThread(pool, failure, told) : told;
+      const counterexample = isChecked ? await onNewThread(pool, failure, described) : described;
       reported.push({ index: failure.index, counterexample, cause: causeOf(failure) });
       onReported?.(reported.length, of);
     }
@@ -119,7 +115,7 @@ export async function reportInTime(
   } finally {
     signal?.removeEventListener("abort", onAbort);
   }
-  // If one of a cause depends on earlier schedules, the others of this cause are not reliable.
+  // If a failure cannot be repeated, the other failures of the same cause are not reliable.
   const isUnrepeatable = ({ counterexample }: ReportedFailure) => counterexample.oracle === NOT_REPEATABLE;
   const unreliable = new Set(reported.filter(isUnrepeatable).map(({ cause }) => cause));
   const kept = reported.filter((each) => isUnrepeatable(each) || !unreliable.has(each.cause));
@@ -145,16 +141,16 @@ async function shrunk(
   }
 }
 
-/** If the thread breaks, a new one tries it again, where a step has more time. */
+/** Describes a failure without shrinking. If the thread breaks, a new thread tries again with a longer step deadline. */
 async function asFound(pool: ThreadPool, thread: PooledThread, failure: FoundFailure): Promise<Counterexample> {
   const newThread: PooledThread = { call: pool.callOnNewThread };
   try {
-    const told = await failure.asFound(thread).catch((error: unknown) => {
+    const described = await failure.asFound(thread).catch((error: unknown) => {
       if (error instanceof BrokenThread && !error.wasStopped) return failure.asFound(newThread);
       throw error;
     });
-    if (told.oracle !== failure.oracle) return notRepeated(failure, told);
-    return failure.shrink === undefined ? told : { ...told, shrinkingCutShort: true };
+    if (described.oracle !== failure.oracle) return notRepeated(failure, described);
+    return failure.shrink === undefined ? described : { ...described, shrinkingCutShort: true };
   } catch (error) {
     return brokeAgain(failure, error);
   }
@@ -164,18 +160,22 @@ async function asFound(pool: ThreadPool, thread: PooledThread, failure: FoundFai
  * Runs a counterexample once more in a thread where no schedule has run before, and where a step has more time. A module with state of its
  * own can fail only because of what earlier schedules did, and a slow step looks as if it hung.
  */
-async function onNewThread(pool: ThreadPool, failure: FoundFailure, told: Counterexample): Promise<Counterexample> {
-  const { recording } = told;
-  if (recording === undefined) return told;
+async function onNewThread(
+  pool: ThreadPool,
+  failure: FoundFailure,
+  described: Counterexample,
+): Promise<Counterexample> {
+  const { recording } = described;
+  if (recording === undefined) return described;
   const isBroken = failure.shrink === undefined;
   try {
     const oracle = await pool.callOnNewThread("failingOracle", recording);
-    if (oracle === told.oracle && !isBroken) return told;
+    if (oracle === described.oracle && !isBroken) return described;
     if (oracle !== "") return notRepeatable(failure, `it failed by ${oracle} in a new thread`);
     return notRepeatable(failure, isBroken ? PASSED_WITH_TIME : PASSED_ON_NEW_THREAD);
   } catch (error) {
     const isSameStep = error instanceof BrokenThread && error.event >= recording.steps.length - 1;
-    return isBroken && isSameStep ? told : brokeAgain(failure, error);
+    return isBroken && isSameStep ? described : brokeAgain(failure, error);
   }
 }
 
@@ -188,12 +188,15 @@ const PASSED_WITH_TIME =
 const notRepeated = (failure: FoundFailure, { oracle }: Counterexample): Counterexample =>
   notRepeatable(failure, oracle === "" ? "it passed" : `it failed by ${oracle}`);
 
-/** @throws the error, unless it is that of a thread that broke */
+/**
+ * Describes a failure whose schedule broke the thread when it ran again. Rethrows any other error.
+ * @throws the error, unless it is that of a thread that broke
+ */
 function brokeAgain(failure: FoundFailure, error: unknown): Counterexample {
   if (!(error instanceof BrokenThread)) throw error;
   if (!error.wasStopped) return notRepeatable(failure, `it ${error.message}`);
   const { oracle, eventsBefore } = failure;
-  return withoutSteps(oracle, eventsBefore - 1, "no failure", "the run was ended before its steps could be told");
+  return withoutSteps(oracle, eventsBefore - 1, "no failure", "the run was ended before its steps could be described");
 }
 
 /** @param actual what the schedule did when it ran again */
@@ -218,8 +221,8 @@ const MIN_MS = 2_000;
 const MAX_MS = 10_000;
 
 /**
- * What all counterexamples of a run with a limit of time may take together beyond it: a quarter of it, 2 s at least and
- * 10 s at most. A run that only schedules limit has no such limit, so that the same seed gives the same bytes.
+ * The extra time for shrinking after a run with a time limit: a quarter of the limit, between 2 s and 10 s. Other runs shrink without a time
+ * limit, so that the same seed gives the same bytes.
  */
 export function shrinkTimeMs(timeMs: number): number {
   return Math.min(MAX_MS, Math.max(MIN_MS, timeMs * SHARE));
@@ -230,7 +233,7 @@ export interface BrokenSchedule {
   index: number;
   event: number;
   reason: string;
-  /** How it runs; absent where its index says it. */
+  /** The schedule itself. Absent if it can be generated from its index. */
   request?: ScheduleRequest;
 }
 

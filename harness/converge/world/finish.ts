@@ -3,11 +3,10 @@ import { judgePassages } from "../oracles/judge-lists.ts";
 import { judge } from "../oracles/judge-values.ts";
 import type { EndFacts, EndReplica } from "../oracles/oracle.ts";
 import { ReplicaCopies } from "../oracles/replica-copies.ts";
-import { strangeKey } from "../oracles/views.ts";
+import { unexpectedKey } from "../oracles/views.ts";
 import { same, show } from "../values.ts";
 import { canArrive, collect, forgetPeerVersion } from "./events.ts";
 import { HEARTBEAT } from "./heartbeat.ts";
-import { MESSAGE } from "./mailbox.ts";
 import { broadcast, isUnchanged, receiveMessage, sendMessage } from "./messages.ts";
 import { type Region, refusePromise } from "./region.ts";
 import { SERVER_ROUNDS, type World } from "./world.ts";
@@ -42,7 +41,7 @@ export function finish(
   exchangeUntilAllKnow(world);
   onMoment?.("after the exchange");
   if (world.failure !== undefined || !judgeAll(world) || !judgeEnd(world, "after the exchange")) return;
-  if (stepTierOnly || !judgeStrangeKeys(world) || !judgePassages(world) || !judgeOwn(world)) return;
+  if (stepTierOnly || !judgeUnexpectedKeys(world) || !judgePassages(world) || !judgeOwn(world)) return;
   if (!world.deep && world.finishBits >= SECOND_ROUND_BELOW) return;
   remember(world);
   exchange(world, 2);
@@ -93,12 +92,12 @@ function judgeChanges(world: World): boolean {
   return judgeEnd(world, "after the second round");
 }
 
-/** Keyed fields show no key that the schedule does not use. Looked for in one region: the others are compared with it. */
-function judgeStrangeKeys(world: World): boolean {
+/** Checks that keyed fields show only keys that the schedule uses. One region is enough, because the others were compared with it. */
+function judgeUnexpectedKeys(world: World): boolean {
   const { view } = world.regions[0]!;
   for (const { name, groups } of world.pool.fields) {
     if (groups[0]?.keyed !== true) continue;
-    const strange = strangeKey((view as Record<string, unknown>)[name], groups);
+    const strange = unexpectedKey((view as Record<string, unknown>)[name], groups);
     if (strange === undefined) continue;
     world.fail("RESURRECTED", 0, `${name} shows no key that was never written`, `the key ${show(strange)}`, name);
     return false;
@@ -151,7 +150,7 @@ function isNothingNew({ regions, valuesBefore, statesBefore }: World): boolean {
   return true;
 }
 
-/** Whether two that show different values have versions of equal structure. */
+/** Whether two replicas have equal versions but show different values. */
 function isSomeInSync(regions: World["regions"]): boolean {
   for (let one = 0; one < regions.length; one++) {
     const { view, replica } = regions[one]!;
@@ -180,7 +179,7 @@ function endReplica({ regions, valuesBefore, statesBefore, adapter }: World, ind
 function judgeLaws(world: World): boolean {
   const copies = new ReplicaCopies(world, world.allOracles);
   for (const law of LAW_ORACLES) {
-    // The others merge every replica with every other.
+    // The other laws merge any two replicas, but clients exchange messages only with their server.
     if (world.hasServer && law.name !== "LIVE-RELOAD") continue;
     world.heartbeat[HEARTBEAT.progress]!++;
     const finding = law.judge(copies);
@@ -221,7 +220,7 @@ function exchange(world: World, round: 1 | 2): void {
   if (world.sendsState) {
     mail.inFlightCount = 0;
     const encoding = world.stateEncodings[round === 1 ? world.finishBits % world.stateEncodings.length : 0]!;
-    // One look at each message when all have taken it, in the first round, is enough here.
+    // Here each fingerprint is checked only once: at the end of the first round.
     world.checksFingerprints = world.deep && round === 1;
     world.remembersVersions = needsVersions(world, round);
     const first = mail.count;
@@ -240,7 +239,7 @@ function exchange(world: World, round: 1 | 2): void {
   deliverAllInFlight(world);
 }
 
-/** Whether what is exchanged in the second round, or a collection after it, depends on what is known of the peers. */
+/** Whether the regions must remember the versions of their peers: for deltas in the second round, or for a garbage collection. */
 function needsVersions({ encodings, stateEncodings, collects, deep }: World, round: 1 | 2): boolean {
   const isDelta = encodings[stateEncodings[0]!]!.kind === "delta";
   return (round === 1 && isDelta) || (collects && deep);
@@ -381,7 +380,7 @@ function deliverWhatCanArrive(world: World): void {
       receiveMessage(world, regions[mail.to[message]!]!, message);
       if (world.failure !== undefined) return;
       if (world.action.refusal !== undefined) continue;
-      mail.takeOut(place, MESSAGE.delivered);
+      mail.takeOut(place);
       progress = true;
     }
   }
@@ -394,7 +393,7 @@ function deliverWhatCanArrive(world: World): void {
 function sendOneByOne(world: World): void {
   const { mail, regions } = world;
   const encoding = world.encodings.findIndex(({ kind }) => kind === "operations");
-  while (mail.inFlightCount > 0) mail.takeOut(0, MESSAGE.lost);
+  while (mail.inFlightCount > 0) mail.takeOut(0);
   for (const region of regions) {
     for (let at = 0; at < region.ownCount; at++) broadcast(world, region, encoding, at, at + 1, false);
   }
@@ -407,7 +406,7 @@ function requireDelivered(world: World): void {
   const region = regions[mail.to[message]!]!;
   const expected = `${region.id} takes message ${message} of ${regions[mail.from[message]!]!.id}`;
   const isRefused = canArrive(world, message);
-  // Once more, for the code.
+  // Deliver the message again, to get the code of the refusal.
   if (isRefused) receiveMessage(world, region, message);
   const actual = isRefused ? `${region.id} refuses it: ${world.action.refusal}` : "it waits for what nobody sends";
   world.fail("REFUSED", region.index, expected, actual);

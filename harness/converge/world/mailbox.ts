@@ -1,16 +1,12 @@
-/** The state of a message. */
-export const MESSAGE = { inFlight: 0, delivered: 1, lost: 2 } as const;
-
 /**
- * Every message of a schedule, in flight or past, in the order sent. Numbers and masks in arrays that every schedule
- * uses again; only payloads and versions are the adapter's own.
+ * All messages of a schedule, in flight or past, in the order of sending. Each property of a message is an array by message number. All
+ * schedules reuse these arrays.
  */
 export class Mailbox {
   count = 0;
   readonly payload: unknown[] = [];
   /** The sender's version at the export, for types that have one. */
   readonly version: unknown[] = [];
-  readonly state: Int32Array;
   readonly from: Int32Array;
   /** `Region.session` of the sender. */
   readonly fromSession: Int32Array;
@@ -18,7 +14,7 @@ export class Mailbox {
   /** The region that sent it last: the original sender, or one that forwarded it. */
   readonly via: Int32Array;
   readonly encoding: Int32Array;
-  /** Number among the messages of its sender, forwarded copies keep the original's. */
+  /** The number of the message among those of its sender. A forwarded copy keeps the number of its original. */
   readonly sequence: Int32Array;
   /** How often it has arrived. */
   readonly arrivals: Int32Array;
@@ -29,8 +25,8 @@ export class Mailbox {
   /** Fingerprint at the export, in schedules that take them. */
   readonly fingerprint: Float64Array;
   /**
-   * Sets of operations as bit masks: those that are surely in the message, those it needs, and all that its sender may have known. Each of
-   * these may be in the message too: a merge of what is already there changes nothing, so a delta can have more than its receiver lacks.
+   * Sets of operations, as bit masks. `carried`: surely in the message. `needs`: what the message builds on. `knowledge`: all that the sender
+   * may have known. These may be in the message too, because a delta can have more than its receiver lacks.
    */
   readonly carried: Int32Array;
   readonly needs: Int32Array;
@@ -43,7 +39,6 @@ export class Mailbox {
   words = 1;
 
   constructor(capacity: number, maxWords: number) {
-    this.state = new Int32Array(capacity);
     this.from = new Int32Array(capacity);
     this.fromSession = new Int32Array(capacity);
     this.to = new Int32Array(capacity);
@@ -73,7 +68,6 @@ export class Mailbox {
     const message = this.count++;
     this.payload[message] = payload;
     this.version[message] = undefined;
-    this.state[message] = MESSAGE.inFlight;
     this.from[message] = from;
     this.fromSession[message] = fromSession;
     this.to[message] = to;
@@ -110,11 +104,10 @@ export class Mailbox {
   }
 
   /** The message at this place among those in flight arrives or is lost. */
-  takeOut(place: number, state: number): void {
+  takeOut(place: number): void {
     const message = this.inFlight[place]!;
     this.inFlightCount--;
     for (let at = place; at < this.inFlightCount; at++) this.inFlight[at] = this.inFlight[at + 1]!;
-    this.state[message] = state;
     this.past[this.pastCount++] = message;
   }
 }

@@ -18,33 +18,33 @@ export function recordOperation(world: World, region: Region, cell: Cell | undef
     case "set":
     case "delete":
       written[number] = operation.kind === "delete" ? ABSENT : canonical(world, operation.value);
-      truth.dominatesSeen(number, truth.effects, cellIndex);
-      truth.hasEffect(number, cellIndex);
+      truth.noteDominatesSeen(number, truth.effects, cellIndex);
+      truth.noteEffect(number, cellIndex);
       break;
     case "add":
-      truth.dominatesSeen(number, truth.removals, cellIndex);
-      truth.hasEffect(number, cellIndex);
+      truth.noteDominatesSeen(number, truth.removals, cellIndex);
+      truth.noteEffect(number, cellIndex);
       break;
     case "remove":
     case "reset":
-      truth.dominatesSeen(number, truth.effects, cellIndex);
-      truth.removes(number, cellIndex);
+      truth.noteDominatesSeen(number, truth.effects, cellIndex);
+      truth.noteRemoval(number, cellIndex);
       break;
     case "insert":
     case "move":
       written[number] = canonical(world, operation.value);
-      truth.hasEffect(number, cellIndex);
+      truth.noteEffect(number, cellIndex);
       break;
     case "erase":
-      truth.removes(number, cellIndex);
+      truth.noteRemoval(number, cellIndex);
       break;
     case "claim":
       written[number] = operation.value;
-      truth.hasEffect(number, cellIndex);
+      truth.noteEffect(number, cellIndex);
       break;
     case "increment":
     case "decrement":
-      truth.hasEffect(number, cellIndex);
+      truth.noteEffect(number, cellIndex);
       break;
   }
   region.own[region.ownCount++] = number;
@@ -72,10 +72,10 @@ export function replacedBy(
   if (cell === undefined || (kind !== "erase" && kind !== "move")) return NONE;
   const isPlaced = (each: number) => same(world.written[each], item);
   const placed = liveOperations(world, region.index, cell).filter(isPlaced);
-  // It shows the item, so it has an insert of it, also where this was open.
+  // The region shows the item. So it has an insert of the item, even if this was open so far.
   if (placed.length === 0) return world.truth.openOperations(region.index, [cell]).filter(isPlaced);
   const { field } = cell.group;
   if (field.type !== "list" || field.moves || placed.length < 2) return placed;
-  // An undo brought it back twice: it is there twice, and one of the two goes.
+  // Undos restored the item twice. Only one of the two copies is erased.
   return [placed.find((each) => world.truth.region[each] === region.index) ?? placed[0]!];
 }

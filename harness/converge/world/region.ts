@@ -54,7 +54,7 @@ class Context implements ReplicaContext {
     this.randomNumbers = undefined;
   }
 
-  /** Users take it out of the context by destructuring, so that it needs no `this`. */
+  /** An arrow function, because users may destructure the context. */
   readonly random = (): number => {
     this.randomNumbers ??= new Random().seed(this.environment.randomSeed, this.stream);
     return this.randomNumbers.fraction();
@@ -98,7 +98,7 @@ export class Region {
   id = "";
   /** How many ids it has had before this one. */
   earlierIds = 0;
-  /** How often it has forgotten something. A message from an earlier session does not tell what the region knows now. */
+  /** How often the region has forgotten something. A message from an earlier session does not show what the region knows now. */
   session = 0;
   /** Its last backup. */
   backup: Backup | undefined;
@@ -203,8 +203,8 @@ export class Region {
   }
 }
 
-/** A replica gave a Promise where an answer belongs: no schedule says anything about such a type. */
-export class PromisedAnswer extends UsageError {
+/** A synchronous function of an adapter returned a Promise. Such a type cannot be tested. */
+export class AsyncAdapterError extends UsageError {
   constructor(what: string, adapter: string) {
     super(
       `${adapter}: a Promise came back from ${what}(). Everything that a replica does is synchronous: apply, export, receive, value, save and all others return their answer itself. What must be awaited (loading a package, WebAssembly) is done once, in createAdapter, which may be async.`,
@@ -213,12 +213,12 @@ export class PromisedAnswer extends UsageError {
   }
 }
 
-/** Returns the answer of a replica. @throws PromisedAnswer if it is a Promise */
+/** Returns the answer of a replica. @throws AsyncAdapterError if it is a Promise */
 export function refusePromise<Answer>(answer: Answer, what: string, { name }: { name: string }): Answer {
   if (answer instanceof Promise) {
     // The run ends here: a later rejection must not end the process.
     answer.catch(() => {});
-    throw new PromisedAnswer(what, name);
+    throw new AsyncAdapterError(what, name);
   }
   return answer;
 }
