@@ -104,7 +104,7 @@ export function describeEvent(event: Evidence): string {
       return byPhase(
         event,
         "asks to extend",
-        `extended${suffix(outcome)}`,
+        "has extended the lock",
         `not extended${suffix(outcome)}`,
         "cannot know whether it was extended",
       );

@@ -58,6 +58,18 @@ test("harness matrix --virtual reaches the verdicts of real processes", async ()
   expect(verdicts, stderr).toMatchObject(ON_REAL_PROCESSES);
 });
 
+test("BullMQ runs in virtual time with its own scripts, and gives a stalled job to a second worker", async () => {
+  const args = ["matrix", "--virtual", "--lock", "bullmq", "--scenario", "bullmq-stall", "--seed", "1", "--json"];
+  const { stdout, stderr } = await startHarness(args, folderForTest());
+  expect((JSON.parse(stdout) as MatrixResult).cells, stderr).toMatchObject([
+    {
+      verdict: "broke",
+      checks: ["exclusion", "duplicates", "late effects"],
+      replay: expect.stringMatching(/--virtual$/),
+    },
+  ]);
+});
+
 test("what cannot be simulated is refused before anything starts", async () => {
   const { exitCode, stderr } = await startHarness(["lock", "--virtual", "--topology", "sentinel"], folderForTest());
   expect(exitCode).toBe(64);

@@ -68,7 +68,7 @@ export async function recordConvergeRun(
  * A user's adapter can start processes. They get the mark of the run until the returned function is called, so the supervisor ends them with
  * the run. Built-in adapters start no processes, and need no supervisor.
  */
-async function superviseAdapters(run: Run<"converge">, refs: readonly CrdtRef[]): Promise<() => void> {
+export async function superviseAdapters(run: Run<"converge">, refs: readonly CrdtRef[]): Promise<() => void> {
   if (refs.every((ref) => ownModule(ref) === undefined)) return () => {};
   return startMarking((await run.supervisor()).runId);
 }

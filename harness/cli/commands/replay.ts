@@ -27,7 +27,7 @@ import { recordAndReport, reportRun } from "../run.ts";
 import { findRunFolder, lastingPath, namesFile } from "../stored-run.ts";
 import { crdtOfCounterexample, findWorkload, loadJob, loadLock, type WorkloadKind } from "../workloads.ts";
 import type { ConvergeRequest } from "./converge.ts";
-import { beginConverge, convergeResult } from "./converge-run.ts";
+import { beginConverge, convergeResult, superviseAdapters } from "./converge-run.ts";
 import { refuseNotSimulated } from "./lock.ts";
 
 const { emitTest } = convergeOptions;
@@ -260,8 +260,9 @@ async function replayCounterexample(
   const replay = `npx harness replay ${shellQuote(shown)}`;
   const request = { ...output, plan, replay, config: { replay: shown, seed: String(seed) } };
   return await recordAndReport({ kind: "converge", request, io }, async (run) => {
+    const stopMarking = await superviseAdapters(run, [crdt]);
     const startedMs = performance.now();
-    const outcome = await runReplay(crdt, stored);
+    const outcome = await runReplay(crdt, stored).finally(stopMarking);
     const elapsedMs = performance.now() - startedMs;
     beginConverge(request, run);
     return convergeResult(request, replayedRun({ stored, outcome, text, elapsedMs, replay, named }), run, io);

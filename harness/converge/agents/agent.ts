@@ -156,7 +156,7 @@ function optionsOf(
   signal: AbortSignal,
   { threads, find, name }: AgentOptions,
 ): ConvergeOptions {
-  const { seed, regions, ops, schedules, timeMs, oracles, shard } = plan;
+  const { seed, regions, ops, schedules, timeMs, oracles, shard, stepDeadlineMs } = plan;
   return {
     crdts: plan.crdts.map((crdt) => find(crdt, modules[crdt.argument ?? crdt.name])),
     seed,
@@ -168,6 +168,7 @@ function optionsOf(
     schedules,
     timeMs,
     oracles,
+    stepDeadlineMs,
     onProgress: progressReporter(job, name),
   };
 }

@@ -12,7 +12,7 @@ import {
   type Span,
   serverClockStep,
 } from "./fault-windows.ts";
-import { type Case, duration, excerpt, findingsOf, worker } from "./findings.ts";
+import { type Case, commandOf, duration, excerpt, findingsOf, worker } from "./findings.ts";
 import { type Hold, holdsOf } from "./holds.ts";
 import { capabilitiesOf, type Execution, indexRound, lockRounds, type RoundIndex } from "./round-index.ts";
 import { type StoredKey, serverKeys } from "./server-keys.ts";
@@ -29,7 +29,7 @@ export const orphanLock: Check = {
     "no TTL": {
       title: "A key without a TTL stayed in Redis",
       why: "Nobody holds this lock any more, and its key never expires. Nobody can take the lock until someone deletes the key.",
-      fix: "Write the key and its TTL with one command: SET key token NX PX ttl.",
+      fix: "Write the key and its TTL with one command: SET key token NX PX ttl. A later SET without PX removes the TTL.",
     },
     "taken after giving up": {
       title: "The lock took the key after it had given up",
@@ -128,15 +128,17 @@ function longestWithoutHolder({ startNs, endNs }: Span, holds: readonly Hold[]):
 
 function describe(index: RoundIndex, stored: StoredKey, gap: Span): Case {
   const endless = stored.ttlMs === null;
+  const renewal = stored.extensions.at(-1);
+  const noTtl = `, and it has no TTL${renewal ? ` after ${commandOf(renewal)}` : ""}`;
   return {
     index,
     class: endless ? "no TTL" : "kept alive",
     weight: gap.endNs - gap.startNs,
-    message: `On node ${stored.node} the key of ${stored.key} stood for ${duration(gap.endNs - gap.startNs)} although nobody held the lock${endless ? ", and it has no TTL" : `: the last TTL that it was given is ${duration(stored.ttlMs! * 1e6)}`}.`,
+    message: `On node ${stored.node} the key of ${stored.key} stood for ${duration(gap.endNs - gap.startNs)} although nobody held the lock${endless ? noTtl : `: the last TTL that it was given is ${duration(stored.ttlMs! * 1e6)}`}.`,
     evidence: () =>
       excerpt(
-        [stored.set, `the key is written${endless ? " without a TTL" : ""}`],
-        [stored.extensions.at(-1), "its TTL is renewed for the last time"],
+        [stored.set, `the key is written${endless && !renewal ? " without a TTL" : ""}`],
+        [renewal, endless ? "this leaves it without a TTL" : "its TTL is renewed for the last time"],
         [stored.lastSeen, "it is still there"],
         [stored.end?.event, stored.end ? `it is ${stored.end.how}` : ""],
       ),

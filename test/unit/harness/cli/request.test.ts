@@ -27,3 +27,8 @@ test("quotes for the shell only what needs it", () => {
   expect(shellQuote("it's")).toBe("'it'\\''s'");
   expect(shellQuote("")).toBe("''");
 });
+
+test.each(["false", "0", "off"])("a flag that was switched off by %s stays off", (text) => {
+  const options = resolveOptions(lockTable, [fromEnvironment(lockTable, { HARNESS_CONTROL: text })]);
+  expect(replayCommand("lock", lockTable, options)).toBe("npx harness lock --no-control");
+});

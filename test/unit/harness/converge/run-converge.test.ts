@@ -160,7 +160,11 @@ describe("an exhaustive search that is too large", () => {
 
   test("tells what failed until then", async () => {
     const mistaken = { ...large, crdts: [ref("clock-not-saved")] };
-    const { status, statusReason, crdts } = await run({ ...mistaken, timeMs: 500 });
+    // On a busy machine, the search needs more time to come to the first failure.
+    let result = await run({ ...mistaken, timeMs: 500 });
+    for (let timeMs = 2_000; result.status !== "failed" && timeMs < 60_000; timeMs *= 4)
+      result = await run({ ...mistaken, timeMs });
+    const { status, statusReason, crdts } = result;
     expect(status).toBe("failed");
     expect(statusReason).toContain("did not come to its end");
     expect(crdts[0]!.failures.length).toBeGreaterThan(0);

@@ -226,3 +226,11 @@ test("a lock with a short lease of its own, which it renews, is not blamed for a
   const withoutStop = [own, ...renewing.filter(({ op }) => op !== "fault")];
   expect(judge(withoutStop, { round: 1 }).findings.some(({ inherent }) => !inherent)).toBe(true);
 });
+
+test("a lock inside the queue is judged by the lease that the queue gives it", () => {
+  const classWith = (ttlMs: number | undefined) => {
+    const given = { ...plan, ttlMs: 15_000, arms: plan.arms.map((arm) => ({ ...arm, ttlMs })) };
+    return judge(overdue, { round: 1, given }).findings.find(({ check }) => check === "exclusion")?.class;
+  };
+  expect([classWith(undefined), classWith(1_000)]).toEqual(["broken promise", "expired hold"]);
+});

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { lockOptions, refuseImpossible } from "../../../../../harness/core/config/lock-options.ts";
+import { countParts, lockOptions, refuseImpossible } from "../../../../../harness/core/config/lock-options.ts";
 import { fromFlags, resolveOptions } from "../../../../../harness/core/config/resolve.ts";
 import { UsageError } from "../../../../../harness/core/errors.ts";
 
@@ -45,4 +45,12 @@ test("what is possible passes", () => {
   check({ queue: ["bullmq"] });
   check({ redis: ["redis://h"], allowFaultsOnExternal: ["true"] });
   check({ duration: ["20m"] });
+});
+
+test("a long run in virtual time has parts, unless its rounds were chosen", () => {
+  const partsOf = (duration: string) =>
+    countParts(resolveOptions(lockOptions, [fromFlags({ virtual: ["true"], duration: [duration] })]).values, false);
+  expect(["30m", "1h", "72h"].map(partsOf)).toEqual([1, 24, 1_728]);
+  expect(() => check({ virtual: ["true"], duration: ["72h"] })).not.toThrow();
+  expect(() => check({ virtual: ["true"], duration: ["72h"], rounds: ["3"] })).toThrow("without --rounds");
 });

@@ -17,6 +17,11 @@ test("a key that was set without a TTL by one who died before giving it one", ()
   expect(finding?.message).toContain("although nobody held the lock, and it has no TTL");
 });
 
+test("a renewal that removes the TTL is named", () => {
+  const [finding] = found([set, command(300, "SET k1 t1 XX"), polled(3000, "t1", -1)]);
+  expect(finding?.message).toContain("it has no TTL after SET k1 t1 XX");
+});
+
 test("a key that something goes on renewing after the hold was over", () => {
   expect(classes([set, ...holder(500), renew(900), renew(1700), renew(2600)])).toEqual(["kept alive"]);
 });
