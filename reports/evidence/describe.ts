@@ -161,7 +161,7 @@ function describeTrace(detail: TraceDetail | undefined): string {
     case "state":
       return detail.value === null
         ? `has no ${withoutRun(detail.physicalKey)}`
-        : `has ${withoutRun(detail.physicalKey)}, for ${detail.pttlMs} ms`;
+        : `has ${withoutRun(detail.physicalKey)}, ${detail.pttlMs < 0 ? "without a TTL" : `for ${detail.pttlMs} ms`}`;
     case "gap":
       return `was not watched for ${formatDuration(detail.forNs / 1e6)}`;
     default:

@@ -4,7 +4,7 @@ import { groupBy, oncePerObject } from "./collections.ts";
 import { endOfRoundNs, faultWindows, intersects, isInterruption } from "./fault-windows.ts";
 import { renewalOf } from "./hold-commands.ts";
 import { holdsOf, isGranted } from "./holds.ts";
-import { isCollectionChange } from "./redis-commands.ts";
+import { isCollectionChange, ttlOf } from "./redis-commands.ts";
 import { capabilitiesOf, clockErrorNs, type Execution, type RecordedCall, type RoundIndex } from "./round-index.ts";
 import { type StoredKey, serverKeys } from "./server-keys.ts";
 import { COMMAND_TIME_ERROR_NS, carriedOutNs } from "./trace-times.ts";
@@ -49,9 +49,11 @@ const isInFault = (index: RoundIndex, fromNs: number, toNs: number): boolean =>
  * the key as well.
  */
 export function takenTimesOf(index: RoundIndex, { ttlMs }: LockPlan): Map<string, TakenTime[]> {
-  const ttlNs = ttlMs * 1e6;
-  const { lease } = capabilitiesOf(index);
-  const renewing = renewalOf(index) === "auto";
+  const { lease, choosesTtl } = capabilitiesOf(index);
+  // A wrapper such as `withLock` declares neither its TTL nor its renewals, and the checks follow only keys that are strings.
+  const isLeaseHidden = choosesTtl && serverKeys(index).storedKeys.length === 0;
+  const ttlNs = (isLeaseHidden ? longestTracedTtlMs(index, ttlMs) : ttlMs) * 1e6;
+  const renewing = isLeaseHidden || renewalOf(index) === "auto";
   const takenTimes = new Map<string, TakenTime[]>();
   const add = (key: string | undefined, taken: TakenTime) => {
     if (key === undefined) return;
@@ -90,6 +92,16 @@ export function takenTimesOf(index: RoundIndex, { ttlMs }: LockPlan): Map<string
   }
   for (const list of takenTimes.values()) list.sort((a, b) => a.startNs - b.startNs);
   return takenTimes;
+}
+
+/** A lease that is this many times longer than asked has a mistaken unit. Rounding, or the shortest TTL of a library, adds less. */
+export const LONG_LEASE_FACTOR = 100;
+
+function longestTracedTtlMs({ trace }: RoundIndex, askedMs: number): number {
+  return trace
+    .flatMap((event) => (event.detail?.kind === "command" ? (ttlOf(event) ?? []) : []))
+    .filter((ttlMs) => ttlMs < LONG_LEASE_FACTOR * askedMs)
+    .reduce((longest, ttlMs) => Math.max(longest, ttlMs), askedMs);
 }
 
 /**

@@ -9,6 +9,7 @@ import { type Hold, holdsOf, promiseOf } from "./holds.ts";
 import { keyChangeOf, ttlOf } from "./redis-commands.ts";
 import { capabilitiesOf, indexRound, lockRounds, type RoundIndex } from "./round-index.ts";
 import { type StoredKey, serverKeys } from "./server-keys.ts";
+import { LONG_LEASE_FACTOR } from "./taken-times.ts";
 import { senderOfCommand } from "./trace-senders.ts";
 import { COMMAND_TIME_ERROR_NS, carriedOutNs, isTimeKnown } from "./trace-times.ts";
 import { isSameToken, valueOwners } from "./value-owners.ts";
@@ -351,11 +352,6 @@ const MARGIN_MS = 50;
 
 /** Some libraries count the lease from the reply and not from the request. This much difference is no finding, ms. */
 const REPLY_MS = 250;
-
-/**
- * A lease that is this many times longer than asked has a mistaken unit. Rounding, or the shortest TTL of a library, adds less.
- */
-const LONG_LEASE_FACTOR = 100;
 
 /** The same number in seconds, where milliseconds were asked for. */
 const MISTAKEN_UNIT = 1_000;

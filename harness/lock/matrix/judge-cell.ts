@@ -199,7 +199,7 @@ export function withoutTimed(outcome: CellOutcome, late: string): CellOutcome {
   return {
     ...outcome,
     verdict: "unknown",
-    reason: `${late} With few others beside it, too.`,
+    reason: `${late} It was also too busy when this cell ran again, with fewer cells beside it.`,
     findings: [],
     checks: [],
   };

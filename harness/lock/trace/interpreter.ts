@@ -27,11 +27,7 @@ const OF_TRANSACTIONS = new Set(["MULTI", "EXEC", "DISCARD", "UNWATCH"]);
  * Finds the commands that concern locks among the lines of one node, which must come in their order. A command that a script
  * called also gets the arguments of the script.
  */
-export function createInterpreter({
-  node,
-  readKey,
-  whose,
-}: InterpreterOptions): (line: MonitorLine) => TracedLine[] {
+export function createInterpreter({ node, readKey, whose }: InterpreterOptions): (line: MonitorLine) => TracedLine[] {
   let script: { sender: "own" | "fault" | "client"; args: readonly string[] } | undefined;
   /** Clients that watch the key of a lock (WATCH). The transactions of all others are left out. */
   const watching = new Set<string>();

@@ -26,6 +26,21 @@ describe("no grant", () => {
   const refusedAt = (...times: number[]) =>
     times.flatMap((atMs, nth) => attempt(2, [atMs, atMs + 1], { attempt: nth + 1 }));
 
+  test("a wrapper whose key is a hash may renew it, and may give it a TTL of its own", () => {
+    const wrapper = ready(0, 1, { renewal: "none", lease: "own" });
+    const holder = execution({ worker: 1, job: "a", acquire: [0, 10], effect: [4_000, 4_001] });
+    const hash = (ttlMs: number, ...refusedMs: number[]) =>
+      classes([
+        ...[wrapper, ...holder, worker(4_100, "killed", { worker: 1 })],
+        ...[command(5, "HSET k1 t1 1"), command(6, `PEXPIRE k1 ${ttlMs}`), ...refusedAt(...refusedMs)],
+      ]);
+    expect(hash(1_000, 1_500, 3_900)).toEqual([]);
+    expect(hash(30_000, 6_000, 9_000)).toEqual([]);
+    expect(hash(1_000, 6_000, 9_000)).toEqual(["no grant"]);
+    // Milliseconds were taken for seconds.
+    expect(hash(1_000_000, 6_000, 9_000)).toEqual(["no grant"]);
+  });
+
   test("a released key is still refused after the claim interval and a second", () => {
     const [finding] = found([...held, ...refusedAt(700, 1300)]);
     expect(finding).toMatchObject({ class: "no grant", count: 1 });

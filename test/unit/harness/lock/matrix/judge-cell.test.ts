@@ -183,7 +183,7 @@ describe("what is left of a cell for which the machine was too busy", () => {
       verdict: "unknown",
       checks: [],
       findings: [],
-      reason: "Late. With few others beside it, too.",
+      reason: "Late. It was also too busy when this cell ran again, with fewer cells beside it.",
     });
   });
 });
