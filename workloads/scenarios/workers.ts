@@ -1,20 +1,23 @@
 import type { Scenario } from "../../harness/contracts/scenario.ts";
-import { firstOf, needsOwnAcquire, needsQueue, needsRedis } from "./needs.ts";
+import { firstOf, needsOwnAcquire, needsQueue, needsRedis, needsSomeRenewal } from "./needs.ts";
 import { callsOf, faultWithinHold, holdsOf, windowsOf } from "./reach.ts";
 import { ACQUIRE, firstHolderOfTwo, jobsOfOneKey, quick, steadyJobs, worker1First } from "./timing.ts";
 
 export const killHolder: Scenario = {
   name: "kill-holder",
-  summary: "A worker is killed when it gets a lock with a TTL of 1 s",
+  summary:
+    "A worker is killed while it holds a lock: right after the grant, or after a renewal if the lock has renewals",
   correctLock: "The next worker gets the lock when the TTL is over, and every job is done",
   notApplicable: needsOwnAcquire,
-  plan: (lock) =>
-    firstHolderOfTwo(lock, {
-      ttlMs: 1_000,
-      forMs: 300,
-      roundMs: 2_000,
-      faults: "worker-kill(on=grant, target=worker:1)",
-    }),
+  plan(lock) {
+    if (needsSomeRenewal(lock) !== undefined) {
+      const faults = "worker-kill(on=grant, target=worker:1)";
+      return firstHolderOfTwo(lock, { ttlMs: 1_000, forMs: 300, roundMs: 2_000, faults });
+    }
+    // A renewal may take the TTL away. The job ends within the lease, because a wrapper may not renew at all.
+    const faults = "worker-kill(on=grant, after=1.1s, target=worker:1)";
+    return { ...firstHolderOfTwo(lock, { ttlMs: 2_000, forMs: 1_500, roundMs: 3_000, faults }), renewEveryMs: 500 };
+  },
   reach: [faultWithinHold("worker-kill")],
 };
 

@@ -324,7 +324,7 @@ function takeoverCommands({ index, earlier, later, class: kind }: Overlap): [His
       .filter((event) => event.key === later.key && isChange(event))
       .filter((event) => atNs(event) > earlier.startNs && atNs(event) < later.startNs)
       .slice(-MAX_COMMANDS)
-      .map((event) => [event, `this changes the key while ${first} has the lock`]);
+      .map((event) => [event, `this ${isTry(event) ? "asks for" : "changes"} the key while ${first} has the lock`]);
   }
   const isGone = end && end.event !== set && end.event.atNs <= later.startNs;
   return [
@@ -429,10 +429,17 @@ function ownRelease(index: RoundIndex, { earlier, later }: Overlapping): Mistake
 function sameHolder(index: RoundIndex, { earlier, later }: Overlapping): Mistake | undefined {
   const [one, other] = [earlier.execution, later.execution];
   if (one.worker !== other.worker || one.incarnation !== other.incarnation) return undefined;
-  const sent = new Set(changesDuring(index, earlier).flatMap(wordsOf));
+  const ofFirst = changesDuring(index, earlier);
+  const writes = ofFirst.filter(({ detail }) => !/EXPIRE|DEL|UNLINK/.test(String(detail?.command)));
   for (const event of changesDuring(index, later)) {
-    const value = isTry(event) ? undefined : wordsOf(event).find((word) => isName(word) && sent.has(word));
-    if (value === undefined) continue;
+    const { command, node } = event.detail as CommandDetail;
+    if (isTry(event) || /DEL|UNLINK/.test(command)) continue;
+    // If both acquires ran at once, the commands of one of them are in both lists. Then the same command must have come twice.
+    const sent = writes
+      .filter((write) => write !== event && write.detail?.node === node)
+      .filter((write) => !ofFirst.includes(event) || write.detail?.command === command)
+      .flatMap(wordsOf);
+    if (!wordsOf(event).some((word) => isName(word) && sent.includes(word))) continue;
     return {
       class: "same holder",
       reason: `the lock sent the same value for both, in ${commandOf(event)}`,

@@ -21,17 +21,19 @@ const CLASSES = {
   },
   "token not unique": {
     title: "Two holders got the same fencing token",
-    why: "The resource cannot tell the old holder from the new one, so it accepts late writes.",
+    why: "The resource cannot tell the old holder from the new one, so it accepts late writes. Often the counter has expired, or was deleted with the lock.",
     fix: COUNT_WITH_THE_KEY,
   },
   "token went backwards": {
     title: "A later holder got a lower fencing token",
     why: "The resource refuses the new holder and accepts the old one. This happens if the counter is lost, or is not counted where the key is taken.",
+    followsFrom: ["fencing: worker's clock"],
     fix: COUNT_WITH_THE_KEY,
   },
   "token out of order": {
     title: "The fencing tokens do not follow the order of the holders",
-    why: "In Redis the key passed from the holder of a higher token to the holder of a lower one. The token is counted in another step than the one that takes the key.",
+    why: "In Redis the key passed from the holder of a higher token to the holder of a lower one. Either the counter was lost, or it is not counted in the step that takes the key.",
+    followsFrom: ["fencing: worker's clock"],
     fix: COUNT_WITH_THE_KEY,
   },
   "owner refused": {

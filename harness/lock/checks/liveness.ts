@@ -43,8 +43,8 @@ export const liveness: Check = {
     },
     "left by a release": {
       title: "The lock was released, but its key stayed in Redis",
-      why: "The release deleted nothing and did not notice it. The key keeps everybody out until it expires.",
-      fix: "Release the same key with the same token as at the acquire, and in the same database. Check that the release deleted it.",
+      why: "The lock sent no release, or its release deleted nothing. The key keeps everybody out until it expires.",
+      fix: "Release in a `finally`, so that it also happens when the job throws. Release the same key with the same token as at the acquire, and in the same database. Check that the release deleted it.",
       followsFrom: ["hygiene: renewal after release"],
     },
     "left by a refusal": {
@@ -215,10 +215,10 @@ function describe(index: RoundIndex, key: string, denial: Denial): Case {
     index,
     class: leftover ? `left by a ${leftover.by}` : "no grant",
     weight: endNs - startNs,
-    message: `Nobody was granted ${key} for ${duration(endNs - startNs)} although ${taken ? "its lease was over" : "nobody had held it"} and it was asked for ${count(tries, "time")}, last by ${worker(last.execution)}; a try took up to ${duration(longestNs)}.${silentNodes(index, denial)}${leftover ? ` ${leftover.message}` : ""}`,
+    message: `Nobody was granted ${key} for ${duration(endNs - startNs)} although ${taken ? "the last hold was over" : "nobody had held it"} and it was asked for ${count(tries, "time")}, last by ${worker(last.execution)}; a try took up to ${duration(longestNs)}.${silentNodes(index, denial)}${leftover ? ` ${leftover.message}` : ""}`,
     evidence: () =>
       excerpt(
-        [freed, "the last that is known of the hold before; its lease is over by the time of the tries"],
+        [freed, "the last event of the hold before"],
         ...(leftover?.evidence ?? []),
         [first.invoke, "someone asks for the free key"],
         [first.end, `and is ${first.end.outcome}`],

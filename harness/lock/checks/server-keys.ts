@@ -345,7 +345,8 @@ function replayCommand(state: Replay, event: HistoryEvent, command: CommandDetai
   const stored = keyFoundBy(state, event, command, change);
   if (change.kind === "write") {
     // The key before may have been there still. Then this command took nothing: its token was granted by a later try, or by other nodes.
-    writeKey(state, event, command, change, { keyId, stored, isGuess: !stored && isClose });
+    const mayHaveStayed = before?.doubtful === true && before.expiresServerMs > serverMs && state.nodes.size > 1;
+    writeKey(state, event, command, change, { keyId, stored, isGuess: !stored && (isClose || mayHaveStayed) });
   } else if (stored) deleteOrExpire(state, event, command, change, keyId, stored);
 }
 

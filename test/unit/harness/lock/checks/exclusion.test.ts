@@ -539,3 +539,11 @@ test("the commands that take the key from one worker and give it to another stan
     "The key of worker 1 was deleted by DEL k1, and SET k1 token-two NX PX 1000 gave it to worker 2.",
   );
 });
+
+test("two acquires of one process at the same time have the same holder only if both sent its name", () => {
+  const both = [1, 2].flatMap((nth) => execution({ worker: 1, job: `j${nth}`, acquire: [0, 10 + nth], release: [99] }));
+  const sending = (...values: string[]) =>
+    classes([...both, ...values.map((value, nth) => command(5 + nth, `SET k1 ${value} PX 1000`))]);
+  expect(sending("random-value-1", "random-value-2")).toEqual(["broken promise"]);
+  expect(sending("name-of-process", "name-of-process")).toEqual(["same holder"]);
+});

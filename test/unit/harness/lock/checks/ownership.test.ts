@@ -464,3 +464,14 @@ test("a script that asks whether the key exists, and then writes it, has found n
   expect(classes(writes(true))).toEqual([]);
   expect(classes(writes(false))).toEqual(["replaced"]);
 });
+
+test("on several servers, a grant does not prove that a doubtful key on one of them was gone", () => {
+  const events = [
+    ...[set(10, "t1"), keyspace(20, "expired")],
+    // The second worker gets its majority elsewhere.
+    ...execution({ worker: 2, acquire: [90, 110, { token: "t2" }], release: [500, 501] }),
+    ...[2, 3].map((node) => command(95, "SET k1 t2 NX PX 1000", { node })),
+    ...[set(100, "t2"), byScript(150, "GET k1", "t1"), byScript(151, "DEL k1", "t1")],
+  ];
+  expect(classes(events)).toEqual([]);
+});
