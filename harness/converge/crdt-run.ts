@@ -14,6 +14,8 @@ export interface CrdtRun {
   files: Record<string, ReplayContent>;
   warnings: string[];
   interrupted: boolean;
+  /** True: the machine was too busy for a verdict. */
+  wasStarved?: boolean;
 }
 
 /** What the runs of all CRDTs have in common. */
@@ -89,7 +91,7 @@ export function cutShortWarnings({ name }: CrdtRef, failures: readonly ConvergeF
   if (count === 0) return [];
   const what = count === 1 ? "one counterexample" : `${count} counterexamples`;
   return [
-    `${name}: ${what} could be smaller: shrinking was cut short, and each says so. The command of a failure runs its schedule again without a limit of time.`,
+    `${name}: ${what} could be smaller: shrinking was cut short. The command of a failure runs its schedule again without a limit of time.`,
   ];
 }
 

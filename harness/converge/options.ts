@@ -49,6 +49,8 @@ export function decidePlan(plan: OpenPlan) {
     ops: plan.ops ?? convergeDefaults.ops,
     schedules: plan.schedules ?? (mode === "zoo" ? convergeDefaults.zooSchedules : undefined),
     timeMs: plan.timeMs ?? (needsTimeLimit ? convergeDefaults.timeMs : undefined),
+    /** The user set no limit. Then a busy machine makes the run longer, and not weaker. */
+    waitsForProcessor: needsTimeLimit && plan.timeMs === undefined,
     seed: plan.seed ?? randomInt(2 ** 32),
     threads: plan.threads ?? availableParallelism(),
     shard: plan.shard ?? { index: 0, count: 1 },

@@ -140,6 +140,7 @@ function crdtRunOf(ref: CrdtRef, plan: DecidedPlan, report: CampaignReport): Crd
     files,
     warnings: [...warningsOf(ref, report), ...cutShortWarnings(ref, failures)],
     interrupted: report.interrupted,
+    wasStarved: report.wasStarved,
   };
 }
 

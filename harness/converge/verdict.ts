@@ -27,6 +27,11 @@ export function judgeOutcome(
   if (idle.length > 0) {
     return { status: "unknown", statusReason: `Nothing ran of ${idle.join(", ")}: give it more time or schedules.` };
   }
+  const starved = runs.find(({ wasStarved }) => wasStarved)?.crdt;
+  if (starved) {
+    const ran = `Only ${count(starved.schedules)} schedules of ${starved.name} ran, and none failed.`;
+    return { status: "unknown", statusReason: `The machine was too busy. ${ran} Set their number with --schedules.` };
+  }
   const refusing = runs.find(({ crdt }) => (crdt.alwaysRefused ?? []).length > 0)?.crdt;
   if (refusing) {
     const kinds = refusing.alwaysRefused!.map((kind) => `"${kind}"`).join(", ");

@@ -1,5 +1,5 @@
 import { execFile } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import { promisify } from "node:util";
 
 type ProcessState = "running" | "stopped" | "gone";
@@ -53,4 +53,20 @@ async function askPs(field: "state" | "time", pid: number): Promise<string | und
     stdout: "",
   }));
   return stdout.trim() || undefined;
+}
+
+/** How long the threads of this process have run, and have waited for a processor. Only Linux reports it. Elsewhere both are 0. */
+export function schedulerTimesMs(): { ranMs: number; waitedMs: number } {
+  const times = { ranMs: 0, waitedMs: 0 };
+  if (process.platform !== "linux") return times;
+  for (const thread of readdirSync("/proc/self/task")) {
+    try {
+      const [ranNs, waitedNs] = readFileSync(`/proc/self/task/${thread}/schedstat`, "utf8").split(" ");
+      times.ranMs += Number(ranNs) / 1e6;
+      times.waitedMs += Number(waitedNs) / 1e6;
+    } catch {
+      // The thread has ended.
+    }
+  }
+  return times;
 }

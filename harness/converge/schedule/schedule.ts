@@ -72,8 +72,13 @@ export const CLOCK_STEPS_MS: readonly number[] = [
 ];
 
 const DAY_MS = 86_400_000;
+/** Clocks start in 1970. This step brings a clock to 2026, where a time needs 41 bits and 13 digits. */
+export const TO_TODAY_MS = 20_500 * DAY_MS;
 /** Steps of a device with a wrong date. Only for types without a hybrid logical clock, which has a limit of its own. */
-export const WRONG_DATE_STEPS_MS: readonly number[] = [40 * DAY_MS, -40 * DAY_MS, 400 * DAY_MS, -400 * DAY_MS];
+export const WRONG_DATE_STEPS_MS: readonly number[] = [
+  ...[40, -40, 400, -400].map((days) => days * DAY_MS),
+  TO_TODAY_MS,
+];
 
 /** Where every wall clock starts, in ms. Small enough that stamps stay 31-bit integers over many huge steps. */
 export const EPOCH_MS = 100_000_000;

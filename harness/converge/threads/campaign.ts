@@ -1,3 +1,4 @@
+import { schedulerTimesMs } from "../../core/process-state.ts";
 import type { CrdtRef } from "../../results/converge-plan.ts";
 import type { DecidedPlan } from "../options.ts";
 import { FailureCounts } from "../search/best-failures.ts";
@@ -49,6 +50,8 @@ export interface CampaignReport {
   /** True: the type asked for the time of the machine. */
   readsClock: boolean;
   interrupted: boolean;
+  /** True: nothing was found, and the machine was too busy to give the campaign its processor time. */
+  wasStarved: boolean;
   /** The failures to report, shrunk and described, in the order of `bestFirst`. */
   failures: readonly ReportedFailure[];
 }
@@ -58,6 +61,9 @@ const CHUNK_MS = 250;
 const FIRST_CHUNK = 16;
 const MAX_CHUNK = 20_000;
 const SLICE_MS = 1_000;
+/** On a busy machine, a campaign goes on in steps of this length, and ends after `LONGEST_MS` in any case. */
+const EXTENSION_MS = 3_000;
+const LONGEST_MS = 300_000;
 
 /**
  * Spreads a campaign's schedules over threads until a limit is reached. Which thread runs which schedule changes nothing: the
@@ -99,7 +105,7 @@ export class Campaign {
       this.startedMs = performance.now();
       this.slice.startedMs = this.startedMs;
       if (timeMs !== undefined) this.untilMs = performance.timeOrigin + this.startedMs + timeMs;
-      await Promise.all(pool.threads.map((thread) => this.work(thread)));
+      const wasStarved = await this.workLongEnough(pool.threads);
       const elapsedMs = performance.now() - this.startedMs;
       const broken = this.brokenSchedules.toSorted((a, b) => a.index - b.index);
       return {
@@ -109,6 +115,7 @@ export class Campaign {
         broken,
         elapsedMs,
         speeds: this.speeds,
+        wasStarved,
         readsClock: this.readsClock,
         interrupted: signal?.aborted ?? false,
         failures: await reportFailures(pool, this.found, broken, {
@@ -119,6 +126,24 @@ export class Campaign {
       };
     } finally {
       await pool.close();
+    }
+  }
+
+  /** Works until a limit is reached. Returns true if the machine was too busy for a verdict. */
+  private async workLongEnough(threads: readonly PooledThread[]): Promise<boolean> {
+    const { waitsForProcessor, timeMs = 0 } = this.plan;
+    const before = schedulerTimesMs();
+    for (;;) {
+      await Promise.all(threads.map((thread) => this.work(thread)));
+      const hasFailed = this.found.total + this.brokenSchedules.length > 0;
+      if (!waitsForProcessor || hasFailed || this.options.signal?.aborted) return false;
+      const now = schedulerTimesMs();
+      const elapsedMs = performance.now() - this.startedMs;
+      // A replica in another language uses little processor time of this process, also on a quiet machine.
+      const isBusy = now.waitedMs - before.waitedMs > elapsedMs / 2;
+      if (!isBusy || now.ranMs - before.ranMs >= timeMs) return false;
+      if (elapsedMs >= LONGEST_MS) return true;
+      this.untilMs = absoluteNowMs() + EXTENSION_MS;
     }
   }
 

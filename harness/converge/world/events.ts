@@ -1,7 +1,7 @@
 import { checkClock } from "../oracles/clock-oracles.ts";
 import { judge } from "../oracles/judge-values.ts";
 import { checkRights } from "../oracles/rights-and-claims.ts";
-import { CLOCK_STEPS_MS, EVENT_KINDS, type EventKind, WRONG_DATE_STEPS_MS } from "../schedule/schedule.ts";
+import { CLOCK_STEPS_MS, EVENT_KINDS, type EventKind, TO_TODAY_MS, WRONG_DATE_STEPS_MS } from "../schedule/schedule.ts";
 import { fingerprint } from "../values.ts";
 import { SITUATION } from "./coverage.ts";
 import { broadcast, receiveMessage, sendMessage } from "./messages.ts";
@@ -273,6 +273,8 @@ function chooseClockStep({ regions, action, adapter }: World, a: number, b: numb
   const steps = b >= WRONG_DATE && adapter.hlc === undefined ? WRONG_DATE_STEPS_MS : CLOCK_STEPS_MS;
   action.region = a % regions.length;
   action.stepMs = steps[b % steps.length]!;
+  // No type has to work with the dates of later centuries.
+  if (action.stepMs === TO_TODAY_MS && regions[action.region]!.clock.ms > TO_TODAY_MS / 2) action.stepMs = 1;
   return true;
 }
 

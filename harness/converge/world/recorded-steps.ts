@@ -1,6 +1,6 @@
 import { z } from "zod";
 import type { Loss } from "../../contracts/crdt-adapter.ts";
-import type { Operation, OperationKind } from "../../contracts/crdt-fields.ts";
+import { DEFAULT_VALUES, type Operation, type OperationKind } from "../../contracts/crdt-fields.ts";
 import { UsageError } from "../../core/errors.ts";
 import type { OperationTemplate } from "../schedule/pool.ts";
 import { type EventKind, KIND } from "../schedule/schedule.ts";
@@ -238,7 +238,7 @@ export class RecordedSteps {
       this.refuse(kind === "own" ? `there is no operation "${field}"` : `there is no "${kind}" of ${place}`);
     }
     world.action.template = template;
-    const value = step.value === undefined ? undefined : readValue(step.value);
+    const value = step.value === undefined ? undefined : originalOf(readValue(step.value), template);
     const toId = to === undefined ? "" : world.regions[this.regionNamed(to)]!.id;
     const number = world.operationNumber++;
     world.action.operation = {
@@ -279,4 +279,13 @@ function isTemplateOf(
   }
   const { field, key } = cell.group;
   return field.name === step.field && key === (step.key ?? "") && cell.element === (step.element ?? "");
+}
+
+/** A schedule writes the same object again and again, and a type may compare values by `===`. So a replay uses this object, too. */
+function originalOf(value: unknown, { cell, own }: OperationTemplate): unknown {
+  if (typeof value !== "object" || value === null) return value;
+  const field = cell?.group.field;
+  const values = own?.arguments ?? (field && "values" in field ? field.values : undefined) ?? DEFAULT_VALUES;
+  const stored = JSON.stringify(storeValue(value));
+  return values.find((each) => same(each, value) && JSON.stringify(storeValue(each)) === stored) ?? value;
 }

@@ -81,7 +81,7 @@ export const convergeOptions = {
   time: option({
     group: campaign,
     type: duration(),
-    whenAbsent: `${formatDurationMs(convergeDefaults.timeMs)}, unless --schedules is given`,
+    whenAbsent: `${formatDurationMs(convergeDefaults.timeMs)}, and longer on a busy machine, unless --schedules is given`,
     summary: "How long each data type runs",
   }),
   threads: option({

@@ -219,3 +219,16 @@ describe("a type of which a Promise came back", () => {
     });
   });
 });
+
+test.each(["packed", "skips-same"])(
+  "a register with the mistake %s fails, with steps that show it",
+  async (mistake) => {
+    const module = fileURLToPath(new URL("../../../fixtures/converge/last-writer.ts", import.meta.url));
+    const { status, crdts } = await run({
+      crdts: [{ name: mistake, path: module, options: { mistake } }],
+      schedules: 400,
+    });
+    expect(status).toBe("failed");
+    expect(Object.keys(crdts[0]!.failed)).not.toContain("NOT-REPEATABLE");
+  },
+);
