@@ -107,6 +107,8 @@ export const command = defineCommand({
     const recorded = await recordLockRun(request, io);
     const exitCode = await reportRun(recorded, request, io);
     if (defect && values.real) io.stderr(`\n${onRealServers(defect, recorded.result)}\n`);
+    if (defect && values.virtual && recorded.result.status === "unknown" && !shows(recorded.result, defect))
+      io.stderr(`\nThe defect did not happen again: ${defect.title}.\n`);
     if (defect?.inherent) io.stderr(`\nEvery lock has this limit, and \`harness explore\` does not count it.\n`);
     return exitCode;
   },
@@ -128,9 +130,12 @@ function defectOf(path: string): FoundDefect | undefined {
   return defect && { tag: defect.tag, title: causeOfDefect(result, defect).title, inherent: defect.inherent };
 }
 
-function onRealServers({ tag, title }: FoundDefect, { findings }: LockResult): string {
-  if (findings.some((finding) => tagOf(finding) === tag))
-    return `It happens on real processes and a real Redis, too: ${title}.`;
+const shows = ({ findings }: LockResult, { tag }: FoundDefect): boolean =>
+  findings.some((finding) => tagOf(finding) === tag);
+
+function onRealServers(defect: FoundDefect, result: LockResult): string {
+  const { title } = defect;
+  if (shows(result, defect)) return `It happens on real processes and a real Redis, too: ${title}.`;
   return (
     `This run did not show it on real processes and a real Redis: ${title}. ` +
     "Packets and timers take other times there than in the simulation, so that another run may show it."

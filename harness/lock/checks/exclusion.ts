@@ -189,7 +189,9 @@ function renewalStoppedAt(index: RoundIndex, hold: Hold, atNs: number): PromiseO
   const reportsLoss = tellsLoss || hold.acquire.end.detail?.watchesLease === true;
   const pause = lease === "ttl" ? workerPauseAt(index, hold.execution.worker, atNs) : undefined;
   const fault = pause ?? (reportsLoss ? undefined : expiredUnderFault(index, hold, atNs));
-  return fault && fault.startNs >= hold.startNs ? fault : undefined;
+  // Redis may stop while its reply to the acquire is on the way.
+  const fromNs = pause ? hold.startNs : (hold.acquire.invoke?.atNs ?? hold.startNs);
+  return fault && fault.startNs >= fromNs ? fault : undefined;
 }
 
 /** Redis may need this long to delete an expired key after it stood still, ns. */

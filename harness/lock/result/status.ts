@@ -65,7 +65,7 @@ function doubtOf({ plan, arms, trials, faults, power, notJudged, unknown }: Stat
   if (costOnly(plan)) return nothingMeasured(arms, plan);
   if (!arms.some(({ role }) => role === "lock")) return "Only controls ran, so there is no lock to judge.";
   if (!power)
-    return "The same jobs did not run without a lock. So it is not known whether these faults can make a job run twice. Leave out `--no-control`.";
+    return "The same jobs did not run without a lock. So it is not known whether these faults can make a job run twice. Only a run with a control can pass.";
   if (!power.enough) return powerReason(power, plan);
   // This includes a mistake from virtual time that could not be played on real processes.
   const open = trials.filter(({ verdict }) => verdict === "unknown");

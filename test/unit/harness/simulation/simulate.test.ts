@@ -179,15 +179,31 @@ test("a lock may give its key more time when it renews it than when it acquires 
   expect(findings).toEqual([]);
 });
 
-test("a renewal that the network holds up for longer than the lease is not the mistake of a lock that cannot tell a loss", async () => {
-  const late = [
+test.each<[string, Faults[number]]>([
+  [
+    "a renewal that the network holds up for longer than the lease",
     {
-      ...{ id: "f1", name: "delay-request", targets: ["client:1"], forMs: 3_000 },
+      id: "f1",
+      name: "delay-request",
+      targets: ["client:1"],
+      forMs: 3_000,
       parameters: { delay: 1_500, nth: 2, command: "EVAL" },
       trigger: { kind: "at", atMs: 0 },
     },
-  ] as Faults;
-  const plan = { ...planOf("mine", late), trace: true, proxied: true };
+  ],
+  [
+    "a pause of Redis that begins while the reply to the acquire is on its way",
+    {
+      id: "f1",
+      name: "redis-pause",
+      targets: ["node:1"],
+      forMs: 1_200,
+      parameters: {},
+      trigger: { kind: "on", event: "command", command: "SET", nth: 1, afterMs: 0 },
+    },
+  ],
+])("%s is not the mistake of a lock that cannot report a loss", async (_, fault) => {
+  const plan = { ...planOf("mine", [fault]), trace: true, proxied: true };
   const rounds = plan.rounds.map((round) => ({
     ...round,
     arrivals: [
