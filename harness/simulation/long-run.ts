@@ -6,6 +6,7 @@ import { addFigures } from "../results/add-figures.ts";
 import { uniteFindings } from "../results/causes.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import { addCounts } from "../results/unite-rounds.ts";
+import type { JudgedPart } from "./simulation-server.ts";
 import { startSimulationThread } from "./simulation-thread.ts";
 
 // The history of 72 hours has about 28 GB for each lock. So a long run consists of parts. Each part is a usual run with a seed of
@@ -17,46 +18,32 @@ export interface PlannedParts {
   planOf(part: number): LockPlan;
 }
 
-interface PartsOptions {
-  meta: Omit<LockRunMeta, "styleOf">;
-  signal: AbortSignal;
-  onProgress(done: number): void;
-}
-
 /** Each thread needs some hundred MB. */
 const MAX_THREADS = 4;
 
-/**
- * Simulates and judges the parts after the first, until a part fails or the signal aborts. Returns the results of all parts until then,
- * in their order. The number of threads changes nothing in them.
- */
-export async function simulateParts(
-  first: LockResult,
+/** Simulates and judges the parts after the first, until a part fails. They come in their order, whatever the number of threads is. */
+export async function* laterParts(
   { count, planOf }: PlannedParts,
-  { meta, signal, onProgress }: PartsOptions,
-): Promise<LockResult[]> {
-  const results = [first];
-  if (first.status === "failed") return results;
+  { styleOf: _, ...meta }: LockRunMeta,
+  signal: AbortSignal,
+): AsyncGenerator<JudgedPart> {
   const threads = Array.from({ length: Math.min(MAX_THREADS, availableParallelism()) }, () =>
     startSimulationThread({ signal }),
   );
   try {
-    while (results.length < count) {
+    for (let done = 1; done < count; done += threads.length) {
       const running = threads
-        .slice(0, count - results.length)
-        .map((thread, index) => thread.judge(planOf(results.length + 1 + index), meta));
-      for (const result of await Promise.all(running)) {
-        if (result.status === "failed") return [...results, result];
-        results.push(withoutDetails(result));
+        .slice(0, count - done)
+        .map((thread, index) => thread.judge(planOf(done + 1 + index), meta));
+      for (const part of await Promise.allSettled(running)) {
+        if (part.status === "rejected") throw part.reason;
+        if (part.value.result.status === "failed") return yield part.value;
+        yield { result: withoutDetails(part.value.result) };
       }
-      onProgress(results.length);
     }
-  } catch (error) {
-    if (!signal.aborted) throw error;
   } finally {
     await Promise.all(threads.map((thread) => thread.close()));
   }
-  return results;
 }
 
 const withoutDetails = (result: LockResult): LockResult => ({
@@ -86,6 +73,7 @@ export function uniteParts(parts: readonly LockResult[], { plan, planned, interr
     seed: plan.seed,
     parts: { planned, done: parts.length, shown: parts.indexOf(shown) + 1 },
     trials: first.trials,
+    warnings: [...new Set(parts.flatMap(({ warnings }) => warnings))],
     findings: uniteFindings([shown, ...parts.filter((part) => part !== shown)].map(({ findings }) => findings)),
     arms: shown.arms.map((arm, index) => {
       const figures = parts.map(({ arms }) => arms[index]!);

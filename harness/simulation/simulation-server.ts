@@ -19,6 +19,12 @@ export interface SimulationListener {
   progress(done: number): void;
 }
 
+export interface JudgedPart {
+  result: LockResult;
+  /** The events, as lines of a history. Only a part that failed has them. */
+  lines?: string;
+}
+
 /** Lets the thread that started this one call the functions of a `SimulationServer`. */
 export function serveSimulations(): void {
   showPulseIn(workerData);
@@ -45,10 +51,10 @@ export class SimulationServer {
     const lines: string[] = [];
     const endPage = () => pages.push(lines.splice(0).join(""));
     const onEvent = (event: HistoryEvent) => {
-      if (lines.push(`${JSON.stringify(event)}\n`) === LINES_A_PAGE) endPage();
+      if (lines.push(lineOf(event)) === LINES_A_PAGE) endPage();
     };
     try {
-      writeSync(descriptor, `${JSON.stringify(header)}\n`);
+      writeSync(descriptor, lineOf(header));
       await this.playRounds(plan, onEvent, () => {
         endPage();
         for (const page of pages.splice(0)) writeSync(descriptor, page);
@@ -58,8 +64,8 @@ export class SimulationServer {
     }
   }
 
-  /** Carries out a plan without trials, and gives its result. The history is not kept. */
-  async judge(plan: LockPlan, meta: Omit<LockRunMeta, "styleOf">): Promise<LockResult> {
+  /** Carries out a plan without trials, and judges it. */
+  async judge(plan: LockPlan, meta: Omit<LockRunMeta, "styleOf">): Promise<JudgedPart> {
     const armRounds: ArmRound[] = [];
     const events: HistoryEvent[] = [];
     await this.playRounds(
@@ -68,7 +74,9 @@ export class SimulationServer {
       (arm, round) => armRounds.push({ arm, round, events: events.splice(0).sort((a, b) => a.atNs - b.atNs) }),
     );
     const { resultOfRun } = await import("../lock/judge-run.ts");
-    return resultOfRun({ plan, armRounds }, { ...meta, styleOf: styleOfFault }, { scenarios: [] });
+    const result = resultOfRun({ plan, armRounds }, { ...meta, styleOf: styleOfFault }, { scenarios: [] });
+    if (result.status !== "failed") return { result };
+    return { result, lines: armRounds.flatMap((round) => round.events.map(lineOf)).join("") };
   }
 
   private async playRounds(
@@ -102,5 +110,7 @@ export class SimulationServer {
     return loaded;
   }
 }
+
+const lineOf = (entry: HistoryEvent | HistoryHeader): string => `${JSON.stringify(entry)}\n`;
 
 const LINES_A_PAGE = 1_000;

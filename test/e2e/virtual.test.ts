@@ -1,8 +1,11 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { parseLockPlan } from "../../harness/contracts/lock-plan.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { MatrixResult } from "../../harness/results/matrix-schema.ts";
+import { laterParts } from "../../harness/simulation/long-run.ts";
+import { meta } from "../unit/harness/lock/result/meta.ts";
 import { folderForTest, latestRun, startHarness } from "./run-harness.ts";
 
 test("harness lock --virtual: the usual result, which says that it is simulated, and the same history for the same seed", async () => {
@@ -67,6 +70,21 @@ test("BullMQ runs in virtual time with its own scripts, and gives a stalled job 
       checks: ["exclusion", "duplicates", "late effects"],
       replay: expect.stringMatching(/--virtual$/),
     },
+  ]);
+});
+
+test("a run in parts ends at the first part that fails, and only this part has its events", async () => {
+  const args = ["lock", "--no-control", "--faults", "none", "--keys", "1", "--rate", "120", "--duration", "9s"];
+  const { stdout } = await startHarness([...args, "--seed", "1", "--dry-run", "--json"], folderForTest());
+  const plan = parseLockPlan(JSON.parse(stdout));
+  // From the third part on, jobs outlive their lease.
+  const planOf = (part: number) => (part < 3 ? plan : { ...plan, ttlMs: 1 });
+  const parts = [];
+  for await (const { result, lines } of laterParts({ count: 9, planOf }, meta, new AbortController().signal))
+    parts.push([result.status, lines?.includes('"op":"acquire"')]);
+  expect(parts).toEqual([
+    ["passed", undefined],
+    ["failed", true],
   ]);
 });
 

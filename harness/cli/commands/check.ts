@@ -45,6 +45,7 @@ export const command = defineCommand({
   ],
   async run({ options: { values, origins }, positionals: [named], file }, io) {
     const folder = runToCheck(named, { out: values.out, io });
+    if (values.write) refuseRunInParts(folder);
     const names = values.write ? values.reporter : values.reporter.filter((name) => name === "terminal");
     const reporters = await loadReporters(names, baseFolder(origins.reporter, { file, cwd: io.cwd }));
     const result = await recheckAny(folder, io);
@@ -70,6 +71,15 @@ function runToCheck(named: string | undefined, { out: folder, io }: { out: strin
   }
   io.stderr(`${what}. So this checks ${basename(other)}, the newest run that has one.\n`);
   return other;
+}
+
+function refuseRunInParts(folder: string): void {
+  const stored = readResult(folder);
+  if (stored.kind !== "lock" || (stored.parts?.done ?? 1) === 1) return;
+  throw new UsageError(
+    `${basename(folder)} has the history of one part only. A new result would lose the figures of the other parts. Leave out --write.`,
+    { code: "IMPOSSIBLE" },
+  );
 }
 
 /** Checks a run again from its history, or a matrix from the histories of its cells. */

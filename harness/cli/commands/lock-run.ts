@@ -2,6 +2,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { armTitle } from "../../../reports/summary/lock.ts";
 import { scenarioRegistry } from "../../../workloads/scenarios/registry.ts";
+import type { HistoryHeader } from "../../contracts/history.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
 import { StorageError } from "../../core/storage-error.ts";
@@ -27,6 +28,8 @@ import { buildName } from "../version.ts";
 import type { LockRequest } from "./lock.ts";
 import type { Search } from "./lock-search.ts";
 
+const STILL_RUNNING = "It is running still, or was killed.";
+
 /** Runs `harness lock`, and makes the reports. Returns the exit code. */
 export async function runLockCommand(request: LockRequest, io: CommandIo): Promise<number> {
   return await reportRun(await recordLockRun(request, io), request, io);
@@ -51,7 +54,7 @@ export async function recordLockRun(request: LockRequest, io: CommandIo): Promis
       ...metaOf(request, storedPlan),
       ...(interrupted === undefined ? {} : { interrupted }),
     });
-    run.begin(request.plan.seed, unfinished(request, metaNow("It is running still, or was killed.")));
+    run.begin(request.plan.seed, unfinished(request, metaNow(STILL_RUNNING)));
 
     const { ownLocks } = request;
     const search =
@@ -90,39 +93,54 @@ async function recordSimulation(request: LockRequest, run: Run<"lock">, io: Comm
     simulated: true,
     interrupted,
   });
-  run.begin(plan.seed, unfinished(request, metaNow("It is running still, or was killed.")));
+  run.begin(plan.seed, unfinished(request, metaNow(STILL_RUNNING)));
   await storeSimulatedHistory(plan, run, io);
   const first = await judge(request, run.folder, metaNow(run.interruption()));
-  if (!parts || io.signal.aborted) return first;
+  if (!parts) return first;
 
-  const { simulateParts, uniteParts } = await import("../../simulation/long-run.ts");
-  const { styleOf: _, ...sentMeta } = metaNow();
-  const onProgress = showSimulated(parts.count, "parts", io.progress);
-  const results = await simulateParts(first, parts, { meta: sentMeta, signal: io.signal, onProgress });
-  const whole = uniteParts(results, { plan, planned: parts.count, interrupted: run.interruption() });
-  if (whole.status !== "failed" || results.length === 1) return { ...whole, ...run.envelope() };
-
-  // The folder gets plan and history of the part that failed, so that `harness replay` and `harness check` show the failure.
-  const failed = parts.planOf(results.length);
-  const stored = metaOf({ ...request, plan: failed }, run.folder.writePlan(failed)).plan;
-  await storeSimulatedHistory(failed, run, io);
-  return { ...whole, ...run.envelope(), plan: { ...whole.plan, ...stored } };
+  const { laterParts, uniteParts } = await import("../../simulation/long-run.ts");
+  const results = [first];
+  const wholeNow = (interrupted: string | undefined) => ({
+    ...uniteParts(results, { plan, planned: parts.count, interrupted }),
+    ...run.envelope(),
+  });
+  if (first.status === "failed" || io.signal.aborted) return wholeNow(run.interruption());
+  const showDone = showSimulated(parts.count - 1, "further parts", io.progress);
+  try {
+    for await (const { result, lines } of laterParts(parts, metaNow(), io.signal)) {
+      const done = results.push(result);
+      showDone(done - 1);
+      if (lines !== undefined) {
+        // The folder gets history and plan of the part that failed, so that `harness check` and `harness replay` show the failure.
+        const failed = parts.planOf(done);
+        run.folder.writeFile(HISTORY_FILE, `${JSON.stringify(simulatedHeader(run))}\n${lines}`);
+        Object.assign(result.plan, metaOf({ ...request, plan: failed }, run.folder.writePlan(failed)).plan);
+      }
+      // Adding up the parts takes time. So the result is stored only after 2, 4, 8, ... parts.
+      if (Number.isInteger(Math.log2(done))) run.store(wholeNow(STILL_RUNNING));
+    }
+  } catch (error) {
+    if (!io.signal.aborted) run.breakOff(error);
+  }
+  return wholeNow(run.interruption());
 }
 
-async function storeSimulatedHistory(plan: LockPlan, { folder, startedAt }: Run<"lock">, io: CommandIo) {
+const simulatedHeader = ({ folder, startedAt }: Run<"lock">): HistoryHeader => ({
+  schema: "harness.history/1",
+  runId: folder.id,
+  startedAt: startedAt.toISOString(),
+  startedAtMonotonicNs: "0",
+});
+
+async function storeSimulatedHistory(plan: LockPlan, run: Run<"lock">, io: CommandIo) {
   const { startSimulationThread } = await import("../../simulation/simulation-thread.ts");
   const onProgress = showSimulated(turnsOf(plan).length, "rounds", io.progress);
   const thread = startSimulationThread({ signal: io.signal, onProgress });
   try {
-    await thread.run(plan, join(folder.path, HISTORY_FILE), {
-      schema: "harness.history/1",
-      runId: folder.id,
-      startedAt: startedAt.toISOString(),
-      startedAtMonotonicNs: "0",
-    });
+    await thread.run(plan, join(run.folder.path, HISTORY_FILE), simulatedHeader(run));
   } catch (error) {
     if (!io.signal.aborted) {
-      folder.discard();
+      run.folder.discard();
       throw error;
     }
   } finally {
@@ -131,7 +149,7 @@ async function storeSimulatedHistory(plan: LockPlan, { folder, startedAt }: Run<
 }
 
 /** Shows the progress of a simulation. Call the returned function with the number of rounds or parts that are done. */
-function showSimulated(count: number, unit: "rounds" | "parts", progress: Progress): (done: number) => void {
+function showSimulated(count: number, unit: string, progress: Progress): (done: number) => void {
   const startedMs = performance.now();
   const show = (done: number) => {
     const elapsedMs = performance.now() - startedMs;

@@ -177,7 +177,7 @@ function refuseBesideResume({ origins }: MatrixFlags): void {
     isGiven(origins[key]),
   );
   if (beside === undefined) return;
-  throw new UsageError(`--resume uses the options of the earlier run. Leave out --${flagName(beside)}.`, {
+  throw new UsageError(`--resume uses the plan of the earlier run. Leave out --${flagName(beside)}.`, {
     code: "IMPOSSIBLE",
   });
 }

@@ -58,7 +58,12 @@ export async function recheck(
         styleOf: options.styleOf,
       },
     });
-  const doubts = stored.doubts ?? [];
+  const { parts } = stored;
+  const ofParts =
+    parts && parts.done > 1
+      ? [`Only part ${parts.shown} of ${parts.done} is stored, so the others were not judged again`]
+      : [];
+  const doubts = [...ofParts, ...(stored.doubts ?? [])];
   const gap = interrupted === undefined ? whatIsMissing(run) : undefined;
   const { findings, trials } = outcome;
   const result =
