@@ -45,7 +45,12 @@ class LongestFirst extends BaseSequencer {
 
 const onServers = { testTimeout: 120_000, hookTimeout: 120_000, maxWorkers };
 
-const onTheCommand = { ...onServers, globalSetup: ["test/redis-once.ts", "test/e2e/build-once.ts"] };
+// On a busy machine, `harness lock` waits for up to two minutes for its search.
+const onTheCommand = {
+  ...onServers,
+  testTimeout: 300_000,
+  globalSetup: ["test/redis-once.ts", "test/e2e/build-once.ts"],
+};
 
 export default defineConfig({
   test: {

@@ -23,16 +23,9 @@ export class MissingPackageError extends Error {
  * @throws MissingPackageError
  */
 export function loadPackage<Exports>(wanted: WantedPackage, from?: readonly string[]): Exports {
-  const name = JSON.stringify([wanted, from ?? process.cwd()]);
-  if (!loaded.has(name)) {
-    const path = locatePackage(wanted, from);
-    loaded.set(name, createRequire(path)(path));
-  }
-  return loaded.get(name) as Exports;
+  const path = locatePackage(wanted, from);
+  return createRequire(path)(path) as Exports;
 }
-
-/** To find a package takes several reads of files, and a simulation asks for it in each schedule. */
-const loaded = new Map<string, unknown>();
 
 /**
  * Loads the ES module that a package offers to bundlers, for those whose other build is slower; else what `require` gives.
