@@ -35,7 +35,7 @@ export async function resolve(specifier, context, next) {
   return { ...resolved, url: url + query.replace("&copy", "?copy") };
 }`;
 
-/** The paths of what a worker loads. Without a queue, it uses that of the simulation. */
+/** The modules that a worker loads. Without `queue`, the worker uses `SimulatedQueue`. */
 interface Paths {
   lock: string;
   job: string;

@@ -37,7 +37,7 @@ export class VirtualTime {
   nowNs: number;
   /** Its code runs now. */
   current: VirtualProcess;
-  /** Those that its code has used. */
+  /** The storages that simulated code has used. They are disabled when `run` ends. */
   readonly asyncStorages = new Set<AsyncLocalStorage<unknown>>();
   /** Nearly all events come soon, and a small heap is quick. Those that come later are mostly timers, which seldom fire. */
   private readonly soon = new TinyQueue<VirtualEvent>([], inOrder);

@@ -100,7 +100,7 @@ function queuePlace(experiment: LockExperiment, faults: readonly PlannedFault[])
 type LockChoice = ModuleRef & {
   options: Readonly<Record<string, string | number | boolean>>;
   changedDefaults?: readonly ChangedDefault[];
-  /** Only a lock inside the queue has it. */
+  /** The lease of a lock inside the queue. Other locks have the TTL of the plan. */
   ttlMs?: number | undefined;
 };
 
