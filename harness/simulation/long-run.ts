@@ -9,7 +9,7 @@ import { addCounts } from "../results/unite-rounds.ts";
 import type { JudgedPart } from "./simulation-server.ts";
 import { startSimulationThread } from "./simulation-thread.ts";
 
-// The history of 72 hours has about 28 GB for each lock. So a long run consists of parts. Each part is a usual run with a seed of
+// A history has about 5.5 kB for each job and lock, and 72 hours have five million jobs. So a long run consists of parts. Each part is a usual run with a seed of
 // its own. It is judged as soon as it ends, and only its figures are kept.
 
 export interface PlannedParts {

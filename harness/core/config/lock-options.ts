@@ -169,8 +169,7 @@ export const lockOptions = {
   }),
   virtual: flag({
     group: load,
-    summary:
-      "Simulate servers, network and workers in virtual time. An hour takes about a minute, and the same seed gives the same run",
+    summary: "Simulate servers, network and workers in virtual time. The same seed gives the same run",
   }),
   preset: option({
     group: trouble,
