@@ -59,8 +59,10 @@ export interface ScenarioPlan {
 
 /** Something that must happen in the run. If it does not happen, the scenario cannot judge the lock. */
 export interface ReachCondition {
-  /** For the sentence "not reached: ...": `a worker stood still within its hold`. */
+  /** What must happen: `a worker stood still within its hold`. */
   name: string;
+  /** Why it may not happen on a quiet machine, as a sentence. */
+  usualReason?: string;
   /** Whether the history of the run shows it. A pure function. */
   reached(round: ArmRound, plan: LockPlan): boolean;
 }

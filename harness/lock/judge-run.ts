@@ -7,7 +7,7 @@ import type { ExploredLock, FaultRecord, LockResult, TrialResult } from "../resu
 import { loadStartNs } from "./checks/fault-windows.ts";
 import { chosenTtlMs, renewalOf } from "./checks/hold-commands.ts";
 import { holdsOf } from "./checks/holds.ts";
-import { type CheckOutcome, classOf, gravestFirst, isTimed, runChecks, showHarm } from "./checks/registry.ts";
+import { type CheckOutcome, certainFindings, classOf, gravestFirst, runChecks, showHarm } from "./checks/registry.ts";
 import { indexRound, type RoundIndex } from "./checks/round-index.ts";
 import { excused, isLimit, nobodyRenews, unreached, whyTooLate } from "./matrix/judge-cell.ts";
 import {
@@ -142,9 +142,8 @@ function judgeTrial(
   const late = whyTooLate([round], plan);
   const against = found.filter((finding) => !isExcused(finding));
   const suspicions = defect ? [] : suspicionsIn(against, planned, explored);
-  const certain = against.filter(
-    (finding) => !suspicions.includes(finding) && (late === undefined || !isTimed(finding)),
-  );
+  const harmful = against.filter((finding) => !suspicions.includes(finding));
+  const certain = late === undefined ? harmful : certainFindings(harmful);
   const findings = defect ? certain.filter((finding) => tagOf(finding) === defect.tag) : certain;
   const faults = faultRecordsOf([round], plan, styleOf);
   const doubt = defect

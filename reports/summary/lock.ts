@@ -33,7 +33,9 @@ export function headline(result: LockResult): string {
     return `${names} held: no job ran twice. Without the lock, one job ran ${formatNumber(control.jobs.maxExecutionsOfOneJob)} times, and ${rate} more than once.`;
   }
   const twice = locks.reduce((sum, { jobs }) => sum + jobs.duplicated, 0);
-  const held = twice === 0 ? "no job ran twice" : `${plural(twice, "job")} ran twice, which no lock could prevent`;
+  const where = result.trials?.some(({ ranTwice }) => ranTwice > 0) ? " in the comparison" : "";
+  const held =
+    twice === 0 ? `no job ran twice${where}` : `${plural(twice, "job")} ran twice, which no lock could prevent`;
   return `${names} held: ${held}. Without the lock, ${rate} did.`;
 }
 
@@ -97,11 +99,13 @@ const ttlOption = (ms: number): string => `${Math.ceil(ms / 100) / 10}s`;
 export function exploredSentences({ explored = [], trials = [] }: LockResult): string[] {
   return explored.flatMap(({ arm, mistakes }) => {
     const trialOf = (title: string) => trials.find((trial) => trial.arm === arm && trial.defect?.title === title);
-    const worst = mistakes.find((title) => trialOf(title)?.verdict !== "broke");
-    if (worst === undefined) return [];
+    const open = mistakes.filter((title) => trialOf(title)?.verdict !== "broke");
+    if (open.length === 0) return [];
+    const [made, was] = open.length === 1 ? ["a mistake", "was"] : [`${open.length} mistakes`, "were"];
     // Some mistakes are not played on real processes, or could not be.
-    const unseen = trialOf(worst)?.verdict === "held" ? " that was not seen on real processes" : "";
-    return [`But in virtual time, ${visible(arm, 60)} made a mistake${unseen}: ${visible(worst)}.`];
+    const isUnseen = open.every((title) => trialOf(title)?.verdict === "held");
+    const unseen = isUnseen ? ` that ${was} not seen on real processes` : "";
+    return [`But in virtual time, ${visible(arm, 60)} made ${made}${unseen}: ${visible(open.join(". "), 600)}.`];
   });
 }
 

@@ -1,4 +1,4 @@
-import type { Cause } from "../../harness/results/causes.ts";
+import { type Cause, tagOf } from "../../harness/results/causes.ts";
 import type { CellVerdict, MatrixCell, MatrixResult } from "../../harness/results/matrix-schema.ts";
 import { causesOf } from "../findings.ts";
 import { enumerate, formatDuration, interruptedHeadline, plural, visible } from "../format.ts";
@@ -46,14 +46,31 @@ export function matrixSentences(result: MatrixResult): string[] {
   return sentences;
 }
 
-/** What happened in most of the cells that broke: why, and what helps. Locks that are broken on purpose do not count. */
-export function commonestCause(result: MatrixResult): Cause | undefined {
+/** Causes that sound locks have, too, in some scenarios: limits of a lease, and defaults of the Redis client. */
+const COMMON_LIMITS = [
+  "exclusion: expired hold",
+  "exclusion: broken assumption",
+  "validity: dead grant",
+  "liveness: left by a refusal",
+  "linearizability: owner told it is not",
+  "late effects",
+  "hang",
+];
+
+/** The lower, the more a cause says about a mistake of this lock. A broken promise without a known reason says less than a reason. */
+function vaguenessOf({ root }: Cause): number {
+  if (COMMON_LIMITS.includes(root.check) || COMMON_LIMITS.includes(tagOf(root))) return 2;
+  return tagOf(root) === "exclusion: broken promise" ? 1 : 0;
+}
+
+/** The cause to look at first: the most frequent one of those that say most. Locks that are broken on purpose do not count. */
+export function mainCause(result: MatrixResult): Cause | undefined {
   const onPurpose = onPurposeOf(result);
   const causes = result.cells
     .filter((cell) => isBad(cell) && !onPurpose.has(cell.lock))
     .flatMap(({ evidence }) => causesOf(evidence).slice(0, 1));
   const times = ({ title, why }: Cause) => causes.filter((other) => other.title === title && other.why === why).length;
-  return causes.toSorted((a, b) => times(b) - times(a))[0];
+  return causes.toSorted((a, b) => vaguenessOf(a) - vaguenessOf(b) || times(b) - times(a))[0];
 }
 
 /** The locks that are broken on purpose. They are expected to break, so their cells are counted separately. */

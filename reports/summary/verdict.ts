@@ -8,7 +8,7 @@ import type { AnyResult } from "../reporter.ts";
 import { compareHeadline, settleSentence, verdictWord, whatChanged } from "./compare.ts";
 import { convergeHeadline, explainExample, worstExample } from "./converge.ts";
 import { explainFailure, exploredSentences, limitSentences, headline as lockHeadline } from "./lock.ts";
-import { commonestCause, matrixSentences, matrixWord } from "./matrix.ts";
+import { mainCause, matrixSentences, matrixWord } from "./matrix.ts";
 
 /** The verdict as every report says it. */
 export interface SpokenVerdict {
@@ -48,8 +48,8 @@ export function spokenVerdict(result: AnyResult): SpokenVerdict {
     case "matrix": {
       const word = matrixWord(result);
       const [headline = "", ...more] = matrixSentences(result);
-      const cause = result.status === "interrupted" ? undefined : commonestCause(result);
-      const why = cause && `Most often: ${cause.title}. ${cause.why}`;
+      const cause = result.status === "interrupted" ? undefined : mainCause(result);
+      const why = cause && `Look at this first: ${cause.title}. ${cause.why}`;
       const said = [...more, why, word === undefined ? reason : cause && exitCodeSentence].filter(Boolean).join(" ");
       return { word, headline, reason: said === "" ? undefined : said, fix: cause?.fix };
     }

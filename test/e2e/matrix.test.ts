@@ -51,6 +51,9 @@ describe("harness matrix", () => {
     const failing = await startHarness(["matrix", "--resume", folder, "--fail-on", "broke", "--quiet"], cwd);
     expect(failing.exitCode).toBe(1);
     expect(failing.stdout).toContain("set-nx in slow-job");
+    const resumed = await startHarness(["matrix", "--resume", folder, "--json"], cwd);
+    expect(resumed.exitCode).toBe(1);
+    expect((JSON.parse(resumed.stdout) as MatrixResult).config).toEqual({ ...result.config, failOn: ["broke"] });
   });
 
   test("a matrix in which nothing was judged is unknown, and says why", async () => {

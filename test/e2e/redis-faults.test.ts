@@ -258,6 +258,8 @@ test("redis-clock and redis-flush on a replica: its keys expire and go, and thos
   await inject("redis-clock", { step: -60_000 }, undefined, systemOf(topology), "node:2");
   expect(await replica.pttl("lock:a")).toBeGreaterThan(20_000);
   expect(await primary.pttl("lock:a")).toBeLessThanOrEqual(20_000);
+  await (await inject("redis-read-only", {}, 60_000, systemOf(topology), "node:2")).heal();
+  expect((await replica.role())[0]).toBe("slave");
   await inject("redis-flush", {}, undefined, systemOf(topology), "node:2");
   expect(await replica.get("lock:a")).toBeNull();
   expect(await primary.get("lock:a")).toBe("token");

@@ -60,6 +60,7 @@ export const contention: Scenario = {
   reach: [
     {
       name: `${ENOUGH} times a key went from one holder to the next`,
+      usualReason: "Look whether the lock keeps its key after a release, or waits long between two tries.",
       reached(round) {
         const holds = holdsOf(round);
         return holds.length - new Set(holds.map(({ key }) => key)).size >= ENOUGH;

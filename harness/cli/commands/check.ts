@@ -23,7 +23,7 @@ import { loadReporters, runReporters } from "../reporters.ts";
 import { exitCodeOf } from "../run.ts";
 import { findRunFolder, newestOf, runFolderArgument } from "../stored-run.ts";
 import { findMatrixLocks, matrixWorkloads } from "../workloads.ts";
-import { cellsOfPlan, expectationsOfPlan, findScenarios, readMatrixPlan, replayOfCell } from "./matrix.ts";
+import { cellsOfPlan, expectationsOfPlan, failOnOf, findScenarios, readMatrixPlan, replayOfCell } from "./matrix.ts";
 
 const { out, json, reporter, config, printConfig, color } = commonOptions;
 
@@ -112,7 +112,7 @@ async function recheckMatrix(folder: string, stored: MatrixResult): Promise<Matr
   const expectations = expectationsOfPlan(plan);
   const outcomes = await recheckCells(folder, cells, await matrixWorkloads());
   const { config } = stored;
-  const failOn = Array.isArray(config.failOn) ? config.failOn : [];
+  const failOn = failOnOf(config);
   const interrupted =
     stored.status === "interrupted" ? stored.statusReason.replace(/ \d+ cells are still .*$/, "") : undefined;
   return assembleMatrixResult({

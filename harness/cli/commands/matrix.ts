@@ -25,7 +25,7 @@ import {
   type MatrixWorkloads,
 } from "../../lock/matrix/cells.ts";
 import { type MatrixProgress, runMatrix } from "../../lock/matrix/run-matrix.ts";
-import type { MatrixCell } from "../../results/matrix-schema.ts";
+import type { MatrixCell, MatrixResult } from "../../results/matrix-schema.ts";
 import { openRunFolder, PLAN_FILE, readResult, serializePlan } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
 import { SIMULATED } from "../../simulation/server-faults.ts";
@@ -141,8 +141,11 @@ async function makeMatrixRequest(options: MatrixFlags, context: RequestContext):
     virtual: values.virtual || undefined,
   };
   const request = await resolveRequest("matrix", matrixTable, options, context, { seed: plan.seed });
+  const before = resumed === undefined ? undefined : readResult(resumed).config;
+  const failOn = before && !isGiven(origins.failOn) ? failOnOf(before) : values.failOn;
   return {
     ...request,
+    config: before ? { ...(before as ResolvedRequest["config"]), failOn } : request.config,
     plan,
     locks,
     scenarios,
@@ -151,11 +154,16 @@ async function makeMatrixRequest(options: MatrixFlags, context: RequestContext):
     cells: cellsOfPlan(plan, { locks, scenarios }),
     workloads: await matrixWorkloads(),
     sideBySide: values.sideBySide ?? 4 * availableParallelism(),
-    failOn: values.failOn,
+    failOn,
     replay: resumed === undefined ? request.replay : replayOfPlan(plan),
     replayOf: replayOfCell(plan),
     redisBin: pathOf(values.redisBin, origins.redisBin, context),
   };
+}
+
+/** The value of --fail-on in the config of a stored matrix. */
+export function failOnOf({ failOn }: MatrixResult["config"]): MatrixRequest["failOn"] {
+  return matrixOptions.failOn.read(Array.isArray(failOn) && failOn.length > 0 ? failOn : undefined);
 }
 
 /** The command that runs a whole stored plan again. */

@@ -25,6 +25,7 @@ import { beginConverge, convergeResult } from "./converge-run.ts";
 import {
   cellsOfPlan,
   expectationsOfPlan,
+  failOnOf,
   findScenarios,
   type MatrixPlan,
   readMatrixPlan,
@@ -348,6 +349,6 @@ function metaOf(parts: readonly MatrixPart[]) {
     tool: result.tool,
     environment: result.environment,
     warnings: [...new Set(warnings)],
-    failOn: Array.isArray(config.failOn) ? config.failOn : [],
+    failOn: failOnOf(config),
   };
 }

@@ -1,6 +1,6 @@
 import type { Check, CheckedRun } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
-import { groupBy } from "./collections.ts";
+import { greatest, groupBy } from "./collections.ts";
 import { brokenAssumptionBetween } from "./fault-windows.ts";
 import { type Case, excerpt, findingsOf, withArticle, worker } from "./findings.ts";
 import { renewalOf } from "./hold-commands.ts";
@@ -94,7 +94,8 @@ function areFromClocks(holds: readonly FencedHold[]): boolean {
       const beforeMs = (end.wallMs ?? Number.NaN) - ms;
       return beforeMs >= -1 && beforeMs <= (end.atNs - invoke.atNs) / 1e6 + 1_000;
     });
-  return Math.max(...aheadMs) - Math.min(...aheadMs) >= CLOCKS_APART_MS && holds.every(isOwnTime);
+  const apartMs = greatest(aheadMs, (ms) => ms) - greatest(aheadMs, (ms) => -ms);
+  return apartMs >= CLOCKS_APART_MS && holds.every(isOwnTime);
 }
 
 function notUnique(index: RoundIndex, holds: readonly FencedHold[]): Broken[] {

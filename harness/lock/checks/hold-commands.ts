@@ -129,7 +129,7 @@ export const renewalOf = oncePerObject((index: RoundIndex): "auto" | "manual" | 
 });
 
 /**
- * The TTLs in the trace, ms, for a lock that chooses its own. Undefined: the lock uses the TTL of the plan, or there is
+ * The different TTLs in the trace, ms, for a lock that chooses its own. Undefined: the lock uses the TTL of the plan, or there is
  * no trace.
  */
 const chosenTtlsMs = oncePerObject((index: RoundIndex): readonly number[] | undefined => {
@@ -143,7 +143,7 @@ const chosenTtlsMs = oncePerObject((index: RoundIndex): readonly number[] | unde
   );
   // If several workers asked at the same time, it is not known which of them wrote a key. Its TTL is known all the same.
   const all = given.length > 0 ? given : serverKeys(index).storedKeys.flatMap(({ set }) => ttlOf(set) ?? []);
-  return all.length === 0 ? undefined : all;
+  return all.length === 0 ? undefined : [...new Set(all)];
 });
 
 /** The longest TTL that the lock chose, ms. Other workers may have to wait this long after a holder has died. */

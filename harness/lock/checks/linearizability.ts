@@ -2,7 +2,7 @@ import type { Check, CheckedRun, Evidence } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { brokenAssumptionBetween } from "./fault-windows.ts";
-import { type Case, duration, excerpt, findingsOf, withArticle, worker } from "./findings.ts";
+import { type Case, commandOf, duration, excerpt, findingsOf, withArticle, worker } from "./findings.ts";
 import { shortestTtlMs, storedKeysOfToken } from "./hold-commands.ts";
 import { isGranted } from "./holds.ts";
 import { FREE, linearize, MAX_ORDERS, type ModelOperation, type Unexplained } from "./linearize.ts";
@@ -16,7 +16,9 @@ import {
   type RecordedCall,
   type RoundIndex,
 } from "./round-index.ts";
+import { serverKeys } from "./server-keys.ts";
 import { isOutcomeUnknown, leftoverOf, mayHaveFailed, takenWithoutGrant } from "./taken-times.ts";
+import { carriedOutNs } from "./trace-times.ts";
 
 const CLASSES = {
   "granted while held": {
@@ -130,8 +132,10 @@ function describe(
   index: RoundIndex,
   key: string,
   operations: readonly LockOperation[],
-  { operation, possible }: Unexplained<Source>,
+  { operation: unexplained, possible }: Unexplained<Source>,
 ): Case {
+  const resent = resentRelease(index, key, operations, { operation: unexplained, possible });
+  const operation = resent?.release ?? unexplained;
   const kind = CLASS_OF[operation.kind];
   const holders = operations.filter((each) => each.kind === "acquire" && possible.includes(each.hold));
   const fromNs = Math.min(operation.calledNs, ...holders.map(({ calledNs }) => calledNs));
@@ -140,22 +144,50 @@ function describe(
   const leftover =
     kind === "refused while free" && !assumption ? leftoverOf(index, key, operation.returnedNs) : undefined;
   const label = assumption ? ` ${capital(withArticle(assumption.name))} had happened in between.` : "";
+  const deleted = resent
+    ? ` ${commandOf(resent.deletion)} had deleted its key during this call. If a client sends a release again after a lost reply, the second one finds no key.`
+    : "";
   return {
     index,
     class: kind,
     weight: assumption ? 0 : 1,
-    message: `On ${key}, ${execution ? worker(execution) : "a worker"} was ${ANSWERS[operation.kind]}, and no order of the operations explains it.${label}${leftover ? ` ${leftover.message}` : ""}`,
+    message: `On ${key}, ${execution ? worker(execution) : "a worker"} was ${ANSWERS[operation.kind]}, and no order of the operations explains it.${label}${deleted}${leftover ? ` ${leftover.message}` : ""}`,
     evidence: () => [
       ...excerpt(
         ...holders.slice(0, 3).flatMap((holder) => evidenceOfHolder(holder, operations)),
         ...(possible.includes(FREE) ? lastRelease(operations, operation) : []),
         ...(leftover?.evidence ?? []),
         [assumption?.event, assumption?.name ?? ""],
+        [resent?.deletion, "this deletes the key"],
         [operation.source?.invoke, "this is asked for"],
         [operation.source?.end, `and answered: ${ANSWERS[operation.kind]}`],
       ),
     ],
   };
+}
+
+/**
+ * A release of the holder that deleted its key, and still answered "not the owner". The next worker may get the free key
+ * before this answer comes. The search then stops at that grant, although the grant is right.
+ */
+function resentRelease(
+  index: RoundIndex,
+  key: string,
+  operations: readonly LockOperation[],
+  { operation, possible }: Unexplained<Source>,
+): { release: LockOperation; deletion: HistoryEvent } | undefined {
+  const atNs = carriedOutNs(index);
+  const { interferences } = serverKeys(index);
+  for (const release of operations) {
+    if (release.kind !== "not-owner" || release.source?.end?.op !== "release" || !possible.includes(release.hold))
+      continue;
+    const grant = operations.find(({ kind, hold }) => kind === "acquire" && hold === release.hold)?.source?.end;
+    const { end } = storedKeysOfToken(index)(key, grant?.token).at(-1) ?? {};
+    if (end?.how !== "deleted" || interferences.some(({ event }) => event === end.event)) continue;
+    const untilNs = Math.min(release.returnedNs, operation.returnedNs);
+    if (atNs(end.event) >= release.calledNs && atNs(end.event) <= untilNs) return { release, deletion: end.event };
+  }
+  return undefined;
 }
 
 const ANSWERS: Record<ModelOperation["kind"], string> = {

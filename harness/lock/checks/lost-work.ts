@@ -56,6 +56,8 @@ export const lostWork: Check = {
         "liveness: left by a release",
         "liveness: left by a refusal",
         "hang: acquire",
+        "fencing: worker's clock",
+        "fencing: token went backwards",
       ],
     },
     "acknowledged unexecuted": {
@@ -110,7 +112,7 @@ export const lostWork: Check = {
     const tooSlow = [...groupBy(queued, ({ arm }) => arm)].map(
       ([arm, jobs]) =>
         `${count(jobs.length, "job")} of ${arm}, such as ${jobs[0]!.job}, were still in the queue when the round had to end: the ` +
-        "workers could not keep up. Take more workers (--workers), fewer jobs (--rate) or shorter ones (--job-time).",
+        "workers could not keep up. In `harness lock`, take more workers (--workers), fewer jobs (--rate) or shorter ones (--job-time).",
     );
     const keptOutJobs = groupBy(waiting, ({ index, wasForgotten }) => `${index.armRound.arm}\n${wasForgotten}`);
     return [
@@ -120,8 +122,8 @@ export const lostWork: Check = {
         const who = `${count(jobs.length, "job")} of ${index.armRound.arm}, such as ${job},`;
         if (!wasForgotten) {
           return (
-            `${who} still waited for a key that others held when the round had to end: ` +
-            "more keys (--keys), fewer jobs (--rate) or shorter ones (--job-time) let them come to their turn."
+            `${who} still waited for a key that others held when the round had to end. ` +
+            "In `harness lock`, more keys (--keys), fewer jobs (--rate) or shorter ones (--job-time) let them come to their turn."
           );
         }
         const clocks = faultWindows(index).some(({ effects }) => effects.clock?.of === "worker");
@@ -244,7 +246,7 @@ function lostJobs(lost: readonly LostJob[]): Finding {
   const more = lost.length > 1 ? ` ${count(lost.length, "job")} in all.` : "";
   const why =
     kind === "never executed"
-      ? `Job ${job} was never executed: ${deliveries}${whyNeverGranted(steps)}.`
+      ? `Job ${job} was never executed: ${deliveries}${whyNeverDone(steps)}.`
       : `Job ${job} was acknowledged without ever having had its effect.`;
   return {
     check: lostWork.name,
@@ -276,8 +278,12 @@ function arrivalEvidence(
   return before || !invoke ? [end ?? invoke, `the queue has ${job}`] : [invoke, `${job} goes into the queue`];
 }
 
-/** Why no delivery of the job got the lock: each acquire failed, or the lock said that the work was done already. */
-function whyNeverGranted(steps: readonly Execution[]): string {
+/** Why no delivery of the job had its effect, as the end of a sentence. */
+function whyNeverDone(steps: readonly Execution[]): string {
+  const write = steps.flatMap(({ effects }) => effects).at(-1)?.end;
+  if (write?.outcome === "fenced") {
+    return `, and its last write was refused, because its fencing token ${write.fencingToken} was too low`;
+  }
   const ends = steps.flatMap(({ acquires }) => acquires.flatMap(({ end }) => (end ? [end] : [])));
   if (ends.at(-1)?.detail?.reason === "done") {
     const threw = steps.flatMap(({ skips }) => skips).find(({ outcome }) => outcome === "failed")?.error;

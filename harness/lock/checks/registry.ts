@@ -42,8 +42,19 @@ export const classOf = ({ check, class: kind }: Kind): FindingClass | undefined 
   checkRegistry.find(({ name }) => name === check)?.classes[kind];
 
 /** True: a busy machine can cause the finding. */
-export const isTimed = (finding: Kind): boolean =>
+const isTimed = (finding: Kind): boolean =>
   classOf(finding)?.timed === true || checkRegistry.some(({ name, timed }) => timed === true && name === finding.check);
+
+/**
+ * The findings that count although the machine was too busy: those that do not depend on times, and their reasons. So a
+ * finding that depends on times can explain a verdict, but never decides it.
+ */
+export function certainFindings(findings: readonly Finding[]): Finding[] {
+  const reasons = findings
+    .filter((finding) => !isTimed(finding))
+    .flatMap((finding) => classOf(finding)?.followsFrom ?? []);
+  return findings.filter((finding) => !isTimed(finding) || reasons.includes(`${finding.check}: ${finding.class}`));
+}
 
 /**
  * True if the findings show real harm, such as two holders at once or a lock that nobody gets. A suspicion is not

@@ -5,7 +5,7 @@ import { capital, groupByCause, HARM, tagOf } from "../../results/causes.ts";
 import type { CellFault } from "../../results/matrix-schema.ts";
 import { faultWindows, isInterruption, machineDelayMs } from "../checks/fault-windows.ts";
 import { renewalOf } from "../checks/hold-commands.ts";
-import { checkRegistry, classOf, isTimed, runChecks } from "../checks/registry.ts";
+import { certainFindings, checkRegistry, classOf, runChecks } from "../checks/registry.ts";
 import { capabilitiesOf, indexRound, type RoundIndex } from "../checks/round-index.ts";
 import { traceLateness } from "../checks/trace-times.ts";
 import type { CellOutcome } from "./cells.ts";
@@ -106,13 +106,17 @@ function faultsOf(armRounds: readonly ArmRound[], { roundMs }: LockPlan): CellFa
     .map(({ name, target, startNs, endNs }) => ({ name, target, fromNs: startNs, toNs: endNs }));
 }
 
+/** What the scenario needs and did not get, and why. Undefined: everything happened. */
 export function unreached(
   { reach }: Pick<Scenario, "reach">,
   armRounds: readonly ArmRound[],
   plan: LockPlan,
 ): string | undefined {
   const missed = reach.filter((condition) => !armRounds.some((round) => condition.reached(round, plan)));
-  return missed.length === 0 ? undefined : `Not reached: ${missed.map(({ name }) => name).join("; ")}.`;
+  if (missed.length === 0) return undefined;
+  const why = whyTooLate(armRounds, plan) ?? missed[0]!.usualReason;
+  const needed = missed.map(({ name }) => name).join("; ");
+  return `This had to happen, and did not: ${needed}.${why === undefined ? "" : ` ${why}`}`;
 }
 
 /** If a job or a fault comes later than this, ms, the cell is not the one that was planned. */
@@ -187,7 +191,7 @@ function lateStart(armRounds: readonly ArmRound[], { roundMs }: LockPlan): strin
 /** The outcome without the findings that depend on times: the machine was too busy in each run of the cell. */
 export function withoutTimed(outcome: CellOutcome, late: string): CellOutcome {
   if (outcome.verdict === "held") return outcome;
-  const findings = outcome.findings.filter((finding) => !isTimed(finding));
+  const findings = certainFindings(outcome.findings);
   if (outcome.verdict === "broke" && findings.length > 0) {
     return {
       ...outcome,

@@ -34,11 +34,11 @@ export async function findLeftoverRuns(
   const counts = new Map<string, number>();
   let cursor = "0";
   do {
-    const [next, keys] = await client.scan(cursor, "MATCH", "holdfast:*", "COUNT", BATCH);
+    const [next, keys] = await client.scan(cursor, "MATCH", "*holdfast:*", "COUNT", BATCH);
     cursor = next;
     for (const key of keys) {
-      const run = key.split(":", 2)[1] ?? "";
-      if (isRunName(run) && key.startsWith(keyPrefixOf(run))) counts.set(run, (counts.get(run) ?? 0) + 1);
+      const run = /holdfast:([^:]+):/.exec(key)?.[1] ?? "";
+      if (isRunName(run) && hasPrefix(key, keyPrefixOf(run))) counts.set(run, (counts.get(run) ?? 0) + 1);
     }
   } while (cursor !== "0" && performance.now() < endsAtMs);
   const runs = [...counts].map(([run, keys]): LeftoverRun => ({ run, keys }));
@@ -54,7 +54,7 @@ export function removeLeftoverRun(client: Redis, run: string): Promise<number> {
 const startOf = ({ run }: LeftoverRun): string => run.split("-")[1] ?? "";
 
 /**
- * Removes the keys that begin with a prefix, from the client's database. Others may use the server, so it is never flushed.
+ * Removes the keys with the prefix of a run, from the client's database. Others may use the server, so it is never flushed.
  * @returns how many were removed
  */
 export async function deleteOwnKeys(client: Redis, prefix: string): Promise<number> {
@@ -62,13 +62,19 @@ export async function deleteOwnKeys(client: Redis, prefix: string): Promise<numb
   let removed = 0;
   let cursor = "0";
   do {
-    const [next, keys] = await client.scan(cursor, "MATCH", `${escapePattern(prefix)}*`, "COUNT", BATCH);
+    const [next, keys] = await client.scan(cursor, "MATCH", `*${escapePattern(prefix)}*`, "COUNT", BATCH);
     cursor = next;
     // Checked once more, since a mistake in the pattern would remove keys of other users.
-    const own = keys.filter((key) => key.startsWith(prefix));
+    const own = keys.filter((key) => hasPrefix(key, prefix));
     if (own.length > 0) removed += await client.unlink(...own);
   } while (cursor !== "0");
   return removed;
+}
+
+/** A library may put its own prefix before that of the run, as in `mutex:holdfast:…`. */
+function hasPrefix(key: string, prefix: string): boolean {
+  const at = key.indexOf(prefix);
+  return at >= 0 && !/[a-z0-9]/i.test(key.charAt(at - 1));
 }
 
 /** The pattern of SCAN that matches only this text. */

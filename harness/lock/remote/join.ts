@@ -82,6 +82,7 @@ class JoinedRun {
   private readonly options: JoinOptions;
   private readonly clock = clockFromNow();
   private readonly children = new Map<string, ProcessHandle>();
+  private readonly starts = new Map<string, Promise<void>>();
   private readonly tunnels = new Map<string, Promise<Tunnel>>();
   private witnessClock: WitnessClock | undefined;
   private end: () => void = () => {};
@@ -127,7 +128,10 @@ class JoinedRun {
         void this.alignClock(message.baseSeconds).catch((error) => this.fail(error as Error));
         break;
       case "start":
-        void this.start(message).catch((error) => this.reportFailedStart(message.child, messageOf(error)));
+        this.starts.set(
+          message.child,
+          this.start(message).catch((error) => this.reportFailedStart(message.child, messageOf(error))),
+        );
         break;
       case "tell":
         // The message is for the worker process, which has the same build as the orchestrator.
@@ -203,6 +207,8 @@ class JoinedRun {
   }
 
   private async signal({ child, id, signal }: Extract<ToHost, { type: "signal" }>): Promise<void> {
+    // A signal may come while the tunnels of its worker are still being opened.
+    await this.starts.get(child);
     try {
       const started = this.children.get(child);
       if (signal === "SIGSTOP") await started?.stop();

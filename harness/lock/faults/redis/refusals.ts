@@ -170,7 +170,10 @@ export const redisReadOnly = redisFault({
   effects: () => ({ server: "out of service" }),
   style: { colour: "redis", pattern: "dots" },
   async inject(system, fault) {
-    const admins = adminsOf(system, fault);
+    const targets = adminsOf(system, fault);
+    const roles = await Promise.all(targets.map((admin) => admin.role()));
+    // A replica refuses writes already, and the healing would make it a primary.
+    const admins = targets.filter((_, index) => roles[index]![0] === "master");
     await Promise.all(admins.map((admin) => admin.replicaof(...NO_PRIMARY)));
     return { heal: () => Promise.all(admins.map((admin) => admin.call("REPLICAOF", "NO", "ONE"))) };
   },

@@ -129,7 +129,7 @@ describe("a trial", () => {
 
   test("one that did not come about says so", () => {
     const { trials: judged } = judge(execution(second));
-    expect(judged).toMatchObject([{ verdict: "unknown", doubt: "Not reached: somebody worked." }]);
+    expect(judged).toMatchObject([{ verdict: "unknown", doubt: "This had to happen, and did not: somebody worked." }]);
   });
 
   test("the same in the comparison, whose lease is the run's, is a finding", () => {

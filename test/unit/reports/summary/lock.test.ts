@@ -12,6 +12,12 @@ import {
 import { lockResult, shortLeaseTrial as trial } from "../../../fixtures/results/lock-result.ts";
 
 describe("the headline", () => {
+  it("speaks only of the comparison if a job ran twice in a trial", () => {
+    expect(headline({ ...lockResult(), trials: [{ ...trial, ranTwice: 1 }] })).toMatch(
+      /^set-nx held: no job ran twice in the comparison\./,
+    );
+  });
+
   it("counts the jobs that ran twice or more", () => {
     expect(headline(lockResult())).toMatch(
       /^set-nx held: no job ran twice\. Without the lock, \d+ of \d+ jobs \(.* %\) did\.$/,

@@ -1,7 +1,7 @@
 import { describe, expect, it } from "vitest";
 import type { CellVerdict, MatrixResult } from "../../../../harness/results/matrix-schema.ts";
 import { builtInReporters } from "../../../../reports/registry.ts";
-import { matrixSentences } from "../../../../reports/summary/matrix.ts";
+import { mainCause, matrixSentences } from "../../../../reports/summary/matrix.ts";
 import { spokenVerdict } from "../../../../reports/summary/verdict.ts";
 import { reported } from "../../../fixtures/results/context.ts";
 import { matrixResult } from "../../../fixtures/results/matrix-result.ts";
@@ -50,8 +50,21 @@ describe("what is said of a matrix", () => {
 
   it("says why most cells broke, and what helps", () => {
     const { reason, fix } = spokenVerdict(matrixResult());
-    expect(reason).toContain("Most often: Two workers held the same lock");
+    expect(reason).toContain("Look at this first: Two workers held the same lock");
     expect(fix).toMatch(/^Renew the lock/);
+  });
+
+  it("puts a mistake of the lock before what every lock has, however often that happened", () => {
+    const result = matrixOf({ a: ["broke", "broke", "broke"] });
+    const kinds = [
+      { check: "exclusion", class: "broken assumption" },
+      { check: "exclusion", class: "broken assumption" },
+      { check: "orphan lock", class: "no TTL" },
+    ];
+    for (const [index, cell] of result.cells.entries()) {
+      cell.evidence = [{ arm: "a", count: 1, message: "", evidence: [], ...kinds[index]! }];
+    }
+    expect(mainCause(result)?.root.class).toBe("no TTL");
   });
 
   it("does not count as missed what is broken on purpose and was not judged", () => {

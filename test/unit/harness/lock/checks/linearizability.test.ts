@@ -52,6 +52,15 @@ describe("grants", () => {
 });
 
 describe("releases", () => {
+  test("that deleted the key and answer not-owner are blamed, and not the worker that got the free key meanwhile", () => {
+    const resent = execution({ worker: 1, job: "a", acquire: [0, 10, { token: "t1" }], release: [500, 700] });
+    const trace = [command(5, "SET k1 t1 PX 1000 NX"), command(505, "DEL k1", { by: "lua", scriptArgs: ["t1"] })];
+    const next = execution({ worker: 2, acquire: [590, 600], release: [800, 810] });
+    const [finding] = found([...failed(resent, "release", "not-owner"), ...trace, ...next]);
+    expect(finding?.class).toBe("owner told it is not");
+    expect(finding?.message).toContain("DEL k1 in a script had deleted its key during this call");
+  });
+
   test("that succeed without the hold: another was granted the key meanwhile and has it still", () => {
     const overrun = execution({ worker: 1, job: "a", acquire: [0, 10], release: [1500, 1510] });
     const other = execution({ worker: 2, acquire: [1090, 1100], release: [1900, 1910] });

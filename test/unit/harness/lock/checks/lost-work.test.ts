@@ -197,3 +197,11 @@ test("a job that threw, and that its lock then took for done", () => {
     'Job j1 was never executed: it was delivered 2 times, and the lock refused it as done, although its job had thrown: "template missing".',
   );
 });
+
+test("a job whose write was refused for its fencing token says so", () => {
+  const tried = execution({ worker: 1, deliver: 5, acquire: [6, 7], effect: [8, 9] }).map((each) =>
+    each.outcome === "first" ? { ...each, outcome: "fenced", fencingToken: 7 } : each,
+  );
+  const [finding] = found([...arrival("j1", 0, 1), ...tried, milestone(9000, "gave-up")]);
+  expect(finding?.message).toContain("its last write was refused, because its fencing token 7 was too low");
+});

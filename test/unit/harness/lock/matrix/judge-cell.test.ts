@@ -103,7 +103,7 @@ describe("the verdict of a cell", () => {
   test("unknown, and never held, when the scenario did not come about", () => {
     expect(judge([good], { scenario: scenarioOf("s", { reach: reach(false) }) })).toMatchObject({
       verdict: "unknown",
-      reason: "Not reached: the sky fell.",
+      reason: "This had to happen, and did not: the sky fell.",
     });
   });
 
@@ -179,6 +179,10 @@ describe("what is left of a cell for which the machine was too busy", () => {
       durationMs: 1,
     } as const;
     expect(withoutTimed(outcome, "Late.")).toMatchObject({ verdict: "broke", checks: ["exclusion"] });
+    // The reason for a certain finding stays, but it decides no verdict alone.
+    const reason = finding("validity", "no majority");
+    expect(withoutTimed({ ...outcome, findings: [...findings, reason] }, "").checks).toEqual(["exclusion", "validity"]);
+    expect(withoutTimed({ ...outcome, findings: [reason] }, "").verdict).toBe("unknown");
     expect(withoutTimed({ ...outcome, findings: findings.slice(1) }, "Late.")).toMatchObject({
       verdict: "unknown",
       checks: [],
