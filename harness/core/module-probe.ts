@@ -1,10 +1,11 @@
 import { spawn } from "node:child_process";
+import { randomUUID } from "node:crypto";
 import { constants } from "node:os";
 import type { LockCapabilities } from "../contracts/lock-adapter.ts";
 import { HarnessError } from "./errors.ts";
 import { builtFile } from "./folders.ts";
 import type { MadeLock } from "./module-probe/make-lock.ts";
-import { killGroupOf } from "./supervisor/process-identity.ts";
+import { foreignProcesses, killGroupOf, signalProcess } from "./supervisor/process-identity.ts";
 
 /** How long a module of a user may compute, and how long it may wait. A busy machine does not make these limits stricter. */
 const LIMITS = { processorS: 15, waitMs: 60_000 };
@@ -86,7 +87,8 @@ function startProbe(
   lockOptions: ProbeOptions["lockOptions"],
 ): Promise<ModuleProbe> {
   return new Promise((resolve, reject) => {
-    const args = [builtFile("harness/core/module-probe/entry.js"), path, String(waitMs)];
+    const mark = randomUUID();
+    const args = [builtFile("harness/core/module-probe/entry.js"), path, mark, String(waitMs)];
     if (lockOptions !== undefined) args.push(JSON.stringify(lockOptions));
     const child = spawn("/bin/sh", ["-c", LEADER, "sh", String(processorS), process.execPath, ...args], {
       stdio: ["pipe", "pipe", "ignore", "ipc"],
@@ -110,6 +112,8 @@ function startProbe(
     function settle(how: () => void): void {
       clearTimeout(timer);
       for (const signal of ["SIGINT", "SIGTERM"]) process.off(signal, interrupt);
+      // A daemon has left the process group.
+      for (const daemon of foreignProcesses(mark)) signalProcess(daemon, "SIGKILL");
       how();
     }
     for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, interrupt);

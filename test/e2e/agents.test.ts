@@ -4,9 +4,11 @@ import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test } from "vitest";
 import { makeOwnedFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
+import { isAlive } from "../../harness/core/supervisor/process-identity.ts";
 import { findRedis } from "../../harness/lock/redis/find.ts";
 import { type RedisServer, startRedisServer } from "../../harness/lock/redis/server.ts";
 import { type ConvergeResult, convergeResultSchema } from "../../harness/results/converge-schema.ts";
+import { childrenIn, startChildren } from "./daemons.ts";
 import { bin, folderForTest, startHarness, until } from "./run-harness.ts";
 
 let supervisor: Supervisor;
@@ -134,6 +136,15 @@ test("an agent that is asked to end gives its part back at once", async () => {
   const result = parse((await running).stdout);
   expect(result.crdts[0]!.schedules).toBe(203);
   expect(result.shards!.every(({ id }) => id === "second")).toBe(true);
+});
+
+test.runIf(process.platform === "linux")("processes that an adapter starts end with their part", async () => {
+  const cwd = machine(mine + startChildren("children"));
+  startAgent("starter", { cwd });
+  const args = ["converge", "--crdt", "./mine.mjs", "--schedules", "1", "--seed", "7", "--agents", redis];
+  await startHarness(args, cwd);
+  const children = childrenIn(join(cwd, "children"));
+  await until(() => !children.some((child) => isAlive(child)));
 });
 
 test("an agent whose file is another one takes nothing into the result", async () => {

@@ -2,9 +2,10 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "no
 import { tmpdir } from "node:os";
 import { join, relative, resolve } from "node:path";
 import { execa } from "execa";
-import { afterEach, beforeEach, describe, expect, onTestFinished, test } from "vitest";
-import { isAlive, parseProcStat, signalProcess } from "../../harness/core/supervisor/process-identity.ts";
+import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { isAlive } from "../../harness/core/supervisor/process-identity.ts";
 import type { ConvergeFailure } from "../../harness/results/converge-schema.ts";
+import { childrenIn, startChildren } from "./daemons.ts";
 
 const bin = resolve("dist/harness/cli/bin.js");
 const fixture = (name: string) => resolve("test/fixtures/converge", name);
@@ -199,24 +200,15 @@ test.runIf(process.platform === "linux").each([
 ])("processes that an adapter starts end with a run that $end", async ({ last, expected }) => {
   writeFileSync(
     join(folder, "starter.mjs"),
-    `import { spawn } from "node:child_process";
-import { appendFileSync, readFileSync } from "node:fs";
-import * as counter from ${JSON.stringify(fixture("bad-counter.mjs"))};
+    `import * as counter from ${JSON.stringify(fixture("bad-counter.mjs"))};
 export function createAdapter() {
-  for (const options of [{}, { detached: true, env: {} }]) {
-    const { pid } = spawn("/bin/sleep", ["600"], { stdio: "ignore", ...options });
-    appendFileSync("children", readFileSync("/proc/" + pid + "/stat"));
-  }
+  ${startChildren(join(folder, "children"))}
   ${last}
   return counter.createAdapter({});
 }`,
   );
   const ended = await harness("converge", "--crdt", "./starter.mjs", "--schedules", "1", "--threads", "1");
-  const stats = readFileSync(join(folder, "children"), "utf8").trim().split("\n");
-  const children = stats.map((stat) => ({ pid: Number.parseInt(stat, 10), startTime: parseProcStat(stat)!.startTime }));
-  onTestFinished(() => {
-    for (const child of children) signalProcess(child, "SIGKILL");
-  });
+  const children = childrenIn(join(folder, "children"));
   expect(ended).toMatchObject(expected);
   expect(children).toHaveLength(2);
   // The supervisor has ended by now: it had the same stderr as the command.

@@ -2,7 +2,9 @@ import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { probeModule } from "../../harness/core/module-probe.ts";
-import { folderForTest } from "./run-harness.ts";
+import { isAlive } from "../../harness/core/supervisor/process-identity.ts";
+import { childrenIn, startChildren } from "./daemons.ts";
+import { folderForTest, until } from "./run-harness.ts";
 
 const limits = { processorS: 2, waitMs: 60_000 };
 
@@ -60,4 +62,12 @@ test("of many modules few are tried at once", async () => {
   });
   expect(await Promise.all(paths.map((path) => probeModule(path)))).toEqual(paths.map(() => ({})));
   expect(existsSync(join(folder, "many"))).toBe(false);
+});
+
+test.runIf(process.platform === "linux")("processes that a module starts end with the probe", async () => {
+  const file = join(folderForTest(), "children");
+  expect(await probeModule(moduleOf(startChildren(file)))).toEqual({});
+  const children = childrenIn(file);
+  expect(children).toHaveLength(2);
+  await until(() => !children.some((child) => isAlive(child)));
 });

@@ -5,6 +5,8 @@ import { commonOptions } from "../../core/config/common-options.ts";
 import { agentQueue } from "../../core/config/converge-options.ts";
 import { option } from "../../core/config/option.ts";
 import { duration, redisUrl, whole, word } from "../../core/config/value-types.ts";
+import { endForeign, startSupervisor } from "../../core/supervisor/parent.ts";
+import { startMarking } from "../../core/supervisor/process-identity.ts";
 import { defineCommand } from "../command.ts";
 import { findHere, openAgentsQueue } from "../other-machines.ts";
 import { buildName } from "../version.ts";
@@ -51,10 +53,18 @@ export const command = defineCommand({
   ],
   async run({ options: { values } }, io) {
     const { bullmq, connection } = await openAgentsQueue(values.redis);
+    // A user's adapter can start processes. They end with their shard, or with the agent if it is killed.
+    const supervisor = await startSupervisor({ runId: `agent-${process.pid}-${Date.now().toString(36)}` });
     await runAgent({
       bullmq,
       connection,
-      run: runConverge,
+      run(options) {
+        const stopMarking = startMarking(supervisor.runId);
+        return runConverge(options).finally(() => {
+          stopMarking();
+          endForeign(supervisor);
+        });
+      },
       signal: io.signal,
       queue: `${values.agentQueue}-${buildName()}`,
       name: values.name ?? defaultAgentName(),
@@ -63,7 +73,7 @@ export const command = defineCommand({
       untilIdleMs: values.untilIdle,
       find: (ref, sha256) => findHere(ref, sha256, io.cwd),
       tell: (line) => (values.quiet ? undefined : io.stderr(`${line}\n`)),
-    });
+    }).finally(() => supervisor.close());
     return 0;
   },
 });

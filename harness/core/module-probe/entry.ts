@@ -2,12 +2,14 @@
 // what createLock returns.
 import { loadModule } from "../load-module.ts";
 import type { ProbeMessage } from "../module-probe.ts";
+import { startMarking } from "../supervisor/process-identity.ts";
 import { LATE, withinWait } from "../waiting.ts";
 import { tryMakingLock } from "./make-lock.ts";
 
-const [path = "", waitMs, lockOptions] = process.argv.slice(2);
+const [path = "", mark = "", waitMs, lockOptions] = process.argv.slice(2);
 const say = (message: ProbeMessage) => new Promise((resolve) => process.send?.(message, resolve));
 
+startMarking(mark);
 await say("begins");
 const module = await withinWait(
   Number(waitMs),
