@@ -3,7 +3,6 @@ import type { FindingClass } from "../harness/contracts/check.ts";
 import { ORACLES } from "../harness/converge/oracles/registry.ts";
 import { checkRegistry, classOf } from "../harness/lock/checks/registry.ts";
 import { type Cause, capital, groupByCause, type ShownFinding, sentence } from "../harness/results/causes.ts";
-import type { ConvergeFailure } from "../harness/results/converge-schema.ts";
 
 /** Groups the findings of any kind of result by their cause. */
 export function causesOf(findings: readonly ShownFinding[]): Cause[] {
@@ -33,19 +32,3 @@ export function textOfOracle(oracle: string): { title: string; fix: string } | u
   const known = ORACLES.find(({ name }) => name === oracle);
   return known && { title: known.title, fix: known.fix };
 }
-
-/** What helps against a failure of a data type. Undefined if an oracle of the user found it. */
-export function fixOfFailure(failure: ConvergeFailure): string | undefined {
-  const oracle = ORACLES.find(({ name }) => name === failure.oracle);
-  const fixes: Readonly<Record<string, string>> = oracle?.fixes ?? {};
-  const fix = oracle?.fixOf?.(failure) ?? fixes[failure.fieldType ?? ""] ?? oracle?.fix;
-  const { eventsBefore, eventsAfter, shrinkingCutShort } = failure;
-  // The length means nothing if the counterexample could not be shrunk, as with a hang.
-  const isLong = eventsAfter >= MANY_STEPS && eventsAfter < eventsBefore && shrinkingCutShort !== true;
-  return fix && isLong
-    ? `It takes all of these ${eventsAfter} steps. So look for a limit first, such as a list that keeps only its newest entries, or a number in one byte. ${fix}`
-    : fix;
-}
-
-/** Nearly all mistakes show within a dozen steps. A mistake that needs this many suggests a size limit. */
-const MANY_STEPS = 50;

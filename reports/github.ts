@@ -56,7 +56,7 @@ function convergeAnnotations(result: ConvergeResult): Annotation[] {
     return {
       level: "error",
       title: `${crdt.name}: ${oracle}`,
-      message: `Expected ${expected}, shown ${actual} (${times}). Run it again: ${replay}`,
+      message: `Expected ${expected}, shown ${actual} (${oracle} in ${times}). Run it again: ${replay}`,
     };
   });
 }

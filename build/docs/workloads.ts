@@ -48,7 +48,9 @@ export function crdtsPage(): string {
         code(name),
         summary,
         expected === "correct"
-          ? `converges${found === undefined ? "" : `, but ${found}: [what was found](../campaigns.md)`}`
+          ? found === undefined
+            ? "converges"
+            : `[defects were found](../campaigns.md): ${found}`
           : `breaks: ${caughtBy.map(code).join(", ")}`,
         needsPackage ? code(needsPackage) : (cost ?? ""),
       ]);

@@ -84,10 +84,11 @@ const readable = (count: number): string => (count < 1e6 ? String(Math.round(cou
 function foundIn(reports: readonly ExhaustiveReport[], { regions, allOracles }: ExhaustiveOptions): FoundFailure[] {
   return reports
     .flatMap(({ failures }) => failures)
-    .map(({ oracle, index, schedule }) => {
+    .map(({ oracle, about, index, schedule }) => {
       const request = { regions, arguments: "unit" as const, deep: allOracles, allOracles, schedule: [...schedule] };
       return {
         oracle,
+        about,
         index,
         eventsBefore: eventCount(Int32Array.from(schedule)),
         shrink: (thread, untilMs, minRuns) => thread.call("shrinkSchedule", request, oracle, untilMs, minRuns),

@@ -134,3 +134,10 @@ export type ConvergeStep = z.infer<typeof convergeStepSchema>;
 export type ConvergeFailure = z.infer<typeof convergeFailureSchema>;
 export type ConvergeCrdt = z.infer<typeof convergeCrdtSchema>;
 export type ConvergeResult = z.infer<typeof convergeResultSchema>;
+
+/** The cause of a failure, as far as it is known: its oracle, together with the wrong field or the exception. */
+export const causeOf = ({ oracle, about = "" }: Pick<ConvergeFailure, "oracle" | "about">): string =>
+  `${oracle}/${about}`;
+
+export const firstOfEachCause = (failures: readonly ConvergeFailure[]): ConvergeFailure[] =>
+  failures.filter((failure) => failures.find((other) => causeOf(other) === causeOf(failure)) === failure);

@@ -4,7 +4,7 @@ import { addFigures, powerOfCounts, sum, sumsOf } from "./add-figures.ts";
 import type { Benchmark, BenchResult } from "./bench-schema.ts";
 import { uniteFindings } from "./causes.ts";
 import type { Status } from "./common-schema.ts";
-import type { ConvergeCrdt, ConvergeResult } from "./converge-schema.ts";
+import { type ConvergeCrdt, type ConvergeResult, firstOfEachCause } from "./converge-schema.ts";
 import type { ArmResult, Bounds, LockResult, Power } from "./lock-schema.ts";
 import type { Result } from "./result-schema.ts";
 
@@ -48,7 +48,7 @@ function uniteConverge(runs: readonly [ConvergeResult, ...ConvergeResult[]]): Co
   };
 }
 
-/** Keeps the first failure of each oracle. */
+/** Keeps the first failure of each cause. */
 function uniteCrdt(parts: readonly ConvergeCrdt[]): ConvergeCrdt {
   const [first] = parts as [ConvergeCrdt];
   const { schedules, events, elapsedMs } = sumsOf(parts, "schedules", "events", "elapsedMs");
@@ -64,7 +64,7 @@ function uniteCrdt(parts: readonly ConvergeCrdt[]): ConvergeCrdt {
     histogram: addUp(parts.map((one) => one.histogram)),
     sometimes: addUp(parts.map((one) => one.sometimes)),
     failed: addUp(parts.map((one) => one.failed)),
-    failures: failures.filter(({ oracle }, index) => failures.findIndex((one) => one.oracle === oracle) === index),
+    failures: firstOfEachCause(failures),
   };
 }
 

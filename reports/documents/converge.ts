@@ -1,3 +1,4 @@
+import { fixOfFailure } from "../../harness/converge/oracles/registry.ts";
 import type {
   ConvergeCrdt,
   ConvergeFailure,
@@ -5,7 +6,7 @@ import type {
   ConvergeStep,
 } from "../../harness/results/converge-schema.ts";
 import type { Block, Cell, ReportDocument, ShownCause, Table } from "../document.ts";
-import { causesOf, fixOfFailure } from "../findings.ts";
+import { causesOf } from "../findings.ts";
 import { formatDuration, formatNumber, nothing, plural, visible } from "../format.ts";
 import { countBars } from "../html/charts/bars.ts";
 import { clip, html, type Markup, name } from "../html/markup.ts";
@@ -18,6 +19,7 @@ import {
   counterexamplesOf,
   crdtVerdict,
   type Example,
+  endText,
   exampleSentence,
   exhaustiveSentences,
   neverMet,
@@ -76,11 +78,13 @@ const folded = (details: string, examples: readonly Example[]): Block[] =>
 /** A counterexample as a cause: it has steps in place of events. */
 export function exampleOf({ crdt, failure }: Example): ShownCause {
   const { oracle, index, seed, replay } = failure;
+  // Schedules are counted by oracle. If an oracle has several causes, the count of each is not known.
+  const isOnlyCause = crdt.failures.every((other) => other.oracle !== oracle || other.about === failure.about);
   const finding = {
     check: oracle,
     class: oracleTitle(oracle),
     arm: crdt.name,
-    count: crdt.failed[oracle] ?? 1,
+    count: isOnlyCause ? (crdt.failed[oracle] ?? 1) : 1,
     message: exampleSentence(failure),
     evidence: [],
   };
@@ -206,6 +210,8 @@ const kindWords: Readonly<Record<string, string>> = {
   amnesia: "a loss of everything",
   collect: "a collection of garbage",
   forward: "a message passed on by a third region",
+  backup: "a backup made",
+  restore: "a return to an old backup",
 };
 
 function together(crdts: readonly ConvergeCrdt[]): Counted {
@@ -287,8 +293,7 @@ function spaceTime(failure: ConvergeFailure, regionIds: readonly string[]): Mark
   const end =
     atEnd && regions.map((region) => faultMark(layout.x(region), layout.y(rows.length), region !== failure.region));
   const items = rows.map((row, place) => stepItem(failure, row, place + 1));
-  const last =
-    atEnd && html`<li class="faulty">${expectation(failure, "After all replicas had exchanged everything")}</li>`;
+  const last = atEnd && html`<li class="faulty">${expectation(failure, endText(failure.steps))}</li>`;
   const left = failure.steps.length - (rows.at(-1)?.index ?? 0) - 1;
   return html`<div class="steps"><svg width="${width}" height="${height}" role="img" aria-label="Space-time diagram of the steps">${lanes}${arrows}${marks}${end}</svg><ol>${items}${last}</ol></div>${rows.length === maxDrawnSteps && left > 0 && html`<p class="small quiet">${left} more steps are in the result file.</p>`}`;
 }

@@ -1,9 +1,10 @@
 import { NOT_REPEATABLE, REFUSED } from "../../harness/converge/oracles/registry.ts";
-import type {
-  ConvergeCrdt,
-  ConvergeFailure,
-  ConvergeResult,
-  ConvergeStep,
+import {
+  type ConvergeCrdt,
+  type ConvergeFailure,
+  type ConvergeResult,
+  type ConvergeStep,
+  firstOfEachCause,
 } from "../../harness/results/converge-schema.ts";
 import { textOfOracle } from "../findings.ts";
 import { enumerate, formatDuration, formatNumber, interruptedHeadline, plural, visible } from "../format.ts";
@@ -87,13 +88,8 @@ export function exampleSentence({
 }: Pick<ConvergeFailure, "oracle" | "steps" | "failedAt" | "expected" | "actual">): string {
   const step = steps[failedAt];
   if (steps.length === 0) return `Expected: ${visible(expected, 200)}. Shown: ${visible(actual, 200)}.`;
-  if (step === undefined) {
-    // The merge laws and the versions are checked before the final exchange.
-    const when = steps.some(({ kind }) => kind === "exchange")
-      ? "all replicas had exchanged everything"
-      : "the last step";
-    return `After ${when}. Expected: ${visible(expected, 200)}. Shown: ${visible(actual, 200)}.`;
-  }
+  if (step === undefined)
+    return `${endText(steps)}. Expected: ${visible(expected, 200)}. Shown: ${visible(actual, 200)}.`;
   if (oracle === "CRASH" || oracle === REFUSED)
     return `When ${visible(step.text, 200)}, ${visible(actual, 200)}. Expected: ${visible(expected, 200)}.`;
   const change = changesOfStep({ steps }, failedAt).find(({ place }) => place !== "" && expected.startsWith(place));
@@ -102,15 +98,23 @@ export function exampleSentence({
       ? ""
       : `, ${visible(change.place, 60)} changes from ${valueText(change.before)} to ${valueText(change.after)}`;
   const shown = change === undefined ? ` Shown: ${visible(actual, 200)}.` : "";
-  return `When ${visible(step.text, 200)}${changed || ", the value is wrong"}. Expected: ${visible(expected, 200)}.${shown}`;
+  return `When ${visible(step.text, 200)}${changed || ", the result is wrong"}. Expected: ${visible(expected, 200)}.${shown}`;
 }
+
+/** When a failure showed that belongs to no step. The merge laws and the versions are checked before the final exchange. */
+export const endText = (steps: readonly ConvergeStep[]): string =>
+  steps.some(({ kind }) => kind === "exchange") ? "After all replicas had exchanged everything" : "After the last step";
 
 /** What a step changed in the replica where it happened, against what that replica showed before. */
 export function changesOfStep({ steps }: Pick<ConvergeFailure, "steps">, index: number): Change[] {
   const step = steps[index];
   if (step?.value === undefined) return [];
   const before = steps.slice(0, index).findLast(({ region, value }) => region === step.region && value !== undefined);
-  return changesBetween(before?.value, step.value);
+  const changes = changesBetween(before?.value, step.value);
+  if (before !== undefined || step.kind !== "operation") return changes;
+  // The value before the first step is not stored. So the empty fields look as if the operation had changed them.
+  const named = changes.filter(({ place }) => step.text.includes(` ${place}`));
+  return named.length > 0 ? named : changes;
 }
 
 /** A step as reports show it, with its index in the counterexample. */
@@ -178,11 +182,11 @@ export interface Example {
   failure: ConvergeFailure;
 }
 
-/** Splits the counterexamples into the first of each data type and oracle, and all others. */
+/** Splits the counterexamples into the first of each data type and cause, and all others. */
 export function counterexamplesOf(crdts: readonly ConvergeCrdt[]): { first: Example[]; others: Example[] } {
   const all = crdts.flatMap((crdt) => crdt.failures.map((failure) => ({ crdt, failure })));
-  const isFirst = ({ crdt, failure }: Example) =>
-    crdt.failures.find(({ oracle }) => oracle === failure.oracle) === failure;
+  const first = new Set(crdts.flatMap(({ failures }) => firstOfEachCause(failures)));
+  const isFirst = ({ failure }: Example) => first.has(failure);
   return { first: all.filter(isFirst), others: all.filter((example) => !isFirst(example)) };
 }
 

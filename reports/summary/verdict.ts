@@ -1,8 +1,8 @@
+import { fixOfFailure } from "../../harness/converge/oracles/registry.ts";
 import { capital } from "../../harness/results/causes.ts";
 import { appHeadline } from "../documents/app.ts";
 import { benchHeadline } from "../documents/bench.ts";
 import { causeOfDefect, exploreHeadline, worstDefect } from "../documents/explore.ts";
-import { fixOfFailure } from "../findings.ts";
 import { visible } from "../format.ts";
 import type { AnyResult } from "../reporter.ts";
 import { compareHeadline, settleSentence, verdictWord, whatChanged } from "./compare.ts";

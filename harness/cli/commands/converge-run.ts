@@ -20,7 +20,7 @@ import { makeFolders, writing } from "../../core/storage-error.ts";
 import { startMarking } from "../../core/supervisor/process-identity.ts";
 import type { Status } from "../../results/common-schema.ts";
 import type { CrdtRef } from "../../results/converge-plan.ts";
-import type { ConvergeCrdt, ConvergeResult } from "../../results/converge-schema.ts";
+import { type ConvergeCrdt, type ConvergeResult, firstOfEachCause } from "../../results/converge-schema.ts";
 import { type MergedShard, shardText } from "../../results/shards.ts";
 import { type RunFolder, writeAtomically } from "../../results/store.ts";
 import type { CommandIo } from "../command.ts";
@@ -155,7 +155,7 @@ function shareText(schedules: number, about: number): string {
 }
 
 /**
- * Writes a test file with the first counterexample of each data type and each oracle. Returns how many there are. If there are none, it writes nothing.
+ * Writes a test file with the first counterexample of each data type and each cause. Returns how many there are. If there are none, it writes nothing.
  * @param path an absolute path
  */
 function writeTests(path: string, { crdts, files }: ConvergeRun, refs: readonly CrdtRef[]): number {
@@ -164,8 +164,8 @@ function writeTests(path: string, { crdts, files }: ConvergeRun, refs: readonly 
       path,
       refs.find((ref) => ref.name === name),
     );
-    return failures.flatMap(({ oracle, file, steps }, at): EmittedTest[] => {
-      if (file === undefined || failures.findIndex((failure) => failure.oracle === oracle) !== at) return [];
+    return firstOfEachCause(failures).flatMap(({ file, steps }): EmittedTest[] => {
+      if (file === undefined) return [];
       const counterexample = contentOf(files[file]!, file);
       return [{ counterexample, steps: steps.map(({ text }) => text), module }];
     });

@@ -128,7 +128,7 @@ function again(replica: Replica, message: unknown, way: string): Omit<LawViolati
 const notCommutative: LawOracle = {
   name: "NOT-COMMUTATIVE",
   title: "the order of merges makes a difference",
-  fix: "Decide a tie by something that is the same on both sides, such as the name of the region.",
+  fix: "Check that a message and a merge leave nothing out. If two writes tie, decide by something that is the same on both sides, such as the name of the region.",
   tier: "deep",
   summary: "Two replicas that merge each other, or a third that takes both in either order, end differently",
   judge(copies) {
@@ -227,7 +227,7 @@ export const LAW_ORACLES: readonly LawOracle[] = [liveReload, deltaFull, notIdem
 const diverged: EndOracle = {
   name: "DIVERGED",
   title: "replicas that exchanged everything show different values",
-  fix: "Look for a decision that depends on the order of the messages, or on something that only one replica has. Every replica has to decide by the same data.",
+  fix: "Look for a message that is ignored, or for a decision that depends on the order of the messages or on something that only one replica has.",
   tier: "end",
   summary: "After the final exchange two replicas show different values",
   judge({ moment, replicas }) {

@@ -12,14 +12,14 @@ type Tier = "step" | "end" | "deep";
 
 export interface Oracle {
   name: OracleName;
-  /** What broke, in a few plain words. In titles, they follow the name of the data type. */
+  /** What broke, in a few plain words that are true of all its failures. In titles, they follow the name of the data type. */
   title: string;
-  /** What to do about it. One or more sentences. */
+  /** What to do about it. If several mistakes can cause the failure, it does not claim one of them. */
   fix: string;
   /** What to do about it in a field of this type, instead of `fix`. */
   fixes?: Partial<Record<Field["type"], string>>;
   /** Advice that depends on the counterexample. It replaces `fix` and `fixes`. */
-  fixOf?: (failure: Pick<ConvergeFailure, "steps" | "expected" | "actual" | "fieldType">) => string | undefined;
+  fixOf?: (failure: ConvergeFailure) => string | undefined;
   tier: Tier;
   /** What it looks for, in one sentence without a full stop. */
   summary: string;

@@ -1,5 +1,7 @@
+import type { ConvergeFailure } from "../../results/converge-schema.ts";
 import { CLOCK_ORACLES } from "./clock-oracles.ts";
 import { END_ORACLES, LAW_ORACLES } from "./end-oracles.ts";
+import { fixWithoutMerge, hintsOf } from "./hints.ts";
 import type { Oracle } from "./oracle.ts";
 import { VALUE_ORACLES } from "./value-oracles.ts";
 
@@ -49,10 +51,11 @@ const RUNNER_ORACLES: readonly Oracle[] = [
   },
   {
     name: "ORDER",
-    title: "items of a list changed places",
+    title: "an item of a list stands at a wrong place",
     fix: "Give each item of a list a position that never changes, and sort by it everywhere.",
+    fixOf: fixWithoutMerge,
     tier: "step",
-    summary: "Two items of a list stand in another order than they did before, or do elsewhere",
+    summary: "An item does not stand where it was put, or two items stand in another order than before or elsewhere",
   },
   {
     name: "INTERLEAVED",
@@ -115,3 +118,11 @@ export const ORACLES: readonly Oracle[] = [
   ...LAW_ORACLES,
   ...END_ORACLES,
 ];
+
+/** What helps against a failure of a data type. Undefined if an oracle of the user found it. */
+export function fixOfFailure(failure: ConvergeFailure): string | undefined {
+  const oracle = ORACLES.find(({ name }) => name === failure.oracle);
+  const fixes: Readonly<Record<string, string>> = oracle?.fixes ?? {};
+  const fix = oracle?.fixOf?.(failure) ?? fixes[failure.fieldType ?? ""] ?? oracle?.fix;
+  return fix && [...hintsOf(failure), fix].join(" ");
+}

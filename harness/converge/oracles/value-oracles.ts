@@ -2,6 +2,7 @@ import { ABSENT } from "../../contracts/crdt-adapter.ts";
 import type { Cell } from "../schedule/pool.ts";
 import { same, show } from "../values.ts";
 import type { World } from "../world/world.ts";
+import { fixWithoutMerge } from "./hints.ts";
 import type { KnownOperation, Mismatch, ValueOracle } from "./oracle.ts";
 
 /**
@@ -53,15 +54,19 @@ function knownOperations({ truth, written }: World, region: number, cell: Cell):
   return known;
 }
 
+/** Two oracles share this advice, because `countsTooMuch` can only guess which of them applies. */
+const WRONG_SUM =
+  "The sum does not show whether an increment or a decrement is missing, or counts twice. Find the first message, merge or save that changes an amount. If you merge totals by the greater one, each region needs one for its increments and one for its decrements.";
+
 const doubleCount: ValueOracle = {
   name: "DOUBLE-COUNT",
-  title: "something counts twice",
-  fix: "Give each operation an id, and apply it once.",
-  fixes: {
-    counter: "Keep one total for each region and merge by the greater one, or remember which increments were applied.",
-  },
+  title: "a sum is wrong, or an item shows twice",
+  fix: "Give each operation and each item an id. Apply an operation once, and show an item once, also after concurrent moves.",
+  fixes: { counter: WRONG_SUM, "bounded-counter": WRONG_SUM },
+  fixOf: fixWithoutMerge,
   tier: "step",
-  summary: "An operation counts more than once: a delta in a counter, an item in a list or a set",
+  summary:
+    "An item shows twice, or a sum looks as if an amount counted twice. A lost amount of the other sign can look the same",
   explains(mismatch) {
     if (mismatch.repeated) return true;
     return (mismatch.type === "counter" || mismatch.type === "bounded-counter") && countsTooMuch(mismatch);
@@ -83,10 +88,12 @@ function countsTooMuch({ shown, expected, known }: Mismatch): boolean {
 
 const resurrected: ValueOracle = {
   name: "RESURRECTED",
-  title: "something that was removed came back",
-  fix: "Keep a mark of what was removed (a tombstone) until every region has seen the removal.",
+  title: "it shows what was removed or never added",
+  fix: "Check that a removal gets into every message, merge and save. If something was gone and came back, keep a mark of its removal (a tombstone) for as long as an older message can arrive.",
+  fixOf: fixWithoutMerge,
   tier: "step",
-  summary: "Something shows although a known removal saw everything that put it there",
+  summary:
+    "Something shows although a known removal saw everything that put it there, or although nothing put it there",
   explains({ type, shown, expected, known }) {
     if (type === "set") return shown === true;
     if (type === "list") {
@@ -105,7 +112,7 @@ const resurrected: ValueOracle = {
 const addLost: ValueOracle = {
   name: "ADD-LOST",
   title: "something that was added is missing",
-  fix: "Give each add a tag of its own, and let a removal take away only the tags that it had seen.",
+  fix: "Check that an add gets into every message, merge and save. If a removal took it away, check that each add has a tag of its own, and that a removal takes only the tags that it had seen.",
   tier: "step",
   summary: "An element is missing although a known add was seen by no known remove",
   explains: ({ type, shown }) => type === "set" && shown === false,
@@ -114,11 +121,11 @@ const addLost: ValueOracle = {
 const causality: ValueOracle = {
   name: "CAUSALITY",
   title: "an older write shows over a newer one",
-  fix: "Let a write win over every write that its replica had seen.",
-  fixOf: ({ steps }) =>
-    steps.some(({ kind }) => kind === "clock")
-      ? "Do not order writes by wall clocks alone. A write needs a greater stamp than everything that it had seen."
-      : undefined,
+  fix: "Check that the newer write gets into every message, merge and save, and that it wins over every write that its replica had seen.",
+  fixOf: (failure) =>
+    failure.steps.some(({ kind }) => kind === "clock")
+      ? "In these steps, a wall clock jumps. Check that a write still gets a greater stamp than everything that it had seen."
+      : fixWithoutMerge(failure),
   tier: "step",
   summary: "An older write shows over a newer one that saw it",
   explains: ({ type, shown, known }) =>
@@ -130,9 +137,6 @@ const causality: ValueOracle = {
 const LOST_WRITE =
   "Find the first step after which the write is missing: a message or a save that leaves it out, or a write that replaces it without having seen it.";
 
-const LOST_INCREMENT =
-  "Find the first step after which the increment is missing: a message or a save that leaves it out, or an entry that replaces it.";
-
 const lostUpdate: ValueOracle = {
   name: "LOST-UPDATE",
   title: "an update was lost",
@@ -140,23 +144,15 @@ const lostUpdate: ValueOracle = {
   fixes: {
     register: LOST_WRITE,
     map: LOST_WRITE,
-    counter: LOST_INCREMENT,
+    counter: WRONG_SUM,
+    "bounded-counter": WRONG_SUM,
     tree: "Keep all moves that arrive, bring them into one order that every replica agrees on, and leave out a move only if it would close a circle.",
   },
-  fixOf: ({ fieldType, expected, actual }) =>
-    fieldType === "counter" && isCutOff(expected, actual)
-      ? `${LOST_INCREMENT} Look for operators such as \`|\`, which cut numbers off after 32 bits.`
-      : undefined,
+  fixOf: fixWithoutMerge,
   tier: "step",
   summary: "A known operation has no effect, and no known operation explains why",
   explains: () => true,
 };
-
-/** Whether the numbers at the end of two texts differ by a multiple of 2^32. This suggests a truncation to 32 bits. */
-function isCutOff(expected: string, actual: string): boolean {
-  const [right, shown] = [expected, actual].map((text) => Number(/-?\d+$/.exec(text)?.[0]));
-  return right !== shown && (right! - shown!) % 2 ** 32 === 0;
-}
 
 /**
  * The least number of these deltas that add up to `difference`, each taken at most once. Infinity: none do. Counters have few known

@@ -1,6 +1,6 @@
-import type { ConvergeFailure } from "../../results/converge-schema.ts";
+import { type ConvergeFailure, causeOf } from "../../results/converge-schema.ts";
 
-/** How many failures of each cause are reported. A cause is an oracle together with the wrong field or the exception. */
+/** How many failures of each cause are reported. */
 export const FAILURES_PER_CAUSE = 5;
 
 export interface FoundIn {
@@ -11,8 +11,6 @@ export interface FoundIn {
   /** Events up to the failure. */
   eventsBefore: number;
 }
-
-export const causeOf = ({ oracle, about = "" }: Pick<FoundIn, "oracle" | "about">): string => `${oracle}/${about}`;
 
 /** The failure with fewer events comes first, because there is less to shrink. */
 const byLength = (a: FoundIn, b: FoundIn): number => a.eventsBefore - b.eventsBefore || a.index - b.index;

@@ -1,12 +1,13 @@
 import type { CrdtAdapter } from "../../contracts/crdt-adapter.ts";
 import { UsageError } from "../../core/errors.ts";
 import { Random } from "../../core/random-stream.ts";
+import { causeOf } from "../../results/converge-schema.ts";
 import { HEAD, HEADER, KIND, STRIDE } from "../schedule/schedule.ts";
 import type { CoverageNumbers } from "../world/coverage.ts";
 import { possibleKinds } from "../world/events.ts";
 import { HEARTBEAT } from "../world/heartbeat.ts";
 import { Runner } from "../world/runner.ts";
-import type { World } from "../world/world.ts";
+import type { Failure, World } from "../world/world.ts";
 import { type Alphabet, type AlphabetSize, type Candidate, laterEvents, ownEvents, poolOf } from "./alphabet.ts";
 import { FAILURES_PER_CAUSE } from "./best-failures.ts";
 
@@ -37,8 +38,13 @@ export interface ExhaustiveReport {
   prunedNames: number;
   coverage: CoverageNumbers;
   failed: Readonly<Record<string, number>>;
-  /** The first few of each oracle. */
-  failures: readonly { oracle: string; index: number; schedule: readonly number[] }[];
+  /** The first few of each cause. */
+  failures: readonly FailedSchedule[];
+}
+
+interface FailedSchedule extends Pick<Failure, "oracle" | "about"> {
+  index: number;
+  schedule: readonly number[];
 }
 
 /** The branches at this depth are distributed among the parts. */
@@ -73,7 +79,7 @@ export class Search {
   private prunedOrders = 0;
   private prunedNames = 0;
   private readonly failed: Record<string, number> = {};
-  private readonly failures: { oracle: string; index: number; schedule: readonly number[] }[] = [];
+  private readonly failures: FailedSchedule[] = [];
   private readonly watcher: { before(event: number): void };
 
   constructor(adapter: CrdtAdapter, part: ExhaustivePart, heartbeat: Int32Array = new Int32Array(HEARTBEAT.length)) {
@@ -187,17 +193,18 @@ export class Search {
     const { snapshot } = this;
     if (coverage.skipped > skipped) return { snapshot, isWhole: false };
     // All parts run the shortest schedules, but only the first part counts them.
-    if (past.length >= SHARED_DEPTH || this.part.part === 0) this.count(failure?.oracle, past.length);
+    if (past.length >= SHARED_DEPTH || this.part.part === 0) this.count(failure, past.length);
     return { snapshot, isWhole: failure === undefined };
   }
 
-  private count(oracle: string | undefined, events: number): void {
+  private count(failure: Failure | undefined, events: number): void {
     const { index } = this;
     this.schedules++;
-    if (oracle === undefined) return;
+    if (failure === undefined) return;
+    const { oracle, about } = failure;
     this.failed[oracle] = (this.failed[oracle] ?? 0) + 1;
-    if (this.failed[oracle] > FAILURES_PER_CAUSE) return;
-    this.failures.push({ oracle, index, schedule: Array.from(this.views[events]!) });
+    if (this.failures.filter((kept) => causeOf(kept) === causeOf(failure)).length >= FAILURES_PER_CAUSE) return;
+    this.failures.push({ oracle, about, index, schedule: Array.from(this.views[events]!) });
   }
 
   /** Number of the schedule that runs, among those of all parts. */

@@ -1,5 +1,6 @@
+import { causeOf } from "../../results/converge-schema.ts";
 import { NOT_REPEATABLE } from "../oracles/registry.ts";
-import { bestFirst, bestOfEachCause, causeOf, type FailureCounts, type FoundIn } from "../search/best-failures.ts";
+import { bestFirst, bestOfEachCause, type FailureCounts, type FoundIn } from "../search/best-failures.ts";
 import type { Counterexample, ScheduleRequest } from "../search/counterexample.ts";
 import { absoluteNowMs } from "../world/heartbeat.ts";
 import { BrokenThread, OUT_OF_MEMORY, type PooledThread, type ThreadPool } from "./replica-thread.ts";

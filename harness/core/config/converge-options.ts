@@ -118,7 +118,7 @@ export const convergeOptions = {
     group: campaign,
     type: text("FILE"),
     examples: ["test/my-crdt.converge.test.ts"],
-    summary: "Write a vitest file with the first counterexample of each oracle",
+    summary: "Write a vitest file with the first counterexample of each oracle and field",
   }),
 
   agents: option({

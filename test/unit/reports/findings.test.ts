@@ -1,7 +1,6 @@
 import { describe, expect, it, test } from "vitest";
 import { type ShownFinding, timesText } from "../../../harness/results/causes.ts";
-import type { ConvergeFailure } from "../../../harness/results/converge-schema.ts";
-import { causesOf, fixOfFailure, textOfFinding } from "../../../reports/findings.ts";
+import { causesOf, textOfFinding } from "../../../reports/findings.ts";
 
 const found = (check: string, kind: string, count = 1, more: Partial<ShownFinding> = {}): ShownFinding => ({
   check,
@@ -58,35 +57,6 @@ test("a finding is explained by the check that reports it", () => {
     "The same job ran twice at the same time",
   );
   expect(textOfFinding({ check: "duplicates", class: "of an older version" })).toBeUndefined();
-});
-
-describe("what helps against the failure of a counter", () => {
-  const fixOf = (expected: string, actual: string, eventsAfter = 4, eventsBefore = 300) =>
-    fixOfFailure({
-      oracle: "LOST-UPDATE",
-      fieldType: "counter",
-      steps: [],
-      expected,
-      actual,
-      eventsAfter,
-      eventsBefore,
-    } as unknown as ConvergeFailure);
-
-  test.each([
-    ["stock is 4294967299", "3", true],
-    ["stock is 2147483648", "-2147483648", true],
-    ["stock is 4294967299", "4294967296", false],
-    ["stock is 7", "(absent)", false],
-  ])("%s, shown %s: is it cut off after 32 bits? %s", (expected, actual, isCutOff) => {
-    expect(fixOf(expected, actual)?.includes("32 bits")).toBe(isCutOff);
-  });
-
-  test("if it takes many steps, something may be full", () => {
-    expect(fixOf("stock is 102", "100", 103)).toMatch(/^It takes all of these 103 steps\. So look for a limit first/);
-    expect(fixOf("stock is 2", "1")).not.toContain("limit");
-    // A hang cannot be made shorter, so its length says nothing.
-    expect(fixOf("stock is 2", "1", 70, 70)).not.toContain("limit");
-  });
 });
 
 test("a job that was never done is told by what kept the lock: a renewal that went on after the release", () => {

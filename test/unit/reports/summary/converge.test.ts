@@ -1,6 +1,7 @@
 import { describe, expect, it } from "vitest";
 import {
   changesBetween,
+  changesOfStep,
   convergeHeadline,
   convergeSetting,
   counterexamplesOf,
@@ -98,6 +99,12 @@ describe("counterexamples", () => {
       ["A1", "A3"],
     ]);
   });
+
+  it("of one oracle are both shown if their fields differ", () => {
+    const failures = ["stock", "stock", "title"].map((about) => ({ ...lostUpdate(), about }));
+    const { first } = counterexamplesOf([{ ...convergeResult().crdts[0]!, failures }]);
+    expect(first.map(({ failure }) => failure.about)).toEqual(["stock", "title"]);
+  });
 });
 
 describe("who ran a campaign", () => {
@@ -148,4 +155,9 @@ it.each([
     (change) => `${change.place}: ${change.before ?? "nothing"} → ${change.after ?? "nothing"}`,
   );
   expect(shown).toEqual(expected);
+});
+
+it("the first operation of a replica does not change its other, empty fields", () => {
+  const steps = [{ kind: "operation", region: 0, text: "fra sets map.a to 0", value: '{count: 0, map: Map{"a": 0}}' }];
+  expect(changesOfStep({ steps }, 0)).toEqual([{ place: "map.a", before: undefined, after: "0" }]);
 });

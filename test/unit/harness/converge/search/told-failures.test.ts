@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import type { CrdtAdapter, Replica } from "../../../../../harness/contracts/crdt-adapter.ts";
 import type { Operation } from "../../../../../harness/contracts/crdt-fields.ts";
+import { fixOfFailure } from "../../../../../harness/converge/oracles/registry.ts";
 import { replayRecording } from "../../../../../harness/converge/search/counterexample.ts";
 import type { RecordedStep, Recording } from "../../../../../harness/converge/world/recorded-steps.ts";
-import { fixOfFailure } from "../../../../../reports/findings.ts";
 
 type Entries = Readonly<Record<string, number>>;
 
