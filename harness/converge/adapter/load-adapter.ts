@@ -5,7 +5,7 @@ import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { z } from "zod";
 import type { CrdtAdapter, CrdtModule, Encoding, PackageSource, ReplicaContext } from "../../contracts/crdt-adapter.ts";
-import type { Field } from "../../contracts/crdt-fields.ts";
+import { DEFAULT_ELEMENTS, type Field } from "../../contracts/crdt-fields.ts";
 import { nearestName } from "../../core/config/nearest.ts";
 import { HarnessError, messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import { cacheFolder } from "../../core/folders.ts";
@@ -276,7 +276,11 @@ export function mixVersions(versions: readonly CrdtAdapter[]): CrdtAdapter {
   if (versions.length === 1) return first;
   const isCommon = (has: (version: CrdtAdapter) => readonly { name: string }[], name: string) =>
     versions.every((version) => has(version).some((each) => each.name === name));
-  const fields = first.fields.filter(({ name }) => isCommon((version) => version.fields, name));
+  const fields = first.fields
+    .filter(({ name }) => isCommon((version) => version.fields, name))
+    .map(({ name }) =>
+      versions.map((version) => version.fields.find((each) => each.name === name)!).reduce(commonField),
+    );
   const encodings = first.encodings.filter(({ name }) => isCommon((version) => version.encodings, name));
   if (fields.length === 0 || encodings.length === 0) {
     throw new UsageError(`The versions of ${first.name} have no fields or no encodings in common.`, {
@@ -288,9 +292,18 @@ export function mixVersions(versions: readonly CrdtAdapter[]): CrdtAdapter {
     ...first,
     fields,
     encodings: encodings as [Encoding, ...Encoding[]],
+    persistsPending: versions.every(({ persistsPending }) => persistsPending !== false),
     create: (context) => of(context).create(context),
     load: (saved, context, lost) => of(context).load(saved, context, lost),
   };
+}
+
+/** The field with only the keys and elements that both versions have. */
+function commonField(one: Field, other: Field): Field {
+  const field = one.keys ? { ...one, keys: one.keys.filter((key) => other.keys?.includes(key)) } : one;
+  if (field.type !== "set" || other.type !== "set") return field;
+  const theirs = other.elements ?? DEFAULT_ELEMENTS;
+  return { ...field, elements: (field.elements ?? DEFAULT_ELEMENTS).filter((element) => theirs.includes(element)) };
 }
 
 /**

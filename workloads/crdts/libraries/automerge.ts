@@ -72,6 +72,7 @@ class AutomergeReplica implements Replica<AutomergeMessage, AutomergeSaved, Head
       case "changes":
         return { kind: "changes", changes: automerge.getAllChanges(document) };
       case "sync":
+      case "sync-v1":
         return this.exportSync([]);
       case "own-changes":
         return { kind: "changes", changes: this.own.slice(from, to).filter((made) => made !== undefined) };
@@ -132,7 +133,11 @@ class AutomergeReplica implements Replica<AutomergeMessage, AutomergeSaved, Head
   /** The values of all maximal writes. */
   private valuesOf(key: string): unknown[] {
     const conflicts = this.automerge.getConflicts(this.document.multi, key);
-    return conflicts === undefined ? [this.document.multi[key]] : Object.values(conflicts);
+    if (conflicts === undefined) return [this.document.multi[key]];
+    // The versions of automerge list the writes in different orders.
+    return Object.keys(conflicts)
+      .sort()
+      .map((id) => conflicts[id]);
   }
 
   /**
@@ -213,6 +218,15 @@ function takesEmptyKeys(automerge: Automerge): boolean {
   }
 }
 
+/**
+ * Old versions cannot read the newer sync messages. Real peers agree on a format, but here the sender plays its peer itself.
+ * So each format has its own name, and a mix of old and new versions uses neither.
+ */
+function syncEncodingOf(automerge: Automerge): string {
+  const [, message] = automerge.generateSyncMessage(automerge.init(), automerge.initSyncState());
+  return message !== null && "supportedCapabilities" in automerge.decodeSyncMessage(message) ? "sync" : "sync-v1";
+}
+
 /** The first document of all replicas. They must share its containers, because separately made containers do not merge. */
 function makeGenesis(automerge: Automerge): AutomergeSaved {
   const empty = automerge.init<Content>({ actor: GENESIS_ACTOR });
@@ -275,7 +289,7 @@ export function createAdapter(
     encodings: [
       { name: "save", kind: "full" },
       { name: "changes", kind: "full" },
-      { name: "sync", kind: "full" },
+      { name: syncEncodingOf(automerge), kind: "full" },
       ...(hasSince ? SINCE_ENCODINGS : []),
       { name: "own-changes", kind: "operations" },
     ],

@@ -153,3 +153,15 @@ test("each region has a version, and all use what every version has", () => {
 test("versions that cannot talk to each other are refused", () => {
   expect(() => mixVersions([version("old", ["a"]), version("new", ["b"])])).toThrow("no encodings in common");
 });
+
+test("a newer version that is named first does not decide for an older one", () => {
+  const having = (keys: string[], persistsPending: boolean): CrdtAdapter => ({
+    ...documentAdapter(),
+    persistsPending,
+    fields: [{ name: "tags", type: "set", conflict: "add-wins", keys, elements: keys }],
+  });
+  expect(mixVersions([having(["a", ""], true), having(["a"], false)])).toMatchObject({
+    persistsPending: false,
+    fields: [{ keys: ["a"], elements: ["a"] }],
+  });
+});
