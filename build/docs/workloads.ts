@@ -1,8 +1,8 @@
+import { lockPresets } from "../../harness/cli/config/presets.ts";
 import type { LockFamily } from "../../harness/contracts/module-ref.ts";
 import type { Scenario } from "../../harness/contracts/scenario.ts";
-import { lockPresets } from "../../harness/core/config/presets.ts";
-import { topologies } from "../../harness/core/config/topologies.ts";
 import { faultProfiles } from "../../harness/lock/faults/profiles.ts";
+import { topologies } from "../../harness/lock/plan/topologies.ts";
 import { builtInReporters } from "../../reports/registry.ts";
 import { crdtRegistry } from "../../workloads/crdts/registry.ts";
 import { zoo } from "../../workloads/crdts/zoo.ts";

@@ -12,12 +12,12 @@ import { didYouMean } from "../core/config/nearest.ts";
 import { UsageError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
 import { exportedFunction, loadModule } from "../core/load-module.ts";
-import { type MicroBenchmark, type PreparedBenchmark, timeBatch } from "../core/run-benchmarks.ts";
 import { type FaultProxy, startFaultProxy } from "../lock/faults/proxy/fault-proxy.ts";
 import type { RedisInstallation } from "../lock/redis/find-system.ts";
 import { type RedisServer, startRedisServer } from "../lock/redis/server.ts";
 import { summariseLatencies } from "../statistics/histogram.ts";
 import type { Run } from "./run.ts";
+import { type MicroBenchmark, type PreparedBenchmark, timeBatch } from "./run-benchmarks.ts";
 import { findWorkload, loadLock } from "./workloads.ts";
 
 /** All benchmarks of `harness bench`, in the order in which they run. */

@@ -1,9 +1,6 @@
 import { Parser } from "yargs/helpers";
-import { commonOptions } from "../core/config/common-options.ts";
-import type { ConfigFile } from "../core/config/config-file.ts";
 import { didYouMean, nearestName } from "../core/config/nearest.ts";
 import { flagName, type OptionTable, variableName } from "../core/config/option.ts";
-import { presetOf } from "../core/config/presets.ts";
 import {
   fromEnvironment,
   fromFlags,
@@ -15,6 +12,9 @@ import {
 import { UsageError } from "../core/errors.ts";
 import { redactValues } from "../core/redis-url.ts";
 import type { Command, CommandInput } from "./command.ts";
+import { commonOptions } from "./config/common-options.ts";
+import type { ConfigFile } from "./config/config-file.ts";
+import { presetOf } from "./config/presets.ts";
 
 interface ResolvedCommand extends CommandInput<OptionTable> {
   quiet: boolean;
@@ -87,7 +87,7 @@ const PREFIX = "HARNESS_".length;
 
 async function configFile(outside: readonly Given[], cwd: string): Promise<ConfigFile | undefined> {
   // Only commands with a configuration file load this, because it takes long to load.
-  const { readConfigFile } = await import("../core/config/config-file.ts");
+  const { readConfigFile } = await import("./config/config-file.ts");
   const named = resolveOptions({ config: commonOptions.config }, outside).values.config;
   return await readConfigFile({ named, cwd });
 }

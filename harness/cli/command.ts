@@ -1,6 +1,6 @@
-import type { ConfigFile } from "../core/config/config-file.ts";
 import type { OptionTable } from "../core/config/option.ts";
 import type { Resolved } from "../core/config/resolve.ts";
+import type { ConfigFile } from "./config/config-file.ts";
 import type { Progress } from "./terminal.ts";
 
 export interface Positional {

@@ -21,7 +21,6 @@ export type { LockPlan } from "../contracts/lock-plan.ts";
 export type * from "../contracts/queue.ts";
 export type { Reporter, ReporterContext, ReporterOutput, RunBegin } from "../contracts/reporter.ts";
 export type { ReplayFile } from "../converge/replay-file.ts";
-export { type Config, defineConfig } from "../core/config/config-file.ts";
 export { HarnessError, UnavailableError, UsageError } from "../core/errors.ts";
 export type { CompareResult } from "../results/compare-schema.ts";
 export type { ConvergeResult } from "../results/converge-schema.ts";
@@ -29,6 +28,7 @@ export type { ExploreResult } from "../results/explore-schema.ts";
 export type { LockResult } from "../results/lock-schema.ts";
 export type { MatrixResult } from "../results/matrix-schema.ts";
 export type { Result } from "../results/result-schema.ts";
+export { type Config, defineConfig } from "./config/config-file.ts";
 export type {
   ComparedSide,
   CompareRunOptions,

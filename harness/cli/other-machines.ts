@@ -7,6 +7,7 @@ import { bullmqPackage } from "../../workloads/queues/bullmq.ts";
 import type { ModuleRef } from "../contracts/module-ref.ts";
 import { agentsUnavailable } from "../converge/agents/campaign.ts";
 import type { Bullmq } from "../converge/agents/messages.ts";
+import type { CrdtRef } from "../converge/plan.ts";
 import { messageOf, UnavailableError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
 import { parseRedisUrl, printableAddress } from "../core/redis-url.ts";
@@ -14,7 +15,6 @@ import type { WorkerAssignment } from "../lock/messages.ts";
 import { adminClient } from "../lock/redis/node-handle.ts";
 import { clientOptions } from "../lock/redis/topologies/external.ts";
 import type { SentModule } from "../lock/remote/wire.ts";
-import type { CrdtRef } from "../results/converge-plan.ts";
 import { findWorkload } from "./workloads.ts";
 
 /** The user's own modules that a remote host needs, by their local path. */

@@ -7,10 +7,10 @@ import type { Reporter, ReporterContext, ReporterOutput, RunBegin } from "../con
 import { didYouMean } from "../core/config/nearest.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
 import { loadModule } from "../core/load-module.ts";
-import { whyNotLoadable } from "../core/module-probe.ts";
 import { machineErrorOf } from "../core/storage-error.ts";
 import { resultText, writeAtomically } from "../results/store.ts";
 import type { CommandIo } from "./command.ts";
+import { whyNotLoadable } from "./module-probe.ts";
 import { parseWorkloadText } from "./workloads.ts";
 
 export interface NamedReporter {

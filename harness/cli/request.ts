@@ -1,11 +1,11 @@
 import { accessSync, constants, existsSync, statSync } from "node:fs";
 import { dirname } from "node:path";
-import type { commonOptions } from "../core/config/common-options.ts";
-import { baseFolder, type ConfigFile, pathOf } from "../core/config/config-file.ts";
 import { flagName, type OptionTable, type OptionValues, shellQuote } from "../core/config/option.ts";
 import type { Resolved } from "../core/config/resolve.ts";
 import { UsageError } from "../core/errors.ts";
 import { redactArgv, redactValues } from "../core/redis-url.ts";
+import type { commonOptions } from "./config/common-options.ts";
+import { baseFolder, type ConfigFile, pathOf } from "./config/config-file.ts";
 import { loadReporters } from "./reporters.ts";
 import type { RunRequest } from "./run.ts";
 

@@ -1,11 +1,11 @@
 import { existsSync, readdirSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, isAbsolute, join, relative, resolve } from "node:path";
-import { commonOptions } from "../core/config/common-options.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
 import { PLAN_FILE, RESULT_FILE, readResult } from "../results/store.ts";
 import { hintOfRuns } from "../results/stored-document.ts";
 import type { RunResult } from "../results/unite-rounds.ts";
 import type { Positional } from "./command.ts";
+import { commonOptions } from "./config/common-options.ts";
 
 export const runFolderArgument: Positional = {
   name: "DIR",

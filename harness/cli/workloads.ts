@@ -14,6 +14,7 @@ import type {
   QueueRegistryEntry,
   RegistryEntry,
 } from "../contracts/module-ref.ts";
+import type { CrdtRef } from "../converge/plan.ts";
 import type { ReplayFile } from "../converge/replay-file.ts";
 import { didYouMean } from "../core/config/nearest.ts";
 import { splitList } from "../core/config/option.ts";
@@ -21,11 +22,10 @@ import { parseDurationMs, UnitError } from "../core/config/units.ts";
 import { messageOf, UnavailableError, UsageError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
 import { exportedFunction, loadModule } from "../core/load-module.ts";
-import { type ModuleProbe, probeModule } from "../core/module-probe.ts";
-import { flawOfCapabilities } from "../core/verify-lock.ts";
 import { type MatrixLock, type MatrixWorkloads, plainCapabilities } from "../lock/matrix/cells.ts";
 import { armName } from "../lock/plan/make-lock-plan.ts";
-import type { CrdtRef } from "../results/converge-plan.ts";
+import { flawOfCapabilities } from "../lock/worker/verify-lock.ts";
+import { type ModuleProbe, probeModule } from "./module-probe.ts";
 
 const registries = { lock: lockRegistry, job: jobRegistry, queue: queueRegistry, crdt: crdtRegistry } as const;
 

@@ -1,9 +1,9 @@
-import { convergeDefaults } from "../core/config/converge-options.ts";
 import { shellQuote } from "../core/config/option.ts";
-import type { CrdtRef } from "../results/converge-plan.ts";
 import type { ConvergeCrdt, ConvergeFailure } from "../results/converge-schema.ts";
 import type { ConvergeOptions, DecidedPlan } from "./options.ts";
+import { convergeDefaults } from "./options.ts";
 import { NOT_REPEATABLE } from "./oracles/registry.ts";
+import type { CrdtRef } from "./plan.ts";
 import { crdtOf, type ReplayContent } from "./replay-file.ts";
 import type { StartThread } from "./threads/replica-thread.ts";
 import type { ReportedFailure } from "./threads/report-failures.ts";

@@ -1,6 +1,6 @@
-import type { ConvergePlan } from "../results/converge-plan.ts";
 import type { ConvergeCrdt } from "../results/converge-schema.ts";
 import type { Shard } from "../results/shards.ts";
+import type { ConvergePlan } from "./plan.ts";
 import type { ConvergeRun } from "./run-converge.ts";
 import { bestFirst, bestOfEachCause } from "./search/best-failures.ts";
 import { judgeOutcome } from "./verdict.ts";

@@ -1,7 +1,177 @@
 import { randomInt } from "node:crypto";
 import { availableParallelism } from "node:os";
-import { convergeDefaults } from "../core/config/converge-options.ts";
-import type { ConvergePlan, CrdtRef } from "../results/converge-plan.ts";
+import { flag, listOption, option, type ValueType } from "../core/config/option.ts";
+import { formatDurationMs, UnitError } from "../core/config/units.ts";
+import { agentsUrl, duration, oneOf, seed, shard, text, whole, word } from "../core/config/value-types.ts";
+import type { ConvergePlan, CrdtRef } from "./plan.ts";
+
+/** The bounds of the numbers in a plan. */
+export const convergeBounds = {
+  regions: { min: 2, max: 9 },
+  ops: { min: 1, max: 1_000 },
+  threads: { min: 0, max: 256 },
+  depth: { min: 1, max: 64 },
+} as const;
+
+/** The defaults of a plan. */
+export const convergeDefaults = {
+  ops: 60,
+  timeMs: 10_000,
+  stepDeadlineMs: 5_000,
+  depth: 4,
+  exhaustiveRegions: 3,
+  zooSchedules: 100_000,
+} as const;
+
+const tested = "Under test";
+const campaign = "Campaign";
+const search = "Exhaustive search";
+const agents = "Agents on other machines";
+
+/** A JSON object. */
+const crdtArguments: ValueType<Readonly<Record<string, unknown>>> = {
+  argument: "JSON",
+  parse(written) {
+    let value: unknown;
+    try {
+      value = JSON.parse(written);
+    } catch {
+      value = undefined;
+    }
+    if (typeof value === "object" && value !== null && !Array.isArray(value)) return value as Record<string, unknown>;
+    throw new UnitError(`${written} is no JSON object; write one such as '{"maxDriftMs":300000}'.`);
+  },
+};
+
+/** The name of the queue. `harness converge` and `harness agent` both have this option. */
+export const agentQueue = option({
+  group: agents,
+  type: word,
+  default: "shards",
+  summary: "Name of the queue, if several teams use one Redis",
+});
+
+/** Options of `harness converge`. */
+export const convergeOptions = {
+  crdt: listOption({
+    group: tested,
+    type: text("NAME|FILE"),
+    split: false,
+    default: ["document"],
+    examples: ["document", "yjs", "./my-crdt.ts"],
+    summary: "The replicated data type to test: a name, a library in one version (yjs@13.5.0), or a module of your own",
+  }),
+  crdtArgs: option({
+    group: tested,
+    type: crdtArguments,
+    examples: [`'{"maxDriftMs":300000}'`],
+    summary: "Options for the data types, as a JSON object",
+  }),
+  regions: option({
+    group: tested,
+    type: whole(convergeBounds.regions),
+    whenAbsent: `2 to 5, different in each schedule; ${convergeDefaults.exhaustiveRegions} with --exhaustive`,
+    summary: "How many replicas there are",
+  }),
+  zoo: flag({
+    group: tested,
+    summary: "Test the oracles with data types that are broken on purpose",
+  }),
+  oracles: option({
+    group: tested,
+    type: oneOf("tiers", "all"),
+    default: "tiers",
+    summary: "tiers: run the slow oracles only in some schedules. all: run every oracle after every step",
+  }),
+
+  ops: option({
+    group: campaign,
+    type: whole(convergeBounds.ops),
+    default: String(convergeDefaults.ops),
+    summary: "Average number of events in a schedule",
+  }),
+  schedules: option({
+    group: campaign,
+    type: whole(),
+    whenAbsent: "as many as run in the time",
+    summary: "How many schedules each data type runs",
+  }),
+  time: option({
+    group: campaign,
+    type: duration(),
+    whenAbsent: `${formatDurationMs(convergeDefaults.timeMs)}, and longer on a busy machine, unless --schedules is given`,
+    summary: "How long each data type runs",
+  }),
+  threads: option({
+    group: campaign,
+    type: whole(convergeBounds.threads),
+    whenAbsent: "one for each core",
+    summary: "Number of threads. 0: run everything in the main thread without time limits, for a debugger",
+  }),
+  seed: option({ group: campaign, type: seed, whenAbsent: "random", summary: "Seed of everything random" }),
+  index: option({
+    group: campaign,
+    type: whole({ min: 0 }),
+    summary: "Run only the schedule with this number",
+  }),
+  shard: option({
+    group: campaign,
+    type: shard,
+    examples: ["2/5"],
+    summary: "Run one of n equal parts. Use harness merge to join the results",
+  }),
+  journal: option({
+    group: campaign,
+    type: text("FILE"),
+    summary: "Write each step to this file before it runs, to find a step that ends the whole process",
+  }),
+
+  stepDeadline: option({
+    group: campaign,
+    type: duration(),
+    whenAbsent: formatDurationMs(convergeDefaults.stepDeadlineMs),
+    summary: "A step that takes longer than this is a failure",
+  }),
+  emitTest: option({
+    group: campaign,
+    type: text("FILE"),
+    examples: ["test/my-crdt.converge.test.ts"],
+    summary: "Write a vitest file with the first counterexample of each oracle and field",
+  }),
+
+  agents: option({
+    group: agents,
+    type: agentsUrl,
+    examples: ["redis://queue.example:6379/3"],
+    summary: "Let agents on other machines run the schedules. This is the Redis of their queue (see harness agent)",
+  }),
+  shards: option({
+    group: agents,
+    type: whole({ max: 10_000 }),
+    whenAbsent: "16",
+    summary: "Number of parts for the agents",
+  }),
+  agentQueue,
+
+  exhaustive: flag({ group: search, summary: "Run every schedule up to a length, instead of random ones" }),
+  depth: option({
+    group: search,
+    type: whole(convergeBounds.depth),
+    whenAbsent: String(convergeDefaults.depth),
+    summary: "Number of events in the longest schedules",
+  }),
+  alphabet: option({
+    group: search,
+    type: oneOf("standard", "full"),
+    whenAbsent: "standard",
+    summary: "Which events the schedules use",
+  }),
+  symmetry: flag({
+    group: search,
+    default: "true",
+    summary: "Also run schedules that differ only in the names of the regions",
+  }),
+} as const;
 
 /** A plan in which only the CRDTs are required. */
 interface OpenPlan extends Partial<Omit<ConvergePlan, "crdts">> {

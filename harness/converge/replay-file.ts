@@ -3,7 +3,7 @@ import { dirname, relative, sep } from "node:path";
 import { z } from "zod";
 import { messageOf, UsageError } from "../core/errors.ts";
 import { writing } from "../core/storage-error.ts";
-import type { CrdtRef } from "../results/converge-plan.ts";
+import type { CrdtRef } from "./plan.ts";
 import { recordingSchema } from "./world/recorded-steps.ts";
 
 const REPLAY_SCHEMA = "harness.counterexample/2";

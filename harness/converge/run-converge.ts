@@ -1,12 +1,11 @@
-import { convergeDefaults } from "../core/config/converge-options.ts";
 import { builtFile } from "../core/folders.ts";
 import type { Status } from "../results/common-schema.ts";
-import type { CrdtRef } from "../results/converge-plan.ts";
 import type { ConvergeCrdt } from "../results/converge-schema.ts";
 import { installVersions } from "./adapter/load-adapter.ts";
 import { type CrdtRun, cutShortWarnings, describeFailures, type RunContext } from "./crdt-run.ts";
 import { share } from "./merge-shards.ts";
-import { type ConvergeOptions, type DecidedPlan, decidePlan } from "./options.ts";
+import { type ConvergeOptions, convergeDefaults, type DecidedPlan, decidePlan } from "./options.ts";
+import type { CrdtRef } from "./plan.ts";
 import type { CounterexampleFile, ReplayContent } from "./replay-file.ts";
 import { runExhaustive } from "./run-exhaustive.ts";
 import type { Counterexample } from "./search/counterexample.ts";

@@ -1,7 +1,7 @@
 import { UsageError } from "../core/errors.ts";
-import type { CrdtRef } from "../results/converge-plan.ts";
 import type { ConvergeCrdt } from "../results/converge-schema.ts";
 import { type CrdtRun, cutShortWarnings, describeFailures, type RunContext } from "./crdt-run.ts";
+import type { CrdtRef } from "./plan.ts";
 import { eventCount } from "./schedule/schedule.ts";
 import type { Estimate, ExhaustiveOptions, ExhaustiveReport } from "./search/exhaustive-search.ts";
 import { BrokenThread, type PooledThread, type ReplicaThread, ThreadPool } from "./threads/replica-thread.ts";

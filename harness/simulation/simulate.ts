@@ -6,7 +6,6 @@ import type { HistoryEvent } from "../contracts/history.ts";
 import type { LockNode } from "../contracts/lock-adapter.ts";
 import type { LockPlan, PlannedArm, PlannedRound } from "../contracts/lock-plan.ts";
 import { MUTEX_SERVER } from "../contracts/mutex-server.ts";
-import { topologyNamed } from "../core/config/topologies.ts";
 import { randomStream } from "../core/random-stream.ts";
 import { type CheckOutcome, runChecks } from "../lock/checks/registry.ts";
 import type { CommandWatch, FaultNetwork } from "../lock/faults/fault.ts";
@@ -18,6 +17,7 @@ import { type ListenAddress, ProxyCore } from "../lock/faults/proxy/proxy-core.t
 import { faultNamed } from "../lock/faults/registry.ts";
 import type { Journal } from "../lock/journal.ts";
 import type { WorkerAssignment } from "../lock/messages.ts";
+import { topologyNamed } from "../lock/plan/topologies.ts";
 import type { RunningTopology } from "../lock/redis/topologies/topology.ts";
 import { runArmRound } from "../lock/run/arm-round.ts";
 import { startMutexServer } from "../lock/run/mutex-server.ts";

@@ -5,7 +5,7 @@ import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { parse } from "yaml";
-import { topologies } from "../../harness/core/config/topologies.ts";
+import { topologies } from "../../harness/lock/plan/topologies.ts";
 import { findRedis } from "../../harness/lock/redis/find.ts";
 import { freePort } from "../../harness/lock/redis/server.ts";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";

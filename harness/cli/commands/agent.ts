@@ -1,13 +1,13 @@
 import { availableParallelism } from "node:os";
 import { defaultAgentName, runAgent } from "../../converge/agents/agent.ts";
+import { agentQueue } from "../../converge/options.ts";
 import { runConverge } from "../../converge/run-converge.ts";
-import { commonOptions } from "../../core/config/common-options.ts";
-import { agentQueue } from "../../core/config/converge-options.ts";
 import { option } from "../../core/config/option.ts";
 import { duration, redisUrl, whole, word } from "../../core/config/value-types.ts";
 import { endForeign, startSupervisor } from "../../core/supervisor/parent.ts";
 import { startMarking } from "../../core/supervisor/process-identity.ts";
 import { defineCommand } from "../command.ts";
+import { commonOptions } from "../config/common-options.ts";
 import { findHere, openAgentsQueue } from "../other-machines.ts";
 import { buildName } from "../version.ts";
 

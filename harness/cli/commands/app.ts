@@ -1,11 +1,9 @@
 import { randomInt } from "node:crypto";
 import { effectPattern } from "../../app/effects.ts";
+import { appOptions } from "../../app/options.ts";
 import type { AppPlan, EffectSource, RequestIdentity, Work } from "../../app/plan.ts";
 import type { Trouble } from "../../app/trouble.ts";
 import type { PlannedFault } from "../../contracts/fault.ts";
-import { appOptions } from "../../core/config/app-options.ts";
-import { commonOptions } from "../../core/config/common-options.ts";
-import { baseFolder, pathOf } from "../../core/config/config-file.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import type { Resolved } from "../../core/config/resolve.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
@@ -14,6 +12,8 @@ import { parseRedisUrl } from "../../core/redis-url.ts";
 import { expandFaults, type PlanContext } from "../../lock/faults/plan-language/fault-plan.ts";
 import { faultRegistry } from "../../lock/faults/registry.ts";
 import { defineCommand } from "../command.ts";
+import { commonOptions } from "../config/common-options.ts";
+import { baseFolder, pathOf } from "../config/config-file.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
 import { readFaults } from "./lock.ts";
 

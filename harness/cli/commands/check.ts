@@ -3,8 +3,6 @@ import { basename, join, resolve } from "node:path";
 import { scenarioRegistry } from "../../../workloads/scenarios/registry.ts";
 import { assembleAppResult } from "../../app/assemble-result.ts";
 import { appPlanSchema } from "../../app/plan.ts";
-import { commonOptions } from "../../core/config/common-options.ts";
-import { baseFolder } from "../../core/config/config-file.ts";
 import { flag } from "../../core/config/option.ts";
 import { UsageError } from "../../core/errors.ts";
 import { styleOfFault } from "../../lock/faults/registry.ts";
@@ -19,6 +17,8 @@ import { PLAN_FILE, RESULT_FILE, readResult, resultText } from "../../results/st
 import { readStoredPlan } from "../../results/stored-document.ts";
 import type { CommandIo } from "../command.ts";
 import { defineCommand } from "../command.ts";
+import { commonOptions } from "../config/common-options.ts";
+import { baseFolder } from "../config/config-file.ts";
 import { loadReporters, runReporters } from "../reporters.ts";
 import { exitCodeOf } from "../run.ts";
 import { findRunFolder, newestOf, runFolderArgument } from "../stored-run.ts";

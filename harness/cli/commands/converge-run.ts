@@ -4,6 +4,7 @@ import { type AnsweredShard, runOnAgents } from "../../converge/agents/campaign.
 import { mergeRuns } from "../../converge/merge-shards.ts";
 import type { ConvergeProgress } from "../../converge/options.ts";
 import { ORACLES } from "../../converge/oracles/registry.ts";
+import type { CrdtRef } from "../../converge/plan.ts";
 import {
   contentOf,
   ELSEWHERE,
@@ -19,7 +20,6 @@ import { builtFile } from "../../core/folders.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
 import { startMarking } from "../../core/supervisor/process-identity.ts";
 import type { Status } from "../../results/common-schema.ts";
-import type { CrdtRef } from "../../results/converge-plan.ts";
 import { type ConvergeCrdt, type ConvergeResult, firstOfEachCause } from "../../results/converge-schema.ts";
 import { type MergedShard, shardText } from "../../results/shards.ts";
 import { type RunFolder, writeAtomically } from "../../results/store.ts";

@@ -1,16 +1,16 @@
 import { randomInt } from "node:crypto";
 import { availableParallelism } from "node:os";
 import { crdtRegistry } from "../../../workloads/crdts/registry.ts";
+import { convergeDefaults, convergeOptions } from "../../converge/options.ts";
+import type { ConvergePlan, CrdtRef } from "../../converge/plan.ts";
 import { checkTestFile } from "../../converge/replay-file.ts";
-import { commonOptions } from "../../core/config/common-options.ts";
-import { baseFolder, pathOf } from "../../core/config/config-file.ts";
-import { convergeDefaults, convergeOptions } from "../../core/config/converge-options.ts";
 import { flagName, splitList } from "../../core/config/option.ts";
 import { type Origin, type Overrides, type Resolved, withoutOverridden } from "../../core/config/resolve.ts";
 import { UsageError } from "../../core/errors.ts";
-import type { ConvergePlan, CrdtRef } from "../../results/converge-plan.ts";
 import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
+import { commonOptions } from "../config/common-options.ts";
+import { baseFolder, pathOf } from "../config/config-file.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
 import { findWorkload, refuseUnloadable } from "../workloads.ts";
 

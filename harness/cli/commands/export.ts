@@ -1,6 +1,5 @@
 import { writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { commonOptions } from "../../core/config/common-options.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { listOption, option } from "../../core/config/option.ts";
 import { text } from "../../core/config/value-types.ts";
@@ -8,6 +7,7 @@ import { messageOf, UsageError } from "../../core/errors.ts";
 import { exportFormats } from "../../lock/history/export/registry.ts";
 import { readStoredHistory } from "../../lock/history/stored.ts";
 import { defineCommand } from "../command.ts";
+import { commonOptions } from "../config/common-options.ts";
 import { findRunFolder, runFolderArgument } from "../stored-run.ts";
 
 const group = "Export";

@@ -34,7 +34,7 @@ const listings: Readonly<Record<string, Listing>> = {
   },
   presets: {
     summary: "Sets of values for --preset",
-    load: async () => (await import("../../core/config/presets.ts")).lockPresets,
+    load: async () => (await import("../config/presets.ts")).lockPresets,
   },
   queues: {
     summary: "Queues for --queue",
@@ -50,7 +50,7 @@ const listings: Readonly<Record<string, Listing>> = {
   },
   topologies: {
     summary: "Redis topologies for --topology",
-    load: async () => (await import("../../core/config/topologies.ts")).topologies,
+    load: async () => (await import("../../lock/plan/topologies.ts")).topologies,
   },
   checks: {
     summary: "Checks that a history goes through",

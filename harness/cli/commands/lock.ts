@@ -4,12 +4,7 @@ import { relative, resolve } from "node:path";
 import { trialScenarios } from "../../../workloads/scenarios/registry.ts";
 import { awaitsCommand, type TopologyName } from "../../contracts/fault.ts";
 import type { JobTime, LockPlan } from "../../contracts/lock-plan.ts";
-import { commonOptions } from "../../core/config/common-options.ts";
-import { baseFolder, pathOf } from "../../core/config/config-file.ts";
-import { parseRecordedMs, type WrittenJobTime } from "../../core/config/job-time.ts";
-import { countParts, lockOptions, refuseImpossible } from "../../core/config/lock-options.ts";
 import { isGiven, type Resolved } from "../../core/config/resolve.ts";
-import { topologyNamed } from "../../core/config/topologies.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
@@ -20,16 +15,21 @@ import { faultNamed, faultRegistry } from "../../lock/faults/registry.ts";
 import { refuseIfUnable } from "../../lock/faults/toxiproxy-api/toxiproxy-network.ts";
 import { planTrials } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
+import { countParts, lockOptions, refuseImpossible } from "../../lock/options.ts";
+import { parseRecordedMs, type WrittenJobTime } from "../../lock/plan/job-time.ts";
 import {
   defaultClaimIntervalMs,
   describePlan,
   type LockExperiment,
   makeLockPlan,
 } from "../../lock/plan/make-lock-plan.ts";
+import { topologyNamed } from "../../lock/plan/topologies.ts";
 import { serializePlan } from "../../results/store.ts";
 import type { PlannedParts } from "../../simulation/long-run.ts";
 import { notSimulated } from "../../simulation/server-faults.ts";
 import { defineCommand } from "../command.ts";
+import { commonOptions } from "../config/common-options.ts";
+import { baseFolder, pathOf } from "../config/config-file.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
 import {
   acknowledgements,

@@ -5,10 +5,6 @@ import { z } from "zod";
 import { lockRegistry } from "../../../workloads/locks/registry.ts";
 import { scenarioRegistry } from "../../../workloads/scenarios/registry.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
-import { matrixOptions } from "../../core/config/command-options.ts";
-import { commonOptions } from "../../core/config/common-options.ts";
-import { baseFolder, pathOf } from "../../core/config/config-file.ts";
-import { lockOptions } from "../../core/config/lock-options.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { flagName, shellQuote } from "../../core/config/option.ts";
 import { isGiven, type Resolved } from "../../core/config/resolve.ts";
@@ -25,12 +21,16 @@ import {
   type MatrixWorkloads,
 } from "../../lock/matrix/cells.ts";
 import { type MatrixProgress, runMatrix } from "../../lock/matrix/run-matrix.ts";
+import { lockOptions } from "../../lock/options.ts";
 import type { MatrixCell, MatrixResult } from "../../results/matrix-schema.ts";
 import { openRunFolder, PLAN_FILE, readResult, serializePlan } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
 import { SIMULATED } from "../../simulation/server-faults.ts";
 import type { CommandIo } from "../command.ts";
 import { defineCommand } from "../command.ts";
+import { matrixOptions } from "../config/command-options.ts";
+import { commonOptions } from "../config/common-options.ts";
+import { baseFolder, pathOf } from "../config/config-file.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
 import { recordAndReport } from "../run.ts";
 import { findRunFolder } from "../stored-run.ts";

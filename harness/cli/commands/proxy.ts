@@ -1,10 +1,10 @@
 import { resolve } from "node:path";
-import { commonOptions } from "../../core/config/common-options.ts";
 import { flag, option } from "../../core/config/option.ts";
 import { seed, text, whole } from "../../core/config/value-types.ts";
 import { startSupervisor } from "../../core/supervisor/parent.ts";
 import { runProxyServer } from "../../lock/faults/toxiproxy-api/run-proxy-server.ts";
 import { defineCommand } from "../command.ts";
+import { commonOptions } from "../config/common-options.ts";
 
 const group = "Proxy";
 

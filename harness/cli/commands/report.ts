@@ -1,14 +1,14 @@
 import { writeFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { renderBundleHtml } from "../../../reports/html/page.ts";
-import { commonOptions } from "../../core/config/common-options.ts";
-import { baseFolder } from "../../core/config/config-file.ts";
 import { option } from "../../core/config/option.ts";
 import { text } from "../../core/config/value-types.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { withKnownLength } from "../../lock/result/recheck.ts";
 import { readResult } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
+import { commonOptions } from "../config/common-options.ts";
+import { baseFolder } from "../config/config-file.ts";
 import { loadReporters, NOT_REPORTED, runReporters } from "../reporters.ts";
 import { findRunFolder, runFolderArgument } from "../stored-run.ts";
 

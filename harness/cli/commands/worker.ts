@@ -1,12 +1,12 @@
 import { hostname } from "node:os";
-import { commonOptions } from "../../core/config/common-options.ts";
-import { joinToken } from "../../core/config/lock-options.ts";
 import { option } from "../../core/config/option.ts";
 import { address, duration, whole, word } from "../../core/config/value-types.ts";
 import { UsageError } from "../../core/errors.ts";
 import { makeOwnedFolder, startSupervisor } from "../../core/supervisor/parent.ts";
+import { joinToken } from "../../lock/options.ts";
 import { joinRun } from "../../lock/remote/join.ts";
 import { defineCommand } from "../command.ts";
+import { commonOptions } from "../config/common-options.ts";
 import { findSentModule } from "../other-machines.ts";
 import { buildName } from "../version.ts";
 

@@ -11,7 +11,7 @@ import { HarnessError, messageOf, UnavailableError, UsageError } from "../../cor
 import { cacheFolder } from "../../core/folders.ts";
 import { exportedFunction, loadModule, reasonNotLoaded } from "../../core/load-module.ts";
 import { withinTime } from "../../core/waiting.ts";
-import type { CrdtRef } from "../../results/converge-plan.ts";
+import type { CrdtRef } from "../plan.ts";
 import { same, show, valueNumber } from "../values.ts";
 
 /** Packages with WebAssembly need seconds on a busy machine. */

@@ -1,8 +1,8 @@
 import { availableParallelism, cpus, hostname } from "node:os";
 import { z } from "zod";
 import { messageOf } from "../../core/errors.ts";
-import type { CrdtRef } from "../../results/converge-plan.ts";
 import type { ConvergeOptions, ConvergeProgress } from "../options.ts";
+import type { CrdtRef } from "../plan.ts";
 import { textOf } from "../replay-file.ts";
 import type { ConvergeRun } from "../run-converge.ts";
 import {

@@ -1,7 +1,7 @@
 import { z } from "zod";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
-import type { ConvergePlan } from "../../results/converge-plan.ts";
 import type { ShardRun } from "../merge-shards.ts";
+import type { ConvergePlan } from "../plan.ts";
 import {
   AGENTS_PREFIX,
   type Bullmq,

@@ -1,7 +1,7 @@
 import { z } from "zod";
 import { statusSchema } from "../../results/common-schema.ts";
-import { convergePlanSchema } from "../../results/converge-plan.ts";
 import { convergeCrdtSchema } from "../../results/converge-schema.ts";
+import { convergePlanSchema } from "../plan.ts";
 
 /** The order for an agent: one shard of a campaign. */
 export const shardOrderSchema = z.object({

@@ -1,6 +1,6 @@
 import { schedulerTimesMs } from "../../core/process-state.ts";
-import type { CrdtRef } from "../../results/converge-plan.ts";
 import type { DecidedPlan } from "../options.ts";
+import type { CrdtRef } from "../plan.ts";
 import { FailureCounts } from "../search/best-failures.ts";
 import { Coverage } from "../world/coverage.ts";
 import { absoluteNowMs } from "../world/heartbeat.ts";

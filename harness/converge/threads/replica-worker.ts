@@ -2,9 +2,9 @@ import { closeSync, openSync } from "node:fs";
 import type { CrdtAdapter } from "../../contracts/crdt-adapter.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { writeWhole, writing } from "../../core/storage-error.ts";
-import type { CrdtRef } from "../../results/converge-plan.ts";
 import { loadAdapter } from "../adapter/load-adapter.ts";
 import type { DecidedPlan } from "../options.ts";
+import type { CrdtRef } from "../plan.ts";
 import { EVENT_KINDS, HEADER, STRIDE } from "../schedule/schedule.ts";
 import {
   type Counterexample,

@@ -1,4 +1,4 @@
-import { convergeBounds } from "../../core/config/converge-options.ts";
+import { convergeBounds } from "../options.ts";
 import { HEADER, STRIDE } from "../schedule/schedule.ts";
 
 /** What the parent can read about a thread that is too busy to answer: 32-bit words in shared memory. */

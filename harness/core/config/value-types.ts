@@ -1,6 +1,5 @@
 import { parseRedisUrl } from "../redis-url.ts";
 import { keepSecret } from "../secrets.ts";
-import { parseJobTime, type WrittenJobTime } from "./job-time.ts";
 import { didYouMean } from "./nearest.ts";
 import type { ValueType } from "./option.ts";
 import { formatDurationMs, parseDurationMs, parseInteger, parseRate, type Rate, UnitError } from "./units.ts";
@@ -89,16 +88,8 @@ export const address: ValueType<{ host: string; port: number }> = {
 
 export const rate: ValueType<Rate> = { argument: "RATE", parse: parseRate };
 
-export const jobTime: ValueType<WrittenJobTime> = { argument: "DISTRIBUTION", parse: parseJobTime };
-
 /** The seed of everything random: a whole number of 32 bits, so that it is short to paste. */
 export const seed: ValueType<number> = whole({ min: 0, max: 0xffff_ffff });
-
-/** How many keys the jobs share; `per-job` gives each its own. */
-export const keys: ValueType<number | "per-job"> = {
-  argument: "N",
-  parse: (written) => (written.trim() === "per-job" ? "per-job" : whole().parse(written)),
-};
 
 /** The address of a Redis server, checked and kept as text. Messages name the option. */
 export const redisUrl = redisUrlOf("--redis");
@@ -141,20 +132,5 @@ export const shard: ValueType<{ index: number; count: number }> = {
       throw new UnitError(`"${written}" is no part; write 2/5 for the second of five.`);
     }
     return { index: number - 1, count };
-  },
-};
-
-/** A JSON object. */
-export const crdtArguments: ValueType<Readonly<Record<string, unknown>>> = {
-  argument: "JSON",
-  parse(written) {
-    let value: unknown;
-    try {
-      value = JSON.parse(written);
-    } catch {
-      value = undefined;
-    }
-    if (typeof value === "object" && value !== null && !Array.isArray(value)) return value as Record<string, unknown>;
-    throw new UnitError(`${written} is no JSON object; write one such as '{"maxDriftMs":300000}'.`);
   },
 };

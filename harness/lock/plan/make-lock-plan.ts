@@ -3,11 +3,11 @@ import type { FaultDescription, PlannedFault } from "../../contracts/fault.ts";
 import type { ChangedDefault } from "../../contracts/lock-adapter.ts";
 import type { JobTime, LockPlan, PlannedArm, PlannedArrival, PlannedRound } from "../../contracts/lock-plan.ts";
 import type { ModuleRef } from "../../contracts/module-ref.ts";
-import { formatJobTime } from "../../core/config/job-time.ts";
 import { formatDurationMs, formatRate } from "../../core/config/units.ts";
 import { type RandomStream, randomStream } from "../../core/random-stream.ts";
 import { expandFaults, type FaultPlan, type PlanContext } from "../faults/plan-language/fault-plan.ts";
 import { formatFaults } from "../faults/plan-language/parse.ts";
+import { formatJobTime } from "./job-time.ts";
 
 /** The default time between two looks for jobs that other workers have left. */
 export const defaultClaimIntervalMs = (visibilityMs: number): number => Math.max(10, Math.round(visibilityMs / 10));

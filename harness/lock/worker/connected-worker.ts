@@ -3,7 +3,6 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Lock, LostListener } from "../../contracts/lock-adapter.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { messageOf } from "../../core/errors.ts";
-import { verifyLock } from "../../core/verify-lock.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
 import type { Journal } from "../journal.ts";
 import type { ArmedTrigger, Triggers, WorkerAssignment } from "../messages.ts";
@@ -11,6 +10,7 @@ import type { WitnessClient } from "../run/witness.ts";
 import { acquireAnswer, ContractBreach, lostNotice, promised, releaseAnswer } from "./contract-answers.ts";
 import { execute } from "./execution.ts";
 import type { Workloads } from "./lock-worker.ts";
+import { verifyLock } from "./verify-lock.ts";
 import type { WallClock } from "./wall-clock.ts";
 
 /** A connected worker: its lock, its queue, its witness, its journal. */

@@ -17,7 +17,6 @@ import { Channel, parentProcessPort } from "../../core/channel.ts";
 import { messageOf } from "../../core/errors.ts";
 import { exportedFunction, loadModule } from "../../core/load-module.ts";
 import { keepSecret } from "../../core/secrets.ts";
-import { capabilitiesOfLock } from "../../core/verify-lock.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
 import { isChange, writeOf } from "../checks/redis-commands.ts";
 import type { ClockChange } from "../faults/fault.ts";
@@ -37,6 +36,7 @@ import { type KeyTemplate, namesOfOneKey, templatesOf } from "../trace/key-templ
 import { watchServer } from "../trace/node-trace.ts";
 import { type ConnectedWorker, cleanSlate, connectWorker, runSaturation } from "./connected-worker.ts";
 import { promised } from "./contract-answers.ts";
+import { capabilitiesOfLock } from "./verify-lock.ts";
 import type { WallClock } from "./wall-clock.ts";
 
 /** Lets the orchestrator call the functions of a `LockWorker` in this process. */

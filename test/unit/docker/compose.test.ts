@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
 import { z } from "zod";
 import { composeFiles, REDIS_IMAGE } from "../../../docker/topologies.ts";
-import { topologies } from "../../../harness/core/config/topologies.ts";
+import { topologies } from "../../../harness/lock/plan/topologies.ts";
 
 const docker = resolve("docker");
 const read = (...path: string[]) => readFileSync(join(docker, ...path), "utf8");

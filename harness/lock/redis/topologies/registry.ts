@@ -45,7 +45,7 @@ const startReplicated: StartTopology = async (context) => {
   };
 };
 
-/** How each topology is started; `config/topologies` says what they are made of. */
+/** How each topology is started; `plan/topologies.ts` says what they are made of. */
 export const startTopology: Readonly<Record<Exclude<TopologyName, "external">, StartTopology>> = {
   single: startSingle,
   replicated: startReplicated,

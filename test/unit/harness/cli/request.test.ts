@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { lockTable } from "../../../../harness/cli/commands/lock.ts";
+import { presetOf } from "../../../../harness/cli/config/presets.ts";
 import { replayCommand } from "../../../../harness/cli/request.ts";
 import { shellQuote } from "../../../../harness/core/config/option.ts";
-import { presetOf } from "../../../../harness/core/config/presets.ts";
 import { fromEnvironment, fromFlags, resolveOptions } from "../../../../harness/core/config/resolve.ts";
 
 test("has what differs from the defaults, wherever it came from, and the seed", () => {

@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 import type { JobTime } from "../../../../../harness/contracts/lock-plan.ts";
-import { parseJobTime } from "../../../../../harness/core/config/job-time.ts";
-import { lockOptions } from "../../../../../harness/core/config/lock-options.ts";
 import { type PlanContext, readFaultPlan } from "../../../../../harness/lock/faults/plan-language/fault-plan.ts";
 import { formatFaults } from "../../../../../harness/lock/faults/plan-language/parse.ts";
+import { lockOptions } from "../../../../../harness/lock/options.ts";
+import { parseJobTime } from "../../../../../harness/lock/plan/job-time.ts";
 import {
   describePlan,
   faultsText,

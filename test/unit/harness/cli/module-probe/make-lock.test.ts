@@ -1,7 +1,7 @@
 import { connect } from "node:net";
 import { expect, test } from "vitest";
+import { tryMakingLock } from "../../../../../harness/cli/module-probe/make-lock.ts";
 import type { LockContext, LockModule } from "../../../../../harness/contracts/lock-adapter.ts";
-import { tryMakingLock } from "../../../../../harness/core/module-probe/make-lock.ts";
 
 const make = (createLock: unknown) => tryMakingLock({ createLock } as Partial<LockModule>, "my.ts", {});
 const lock = {

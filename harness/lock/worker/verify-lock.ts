@@ -1,5 +1,5 @@
-import type { Lock, LockCapabilities } from "../contracts/lock-adapter.ts";
-import { messageOf } from "./errors.ts";
+import type { Lock, LockCapabilities } from "../../contracts/lock-adapter.ts";
+import { messageOf } from "../../core/errors.ts";
 
 /** The key with which `redisKeys` is tested. */
 export const PROBE_KEY = "holdfast-key-1";

@@ -1,5 +1,5 @@
 import type { JobTime } from "../../contracts/lock-plan.ts";
-import { formatDurationMs, LONGEST_MS, parseDurationMs, UnitError } from "./units.ts";
+import { formatDurationMs, LONGEST_MS, parseDurationMs, UnitError } from "../../core/config/units.ts";
 
 /** A job time as written: recorded values are still in their file. */
 export type WrittenJobTime = Exclude<JobTime, { kind: "recorded" }> | { kind: "recorded"; file: string };

@@ -1,9 +1,9 @@
 // Loads one module, and reports when loading has ended, even with an error. For the module of a lock, it also reports
 // what createLock returns.
-import { loadModule } from "../load-module.ts";
+import { loadModule } from "../../core/load-module.ts";
+import { startMarking } from "../../core/supervisor/process-identity.ts";
+import { LATE, withinWait } from "../../core/waiting.ts";
 import type { ProbeMessage } from "../module-probe.ts";
-import { startMarking } from "../supervisor/process-identity.ts";
-import { LATE, withinWait } from "../waiting.ts";
 import { tryMakingLock } from "./make-lock.ts";
 
 const [path = "", mark = "", waitMs, lockOptions] = process.argv.slice(2);

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { chooseBenchmarks } from "../../../../harness/cli/benchmarks.ts";
-import { type MicroBenchmark, runBenchmarks, timeBatch } from "../../../../harness/core/run-benchmarks.ts";
+import { type MicroBenchmark, runBenchmarks, timeBatch } from "../../../../harness/cli/run-benchmarks.ts";
 
 const named = (name: string, more: Partial<MicroBenchmark> = {}): MicroBenchmark => ({
   name,

@@ -1,9 +1,9 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import type { Lock, LockCapabilities, LockModule } from "../../contracts/lock-adapter.ts";
-import { messageOf } from "../errors.ts";
-import { capabilitiesOfLock, PROBE_KEY, verifyLock } from "../verify-lock.ts";
-import { LATE, withinWait } from "../waiting.ts";
+import { messageOf } from "../../core/errors.ts";
+import { LATE, withinWait } from "../../core/waiting.ts";
+import { capabilitiesOfLock, PROBE_KEY, verifyLock } from "../../lock/worker/verify-lock.ts";
 
 /** How long createLock and `close` may wait here, in ms. If they wait for an answer of Redis, they would wait for ever. */
 const MAKE_LIMIT_MS = 300;

@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { readConfigFile } from "../../../../../harness/core/config/config-file.ts";
+import { readConfigFile } from "../../../../../harness/cli/config/config-file.ts";
 import { UsageError } from "../../../../../harness/core/errors.ts";
 
 let folder: string;

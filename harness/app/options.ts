@@ -1,6 +1,6 @@
-import { lockOptions } from "./lock-options.ts";
-import { flag, listOption, option } from "./option.ts";
-import { duration, rate, redisUrl, seed, text, whole } from "./value-types.ts";
+import { flag, listOption, option } from "../core/config/option.ts";
+import { duration, rate, redisUrl, seed, text, whole } from "../core/config/value-types.ts";
+import { lockOptions } from "../lock/options.ts";
 
 const program = "Program";
 const effects = "Effects";

@@ -2,10 +2,10 @@ import { spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { constants } from "node:os";
 import type { LockCapabilities } from "../contracts/lock-adapter.ts";
-import { HarnessError } from "./errors.ts";
-import { builtFile } from "./folders.ts";
+import { HarnessError } from "../core/errors.ts";
+import { builtFile } from "../core/folders.ts";
+import { foreignProcesses, killGroupOf, signalProcess } from "../core/supervisor/process-identity.ts";
 import type { MadeLock } from "./module-probe/make-lock.ts";
-import { foreignProcesses, killGroupOf, signalProcess } from "./supervisor/process-identity.ts";
 
 /** How long a module of a user may compute, and how long it may wait. A busy machine does not make these limits stricter. */
 const LIMITS = { processorS: 15, waitMs: 60_000 };
@@ -88,7 +88,7 @@ function startProbe(
 ): Promise<ModuleProbe> {
   return new Promise((resolve, reject) => {
     const mark = randomUUID();
-    const args = [builtFile("harness/core/module-probe/entry.js"), path, mark, String(waitMs)];
+    const args = [builtFile("harness/cli/module-probe/entry.js"), path, mark, String(waitMs)];
     if (lockOptions !== undefined) args.push(JSON.stringify(lockOptions));
     const child = spawn("/bin/sh", ["-c", LEADER, "sh", String(processorS), process.execPath, ...args], {
       stdio: ["pipe", "pipe", "ignore", "ipc"],

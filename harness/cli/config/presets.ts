@@ -1,5 +1,5 @@
-import type { OptionTable } from "./option.ts";
-import { type Given, type Resolved, resolveOptions } from "./resolve.ts";
+import type { OptionTable } from "../../core/config/option.ts";
+import { type Given, type Resolved, resolveOptions } from "../../core/config/resolve.ts";
 
 /** A named set of values. They override the defaults, and every other source overrides them. */
 interface Preset {

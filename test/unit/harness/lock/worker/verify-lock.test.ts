@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { capabilitiesOfLock, verifyLock } from "../../../../harness/core/verify-lock.ts";
+import { capabilitiesOfLock, verifyLock } from "../../../../../harness/lock/worker/verify-lock.ts";
 
 const lock = {
   capabilities: { renewal: "none", fencing: "none", nodes: 1, client: "any" },

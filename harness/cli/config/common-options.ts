@@ -1,5 +1,5 @@
-import { flag, listOption, option } from "./option.ts";
-import { text } from "./value-types.ts";
+import { flag, listOption, option } from "../../core/config/option.ts";
+import { text } from "../../core/config/value-types.ts";
 
 const group = "Output and configuration";
 

@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { convergeBounds } from "../core/config/converge-options.ts";
+import { convergeBounds } from "./options.ts";
 
 const whole = z.int().nonnegative();
 const within = ({ min, max }: { min: number; max: number }) => z.int().min(min).max(max);

@@ -1,22 +1,11 @@
 import { getHeapStatistics } from "node:v8";
-import { UsageError } from "../errors.ts";
-import { flag, flagName, listOption, type OptionValues, option } from "./option.ts";
-import { isGiven, type Origin } from "./resolve.ts";
-import { topologyNames } from "./topologies.ts";
-import { formatDurationMs } from "./units.ts";
-import {
-  duration,
-  httpUrl,
-  jobTime,
-  keys,
-  oneOf,
-  rate,
-  redisUrl,
-  secretWord,
-  seed,
-  text,
-  whole,
-} from "./value-types.ts";
+import { flag, flagName, listOption, type OptionValues, option, type ValueType } from "../core/config/option.ts";
+import { isGiven, type Origin } from "../core/config/resolve.ts";
+import { formatDurationMs } from "../core/config/units.ts";
+import { duration, httpUrl, oneOf, rate, redisUrl, secretWord, seed, text, whole } from "../core/config/value-types.ts";
+import { UsageError } from "../core/errors.ts";
+import { parseJobTime, type WrittenJobTime } from "./plan/job-time.ts";
+import { topologyNames } from "./plan/topologies.ts";
 
 const load = "Load";
 const lock = "Lock";
@@ -24,6 +13,14 @@ const queue = "Queue";
 const trouble = "Faults";
 const servers = "Redis";
 const hosts = "Other hosts";
+
+const jobTime: ValueType<WrittenJobTime> = { argument: "DISTRIBUTION", parse: parseJobTime };
+
+/** How many keys the jobs share; `per-job` gives each its own. */
+const keys: ValueType<number | "per-job"> = {
+  argument: "N",
+  parse: (written) => (written.trim() === "per-job" ? "per-job" : whole().parse(written)),
+};
 
 /** The token with which a host joins a run. The run prints it, and `harness worker` needs it. */
 export const joinToken = option({

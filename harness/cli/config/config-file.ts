@@ -1,17 +1,17 @@
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
 import { z } from "zod";
-import { HarnessError, UsageError } from "../errors.ts";
-import { loadModule, reasonNotLoaded } from "../load-module.ts";
+import { appOptions } from "../../app/options.ts";
+import { convergeOptions } from "../../converge/options.ts";
+import { didYouMean } from "../../core/config/nearest.ts";
+import { fileKey, flagName, type Option, type OptionTable } from "../../core/config/option.ts";
+import type { Given, Origin } from "../../core/config/resolve.ts";
+import { HarnessError, UsageError } from "../../core/errors.ts";
+import { loadModule, reasonNotLoaded } from "../../core/load-module.ts";
+import { lockOptions } from "../../lock/options.ts";
 import { whyNotLoadable } from "../module-probe.ts";
-import { appOptions } from "./app-options.ts";
 import { benchOptions, compareOptions, exploreOptions, matrixOptions } from "./command-options.ts";
 import { commonOptions } from "./common-options.ts";
-import { convergeOptions } from "./converge-options.ts";
-import { lockOptions } from "./lock-options.ts";
-import { didYouMean } from "./nearest.ts";
-import { fileKey, flagName, type Option, type OptionTable } from "./option.ts";
-import type { Given, Origin } from "./resolve.ts";
 
 /** The commands that have a section in the configuration file. */
 const sections: Readonly<Record<string, OptionTable>> = {

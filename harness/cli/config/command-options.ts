@@ -1,7 +1,7 @@
-import { lockOptions } from "./lock-options.ts";
-import { flag, listOption, type OptionTable, option, type ValueType } from "./option.ts";
-import { UnitError } from "./units.ts";
-import { duration, oneOf, seed, shard, text, whole } from "./value-types.ts";
+import { flag, listOption, type OptionTable, option, type ValueType } from "../../core/config/option.ts";
+import { UnitError } from "../../core/config/units.ts";
+import { duration, oneOf, seed, shard, text, whole } from "../../core/config/value-types.ts";
+import { lockOptions } from "../../lock/options.ts";
 
 const verdict = "Verdict";
 const runs = "Run in turns";

@@ -4,7 +4,7 @@ import {
   longestJobMs,
   parseJobTime,
   parseRecordedMs,
-} from "../../../../../harness/core/config/job-time.ts";
+} from "../../../../../harness/lock/plan/job-time.ts";
 
 describe("job times", () => {
   test("are read", () => {

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { countParts, lockOptions, refuseImpossible } from "../../../../../harness/core/config/lock-options.ts";
-import { fromFlags, resolveOptions } from "../../../../../harness/core/config/resolve.ts";
-import { UsageError } from "../../../../../harness/core/errors.ts";
+import { fromFlags, resolveOptions } from "../../../../harness/core/config/resolve.ts";
+import { UsageError } from "../../../../harness/core/errors.ts";
+import { countParts, lockOptions, refuseImpossible } from "../../../../harness/lock/options.ts";
 
 const check = (flags: Readonly<Record<string, readonly string[]>>) => {
   const { values, origins } = resolveOptions(lockOptions, [fromFlags(flags)]);
