@@ -74,11 +74,6 @@ export class BenchServers {
     this.#redisBin = redisBin;
   }
 
-  /** The Redis that is used. Undefined: no benchmark needed a server. */
-  async installation(): Promise<RedisInstallation | undefined> {
-    return await this.#redis;
-  }
-
   /** The servers `node:1` to `node:count`. */
   async nodes(count: number): Promise<RedisServer[]> {
     const numbers = Array.from({ length: count }, (_, index) => index + 1);

@@ -11,8 +11,8 @@ export interface BenchPlan {
 
 interface BenchRunOptions extends BenchPlan {
   signal: AbortSignal;
-  /** Is called when a benchmark begins. Round 0 is the warm-up. */
-  onProgress(progress: { name: string; round: number }): void;
+  /** Is called when a benchmark begins. Round 0 is the warm-up. `figures` returns what is measured until it is called. */
+  onProgress(progress: { name: string; round: number }, figures: () => Benchmark[]): void;
 }
 
 interface Measured {
@@ -33,12 +33,13 @@ export async function runBenchmarks(
   { rounds, timeMs, signal, onProgress }: BenchRunOptions,
 ): Promise<{ benchmarks: Benchmark[]; warnings: string[] }> {
   const measured = benchmarks.map((benchmark): Measured => ({ benchmark, medians: [], p99s: [], samples: 0 }));
+  const figures = () => toBenchmarks(measured.filter(({ medians }) => medians.length > 0));
   const prepared = new Map<MicroBenchmark, PreparedBenchmark>();
   try {
     for (const benchmark of benchmarks) prepared.set(benchmark, await benchmark.prepare());
     for (let round = 0; round <= rounds && !signal.aborted; round += 1) {
       for (const one of round % 2 === 1 ? measured : measured.toReversed()) {
-        onProgress({ name: one.benchmark.name, round });
+        onProgress({ name: one.benchmark.name, round }, figures);
         if (signal.aborted) break;
         const times = await timeOnce(one.benchmark, prepared.get(one.benchmark) as PreparedBenchmark, timeMs);
         if (round > 0 && times !== undefined) record(one, times);
@@ -48,7 +49,7 @@ export async function runBenchmarks(
     for (const { close } of [...prepared.values()].toReversed()) await close?.();
   }
   const warnings = [...prepared.values()].map(({ warning }) => warning?.()).filter((text) => text !== undefined);
-  return { benchmarks: toBenchmarks(measured.filter(({ medians }) => medians.length > 0)), warnings };
+  return { benchmarks: figures(), warnings };
 }
 
 interface Times {

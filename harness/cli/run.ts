@@ -1,6 +1,7 @@
 import { existsSync, readdirSync } from "node:fs";
 import os from "node:os";
-import { messageOf } from "../core/errors.ts";
+import type { ResultOf } from "../../reports/reporter.ts";
+import { HarnessError, messageOf } from "../core/errors.ts";
 import { StorageError } from "../core/storage-error.ts";
 import { makeOwnedFolder, type Supervisor, startSupervisor } from "../core/supervisor/parent.ts";
 import { type FindRedisOptions, findRedis } from "../lock/redis/find.ts";
@@ -8,10 +9,11 @@ import type { RedisInstallation } from "../lock/redis/find-system.ts";
 import type { Status } from "../results/common-schema.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import type { Result } from "../results/result-schema.ts";
-import { createRunFolder, type RunFolder } from "../results/store.ts";
+import { createRunFolder, PLAN_FILE, RESULT_FILE, type RunFolder } from "../results/store.ts";
 import type { CommandIo } from "./command.ts";
 import { type NamedReporter, NOT_REPORTED, runReporters, tellBegin } from "./reporters.ts";
-import { codeFacts, toolFacts } from "./version.ts";
+import { formatProgress, type ProgressState } from "./terminal.ts";
+import { codeFacts, type ToolFacts, toolFacts } from "./version.ts";
 
 /** The output options of every command that makes a result. */
 export interface RunRequest {
@@ -31,7 +33,7 @@ interface RunOptions<Kind extends Result["kind"]> {
   /** Default: now. A merged result starts with its first part. */
   startedAt?: Date;
   /** Default: a new folder in `request.outFolder`. */
-  folder?: RunFolder;
+  folder?: RunFolder | undefined;
 }
 
 export interface RecordedRun<R extends Result> {
@@ -42,8 +44,11 @@ export interface RecordedRun<R extends Result> {
 }
 
 /**
- * Runs `work`, which does the work of a command and returns its result. Then it stores the result, ends everything that the run started, and makes the
- * reports. It makes the reports even if an error ended the work early, or if the result could not be stored. Returns the exit code.
+ * Runs `work`, which does the work of a command and returns its result. Then it ends everything that the run started, and makes the reports.
+ * It makes them even if an error ended the work early, or if the result could not be stored. Returns the exit code.
+ *
+ * The result is stored in three phases, so that a killed run keeps what it recorded: before the work (`Run.begin`), during the work
+ * (`Run.save`), and at its end.
  */
 export async function recordAndReport<Kind extends Result["kind"]>(
   options: RunOptions<Kind>,
@@ -60,12 +65,9 @@ export async function recordRun<Kind extends Result["kind"]>(
 ): Promise<RecordedRun<ResultOf<Kind>>> {
   const run = new Run(options);
   try {
-    const result = await work(run);
+    const result = await work(run).catch((error: unknown) => run.resultAfter(error));
     run.store(result);
     return { result, folder: run.folder, error: run.error };
-  } catch (error) {
-    run.discardEmpty();
-    throw error;
   } finally {
     options.io.progress.end();
     await run.close();
@@ -93,7 +95,12 @@ export function exitCodeOf(status: Status, isReported: boolean): number {
   return exitCodes[status] || (isReported ? 0 : NOT_REPORTED);
 }
 
-type ResultOf<Kind extends Result["kind"]> = Extract<Result, { kind: Kind }>;
+/** Makes a result of what a run has recorded until now. Its status is `interrupted`, and `reason` is a sentence that says why. */
+type ResultSoFar<Kind extends Result["kind"]> = (reason: string) => ResultOf<Kind>;
+
+const STILL_RUNNING = "The run has not ended yet, or it was killed.";
+export const NOT_JUDGED = "The run was recorded, but it is not judged yet.";
+const SAVE_EVERY_MS = 5_000;
 
 /** A run in progress. A command gets its folder, supervisor and Redis from here. */
 export class Run<Kind extends Result["kind"]> {
@@ -103,6 +110,12 @@ export class Run<Kind extends Result["kind"]> {
   #unstored: StorageError | undefined;
   #folder: RunFolder | undefined;
   #supervisor: Promise<Supervisor> | undefined;
+  #redis: RedisInstallation | undefined;
+  #versions: { tool: ToolFacts; code: LockResult["environment"]["code"] } | undefined;
+  #resultSoFar: ResultSoFar<Kind> | undefined;
+  #progress: ProgressState | undefined;
+  #storedAtMs = 0;
+  #hasSaved = false;
 
   constructor(options: RunOptions<Kind>) {
     this.#options = options;
@@ -128,11 +141,12 @@ export class Run<Kind extends Result["kind"]> {
 
   async findRedis(options: Pick<FindRedisOptions, "redisBin" | "runtime">): Promise<RedisInstallation> {
     const { progress } = this.#options.io;
-    return await findRedis({
+    this.#redis = await findRedis({
       ...options,
       supervisor: await this.supervisor(),
       onProgress: (line) => progress.note(line),
     });
+    return this.#redis;
   }
 
   /** A folder that is removed at the end of the run. */
@@ -141,30 +155,58 @@ export class Run<Kind extends Result["kind"]> {
   }
 
   /** The fields that every result has, and that do not depend on the findings. */
-  envelope(redis?: RedisInstallation) {
+  envelope() {
     const { request, io } = this.#options;
-    const code = codeFacts(request.argv, io);
+    // Git is asked only once, because it is slow, and the user may change the code during the run.
+    this.#versions ??= { tool: toolFacts(), code: codeFacts(request.argv, io) };
+    const { tool, code } = this.#versions;
     return {
       id: this.folder.id,
       startedAt: this.startedAt.toISOString(),
       durationMs: Date.now() - this.startedAt.getTime(),
       argv: [...request.argv],
-      tool: toolFacts(),
-      environment: { ...environmentFacts(redis), ...(code && { code }) },
+      tool,
+      environment: { ...environmentFacts(this.#redis), ...(code && { code }) },
     };
   }
 
-  /** Stores a first, unfinished result, and tells the reporters that the run begins. Throws where nothing can be stored. */
-  begin(seed: number, unfinished?: ResultOf<Kind>): void {
+  /** Stores a first result, and tells the reporters that the run begins. @throws StorageError */
+  begin(resultSoFar: ResultSoFar<Kind>): void {
     const { kind, request, io } = this.#options;
     const { argv, reporters, json } = request;
     const { id, path } = this.folder;
-    if (unfinished) this.folder.writeResult(unfinished);
-    tellBegin({ kind, id, seed, argv }, { reporters, json, folder: path, io });
+    const first = resultSoFar(STILL_RUNNING);
+    this.folder.writeResult(first);
+    this.#storedAtMs = performance.now();
+    this.#resultSoFar = resultSoFar;
+    tellBegin({ kind, id, seed: first.seed, argv }, { reporters, json, folder: path, io });
   }
 
-  /** Stores the current result. If that fails, the run goes on, and still makes its reports. */
+  get hasBegun(): boolean {
+    return this.#resultSoFar !== undefined;
+  }
+
+  /** Stores what the run has recorded until now. Call it when a part of the work is complete. */
+  save(reason = STILL_RUNNING): void {
+    if (!this.#resultSoFar) throw new Error("A run must begin before it saves.");
+    this.#hasSaved = true;
+    this.store(this.#resultSoFar(reason));
+  }
+
+  /** Shows the progress, and saves every few seconds. Saving waits for the disk. So do not use it while this process times jobs or faults. */
+  showAndSave(progress: ProgressState): void {
+    this.#options.io.progress.update(progress);
+    this.#progress = progress;
+    if (performance.now() - this.#storedAtMs >= SAVE_EVERY_MS) this.save(this.#withProgress(STILL_RUNNING));
+  }
+
+  #withProgress(reason: string): string {
+    return this.#progress ? `${reason} Its last progress was: ${formatProgress(this.#progress)}.` : reason;
+  }
+
+  /** Stores a result. If that fails, the run goes on, and still makes its reports. */
   store(result: ResultOf<Kind>): void {
+    this.#storedAtMs = performance.now();
     try {
       this.folder.writeResult(result);
     } catch (error) {
@@ -174,11 +216,25 @@ export class Run<Kind extends Result["kind"]> {
     }
   }
 
-  /** Removes the folder of a run that ended before anything was written. */
-  discardEmpty(): void {
-    // A command may have removed it already.
-    const isEmpty = (path: string) => existsSync(path) && readdirSync(path).length === 0;
-    if (this.#folder !== undefined && isEmpty(this.#folder.path)) this.#folder.discard();
+  /** The result of a run whose work threw an error. @throws the error, if the run has nothing to report */
+  resultAfter(error: unknown): ResultOf<Kind> {
+    const folder = this.#folder;
+    // A command may have removed the folder already.
+    if (folder === undefined || !existsSync(folder.path)) throw error;
+    const isRefusal = error instanceof HarnessError && !this.#options.io.signal.aborted;
+    if ((isRefusal || !this.hasBegun) && !this.#hasRecorded()) {
+      folder.discard();
+      throw error;
+    }
+    if (!this.#resultSoFar) throw error;
+    this.breakOff(error);
+    return this.#resultSoFar(this.#withProgress(this.interruption() ?? STILL_RUNNING));
+  }
+
+  /** Whether the folder has more than the plan and the first result. The folder of an earlier run always has. */
+  #hasRecorded(): boolean {
+    if (this.#hasSaved || this.#options.folder !== undefined) return true;
+    return readdirSync(this.folder.path).some((name) => name !== PLAN_FILE && name !== RESULT_FILE);
   }
 
   /** Writes into the run's folder. If the disk refuses it, the run goes on, and ends with that error after its reports. */

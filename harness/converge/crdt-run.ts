@@ -25,6 +25,7 @@ export interface RunContext {
   /** Aborted: what was found so far is kept. */
   signal: AbortSignal | undefined;
   onProgress: ConvergeOptions["onProgress"];
+  onDone?: ConvergeOptions["onDone"];
 }
 
 /**

@@ -3,6 +3,7 @@ import { availableParallelism } from "node:os";
 import { flag, listOption, option, type ValueType } from "../core/config/option.ts";
 import { formatDurationMs, UnitError } from "../core/config/units.ts";
 import { agentsUrl, duration, oneOf, seed, shard, text, whole, word } from "../core/config/value-types.ts";
+import type { CrdtRun } from "./crdt-run.ts";
 import type { ConvergePlan, CrdtRef } from "./plan.ts";
 
 /** The bounds of the numbers in a plan. */
@@ -187,6 +188,8 @@ export interface ConvergeOptions extends OpenPlan {
   /** Aborted: what was found so far is reported. */
   signal?: AbortSignal;
   onProgress?: (progress: ConvergeProgress) => void;
+  /** Is called when a CRDT is done. */
+  onDone?: (run: CrdtRun) => void;
 }
 
 export interface ConvergeProgress {

@@ -42,11 +42,11 @@ export interface ConvergeRun {
  * @throws UnavailableError if a package that an adapter needs is not installed
  */
 export async function runConverge(options: ConvergeOptions): Promise<ConvergeRun> {
-  const { signal, onProgress, unguarded = "caller", ...asked } = options;
+  const { signal, onProgress, onDone, unguarded = "caller", ...asked } = options;
   const plan = decidePlan(asked);
   await installVersions(plan.crdts);
   const startedMs = performance.now();
-  const context: RunContext = { plan, startThread: startThreadFor(plan, unguarded), signal, onProgress };
+  const context: RunContext = { plan, startThread: startThreadFor(plan, unguarded), signal, onProgress, onDone };
   const runs = plan.mode === "zoo" ? await runZoo(context) : await runOneByOne(context);
   const { status, statusReason } = judgeOutcome(runs, plan);
   return {
@@ -77,7 +77,9 @@ async function runOneByOne(context: RunContext): Promise<CrdtRun[]> {
   for (const [number, ref] of plan.crdts.entries()) {
     if (signal?.aborted) break;
     try {
-      runs.push(await run(ref, number, context));
+      const done = await run(ref, number, context);
+      runs.push(done);
+      context.onDone?.(done);
     } catch (error) {
       if (!isInterruption(error, signal)) throw error;
       break;
@@ -179,6 +181,7 @@ async function runZoo(context: RunContext): Promise<CrdtRun[]> {
       for (let next = waiting.shift(); next !== undefined && !signal.aborted; next = waiting.shift()) {
         const [number, ref] = next;
         runs[number] = await runMutant(ref, plan, thread, signal);
+        context.onDone?.(runs[number]);
         const { crdt } = runs[number];
         const done = runs.filter(Boolean);
         onProgress?.({

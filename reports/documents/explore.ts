@@ -24,7 +24,11 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
         lead: `One at a time, with a lease of ${formatDuration(ttlMs)}. Beyond it, something breaks.`,
         blocks: [{ list: margins.map(({ told }) => told) }],
       },
-      { id: "tried", title: "What was tried", blocks: [triedSentence(result), NOT_TRIED] },
+      {
+        id: "tried",
+        title: "What was tried",
+        blocks: [result.status === "interrupted" ? result.statusReason : triedSentence(result), NOT_TRIED],
+      },
     ],
   };
 }

@@ -4,27 +4,35 @@ import { assembleAppResult } from "../../app/assemble-result.ts";
 import { runAppExperiment } from "../../app/experiment.ts";
 import { troubleRound } from "../../app/judge.ts";
 import type { RoundPhase } from "../../app/round.ts";
+import type { ArmRound } from "../../contracts/check.ts";
 import type { PlannedFault } from "../../contracts/fault.ts";
 import { HarnessError } from "../../core/errors.ts";
 import { styleOfFault } from "../../lock/faults/registry.ts";
 import { JOURNALS_FOLDER, readStoredHistory, storeHistory } from "../../lock/history/stored.ts";
 import { faultRecordsOf } from "../../lock/result/fault-records.ts";
+import type { FaultRecord } from "../../results/lock-schema.ts";
 import type { CommandIo } from "../command.ts";
-import { type Run, recordAndReport } from "../run.ts";
+import { NOT_JUDGED, type Run, recordAndReport } from "../run.ts";
 import type { AppRequest } from "./app.ts";
 
 /** Runs `harness app`, stores the result, and makes the reports. Returns the exit code. */
 export async function runApp(request: AppRequest, io: CommandIo): Promise<number> {
   return await recordAndReport({ kind: "app", request, io }, async (run) => {
-    const { plan, redisUrl } = request;
+    const { plan, redisUrl, config, replay } = request;
     const redis = redisUrl === undefined ? await run.findRedis(request) : undefined;
     const { folder } = run;
-    run.begin(plan.seed);
-    folder.writePlan(plan);
-    const startedAtMonotonicNs = String(process.hrtime.bigint());
-    const shown = showProgress(io);
     let faults: readonly PlannedFault[] = [];
     let faultsReason: string | null = null;
+    const resultOf = (armRounds: readonly ArmRound[], interrupted: string | undefined) =>
+      assembleAppResult({
+        plan,
+        armRounds,
+        meta: { ...run.envelope(), config, replay, faults: faultRecords(armRounds, faults), faultsReason, interrupted },
+      });
+    folder.writePlan(plan);
+    run.begin((reason) => resultOf([], reason));
+    const startedAtMonotonicNs = String(process.hrtime.bigint());
+    const shown = showProgress(io);
     try {
       const outcome = await runAppExperiment({
         plan,
@@ -58,25 +66,17 @@ export async function runApp(request: AppRequest, io: CommandIo): Promise<number
       shown.end();
     }
     await mergeHistory(run, startedAtMonotonicNs);
+    run.save(run.interruption() ?? NOT_JUDGED);
     const { armRounds } = await readStoredHistory(folder.path);
-    const trouble = troubleRound(armRounds);
-    const planned = {
-      rounds: trouble ? [{ round: trouble.round, faults }] : [],
-      arms: [{ name: "app", role: "lock" as const }],
-    };
-    return assembleAppResult({
-      plan,
-      armRounds,
-      meta: {
-        ...run.envelope(redis),
-        config: { ...request.config },
-        replay: request.replay,
-        faults: faultRecordsOf(trouble ? [trouble] : [], planned, styleOfFault),
-        faultsReason,
-        interrupted: run.interruption(),
-      },
-    });
+    return resultOf(armRounds, run.interruption());
   });
+}
+
+function faultRecords(armRounds: readonly ArmRound[], faults: readonly PlannedFault[]): FaultRecord[] {
+  const trouble = troubleRound(armRounds);
+  if (!trouble) return [];
+  const rounds = [{ round: trouble.round, faults }];
+  return faultRecordsOf([trouble], { rounds, arms: [{ name: "app", role: "lock" }] }, styleOfFault);
 }
 
 async function mergeHistory({ folder, startedAt }: Run<"app">, startedAtMonotonicNs: string): Promise<void> {

@@ -1,5 +1,6 @@
 import { shellQuote } from "../../core/config/option.ts";
 import type { Resolved } from "../../core/config/resolve.ts";
+import type { Benchmark, BenchResult } from "../../results/bench-schema.ts";
 import { serializePlan } from "../../results/store.ts";
 import { BenchServers, benchmarkRegistry, chooseBenchmarks } from "../benchmarks.ts";
 import type { CommandIo } from "../command.ts";
@@ -78,44 +79,41 @@ async function runBench(request: BenchRequest, io: CommandIo): Promise<number> {
     const chosen = chooseBenchmarks(benchmarkRegistry(servers), request.names);
     const { rounds, timeMs } = request.measurement;
     const startedMs = performance.now();
-    let begun = false;
-    const begin = () => {
-      if (begun) return;
-      begun = true;
+    const resultOf = (benchmarks: Benchmark[], interrupted: string | undefined): BenchResult => ({
+      schema: "harness.result/1",
+      kind: "bench",
+      ...run.envelope(),
+      status: interrupted === undefined ? "passed" : "interrupted",
+      statusReason: interrupted ?? "Everything was measured. Compare ratios, not absolute times, between machines.",
+      seed: 0,
+      config: request.config,
+      replay: request.replay,
+      findings: [],
+      benchmarks,
+      warnings: [],
+    });
+    const begin = (figures: () => Benchmark[]) => {
+      if (run.hasBegun) return;
       run.folder.writePlan(benchPlan(request, chosen));
-      run.begin(0);
+      run.begin((reason) => resultOf(figures(), reason));
     };
     try {
       const { benchmarks, warnings } = await runBenchmarks(chosen, {
         ...request.measurement,
         signal: io.signal,
-        onProgress({ name, round }) {
+        onProgress({ name, round }, figures) {
           // If a benchmark cannot run, the preparation refuses it. So the folder of the run is made only now.
-          begin();
-          io.progress.update({
+          begin(figures);
+          run.showAndSave({
             phase: `${round === 0 ? "warm-up" : `round ${round} of ${rounds}`}, ${name}`,
             elapsedMs: performance.now() - startedMs,
             totalMs: chosen.length * timeMs * (rounds + 1),
           });
         },
       });
-      begin();
-      const interrupted = run.interruption() !== undefined;
-      return {
-        schema: "harness.result/1",
-        kind: "bench",
-        ...run.envelope(await servers.installation()),
-        status: interrupted ? "interrupted" : "passed",
-        statusReason: interrupted
-          ? "The run was interrupted, so some rounds are missing."
-          : "Everything was measured. Compare ratios, not absolute times, between machines.",
-        seed: 0,
-        config: { ...request.config },
-        replay: request.replay,
-        findings: [],
-        benchmarks,
-        warnings,
-      };
+      begin(() => benchmarks);
+      const interrupted = run.interruption() && "The run was interrupted, so some rounds are missing.";
+      return { ...resultOf(benchmarks, interrupted), warnings };
     } finally {
       await servers.close();
     }

@@ -47,7 +47,8 @@ export async function compareRun(request: TurnsRequest, io: CommandIo): Promise<
       ...(played.length > 0 ? judge(played) : noPair(request, metaOf(request, run))),
       ...interruption(reason, played.length, pairs),
     });
-    run.begin(seed, cutShort([], STILL_RUNNING));
+    const first: PlayedPair[] = [];
+    run.begin((reason) => cutShort(first, reason));
     const context = { ...around, startedMs, folder: folder.path, progress: io.progress };
     const batch = (number: 1 | 2): PairPlan => ({
       base: request.base,
@@ -58,12 +59,10 @@ export async function compareRun(request: TurnsRequest, io: CommandIo): Promise<
       firstNumber: 1 + (number - 1) * pairs,
       totalRounds: 2 * pairs * number,
     });
-    const first: PlayedPair[] = [];
     try {
       for await (const pair of playPairs(batch(1), context)) {
         first.push(pair);
-        // The result is stored after each pair. So if the run is killed, the complete pairs are not lost.
-        folder.writeResult(cutShort(first, STILL_RUNNING));
+        run.save();
       }
     } catch (error) {
       if (error instanceof HarnessError && first.length === 0 && !io.signal.aborted) {
@@ -84,8 +83,6 @@ export async function compareRun(request: TurnsRequest, io: CommandIo): Promise<
     return { ...confirmed, ...interruption(interrupted, pairs + second.length, 2 * pairs) };
   });
 }
-
-const STILL_RUNNING = "it still runs, or was killed";
 
 /** For --dry-run: checks that both sides can make a plan. */
 export async function refusePlans(request: TurnsRequest, { cwd, environment, signal }: CommandIo): Promise<void> {
@@ -169,7 +166,10 @@ function interruption(reason: string, played: number, pairs: number): Pick<Compa
 }
 
 /** The result if no pair is complete. It only says what should be compared. */
-function noPair({ base, head, statistics }: TurnsRequest, { labels, ...meta }: CompareMeta): CompareResult {
+function noPair(
+  { base, head, statistics }: TurnsRequest,
+  { labels, ...meta }: CompareMeta,
+): Omit<CompareResult, "status" | "statusReason"> {
   const side = ({ kind, args }: Side, label: string): CompareResult["base"] => ({
     id: meta.id,
     label,
@@ -188,7 +188,6 @@ function noPair({ base, head, statistics }: TurnsRequest, { labels, ...meta }: C
     kind: "compare",
     ...meta,
     warnings: [],
-    ...interruption(STILL_RUNNING, 0, 0),
     seed: Number(meta.config.seed),
     of: base.kind,
     base: side(base, labels.base),

@@ -1,10 +1,11 @@
 import { mkdirSync } from "node:fs";
 import { dirname, join, relative, sep } from "node:path";
 import { type AnsweredShard, runOnAgents } from "../../converge/agents/campaign.ts";
+import type { CrdtRun } from "../../converge/crdt-run.ts";
 import { mergeRuns } from "../../converge/merge-shards.ts";
-import type { ConvergeProgress } from "../../converge/options.ts";
+import { type ConvergeProgress, decidePlan } from "../../converge/options.ts";
 import { ORACLES } from "../../converge/oracles/registry.ts";
-import type { CrdtRef } from "../../converge/plan.ts";
+import type { ConvergePlan, CrdtRef } from "../../converge/plan.ts";
 import {
   contentOf,
   ELSEWHERE,
@@ -47,19 +48,29 @@ export async function recordConvergeRun(
   return await recordRun({ kind: "converge", request, io }, async (run) => {
     const stopMarking = ownsProcess ? await superviseAdapters(run, request.plan.crdts) : undefined;
     const startedMs = performance.now();
-    let begun = false;
+    const { plan } = request;
+    const done: CrdtRun[] = [];
+    // If a data type cannot run, it is refused before the first schedule. So the folder of the run is made only after this.
+    const begin = () => {
+      if (!run.hasBegun) beginConverge(request, run, io, done);
+    };
     const found = await runConverge({
-      ...request.plan,
+      ...plan,
       unguarded: ownsProcess ? "worker" : "caller",
       signal: io.signal,
       onProgress(progress) {
-        // If a data type cannot run, it is refused before the first schedule. So the folder of the run is made only now.
-        if (!begun) beginConverge(request, run);
-        begun = true;
-        io.progress.update(progressOf(progress, performance.now() - startedMs));
+        begin();
+        run.showAndSave(progressOf(progress, performance.now() - startedMs));
+      },
+      onDone(one) {
+        begin();
+        // After the last data type, the whole result is stored anyway.
+        if (done.push(one) === plan.crdts.length) return;
+        run.storing(() => writeCounterexamples(run.folder, { files: one.files, crdts: [one.crdt] }, plan.crdts));
+        run.save();
       },
     }).finally(stopMarking);
-    if (!begun) run.folder.writePlan(request.plan);
+    begin();
     return convergeResult(request, found, run, io);
   });
 }
@@ -73,9 +84,22 @@ export async function superviseAdapters(run: Run<"converge">, refs: readonly Crd
   return startMarking((await run.supervisor()).runId);
 }
 
-export function beginConverge({ plan }: ConvergeRequest, run: Run<"converge">): void {
-  run.folder.writePlan(plan);
-  run.begin(plan.seed);
+/** Stores the plan and a first result. @param done the caller adds each data type that is done, and later saves include it */
+export function beginConverge(
+  request: ConvergeRequest,
+  run: Run<"converge">,
+  io: CommandIo,
+  done: readonly CrdtRun[] = [],
+): void {
+  run.folder.writePlan(request.plan);
+  run.begin((reason) => resultOf(request, unfinishedRun(request.plan, done, reason), run, io));
+}
+
+function unfinishedRun(plan: ConvergePlan, done: readonly CrdtRun[], statusReason: string): ConvergeRun {
+  const { mode, seed, threads } = decidePlan(plan);
+  const crdts = done.map(({ crdt }) => crdt);
+  const warnings = done.flatMap((one) => one.warnings);
+  return { mode, seed, threads, crdts, warnings, durationMs: 0, files: {}, status: "interrupted", statusReason };
 }
 
 /** Makes the result. Also writes the counterexamples and the test file into the folder. */
@@ -85,16 +109,26 @@ export function convergeResult(
   run: Run<"converge">,
   io: CommandIo,
 ): ConvergeResult {
-  const { plan, config, replay, emitTest } = request;
+  const { plan, emitTest } = request;
+  run.storing(() => {
+    writeCounterexamples(run.folder, found, plan.crdts);
+    if (emitTest !== undefined)
+      io.stderr(testFileMessage(emitTest, writeTests(emitTest, found, plan.crdts), found.status));
+  });
+  return resultOf(request, found, run, io);
+}
+
+function resultOf(request: ConvergeRequest, found: ConvergeRun, run: Run<"converge">, io: CommandIo): ConvergeResult {
+  const { plan, config, replay } = request;
   const { status, statusReason, mode, threads, warnings } = found;
-  const result: ConvergeResult = {
+  return {
     schema: "harness.result/1",
     kind: "converge",
     ...run.envelope(),
     status,
     statusReason,
     seed: plan.seed,
-    config: { ...config },
+    config,
     replay,
     findings: findingsOf(found),
     mode,
@@ -103,11 +137,6 @@ export function convergeResult(
     crdts: found.crdts.map((crdt) => withReplayPaths(crdt, run.folder, io)),
     warnings,
   };
-  run.storing(() => {
-    writeCounterexamples(run.folder, found, plan.crdts);
-    if (emitTest !== undefined) io.stderr(testFileMessage(emitTest, writeTests(emitTest, found, plan.crdts), status));
-  });
-  return result;
 }
 
 /** Adds the path of the counterexample to the commands that run it again. The path is relative to the folder in which the command was called. */
@@ -120,7 +149,11 @@ function withReplayPaths(crdt: ConvergeCrdt, folder: RunFolder, { cwd }: Command
   return { ...crdt, failures };
 }
 
-function writeCounterexamples(folder: RunFolder, { files, crdts }: ConvergeRun, refs: readonly CrdtRef[]): void {
+function writeCounterexamples(
+  folder: RunFolder,
+  { files, crdts }: Pick<ConvergeRun, "files" | "crdts">,
+  refs: readonly CrdtRef[],
+): void {
   for (const [name, counterexample] of Object.entries(files)) {
     const path = join(folder.path, name);
     writing(name, () => makeFolders(dirname(path)));
@@ -217,7 +250,7 @@ export async function runConvergeOnAgents(
   return await recordAndReport({ kind: "converge", request, io }, async (run) => {
     const startedMs = performance.now();
     const { folder } = run;
-    beginConverge(request, run);
+    beginConverge(request, run, io);
     mkdirSync(join(folder.path, SHARDS_FOLDER));
     const answered = await runOnAgents({
       bullmq,
@@ -231,7 +264,7 @@ export async function runConvergeOnAgents(
       tell: (line) => io.stderr(`${line}\n`),
       onAnswer: (shard) => store(shard, folder),
       onProgress({ done, of, agents: working, schedulesPerSecond, failed }) {
-        io.progress.update({
+        run.showAndSave({
           phase: `${done} of ${of} shards, ${working} at work`,
           elapsedMs: performance.now() - startedMs,
           rate: { perSecond: schedulesPerSecond, unit: "schedules" },
@@ -242,26 +275,10 @@ export async function runConvergeOnAgents(
     const names = campaign.crdts.map(({ name }) => name);
     const found =
       answered.length === 0
-        ? nothingAnswered(campaign.seed, performance.now() - startedMs)
+        ? unfinishedRun({ ...campaign, threads: 0 }, [], "The run was interrupted before an agent had answered.")
         : { ...mergeRuns(answered, { names, schedules, missing: io.signal.aborted }), threads: threadsOf(answered) };
-    const whole = { ...request, plan: { ...request.plan, threads: found.threads } };
-    return { ...convergeResult(whole, found, run, io), shards: answered.map(mergedShard) };
+    return { ...convergeResult(request, found, run, io), shards: answered.map(mergedShard) };
   });
-}
-
-/** The result if the run was interrupted before an agent had answered. */
-function nothingAnswered(seed: number, durationMs: number): ConvergeRun {
-  return {
-    mode: "fuzz",
-    seed,
-    threads: 0,
-    crdts: [],
-    warnings: [],
-    durationMs,
-    files: {},
-    status: "interrupted",
-    statusReason: "The run was interrupted before an agent had answered.",
-  };
 }
 
 /** The number of threads of all agents that answered. */

@@ -113,7 +113,24 @@ export async function recordExploreRun(request: ExploreRequest, io: CommandIo): 
 
 async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io: CommandIo): Promise<ExploreResult> {
   const { subject, seed, timeMs, schedule } = request;
-  run.begin(seed);
+  const unfinished = (statusReason: string): ExploreResult => ({
+    schema: "harness.result/1",
+    kind: "explore",
+    ...run.envelope(),
+    status: "interrupted",
+    statusReason,
+    seed,
+    config: request.config,
+    replay: request.replay,
+    findings: [],
+    lock: subject.lock.name,
+    ttlMs: TTL_MS,
+    tried: { schedules: 0, takeOverOrders: 0, lastNewOrder: 0 },
+    defects: [],
+    margins: [],
+    warnings: [],
+  });
+  run.begin(unfinished);
   const { tried, defects, margins, isRenewalKnown, notAgain } = await explore(subject, {
     seed,
     timeMs,
@@ -121,7 +138,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     signal: io.signal,
     supervisor: await run.supervisor(),
     onProgress: ({ played, defects: violations, elapsedMs }) =>
-      io.progress.update({
+      run.showAndSave({
         phase: `schedule ${played.toLocaleString("en-US")}`,
         elapsedMs,
         totalMs: timeMs,
@@ -130,23 +147,18 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
   });
   const inOrder = gravestDefectsFirst(defects);
   const findings = inOrder.flatMap((defect) => defect.findings);
-  const told = inOrder.map((defect, index) =>
+  const stored = inOrder.map((defect, index) =>
     store(defect, { number: index + 1, findings, request, run, cwd: io.cwd }),
   );
+  const { status, statusReason } = statusOf(stored, tried, schedule);
   return {
-    schema: "harness.result/1",
-    kind: "explore",
-    ...run.envelope(),
-    ...statusOf(told, tried, schedule),
-    seed,
-    config: request.config,
-    replay: (schedule && told[0]?.replay) ?? request.replay,
+    ...unfinished(statusReason),
+    status,
+    replay: (schedule && stored[0]?.replay) ?? request.replay,
     findings: findings.map((finding) => ({ ...finding, evidence: finding.evidence.map((event) => ({ ...event })) })),
-    lock: subject.lock.name,
-    ttlMs: TTL_MS,
-    tried: { ...tried },
-    defects: told,
-    margins: margins.map((margin) => ({ ...margin })),
+    tried,
+    defects: stored,
+    margins,
     warnings: [
       ...(isRenewalKnown ? [] : [RENEWAL_NOT_KNOWN]),
       ...notAgain.map((tag) => `${tag} was seen once, and not again in a fresh process: it is left out.`),

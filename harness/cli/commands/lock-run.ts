@@ -22,23 +22,13 @@ import type { RunFolder } from "../../results/store.ts";
 import { SIMULATED } from "../../simulation/server-faults.ts";
 import type { CommandIo } from "../command.ts";
 import { sentModules } from "../other-machines.ts";
-import { type RecordedRun, type Run, recordRun, reportRun, withFullStop } from "../run.ts";
+import { NOT_JUDGED, type RecordedRun, type Run, recordRun, withFullStop } from "../run.ts";
 import type { Progress } from "../terminal.ts";
 import { buildName } from "../version.ts";
 import type { LockRequest } from "./lock.ts";
 import type { Search } from "./lock-search.ts";
 
-const STILL_RUNNING = "It is running still, or was killed.";
-
-/** Runs `harness lock`, and makes the reports. Returns the exit code. */
-export async function runLockCommand(request: LockRequest, io: CommandIo): Promise<number> {
-  return await reportRun(await recordLockRun(request, io), request, io);
-}
-
-/**
- * The run without its reports. The result is stored three times: before anything starts, when the history is complete, and after the checks. So if the run
- * is killed, what it recorded is not lost.
- */
+/** Runs `harness lock` without its reports. */
 export async function recordLockRun(request: LockRequest, io: CommandIo): Promise<RecordedRun<LockResult>> {
   return await recordRun({ kind: "lock", request, io }, async (run) => {
     if (request.virtual) return await recordSimulation(request, run, io);
@@ -50,11 +40,11 @@ export async function recordLockRun(request: LockRequest, io: CommandIo): Promis
     const { folder } = run;
     let storedPlan = folder.writePlan(request.plan);
     const metaNow = (interrupted: string | undefined): LockRunMeta => ({
-      ...run.envelope(redis),
+      ...run.envelope(),
       ...metaOf(request, storedPlan),
       ...(interrupted === undefined ? {} : { interrupted }),
     });
-    run.begin(request.plan.seed, unfinished(request, metaNow(STILL_RUNNING)));
+    run.begin((reason) => unfinished(request, metaNow(reason)));
 
     const { ownLocks } = request;
     const search =
@@ -70,7 +60,7 @@ export async function recordLockRun(request: LockRequest, io: CommandIo): Promis
     const played = withTrials(request, trials);
     storedPlan = folder.writePlan(played.plan);
     const meta = metaNow(run.interruption());
-    run.store(unfinished(played, { interrupted: "It was recorded, and not judged yet.", ...meta }));
+    run.save(meta.interrupted ?? NOT_JUDGED);
     const allWarnings = [...(meta.warnings ?? []), ...warnings];
     const result = await judge(played, folder, { ...meta, warnings: allWarnings, unknown: doubts }, explored);
     return explored.length === 0 ? result : { ...result, explored };
@@ -93,36 +83,33 @@ async function recordSimulation(request: LockRequest, run: Run<"lock">, io: Comm
     simulated: true,
     interrupted,
   });
-  run.begin(plan.seed, unfinished(request, metaNow(STILL_RUNNING)));
+  let resultSoFar = (interrupted: string | undefined) => unfinished(request, metaNow(interrupted));
+  run.begin((reason) => resultSoFar(reason));
   await storeSimulatedHistory(plan, run, io);
   const first = await judge(request, run.folder, metaNow(run.interruption()));
   if (!parts) return first;
 
   const { laterParts, uniteParts } = await import("../../simulation/long-run.ts");
   const results = [first];
-  const wholeNow = (interrupted: string | undefined) => ({
+  resultSoFar = (interrupted) => ({
     ...uniteParts(results, { plan, planned: parts.count, interrupted }),
     ...run.envelope(),
   });
-  if (first.status === "failed" || io.signal.aborted) return wholeNow(run.interruption());
+  if (first.status === "failed" || io.signal.aborted) return resultSoFar(run.interruption());
   const showDone = showSimulated(parts.count - 1, "further parts", io.progress);
-  try {
-    for await (const { result, lines } of laterParts(parts, metaNow(), io.signal)) {
-      const done = results.push(result);
-      showDone(done - 1);
-      if (lines !== undefined) {
-        // The folder gets history and plan of the part that failed, so that `harness check` and `harness replay` show the failure.
-        const failed = parts.planOf(done);
-        run.folder.writeFile(HISTORY_FILE, `${JSON.stringify(simulatedHeader(run))}\n${lines}`);
-        Object.assign(result.plan, metaOf({ ...request, plan: failed }, run.folder.writePlan(failed)).plan);
-      }
-      // Adding up the parts takes time. So the result is stored only after 2, 4, 8, ... parts.
-      if (Number.isInteger(Math.log2(done))) run.store(wholeNow(STILL_RUNNING));
+  for await (const { result, lines } of laterParts(parts, metaNow(), io.signal)) {
+    const done = results.push(result);
+    showDone(done - 1);
+    if (lines !== undefined) {
+      // The folder gets history and plan of the part that failed, so that `harness check` and `harness replay` show the failure.
+      const failed = parts.planOf(done);
+      run.folder.writeFile(HISTORY_FILE, `${JSON.stringify(simulatedHeader(run))}\n${lines}`);
+      Object.assign(result.plan, metaOf({ ...request, plan: failed }, run.folder.writePlan(failed)).plan);
     }
-  } catch (error) {
-    if (!io.signal.aborted) run.breakOff(error);
+    // Adding up the parts takes time. So the result is stored only after 2, 4, 8, ... parts.
+    if (Number.isInteger(Math.log2(done))) run.save();
   }
-  return wholeNow(run.interruption());
+  return resultSoFar(run.interruption());
 }
 
 const simulatedHeader = ({ folder, startedAt }: Run<"lock">): HistoryHeader => ({

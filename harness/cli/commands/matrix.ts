@@ -298,7 +298,7 @@ async function runMatrixCommand(request: MatrixRequest, io: CommandIo): Promise<
     if (resumed === undefined) folder.writePlan(plan);
     const outcomes = new Map<string, CellOutcome>();
     const resultNow = (interrupted: string | undefined) => {
-      const envelope = run.envelope(redis);
+      const envelope = run.envelope();
       return assembleMatrixResult({
         ...request,
         outcomes,
@@ -310,7 +310,7 @@ async function runMatrixCommand(request: MatrixRequest, io: CommandIo): Promise<
         },
       });
     };
-    run.begin(plan.seed, resultNow("It is running still, or was killed."));
+    run.begin(resultNow);
     try {
       const { cells, workloads } = request;
       const options = { cells, workloads, outcomes, folder: folder.path, signal: io.signal };

@@ -148,7 +148,7 @@ async function mergeConverge(
   const { startedAt, durationMs } = spanOf(parts);
   const request = requestOf(first, run, options);
   return await recordAndReport({ kind: "converge", request, io, startedAt }, async (merged) => {
-    beginConverge(request, merged);
+    beginConverge(request, merged, io);
     return {
       ...convergeResult(request, run, merged, io),
       shards: parts.map(mergedShard),

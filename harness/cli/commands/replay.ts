@@ -269,7 +269,7 @@ async function replayCounterexample(
     const startedMs = performance.now();
     const outcome = await runReplay(crdt, stored).finally(stopMarking);
     const elapsedMs = performance.now() - startedMs;
-    beginConverge(request, run);
+    beginConverge(request, run, io);
     return convergeResult(request, replayedRun({ stored, outcome, text, elapsedMs, replay, named }), run, io);
   });
 }
