@@ -21,7 +21,7 @@ export interface Section {
   /** The anchor on the page. */
   id: string;
   title: string;
-  lead?: string;
+  lead?: string | undefined;
   blocks: readonly Block[];
 }
 
@@ -36,7 +36,7 @@ export type Block =
   /** Folded on the page and in Markdown. The terminal leaves it out. */
   | { details: string; blocks: readonly Block[] }
   /** Only for the page. The other reports show `instead`, if it is set. */
-  | { picture: () => Markup; instead?: Block };
+  | { picture: () => Markup; instead?: Block | undefined };
 
 /** A cause with what this report adds to it. */
 export interface ShownCause extends Cause {
@@ -51,7 +51,7 @@ export interface ShownCause extends Cause {
   /** The command that reproduces the failure. */
   replay?: string;
   /** The file of a test that fails as long as this happens. */
-  test?: string;
+  test?: string | undefined;
 }
 
 export interface Table {

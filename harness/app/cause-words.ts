@@ -89,12 +89,12 @@ export function evidenceOf(
   others: readonly Evidence[] = [],
 ): Evidence[] {
   const ofHolds = [...new Set(holds)].flatMap(({ grant, release, leaseEndNs }): Evidence[] => [
-    { ...grant, ...(Number.isFinite(leaseEndNs) ? { promiseEndsAtNs: Math.round(leaseEndNs) } : {}) },
+    { ...grant, promiseEndsAtNs: Number.isFinite(leaseEndNs) ? Math.round(leaseEndNs) : undefined },
     ...(release
       ? [
           {
             ...release,
-            ...(release.worker === grant.worker ? {} : { note: `deletes the lock of worker ${grant.worker}` }),
+            note: release.worker === grant.worker ? undefined : `deletes the lock of worker ${grant.worker}`,
           },
         ]
       : []),

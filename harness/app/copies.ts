@@ -100,7 +100,7 @@ export function startCopies(options: CopiesOptions): Copies {
       code,
       signal,
       planned: isPlanned,
-      ...(isPlanned ? {} : { lastError: lastErrorIn(lines) }),
+      lastError: isPlanned ? undefined : lastErrorIn(lines),
     });
     if (isPlanned) return;
     const livedMs = performance.now() - copy.startedMs;

@@ -11,9 +11,9 @@ export interface SeenEffect {
   /** The line or the request that shows it. */
   text: string;
   /** The key by which the receiver recognises a repetition. */
-  key?: string;
+  key?: string | undefined;
   /** True: a repetition that the receiver recognises, so that it does no harm. */
-  harmless?: boolean;
+  harmless?: boolean | undefined;
 }
 
 /** Finds the effects of all copies. */
@@ -148,8 +148,8 @@ async function startEffectServer(
           onEffect({
             identity: found,
             text: `${method} ${url} ${body}`.trim().slice(0, LONGEST_TEXT),
-            ...(typeof key === "string" ? { key } : {}),
-            ...(harmless ? { harmless } : {}),
+            key: typeof key === "string" ? key : undefined,
+            harmless: harmless || undefined,
           });
         }
         response.writeHead(200, { "content-type": "application/json" });

@@ -19,11 +19,11 @@ export interface LockStep {
   /** The copy that sent the command. */
   worker: number;
   /** The copy that had the lock before. */
-  holder?: number;
+  holder?: number | undefined;
   /** For `released`: whether the script that deleted the lock had read it before. If so, it knew whose lock it was. */
   checked?: boolean;
   /** The new lease, in ms. Absent: the lock has no TTL, or it has ended. */
-  leaseMs?: number;
+  leaseMs?: number | undefined;
 }
 
 interface StandingKey {
@@ -55,13 +55,12 @@ export function createLockReader(): (command: SeenCommand) => LockStep[] {
 
     function set({ key, token, leaseMs, ifAbsent }: Written): LockStep[] {
       const held = standing(key);
-      const before = held ? { holder: held.worker } : {};
-      if (held && ifAbsent) return [{ step: "refused", key, token, worker, ...before }];
+      if (held && ifAbsent) return [{ step: "refused", key, token, worker, holder: held.worker }];
       const byScript = inScript && leaseMs !== undefined;
       if (!held && !ifAbsent && !byScript && !LOCK_NAME.test(key)) return [];
       keys.set(slot(key), { token, worker, expiresMs: serverMs + (leaseMs ?? Number.POSITIVE_INFINITY) });
       const step = held?.token === token ? "extended" : "granted";
-      return [{ step, key, token, worker, ...before, ...(leaseMs === undefined ? {} : { leaseMs }) }];
+      return [{ step, key, token, worker, holder: held?.worker, leaseMs }];
     }
 
     function expire(key: string, leaseMs: number): LockStep[] {

@@ -19,7 +19,7 @@ export interface Fate {
   because: string;
   evidence: readonly Evidence[];
   /** Set if the copy did not learn that it had got the job. */
-  lateReply?: string;
+  lateReply?: string | undefined;
   /** True: a copy may have done the job, and ended before it reported the effect. */
   mayBeDone: boolean;
 }
@@ -142,7 +142,7 @@ function unfinished(job: string, last: HistoryEvent, ended: Ending | undefined, 
   return {
     end: ended ? "left" : "forgotten",
     class: isGone ? "never done" : "forgotten",
-    ...(lateReply ? { lateReply } : {}),
+    lateReply,
     because: `${given} ${after}`,
     evidence: [last, ...(late?.injected ? [late.injected] : [])],
   };

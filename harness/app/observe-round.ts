@@ -165,7 +165,7 @@ function recordStep(journal: Journal, step: LockStep, incarnation: number): void
     key,
     token,
     worker,
-    ...(worker > 0 ? { incarnation } : {}),
+    incarnation: worker > 0 ? incarnation : undefined,
     detail: { leaseMs, holder, checked },
   });
 }

@@ -182,7 +182,7 @@ async function runWork(
     },
   });
   const mark = (outcome: string, detail?: Record<string, unknown>) =>
-    journal.record({ op: "round", phase: "info", outcome, ...(detail ? { detail } : {}) });
+    journal.record({ op: "round", phase: "info", outcome, detail });
   try {
     await unlessAborted(signal, driver.injectInitial());
     moments.arm(

@@ -259,7 +259,7 @@ function cycle(name: string, onlyByName: boolean, servers: BenchServers): MicroB
     unit: "µs",
     summary: "Acquires and releases a key that is free",
     ratioTo: BARE,
-    ...(onlyByName ? { onlyByName } : {}),
+    onlyByName,
     prepare: () => prepareCycle(name, servers),
   };
 }
@@ -310,7 +310,7 @@ function common({ name, family, needsPackage }: CrdtEntry, what: string) {
     name: `crdt/${name}/${what}`,
     group: "crdt",
     unit: "µs",
-    ...(onlyByName ? { onlyByName } : {}),
+    onlyByName,
   } as const;
 }
 

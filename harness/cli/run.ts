@@ -166,7 +166,7 @@ export class Run<Kind extends Result["kind"]> {
       durationMs: Date.now() - this.startedAt.getTime(),
       argv: [...request.argv],
       tool,
-      environment: { ...environmentFacts(this.#redis), ...(code && { code }) },
+      environment: { ...environmentFacts(this.#redis), code },
     };
   }
 
@@ -279,6 +279,6 @@ function environmentFacts(redis?: RedisInstallation): LockResult["environment"] 
     os: `${os.type()} ${os.release()} ${os.arch()}`,
     cpu: cpus[0]?.model.trim() || "unknown",
     cores: os.availableParallelism(),
-    ...(redis ? { redis: { version: redis.version, source: redis.flavour, how: redis.how } } : {}),
+    redis: redis && { version: redis.version, source: redis.flavour, how: redis.how },
   };
 }

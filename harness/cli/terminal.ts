@@ -3,12 +3,12 @@ export interface ProgressState {
   /** What happens now: `round 2 of 3, set-nx`. */
   phase: string;
   /** How much is done, if this is not a time: `12 % of about 40,000 schedules`. */
-  done?: string;
+  done?: string | undefined;
   elapsedMs: number;
   /** The duration of the whole command, if it is known. */
-  totalMs?: number;
-  rate?: { perSecond: number; unit: string };
-  violations?: number;
+  totalMs?: number | undefined;
+  rate?: { perSecond: number; unit: string } | undefined;
+  violations?: number | undefined;
   /** The faults in force. */
   faults?: readonly string[];
 }

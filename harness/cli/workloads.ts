@@ -87,7 +87,7 @@ export function crdtOfCounterexample(
     );
   }
   const { ref } = findWorkload("crdt", place !== undefined && existsSync(place) ? place : argument, cwd);
-  return { ...ref, argument, ...(options === undefined ? {} : { options }) };
+  return { ...ref, argument, options };
 }
 
 /**
@@ -144,11 +144,7 @@ export async function loadLock(found: FoundWorkload): Promise<Pick<LockModule, "
   }
   const made = await probeOf("lock", found);
   if (made.noLock !== undefined) throw new UsageError(`--lock: ${made.noLock}.`, { code: "BAD_MODULE" });
-  const known = made.capabilities ?? capabilities;
-  return {
-    ...(known === undefined ? {} : { capabilities: known }),
-    ...(changedDefaults === undefined ? {} : { changedDefaults }),
-  };
+  return { capabilities: made.capabilities ?? capabilities, changedDefaults };
 }
 
 /**
@@ -365,7 +361,7 @@ export function matrixLockOf({ text, found, capabilities }: LoadedLock): MatrixL
     summary: entry?.summary ?? `A lock of your own: ${found.ref.path}`,
     family: entry?.family ?? "own",
     capabilities: { ...plainCapabilities, ...capabilities },
-    ...(entry?.queue === undefined ? {} : { queue: entry.queue }),
+    queue: entry?.queue,
     module,
   };
 }

@@ -3,9 +3,9 @@ import type { LockPlan } from "./lock-plan.ts";
 
 /** An event of the history, with a note on what it shows. */
 export type Evidence = HistoryEvent & {
-  note?: string;
+  note?: string | undefined;
   /** For a grant: when the promise of the lock ended, as the check computed it. ns since the start of the run. */
-  promiseEndsAtNs?: number;
+  promiseEndsAtNs?: number | undefined;
   /** For a grant: when the worker no longer believed that it has the lock, as the check computed it. ns since the start of the run. */
   holdEndsAtNs?: number;
 };

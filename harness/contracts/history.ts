@@ -66,7 +66,7 @@ export interface FaultDetail {
   /** False: the fault happens at one instant, so it has no `heal`. */
   lasts?: boolean;
   /** An instant fault happened between the time of the event and this time, in ns since the start of the run. */
-  doneAtNs?: number;
+  doneAtNs?: number | undefined;
   /** What the fault does to the servers, workers and clocks that a lock relies on. It is added when a history of an older version is read. */
   effects: FaultEffects;
   error?: string;
@@ -128,7 +128,7 @@ export type TraceDetail =
       /** The worker that sent the command. Absent: not known. */
       worker?: number;
       /** For `lua`: the arguments of the script. */
-      scriptArgs?: readonly string[];
+      scriptArgs?: readonly string[] | undefined;
     }
   | {
       /** A keyspace event. It comes over another connection than the commands. So its place in their order is not certain. */

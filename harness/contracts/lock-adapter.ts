@@ -195,11 +195,11 @@ export type CreateLock = (context: LockContext) => Lock | Promise<Lock>;
 export interface LockModule {
   createLock: CreateLock;
   /** What the lock can do. With this, options that do not fit are refused before anything starts. */
-  capabilities?: LockCapabilities;
+  capabilities?: LockCapabilities | undefined;
   /** Packages that the user must install. They are loaded when `createLock` is called. */
   packages?: readonly NeededPackage[];
   /** For an adapter of a library: the options that differ from the library's defaults. Reports name them. */
-  changedDefaults?: readonly ChangedDefault[];
+  changedDefaults?: readonly ChangedDefault[] | undefined;
 }
 
 /**

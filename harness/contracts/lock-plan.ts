@@ -32,7 +32,7 @@ const plannedArm = z.object({
   role: z.enum(["control", "lock"]),
   lock: moduleRef.extend({ options }),
   /** The options of the lock's library that differ from its defaults. */
-  changedDefaults: z.array(changedDefaultSchema).readonly().exactOptional(),
+  changedDefaults: z.array(changedDefaultSchema).readonly().optional(),
   /** The lease of a lock inside the queue, which the queue decides. Absent: the TTL of the plan. */
   ttlMs: z.number().positive().optional(),
   /** True: after the grant, the worker asks the queue whether its delivery is still the latest. Reports call this the delivery check. */
@@ -151,7 +151,7 @@ const plannedTrial = z.object({
  */
 const lockPlanSchema = planWithoutTrials.extend({
   /** The scenarios that the locks go through after the comparison. */
-  trials: z.array(plannedTrial).readonly().exactOptional(),
+  trials: z.array(plannedTrial).readonly().optional(),
 });
 
 export type LockPlan = z.infer<typeof lockPlanSchema>;

@@ -34,7 +34,7 @@ export interface DeliveryGoneError extends Error {
 export interface QueueEvent {
   /** `stalled`: the job had no lock, and another worker gets it. `lock lost`: a renewal failed. `failed`: the queue does not deliver it again. */
   event: "stalled" | "lock lost" | "failed" | "error";
-  job?: string;
+  job?: string | undefined;
   message?: string;
 }
 

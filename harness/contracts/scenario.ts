@@ -10,7 +10,7 @@ export interface ScenarioLock {
   family: LockFamily;
   capabilities: LockCapabilities;
   /** For the lock of a queue: the name of this queue. The lock works with no other. */
-  queue?: string;
+  queue?: string | undefined;
 }
 
 /** A job of a scenario. `atMs` is counted from the start of the load. */
@@ -46,7 +46,7 @@ export interface ScenarioPlan {
   /** The name of the job. Default: `invoice` for a lock with fencing tokens, otherwise `webhook`. */
   job?: string;
   /** Time limit of the client for one Redis command. Absent: the default of the client. Many clients then wait for ever. */
-  commandTimeoutMs?: number;
+  commandTimeoutMs?: number | undefined;
   /** A list of jobs, a rate of random jobs, or a number of cycles of acquire and release. */
   load:
     | { jobs: readonly ScenarioJob[] }

@@ -25,7 +25,7 @@ export function appDocument(result: AppResult): ReportDocument {
       {
         id: "faults",
         title: "Faults",
-        ...(faultsReason && { lead: faultsReason }),
+        lead: faultsReason ?? undefined,
         blocks: [{ picture: () => overTime(result) }, ...faultDetails(faults)],
       },
     ],

@@ -175,7 +175,7 @@ function countsOf({ name, sometimes, histogram }: Counted, index: number, inText
   const kinds = Object.entries(histogram).map(([kind, count]) => [kindWords[kind] ?? kind, count] as const);
   const block = (id: string, title: string, note: string, counts: readonly (readonly [string, number])[]): Block => ({
     picture: () => countBars(`${id}-${index}`, `${visible(name, 60)}: ${title}`, note, counts),
-    ...(inText && counts.length > 0 ? { instead: { table: countTable(title, counts) } } : {}),
+    instead: inText && counts.length > 0 ? { table: countTable(title, counts) } : undefined,
   });
   return [
     block("sometimes", "situations met", "A pass says nothing about what never happened.", met),

@@ -62,7 +62,7 @@ const NOT_TRIED = "Not tried: several jobs at the same time in one worker, and j
 export function causeOfDefect({ findings }: ExploreResult, defect: ExploredDefect): ShownCause {
   const [cause] = causesOf(defect.findings.map((place) => findings[place]!));
   const { inherent, steps, replay, test } = defect;
-  return { ...cause!, steps: [...steps, foundSentence(defect)], replay, ...(inherent ? {} : { test }) };
+  return { ...cause!, steps: [...steps, foundSentence(defect)], replay, test: inherent ? undefined : test };
 }
 
 /** Says how many faults the defect needs, and how long the search took. */

@@ -268,7 +268,7 @@ function createManualConsumer(context: QueueContext): QueueConsumer {
       await handler(delivery);
       if (!acknowledged) await job.moveToFailed(new LeftJobError("left by its handler"), token, false);
     } catch (error) {
-      onEvent?.({ event: "error", ...(job.id ? { job: job.id } : {}), message: (error as Error).message });
+      onEvent?.({ event: "error", job: job.id, message: (error as Error).message });
     } finally {
       clearInterval(renewal);
       timers.delete(renewal);
@@ -278,12 +278,11 @@ function createManualConsumer(context: QueueContext): QueueConsumer {
   }
 
   async function renew(job: BullmqJob, token: string): Promise<void> {
-    const named = job.id ? { job: job.id } : {};
     try {
       const renewed = await job.extendLock(token, settings.lockDuration);
-      if (renewed !== 1) onEvent?.({ event: "lock lost", ...named, message: "the job's lock is no longer its own" });
+      if (renewed !== 1) onEvent?.({ event: "lock lost", job: job.id, message: "the job's lock is no longer its own" });
     } catch (error) {
-      onEvent?.({ event: "error", ...named, message: (error as Error).message });
+      onEvent?.({ event: "error", job: job.id, message: (error as Error).message });
     }
   }
 
@@ -396,7 +395,7 @@ function forwardEvents(worker: BullmqWorker, onEvent: QueueContext["onEvent"]): 
     for (const job of jobs) emit({ event: "lock lost", job, message: "BullMQ could not renew the job's lock" });
   });
   worker.on("failed", (job, { name, message }) => {
-    if (name !== "LeftJobError") emit({ event: "failed", ...(job?.id ? { job: job.id } : {}), message });
+    if (name !== "LeftJobError") emit({ event: "failed", job: job?.id, message });
   });
   worker.on("error", ({ message }) => emit({ event: "error", message }));
 }

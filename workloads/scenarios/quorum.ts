@@ -21,7 +21,7 @@ function hole(nodes: 1 | 3, commandTimeoutMs?: number): Scenario {
       concurrency: 4,
       ttlMs: TTL_MS,
       visibilityMs: 600,
-      ...(commandTimeoutMs === undefined ? {} : { commandTimeoutMs }),
+      commandTimeoutMs,
       load: { jobs: steadyJobs({ everyMs: 250, untilMs: 4_000, forMs: 50 }) },
       faults: `black-hole(at=700ms, for=6.5s, target=${nodes === 1 ? "node:5" : "node:3..5"})`,
       roundMs: 7_500,

@@ -281,7 +281,7 @@ async function* playPairs(
         progress.update({
           phase: `pair ${number} of ${plan.totalRounds / 2}, ${name}`,
           elapsedMs,
-          ...(done > 0 ? { totalMs: (elapsedMs / done) * plan.totalRounds } : {}),
+          totalMs: done > 0 ? (elapsedMs / done) * plan.totalRounds : undefined,
         });
         const side = name === "base" ? base : head;
         const result = await runSide(

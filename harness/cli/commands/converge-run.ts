@@ -171,12 +171,12 @@ function progressOf(progress: ConvergeProgress, elapsedMs: number): ProgressStat
   const place = of > 1 ? `${number + 1} of ${of}, ` : "";
   return {
     phase: `${place}${crdt}${phase === "fuzz" ? "" : `: ${phase}`}`,
-    ...(phase === "exhaustive" && schedulesInAll !== undefined ? { done: shareText(schedules, schedulesInAll) } : {}),
+    done: phase === "exhaustive" && schedulesInAll !== undefined ? shareText(schedules, schedulesInAll) : undefined,
     elapsedMs,
-    ...(timeMs === undefined || phase === "zoo" ? {} : { totalMs: Math.max(elapsedMs, timeMs * of) }),
+    totalMs: timeMs === undefined || phase === "zoo" ? undefined : Math.max(elapsedMs, timeMs * of),
     rate: { perSecond: schedulesPerSecond, unit: "schedules" },
     // In the zoo, failures are expected.
-    ...(phase === "zoo" ? {} : { violations: failed }),
+    violations: phase === "zoo" ? undefined : failed,
   };
 }
 

@@ -42,7 +42,7 @@ export async function recordLockRun(request: LockRequest, io: CommandIo): Promis
     const metaNow = (interrupted: string | undefined): LockRunMeta => ({
       ...run.envelope(),
       ...metaOf(request, storedPlan),
-      ...(interrupted === undefined ? {} : { interrupted }),
+      interrupted,
     });
     run.begin((reason) => unfinished(request, metaNow(reason)));
 
@@ -296,7 +296,7 @@ function showLockProgress(plan: LockPlan, progress: Progress) {
       phase: `round ${round} of ${rounds}, ${titles.get(arm)}: ${phase}`,
       elapsedMs,
       totalMs: Math.max(elapsedMs, perTurnMs * latest.of),
-      ...(phase === "load" && jobs > 0 ? { rate: { perSecond: jobs / seconds, unit: "jobs" } } : {}),
+      rate: phase === "load" && jobs > 0 ? { perSecond: jobs / seconds, unit: "jobs" } : undefined,
       violations,
       faults: latest.activeFaults(),
     });

@@ -171,7 +171,7 @@ async function planRun(
       ...found.ref,
       options: found.options,
       ttlMs: queueOfLock(found) === undefined ? undefined : Number(queue.options.lockDurationMs ?? values.visibility),
-      ...(changedDefaults === undefined ? {} : { changedDefaults }),
+      changedDefaults,
     })),
     lockInQueue: locks.some(({ found }) => queueOfLock(found) !== undefined),
     withControl: values.control,

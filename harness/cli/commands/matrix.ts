@@ -71,12 +71,12 @@ const planSchema = z.object({
   kind: z.literal("matrix"),
   seed: z.int(),
   repeat: z.int().positive(),
-  shard: z.object({ index: z.int().nonnegative(), count: z.int().positive() }).exactOptional(),
+  shard: z.object({ index: z.int().nonnegative(), count: z.int().positive() }).optional(),
   /** The values of --lock. Files have their absolute path. */
   locks: z.array(z.string()),
   scenarios: z.array(z.string()),
   /** True: --self-test. Only cells that test the checks run. */
-  selfTest: z.boolean().exactOptional(),
+  selfTest: z.boolean().optional(),
   /** True: every cell is simulated in virtual time. */
   virtual: z.boolean().optional(),
 });
@@ -134,10 +134,10 @@ async function makeMatrixRequest(options: MatrixFlags, context: RequestContext):
     kind: "matrix",
     seed: values.seed ?? randomInt(2 ** 32),
     repeat: values.repeat,
-    ...(values.shard === undefined ? {} : { shard: values.shard }),
+    shard: values.shard,
     locks: locks.map(({ text }) => text),
     scenarios: scenarios.map(({ name }) => name),
-    ...(expectations ? { selfTest: true } : {}),
+    selfTest: expectations ? true : undefined,
     virtual: values.virtual || undefined,
   };
   const request = await resolveRequest("matrix", matrixTable, options, context, { seed: plan.seed });
@@ -290,8 +290,8 @@ function describeMatrix(
 /** Runs the cells of a matrix, stores each result, and makes the reports. Returns the exit code. */
 async function runMatrixCommand(request: MatrixRequest, io: CommandIo): Promise<number> {
   const { plan, resumed } = request;
-  const opened = resumed === undefined ? {} : { folder: openRunFolder(resumed, basename(resumed)) };
-  return await recordAndReport({ kind: "matrix", request, io, ...opened }, async (run) => {
+  const opened = resumed === undefined ? undefined : openRunFolder(resumed, basename(resumed));
+  return await recordAndReport({ kind: "matrix", request, io, folder: opened }, async (run) => {
     const redis = request.plan.virtual ? undefined : await run.findRedis(request);
     const { folder } = run;
     const ranBeforeMs = resumed === undefined ? 0 : readResult(folder.path).durationMs;
@@ -365,7 +365,7 @@ function showProgress(progress: Progress): (at: MatrixProgress) => void {
     progress.update({
       phase: `cell ${done} of ${of}${running[0] === undefined ? "" : `, ${running.at(-1)?.replaceAll("~", " ")}`}`,
       elapsedMs,
-      ...(perCellMs === undefined ? {} : { totalMs: elapsedMs + perCellMs * (of - done) }),
+      totalMs: perCellMs === undefined ? undefined : elapsedMs + perCellMs * (of - done),
       violations: broke,
     });
   };

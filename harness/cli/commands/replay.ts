@@ -183,7 +183,7 @@ function rebind(plan: LockPlan): LockPlan {
     queue: rebound("queue", plan.queue),
     job: { ...plan.job, ...rebound("job", plan.job) },
     arms: plan.arms.map((arm) => ({ ...arm, lock: { ...arm.lock, ...rebound("lock", arm.lock) } })),
-    ...(plan.trials ? { trials: plan.trials.map((trial) => ({ ...trial, plan: rebind(trial.plan) })) } : {}),
+    trials: plan.trials?.map((trial) => ({ ...trial, plan: rebind(trial.plan) })),
   };
 }
 

@@ -78,7 +78,7 @@ export function shrinkAndDescribe(
   return {
     ...described,
     eventsBefore: found.eventsBefore,
-    ...(wasCutShort ? { shrinkingCutShort: true } : {}),
+    shrinkingCutShort: wasCutShort || undefined,
   };
 }
 

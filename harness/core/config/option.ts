@@ -21,7 +21,7 @@ export interface OptionData {
   whenAbsent?: string;
   examples?: readonly string[];
   argument?: string;
-  choices?: readonly string[];
+  choices?: readonly string[] | undefined;
   /** May be given several times, as a list in a file, and as a comma list. */
   repeatable: boolean;
   /** Given without a value: `--quiet`, `--no-color`. */
@@ -56,7 +56,8 @@ export function option<Value>(definition: Definition<Value>): Option<Value | und
 export function option<Value>({ type, ...data }: Definition<Value> & { default?: string }): Option<Value | undefined> {
   return {
     ...data,
-    ...typeData(type),
+    argument: type.argument,
+    choices: type.choices,
     repeatable: false,
     boolean: false,
     read(texts = data.default === undefined ? undefined : [data.default]) {
@@ -78,7 +79,8 @@ export function listOption<Value>({
 }: Definition<Value> & { default?: readonly string[]; split?: boolean }): Option<readonly Value[]> {
   return {
     ...data,
-    ...typeData(type),
+    argument: type.argument,
+    choices: type.choices,
     repeatable: true,
     boolean: false,
     read: (texts = data.default ?? []) => (split ? texts.flatMap(splitList) : texts).map((text) => type.parse(text)),
@@ -107,11 +109,6 @@ export const fileKey = (key: string, { inFile }: OptionData): string => inFile?.
 /** The flag as the help shows it: `--job-time`, or `--no-color` for a flag that is on by default. */
 export const flagText = (key: string, data: OptionData): string =>
   data.boolean && data.default === "true" ? `--no-${flagName(key)}` : `--${flagName(key)}`;
-
-const typeData = <Value>({ argument, choices }: ValueType<Value>): Pick<OptionData, "argument" | "choices"> => ({
-  argument,
-  ...(choices ? { choices } : {}),
-});
 
 function parseBoolean(text: string): boolean {
   const written = text.trim().toLowerCase();

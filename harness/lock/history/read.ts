@@ -112,7 +112,7 @@ interface LineBatch {
   /** Number of its first line, from 1. */
   firstLine: number;
   /** What stands after the last newline of the file. Only in the last batch. */
-  tail?: string;
+  tail?: string | undefined;
 }
 
 /** Reads a file by chunks of about `chunkBytes`, cut at newlines. A line longer than a chunk is read whole. */
@@ -127,7 +127,7 @@ export async function* readLines(file: string, chunkBytes = 4 << 20): AsyncGener
       const { bytesRead } = await handle.read(buffer, kept, buffer.length - kept, null);
       const filled = kept + bytesRead;
       if (bytesRead === 0) {
-        yield { text: "", firstLine, ...(filled > 0 ? { tail: buffer.toString("utf8", 0, filled) } : {}) };
+        yield { text: "", firstLine, tail: filled > 0 ? buffer.toString("utf8", 0, filled) : undefined };
         return;
       }
       const end = buffer.lastIndexOf(NEWLINE, filled - 1);

@@ -11,7 +11,7 @@ interface MatrixShape {
   repeat: number;
   seed: number;
   /** One of `count` equal parts; `index` from 0. */
-  shard?: { index: number; count: number };
+  shard?: { index: number; count: number } | undefined;
 }
 
 /** All cells in the order of the table: by lock, then by scenario, then by repetition. */

@@ -99,7 +99,7 @@ function queuePlace(experiment: LockExperiment, faults: readonly PlannedFault[])
 /** A lock as chosen on the command line: where it is, and its options. */
 type LockChoice = ModuleRef & {
   options: Readonly<Record<string, string | number | boolean>>;
-  changedDefaults?: readonly ChangedDefault[];
+  changedDefaults?: readonly ChangedDefault[] | undefined;
   /** The lease of a lock inside the queue. Other locks have the TTL of the plan. */
   ttlMs?: number | undefined;
 };
@@ -131,8 +131,14 @@ function planArms({ ack, withControl, locks, control }: ArmShape): PlannedArm[] 
 }
 
 function lockArm({ changedDefaults = [], ttlMs, ...lock }: LockChoice, look: boolean): PlannedArm {
-  const changed = changedDefaults.length === 0 ? {} : { changedDefaults };
-  return { name: armName(lock), role: "lock", lock, ...changed, ttlMs, look };
+  return {
+    name: armName(lock),
+    role: "lock",
+    lock,
+    changedDefaults: changedDefaults.length === 0 ? undefined : changedDefaults,
+    ttlMs,
+    look,
+  };
 }
 
 /** The lock's name with its options: `my-lock(retries=3)`. */

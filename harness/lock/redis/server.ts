@@ -206,7 +206,7 @@ async function startOnFreePort(options: RedisServerOptions, folder: string): Pro
     writeConfig(options, folder, port);
     const process = launch(options, folder, port);
     const { password } = options;
-    const admin = adminClient({ host: HOST, port, ...(password === undefined ? {} : { password }) });
+    const admin = adminClient({ host: HOST, port, password });
     try {
       await untilReady(process, admin, folder);
       return { process, admin, port };

@@ -11,7 +11,7 @@ interface TunnelTarget {
   host: string;
   port: number;
   /** The proxy recognises the worker by this source address. */
-  localAddress?: string;
+  localAddress?: string | undefined;
 }
 
 /** Where a connection of a worker to `node:2`, `queue` or `witness` goes. */
@@ -22,7 +22,7 @@ export function targetOf(servers: RunServers, name: string, worker: number): Tun
   const { mark } = worker > 0 ? servers.markOf(worker) : {};
   if (!mark) return { host, port };
   if ("ownPorts" in mark) return { host, port: mark.ownPorts[port] ?? port };
-  return { host, port, ...(mark.ports.includes(port) ? { localAddress: mark.localAddress } : {}) };
+  return { host, port, localAddress: mark.ports.includes(port) ? mark.localAddress : undefined };
 }
 
 function nodeOf({ lockNodes, queueNode, witnessNode }: RunServers, name: string): LockNode | undefined {

@@ -155,7 +155,7 @@ export function figuresOf(facts: RoundFacts, plan: LockPlan): ArmFigures {
     refusedDeliveries: facts.refusedDeliveries,
     crashes: facts.crashes,
     cyclesPerSecond: plan.load.kind === "max" && loadMs > 0 ? facts.cycles / (loadMs / 1000) : null,
-    ...(contention && { contention: contentionFigures(contention) }),
+    contention: contention && contentionFigures(contention),
   };
 }
 

@@ -84,7 +84,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
       effects: effectsOf(fault),
       action,
       plannedAtMs: fault.trigger.kind === "at" ? fault.trigger.atMs : null,
-      ...(doneAtNs === undefined ? {} : { doneAtNs }),
+      doneAtNs,
     };
     journal.record({
       op: "fault",

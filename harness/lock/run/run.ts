@@ -98,7 +98,7 @@ export async function startServersAndRun(options: LockRunOptions): Promise<void>
   });
   const [servers, spareServers] = opened as [RunServers, RunServers?];
   try {
-    await playTurns({ ...options, servers, ...(spareServers ? { spareServers } : {}), triesLocksFirst: true });
+    await playTurns({ ...options, servers, spareServers, triesLocksFirst: true });
   } finally {
     await Promise.all(opened.map((one) => one.close()));
   }
@@ -113,7 +113,7 @@ interface PlayTurnsOptions extends Omit<LockRunOptions, "redis" | "redisUrls" | 
   /** Servers and network that fit the plan. They are emptied before each round. The caller closes them. */
   servers: RunServers;
   /** A second set of servers. Then the load of a round begins while the queue of the round before drains. */
-  spareServers?: RunServers;
+  spareServers?: RunServers | undefined;
   /** True: each lock is created and tried once before the first round, so that a lock that cannot work is reported at once. */
   triesLocksFirst: boolean;
   /** How long workers may take to end, beyond the TTL and the longest job, ms. */

@@ -50,7 +50,7 @@ export function createInterpreter({ node, readKey, whose }: InterpreterOptions):
       physicalKey,
       args: isScript(command) ? [nameOf(args[0] ?? ""), ...args.slice(1).map(cut)] : args.map(cut),
       client: by === "fault" ? "fault" : client,
-      ...(inner && script ? { scriptArgs: script.args } : {}),
+      scriptArgs: inner && script ? script.args : undefined,
     });
 
     if (ON_ALL_KEYS.has(command)) return [{ detail: detailOf("") }];

@@ -57,7 +57,7 @@ function canListenAt(host: string): Promise<boolean> {
 /** Selects links by their source and their node. An absent part stands for any. */
 export interface LinkSelector {
   source?: string;
-  node?: string;
+  node?: string | undefined;
 }
 
 /**
@@ -68,7 +68,7 @@ export function linkSelectors(targets: readonly string[]): LinkSelector[] {
   return targets.map((target) => {
     const [{ name, kind, number }, node] = endsOf(target);
     if (kind === "node" && node === undefined) return { node: name };
-    return { source: kind === "worker" ? `client:${number}` : name, ...(node && { node: node.name }) };
+    return { source: kind === "worker" ? `client:${number}` : name, node: node?.name };
   });
 }
 
