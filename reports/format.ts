@@ -1,3 +1,5 @@
+import { endsOf } from "../harness/contracts/fault.ts";
+
 /** Shown in place of a missing figure. */
 
 export const nothing = "–";
@@ -98,7 +100,7 @@ export function enumerate(parts: readonly string[]): string {
 export function targetText(target: string): string {
   const targets = target.split(" ").filter((one) => one !== "");
   if (targets.length <= 2) return targets.join(" and ");
-  const kinds = new Set(targets.map((one) => (one.includes("-") ? "connections" : `${one.split(":")[0]}s`)));
+  const kinds = new Set(targets.map(endsOf).map(([{ kind }, other]) => (other ? "connections" : `${kind}s`)));
   return kinds.size === 1 ? `${targets.length} ${[...kinds][0]}` : `${targets.length} targets`;
 }
 

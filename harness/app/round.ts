@@ -3,7 +3,7 @@ import { existsSync, mkdirSync } from "node:fs";
 import { availableParallelism, loadavg } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { PlannedFault } from "../contracts/fault.ts";
+import { endsOf, type PlannedFault } from "../contracts/fault.ts";
 import { UsageError } from "../core/errors.ts";
 import { endForeign, type Supervisor } from "../core/supervisor/parent.ts";
 import { sleepUnlessAborted, unlessAborted } from "../core/waiting.ts";
@@ -174,7 +174,7 @@ async function runWork(
     roundMs: troubleMs,
     signal: ending,
     fulfilled: ({ name, parameters, targets: [target = ""] }) =>
-      endsStops && stopsACopy(name, parameters) ? live.takenOver(Number(target.replace("worker:", ""))) : undefined,
+      endsStops && stopsACopy(name, parameters) ? live.takenOver(endsOf(target)[0].number) : undefined,
     definitionOf(name) {
       const fault = faultNamed(name);
       if (!fault) throw new Error(`there is no fault named ${name}`);

@@ -1,4 +1,5 @@
 import type { Redis } from "ioredis";
+import { numbersIn } from "../contracts/fault.ts";
 import { messageOf, UnavailableError, UsageError } from "../core/errors.ts";
 import type { NodeAddress } from "../core/redis-url.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
@@ -96,7 +97,7 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
   );
 
   const owners = new Map<string, number>();
-  const workerOf = (source: string) => Number(/^client:(\d+)$/.exec(source)?.[1] ?? 0);
+  const workerOf = (source: string) => numbersIn(source, "client")[0] ?? 0;
   let usualSets: ReadonlySet<string> | undefined;
   const connected = new Set<number>();
   proxy.on("connected", (source, address) => {

@@ -152,5 +152,12 @@ export const endsOf = (target: string): [TargetEnd, TargetEnd?] =>
     return { name, kind, number: Number(number) };
   }) as [TargetEnd, TargetEnd?];
 
+/** The numbers of the ends of these kinds. `targets` are joined by spaces, as in a history: `client:1-node:3 node:4` has the nodes 3 and 4. */
+export const numbersIn = (targets: string, ...kinds: readonly string[]): number[] =>
+  targetsOf(targets).flatMap((ends) => ends.flatMap((end) => (end && kinds.includes(end.kind) ? end.number : [])));
+
+/** Reads the targets of a fault in a history. */
+export const targetsOf = (targets: string) => targets.split(/[, ]+/).map(endsOf);
+
 /** Which Redis servers a run has, and how they are connected. `external`: servers that the run did not start. */
 export type TopologyName = "single" | "replicated" | "sentinel" | "redlock" | "external";

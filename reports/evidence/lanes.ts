@@ -1,4 +1,5 @@
 import type { Evidence } from "../../harness/contracts/check.ts";
+import { targetsOf } from "../../harness/contracts/fault.ts";
 import type { FaultRecord, LockResult } from "../../harness/results/lock-schema.ts";
 import type { CellFault } from "../../harness/results/matrix-schema.ts";
 
@@ -152,8 +153,8 @@ function faultSpans(evidence: readonly Evidence[], ms: (event: Evidence) => numb
 
 /** The worker that a target names: `worker:2` or `client:2`. */
 function workerOf(target: unknown): number | undefined {
-  const match = typeof target === "string" ? /^(?:worker|client):(\d+)$/.exec(target) : null;
-  return match?.[1] === undefined ? undefined : Number(match[1]);
+  const [first, ...others] = targetsOf(String(target)).flat();
+  return others.length === 0 && (first?.kind === "worker" || first?.kind === "client") ? first.number : undefined;
 }
 
 function overlapsOf(lanes: readonly Lane[]): Span[] {

@@ -1,4 +1,5 @@
 import type { ArmRound } from "../../harness/contracts/check.ts";
+import { numbersIn } from "../../harness/contracts/fault.ts";
 import type { HistoryEvent } from "../../harness/contracts/history.ts";
 import type { ReachCondition } from "../../harness/contracts/scenario.ts";
 
@@ -97,11 +98,11 @@ export function windowsOf({ events }: ArmRound, name: string): Window[] {
     const open = windows.get(id);
     if (detail.action === "heal" && open) open.endNs = atNs;
     else if (detail.action === "inject") {
-      const worker = /(?:worker|client):(\d+)/.exec(String(detail.target))?.[1];
+      const [worker] = numbersIn(String(detail.target), "worker", "client");
       windows.set(id, {
         startNs: atNs,
         endNs: healed || detail.lasts === false ? atNs : endNs,
-        worker: worker === undefined ? undefined : Number(worker),
+        worker,
       });
     }
   }

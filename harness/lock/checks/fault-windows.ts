@@ -1,4 +1,4 @@
-import { endsOf, type FaultEffects } from "../../contracts/fault.ts";
+import { type FaultEffects, numbersIn, targetsOf } from "../../contracts/fault.ts";
 import type { FaultDetail, HistoryEvent } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { oncePerObject } from "./collections.ts";
@@ -77,7 +77,7 @@ export const interruptionsDuring = oncePerObject((index: RoundIndex): ((span: Sp
 
 /** Did the fault stop a server, or cut it off from everybody? Then no client can reach it. */
 export function makesServerUnreachable({ effects: { server, link }, target }: FaultWindow): boolean {
-  return server !== undefined || (link !== undefined && targetsIn(target).some(([{ kind }]) => kind === "node"));
+  return server !== undefined || (link !== undefined && targetsOf(target).some(([{ kind }]) => kind === "node"));
 }
 
 /** Does the fault concern this server? */
@@ -92,12 +92,6 @@ export function eventReachesNode({ detail }: Pick<HistoryEvent, "detail">, node:
 
 /** The numbers of the servers in a target such as `node:1` or `client:1-node:3`. */
 const nodesOf = (target: string): number[] => numbersIn(target, "node");
-
-const numbersIn = (target: string, ...kinds: readonly string[]): number[] =>
-  targetsIn(target).flatMap((ends) => ends.flatMap((end) => (end && kinds.includes(end.kind) ? end.number : [])));
-
-/** The targets of one fault, which are joined by spaces. */
-const targetsIn = (target: string) => target.split(/[, ]+/).map(endsOf);
 
 /** The time of the last event of the round, ns. */
 export function endOfRoundNs(index: RoundIndex): number {

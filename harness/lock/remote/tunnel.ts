@@ -1,4 +1,5 @@
 import { connect, createServer, type Server, type Socket } from "node:net";
+import { endsOf } from "../../contracts/fault.ts";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 import type { RunServers } from "../run/run-servers.ts";
 import { challengeSchema, proofOf, readJsonLines, sendLine } from "./wire.ts";
@@ -28,8 +29,8 @@ export function targetOf(servers: RunServers, name: string, worker: number): Tun
 function nodeOf({ lockNodes, queueNode, witnessNode }: RunServers, name: string): LockNode | undefined {
   if (name === "queue") return queueNode;
   if (name === "witness") return witnessNode;
-  const number = /^node:(\d+)$/.exec(name)?.[1];
-  return number === undefined ? undefined : lockNodes[Number(number) - 1];
+  const [{ kind, number }] = endsOf(name);
+  return kind === "node" ? lockNodes[number - 1] : undefined;
 }
 
 /** Connects a socket with a server, both ways, until either ends. */

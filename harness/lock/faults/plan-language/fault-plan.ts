@@ -13,9 +13,11 @@ import { type FaultProfile, faultProfiles } from "../profiles.ts";
 import {
   candidatesOf,
   defaultTargets,
+  type Endpoint,
   type FaultEntry,
   findFault,
   linksBetween,
+  namesOf,
   parseEntries,
   planError,
   readEndpoints,
@@ -163,12 +165,13 @@ function resolveEntry(entry: FaultEntry, fault: FaultDescription, counts: Target
   if (common.for && !fault.lasts) {
     throw planError(common.for, `${fault.name} happens at one instant and takes no for=.`);
   }
+  const { parameters, sides } = readParameters(entry, fault, given, counts);
   return {
     fault,
-    parameters: readParameters(entry, fault, given, counts),
+    parameters,
     timing: readTiming(common),
     forMs: common.for && readPositiveMs(common.for),
-    targets: resolveTargets(fault, given, common.target, counts),
+    targets: resolveTargets(fault, sides, common.target, counts),
     tokens: {
       timing: common.at ?? common.every ?? common.on ?? common.for ?? entry.name,
       target: common.target ?? entry.name,
@@ -178,25 +181,24 @@ function resolveEntry(entry: FaultEntry, fault: FaultDescription, counts: Target
 
 function resolveTargets(
   fault: FaultDescription,
-  given: ReadonlyMap<string, Token>,
+  [a, b]: readonly Endpoint[][],
   target: Token | undefined,
   counts: TargetCounts,
 ): TargetTerm[] {
-  const [a, b] = Object.keys(fault.parameters)
-    .filter((name) => fault.parameters[name]?.type === "endpoints")
-    .flatMap((name) => given.get(name) ?? []);
   if (target && a) throw planError(target, "the sides are named already: leave out target=.");
   if (target) return readTargets(target, fault, counts);
-  if (a && b) return linksBetween(readEndpoints(a, counts).ends, readEndpoints(b, counts).ends);
+  if (a && b) return linksBetween(a, b);
   return defaultTargets(fault, counts);
 }
 
+/** Reads the parameters of the fault itself. `sides` are those that name the sides of a partition. */
 function readParameters(
   entry: FaultEntry,
   fault: FaultDescription,
   given: ReadonlyMap<string, Token>,
   counts: TargetCounts,
-): FaultParameters {
+): { parameters: FaultParameters; sides: Endpoint[][] } {
+  const sides: Endpoint[][] = [];
   const values: Record<string, number | string> = {};
   for (const [name, parameter] of Object.entries(fault.parameters)) {
     const token = given.get(name);
@@ -206,8 +208,11 @@ function readParameters(
     if (token && parameter.excludes !== undefined && given.has(parameter.excludes)) {
       throw planError(token, `${name}= and ${parameter.excludes}= say the same thing twice: leave one of them out.`);
     }
-    if (token && parameter.type === "endpoints") values[name] = readEndpoints(token, counts).names.join("+");
-    else if (token) values[name] = readToken(token, (text) => readParameter(parameter, text));
+    if (token && parameter.type === "endpoints") {
+      const side = readEndpoints(token, counts);
+      sides.push(side);
+      values[name] = side.flatMap((end) => namesOf(end, counts)).join("+");
+    } else if (token) values[name] = readToken(token, (text) => readParameter(parameter, text));
     else if (parameter.default !== undefined) values[name] = readParameter(parameter, parameter.default);
     else if (parameter.required) {
       throw planError(entry.name, `${fault.name} needs ${name}=: ${parameter.summary}.`);
@@ -218,7 +223,7 @@ function readParameters(
     if (!token || atLeast === undefined || Number(values[name]) >= Number(values[atLeast] ?? 0)) continue;
     throw planError(token, `${name}= must not be less than ${atLeast}=, which is ${given.get(atLeast)?.text}.`);
   }
-  return values;
+  return { parameters: values, sides };
 }
 
 function readTiming({ at, every, on, nth, after }: CommonParameters): FaultSpec["timing"] {

@@ -198,7 +198,7 @@ export interface TargetCounts {
 }
 
 /** `worker:2`, `worker:1..3`, `worker:all`, or `worker:any`, which is still to be drawn. */
-interface Endpoint {
+export interface Endpoint {
   kind: string;
   index: { from: number; to: number } | "any" | "all";
 }
@@ -214,22 +214,14 @@ export function readTargets(token: Token, fault: FaultDescription, counts: Targe
   return token.text.split("+").map((written) => readTerm(written.trim(), token, fault, counts));
 }
 
-/**
- * Reads one side of a partition, such as `client:1..2+node:1`. `ends` and `names` have one element for each process.
- */
-export function readEndpoints(token: Token, counts: TargetCounts): { ends: Endpoint[]; names: string[] } {
-  const names = token.text.split("+").flatMap((written) => {
+/** Reads one side of a partition, such as `client:1..2+node:1`. Returns one endpoint for each process. */
+export function readEndpoints(token: Token, counts: TargetCounts): Endpoint[] {
+  return token.text.split("+").flatMap((written) => {
     const end = readEndpoint(written.trim(), token, ["client:1", "node:1"]);
     refuseMissing(end, token, counts);
     if (end.index === "any") throw planError(token, "a side is named, not drawn: write client:1 or client:all.");
-    return namesOf(end, counts);
+    return numbersOf(end, counts)?.map((number) => ({ kind: end.kind, index: { from: number, to: number } })) ?? [end];
   });
-  const ends = names.map((name): Endpoint => {
-    const [kind = "", digits] = name.split(":");
-    const index = Number(digits);
-    return { kind, index: { from: index, to: index } };
-  });
-  return { ends, names };
 }
 
 /** The links between two sides. If one end is a node, it comes last. */
@@ -315,11 +307,16 @@ function refuseMissing({ kind, index }: Endpoint, token: Token, counts: TargetCo
   throw planError(token, `there is no ${kind}:${missing}; ${range}.`);
 }
 
-function namesOf({ kind, index }: Endpoint, counts: TargetCounts): string[] {
+export function namesOf(end: Endpoint, counts: TargetCounts): string[] {
+  return numbersOf(end, counts)?.map((number) => `${end.kind}:${number}`) ?? [end.kind];
+}
+
+/** Undefined: targets of this kind have no numbers. */
+function numbersOf({ kind, index }: Endpoint, counts: TargetCounts): number[] | undefined {
   const count = countOf(kind, counts);
-  if (count === undefined) return [kind];
+  if (count === undefined) return undefined;
   const { from, to } = typeof index === "string" ? { from: 1, to: count } : index;
-  return Array.from({ length: to - from + 1 }, (_, position) => `${kind}:${from + position}`);
+  return Array.from({ length: to - from + 1 }, (_, position) => from + position);
 }
 
 function countOf(kind: string, counts: TargetCounts): number | undefined {
