@@ -138,7 +138,8 @@ export function parseArgv(command: Command, argv: readonly string[]): ParsedArgv
  */
 const shield = (word: string): string => (/^--?[a-z][\w-]*\s/i.test(word) ? `${QUOTED}${word}` : word);
 const unshield = (word: unknown): string => String(word).replace(QUOTED, "");
-const QUOTED = "quoted:";
+/** No argument of a process can contain this character. */
+const QUOTED = "\0";
 
 /** Refuses words that look like an option. The options of the command are already removed from `words`. */
 function refuseUnknown(command: Command, words: readonly string[]): void {

@@ -91,3 +91,10 @@ test("options in quotes are one word, as a positional and as a value", () => {
     positionals: ["--lock set-nx"],
   });
 });
+
+test.each(["price quoted: (\\d+)", "quoted:", "--workers 2 --quiet"])(
+  "the value %s is read as it was written",
+  (value) => {
+    expect(parseArgv(tried, ["locks", "--lock", value]).flags).toEqual({ lock: [value] });
+  },
+);
