@@ -1,11 +1,5 @@
 import type { Reporter, ReporterContext, ReporterOutput, RunBegin } from "../harness/contracts/reporter.ts";
-import type { AppResult } from "../harness/results/app-schema.ts";
-import type { BenchResult } from "../harness/results/bench-schema.ts";
-import type { CompareResult } from "../harness/results/compare-schema.ts";
-import type { ConvergeResult } from "../harness/results/converge-schema.ts";
-import type { ExploreResult } from "../harness/results/explore-schema.ts";
-import type { LockResult } from "../harness/results/lock-schema.ts";
-import type { MatrixResult } from "../harness/results/matrix-schema.ts";
+import type { Result } from "../harness/results/result-schema.ts";
 
 /** A reporter as it is built in: a pure function. */
 export interface BuiltInReporter {
@@ -56,11 +50,8 @@ export function shownFolder({ folder, cwd }: Pick<ReporterContext, "folder" | "c
     : folder;
 }
 
-/** A result of a run: what can be compared. */
-export type RunResult = AppResult | LockResult | ConvergeResult | MatrixResult | BenchResult;
-
 /** A result of any kind. */
-export type AnyResult = RunResult | CompareResult | ExploreResult;
+export type AnyResult = Result;
 
 type ResultKind = AnyResult["kind"];
 

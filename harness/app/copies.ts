@@ -7,7 +7,7 @@ import { type FaultWorker, nowNs } from "../lock/faults/fault.ts";
 import type { Journal } from "../lock/journal.ts";
 import { type Program, type ProgramExit, type ProgramOptions, startProgram } from "./program.ts";
 
-export interface CopiesOptions {
+interface CopiesOptions {
   supervisor: Supervisor;
   journal: Journal;
   cwd: string;

@@ -30,7 +30,7 @@ import {
   wayOf,
 } from "./taken-back.ts";
 
-export interface JudgedRound {
+interface JudgedRound {
   armRound: ArmRound;
   /** The round without faults. It may be `armRound` itself. */
   calm: ArmRound | undefined;

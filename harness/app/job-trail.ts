@@ -5,7 +5,7 @@ import { lockName, partsOf } from "./locks.ts";
 import { type JobCommand, jobCommandOf, takeOf } from "./taken-back.ts";
 
 /** What a copy asked Redis, and what it got. */
-export interface CopyRequest {
+interface CopyRequest {
   /** ns since the start of the run. */
   atNs: number;
   /** 0: another client, such as the one that adds the jobs. */
@@ -20,7 +20,7 @@ export interface CopyRequest {
 }
 
 /** Remembers by which commands the copies moved jobs, so that a job that was done twice can be followed. */
-export interface JobTrail {
+interface JobTrail {
   note(request: CopyRequest): void;
   /** The commands about a job, as events of the history. `effects` has the effects of this job, if it had any. */
   follow(job: Followed, effects: readonly HistoryEvent[]): HistoryEvent[];

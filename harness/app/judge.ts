@@ -25,7 +25,7 @@ export interface AppJudgement {
 }
 
 /** The jobs of the round with faults, or of the first round if there is no other. */
-export interface AppJobs {
+interface AppJobs {
   /** How many jobs there should be. null: not known. */
   expected: number | null;
   /** How many different jobs were done. */

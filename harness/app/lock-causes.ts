@@ -12,7 +12,7 @@ import { hasFinished, takeOf } from "./taken-back.ts";
 export const READ_LATE_NS = 500e6;
 
 /** A lock that both copies held when they did the same job. */
-export interface SharedLock {
+interface SharedLock {
   held: SeenHold;
   /** The later hold. */
   taken: SeenHold;

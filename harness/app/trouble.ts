@@ -9,7 +9,7 @@ import { effectsOf, LEADERS_PART, lockName, marksALook, type SeenLock, seenLocks
 import { commandsByJob, jobCommandOf, takeOf } from "./taken-back.ts";
 
 /** What the first round, without faults, shows about a program. */
-export interface CalmFacts {
+interface CalmFacts {
   /** How many different jobs were done. */
   jobs: number;
   /** The time from the first job to the last effect, in ms. */

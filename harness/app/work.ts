@@ -11,7 +11,7 @@ import { keepLine, quotedLines } from "./copies.ts";
 import type { Work } from "./plan.ts";
 import { readLines } from "./program.ts";
 
-export interface WorkOptions {
+interface WorkOptions {
   work: Work;
   /** How many jobs the run adds one by one. */
   jobs: number;

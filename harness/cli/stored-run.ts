@@ -1,9 +1,9 @@
 import { existsSync, readdirSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, isAbsolute, join, relative, resolve } from "node:path";
-import { messageOf, UsageError } from "../core/errors.ts";
+import { impossible, messageOf, UsageError } from "../core/errors.ts";
+import type { RunResult } from "../results/result-schema.ts";
 import { PLAN_FILE, RESULT_FILE, readResult } from "../results/store.ts";
 import { hintOfRuns } from "../results/stored-document.ts";
-import type { RunResult } from "../results/unite-rounds.ts";
 import type { Positional } from "./command.ts";
 import { commonOptions } from "./config/common-options.ts";
 
@@ -78,10 +78,8 @@ export interface FoundResult {
 export function findResult(named: string, { cwd, out }: { cwd: string; out: string }): FoundResult {
   const path = placeOf(named, { cwd, out });
   const result = readResult(path);
-  if (result.kind === "compare")
-    throw new UsageError(`${named} is a comparison already; compare its runs, not itself.`, { code: "IMPOSSIBLE" });
-  if (result.kind === "explore")
-    throw new UsageError(`${named} is a search for defects, which has no figures to compare.`, { code: "IMPOSSIBLE" });
+  if (result.kind === "compare") throw impossible(`${named} is a comparison already; compare its runs, not itself.`);
+  if (result.kind === "explore") throw impossible(`${named} is a search for defects, which has no figures to compare.`);
   return { result, label: labelOf(named, path) };
 }
 

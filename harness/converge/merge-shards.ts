@@ -1,5 +1,6 @@
 import type { ConvergeCrdt } from "../results/converge-schema.ts";
 import type { Shard } from "../results/shards.ts";
+import { addCountsByName, sum } from "../statistics/sums.ts";
 import type { ConvergePlan } from "./plan.ts";
 import type { ConvergeRun } from "./run-converge.ts";
 import { bestFirst, bestOfEachCause } from "./search/best-failures.ts";
@@ -52,7 +53,7 @@ export function mergeRuns(
   return {
     mode,
     seed,
-    threads: sum(parts.map(({ run }) => run.threads)),
+    threads: sum(parts, ({ run }) => run.threads),
     ...judgeOutcome(runs, { mode, crdts: names.map((name) => ({ name, path: "" })) }),
     crdts: runs.map(({ crdt }) => crdt),
     warnings: [...new Set(parts.flatMap(({ run }) => run.warnings))],
@@ -74,38 +75,26 @@ function isCutShort(
 
 function mergeCrdts(pieces: readonly ConvergeCrdt[]): ConvergeCrdt {
   const [first] = pieces as [ConvergeCrdt];
-  const schedules = sum(pieces.map((piece) => piece.schedules));
+  const schedules = sum(pieces, (piece) => piece.schedules);
   // The times of all shards are summed. So the speed below is the mean speed of one machine.
-  const elapsedMs = sum(pieces.map((piece) => piece.elapsedMs));
-  const failed = sumRecords(pieces.map((piece) => piece.failed));
+  const elapsedMs = sum(pieces, (piece) => piece.elapsedMs);
+  const failed = addCountsByName(pieces.map((piece) => piece.failed));
   return {
     ...first,
     schedules,
     elapsedMs,
     schedulesAsked:
-      first.schedulesAsked === undefined
-        ? undefined
-        : sum(pieces.map((piece) => piece.schedulesAsked ?? piece.schedules)),
-    events: sum(pieces.map((piece) => piece.events)),
+      first.schedulesAsked === undefined ? undefined : sum(pieces, (piece) => piece.schedulesAsked ?? piece.schedules),
+    events: sum(pieces, (piece) => piece.events),
     schedulesPerSecond: elapsedMs > 0 ? Math.round((schedules / elapsedMs) * 1_000) : 0,
-    histogram: sumRecords(pieces.map((piece) => piece.histogram)),
-    sometimes: sumRecords(pieces.map((piece) => piece.sometimes)),
+    histogram: addCountsByName(pieces.map((piece) => piece.histogram)),
+    sometimes: addCountsByName(pieces.map((piece) => piece.sometimes)),
     failed: Object.fromEntries(Object.entries(failed).sort(([a], [b]) => (a < b ? -1 : 1))),
     failures: bestFirst(bestOfEachCause(pieces.flatMap((piece) => piece.failures)).map(({ failure }) => failure)),
     alwaysRefused: first.alwaysRefused?.filter((kind) => pieces.every((piece) => piece.alwaysRefused?.includes(kind))),
     speeds: pieces.flatMap((piece) => piece.speeds ?? []),
   };
 }
-
-function sumRecords(records: readonly Readonly<Record<string, number>>[]): Record<string, number> {
-  const total: Record<string, number> = {};
-  for (const record of records) {
-    for (const [name, count] of Object.entries(record)) total[name] = (total[name] ?? 0) + count;
-  }
-  return total;
-}
-
-const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
 
 /** How many of the schedules 0 to `schedules` - 1 are this shard's: those whose index is `index` modulo `count`. */
 export const share = (schedules: number, { index, count }: Shard): number =>

@@ -1,5 +1,6 @@
 import { UsageError } from "../core/errors.ts";
 import type { ConvergeCrdt } from "../results/converge-schema.ts";
+import { sum } from "../statistics/sums.ts";
 import { type CrdtRun, cutShortWarnings, describeFailures, type RunContext } from "./crdt-run.ts";
 import type { CrdtRef } from "./plan.ts";
 import { eventCount } from "./schedule/schedule.ts";
@@ -287,5 +288,3 @@ async function searchAll(
 }
 
 /** The sum of a number over all parts. */
-const sum = (reports: readonly ExhaustiveReport[], of: (report: ExhaustiveReport) => number): number =>
-  reports.reduce((total, report) => total + of(report), 0);

@@ -1,5 +1,6 @@
 import type { Status } from "../results/common-schema.ts";
 import type { ConvergeResult } from "../results/converge-schema.ts";
+import { sum } from "../statistics/sums.ts";
 import type { CrdtRun } from "./crdt-run.ts";
 import type { DecidedPlan } from "./options.ts";
 import { ORACLES } from "./oracles/registry.ts";
@@ -19,7 +20,7 @@ export function judgeOutcome(
     return { status: "failed", statusReason: `${each.join("; ")}.${rest}` };
   }
   if (interrupted) {
-    const ran = sum(runs, ({ schedules }) => schedules);
+    const ran = sum(runs, ({ crdt }) => crdt.schedules);
     const reason = `Interrupted after ${ran} schedules, none of which failed.${endedEarly(runs)}${fewerThanAsked(runs)}`;
     return { status: "interrupted", statusReason: reason };
   }
@@ -106,9 +107,6 @@ function percent(share: number): string {
   if (share < 0.001) return "less than 0.1 %";
   return `${Math.min(99.9, share * 100).toFixed(1)} %`;
 }
-
-const sum = (runs: readonly Pick<CrdtRun, "crdt">[], of: (crdt: CrdtRun["crdt"]) => number): number =>
-  runs.reduce((total, { crdt }) => total + of(crdt), 0);
 
 function judgeZoo(runs: readonly CrdtRun[], interrupted: boolean): { status: Status; statusReason: string } {
   const alive = runs.filter(({ crdt }) => crdt.mutant?.killed !== true).map(({ crdt }) => crdt.name);

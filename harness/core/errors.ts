@@ -23,6 +23,9 @@ export class UsageError extends HarnessError {
   }
 }
 
+/** The error for values that are valid one by one, but not together. */
+export const impossible = (message: string) => new UsageError(message, { code: "IMPOSSIBLE" });
+
 /** Something is missing, such as Redis, a port or a package. The message says how to get it. Exit code 69. */
 export class UnavailableError extends HarnessError {
   constructor(message: string, { code = "UNAVAILABLE", cause }: { code?: string; cause?: unknown } = {}) {

@@ -3,7 +3,7 @@ import { flag, flagName, listOption, type OptionValues, option, type ValueType }
 import { isGiven, type Origin } from "../core/config/resolve.ts";
 import { formatDurationMs } from "../core/config/units.ts";
 import { duration, httpUrl, oneOf, rate, redisUrl, secretWord, seed, text, whole } from "../core/config/value-types.ts";
-import { UsageError } from "../core/errors.ts";
+import { impossible } from "../core/errors.ts";
 import { parseJobTime, type WrittenJobTime } from "./plan/job-time.ts";
 import { topologyNames } from "./plan/topologies.ts";
 
@@ -361,6 +361,6 @@ export function refuseImpossible(values: LockValues, origins: Origins): void {
   const given = (key: keyof LockValues) => isGiven(origins[key]);
   for (const rule of rules) {
     const problem = rule(values, given);
-    if (problem !== undefined) throw new UsageError(problem, { code: "IMPOSSIBLE" });
+    if (problem !== undefined) throw impossible(problem);
   }
 }

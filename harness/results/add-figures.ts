@@ -1,5 +1,7 @@
 import { mergeLatencies } from "../statistics/histogram.ts";
 import { rateOverRounds } from "../statistics/intervals.ts";
+import { mean } from "../statistics/quantiles.ts";
+import { sum, sumsOf } from "../statistics/sums.ts";
 import type { ArmFigures, Contention, JobCounts, Power } from "./lock-schema.ts";
 
 /**
@@ -9,17 +11,16 @@ import type { ArmFigures, Contention, JobCounts, Power } from "./lock-schema.ts"
 export function addFigures(rounds: readonly ArmFigures[], seed: number): ArmFigures {
   const valuesOf = <Key extends keyof ArmFigures>(key: Key) => rounds.map((round) => round[key]);
   const cycles = rounds.flatMap(({ cyclesPerSecond }) => cyclesPerSecond ?? []);
-  const mean = (values: readonly number[]) => (values.length === 0 ? 0 : sum(values, (value) => value) / values.length);
   return {
     jobs: addJobs(valuesOf("jobs"), seed),
-    throughputPerMin: mean(valuesOf("throughputPerMin")),
+    throughputPerMin: mean(valuesOf("throughputPerMin")) ?? 0,
     acquire: mergeLatencies(valuesOf("acquire")),
     acquireOutsideFaults: mergeLatencies(valuesOf("acquireOutsideFaults")),
     response: mergeLatencies(valuesOf("response")),
     service: mergeLatencies(valuesOf("service")),
     starts: { ...sumsOf(valuesOf("starts"), "late", "dropped", "droppedInFaults"), lateP50Ms: null, lateP99Ms: null },
     ...sumsOf(rounds, "refusedDeliveries", "crashes"),
-    cyclesPerSecond: cycles.length === 0 ? null : mean(cycles),
+    cyclesPerSecond: mean(cycles),
     ...addContention(rounds.flatMap(({ contention }) => contention ?? [])),
   };
 }
@@ -57,17 +58,6 @@ function addJobs(rounds: readonly JobCounts[], seed: number): JobCounts {
     harmedRows: optional("harmedRows"),
   };
 }
-
-export function sum<Value>(values: readonly Value[], measure: (value: Value) => number): number {
-  return values.reduce((total, value) => total + measure(value), 0);
-}
-
-/** The sum of each of these fields. */
-export const sumsOf = <Key extends string>(
-  parts: readonly Readonly<Record<Key, number>>[],
-  ...keys: readonly Key[]
-): Record<Key, number> =>
-  Object.fromEntries(keys.map((key) => [key, sum(parts, (part) => part[key])])) as Record<Key, number>;
 
 /** What the control must show. 0 cases with a lock and 5 without one have a one-sided p of 0.03. */
 export const ENOUGH = { concurrentDuplicates: 5, faultWindows: 2 } as const;

@@ -1,7 +1,7 @@
 import { z } from "zod";
 import { envelopeShape } from "./common-schema.ts";
 
-export const benchmarkSchema = z.object({
+const benchmarkSchema = z.object({
   name: z.string(),
   /** Such as `lock`, `crdt`, `clock`, `proxy`. */
   group: z.string(),

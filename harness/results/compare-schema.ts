@@ -3,7 +3,7 @@ import { envelopeShape, environmentSchema, findingSchema, statusSchema, toolSche
 import { latencySchema } from "./lock-schema.ts";
 
 /** One of the two compared results. */
-export const comparedSideSchema = z.object({
+const comparedSideSchema = z.object({
   id: z.string(),
   /** Its name in reports: a folder, a branch, a build. */
   label: z.string(),
@@ -18,7 +18,7 @@ export const comparedSideSchema = z.object({
   findings: z.array(findingSchema),
 });
 
-export const differenceSchema = z.object({
+const differenceSchema = z.object({
   what: z.string(),
   base: z.string(),
   head: z.string(),
@@ -27,9 +27,9 @@ export const differenceSchema = z.object({
 });
 
 /** `inconclusive`: the rounds were too few or too noisy to say whether something changed. */
-export const metricVerdictSchema = z.enum(["improved", "unchanged", "regressed", "inconclusive"]);
+const metricVerdictSchema = z.enum(["improved", "unchanged", "regressed", "inconclusive"]);
 
-export const comparedMetricSchema = z.object({
+const comparedMetricSchema = z.object({
   name: z.string(),
   /** The lock, data type or benchmark. */
   group: z.string(),
@@ -63,7 +63,7 @@ export const comparedMetricSchema = z.object({
 });
 
 /** Something that broke in one of the results, such as a finding, a lost job or a divergence. It needs no statistics. */
-export const correctnessSchema = z.object({
+const correctnessSchema = z.object({
   change: z.enum(["appeared", "vanished", "remained"]),
   group: z.string(),
   what: z.string(),

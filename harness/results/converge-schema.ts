@@ -32,7 +32,7 @@ export const convergeStepSchema = z.object({
   refused: z.string().optional(),
 });
 
-export const convergeFailureSchema = z.object({
+const convergeFailureSchema = z.object({
   oracle: z.string(),
   /** The wrong field, or the exception. If two failures of one oracle differ in this, they can have different causes. */
   about: z.string().optional(),

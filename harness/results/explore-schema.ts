@@ -2,7 +2,7 @@ import { z } from "zod";
 import { envelopeShape } from "./common-schema.ts";
 
 /** A mistake of the lock, with the smallest schedule that shows it. */
-export const defectSchema = z.object({
+const defectSchema = z.object({
   /** The finding from which its other findings follow: `exclusion: broken promise`. */
   tag: z.string(),
   /** True: no lock can prevent it, so it does not fail the run. */

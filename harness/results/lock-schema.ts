@@ -13,7 +13,7 @@ export const latencySchema = z.object({
   hdr: z.string(),
 });
 
-export const jobCountsSchema = z.object({
+const jobCountsSchema = z.object({
   /** Jobs, not deliveries: executed + dropped + lost + those that still waited for a held key at the end. */
   offered: z.int(),
   executed: z.int(),
@@ -54,7 +54,7 @@ const startsSchema = z.object({
 });
 
 /** How a lock fares where its keys are asked for by several: figures, none of them a finding. */
-export const contentionSchema = z.object({
+const contentionSchema = z.object({
   /** Of jobs that were not granted at their first try: from the call of that try to the grant. */
   waits: latencySchema,
   /** From the end of a hold to the next grant of its key, if another worker had been refused in the meantime. */
@@ -69,7 +69,7 @@ export const contentionSchema = z.object({
   longestOrphanMs: z.number().nullable(),
 });
 
-export const armFiguresSchema = z.object({
+const armFiguresSchema = z.object({
   jobs: jobCountsSchema,
   throughputPerMin: z.number(),
   acquire: latencySchema,
@@ -120,7 +120,7 @@ const roundFiguresSchema = armFiguresSchema.extend({
   loadStartNs: z.int().optional(),
 });
 
-export const armSchema = armFiguresSchema.extend({
+const armSchema = armFiguresSchema.extend({
   name: z.string(),
   lock: z.string(),
   role: z.enum(["control", "lock"]),
@@ -156,7 +156,7 @@ export const faultRecordSchema = z.object({
 });
 
 /** Could this run have failed? At least 5 concurrent duplicates in the control, over at least 2 fault windows. */
-export const powerSchema = z.object({
+const powerSchema = z.object({
   concurrentDuplicatesInControl: z.int(),
   /** Fault windows that concurrent duplicates of the control lay in. */
   faultWindows: z.int(),
@@ -167,14 +167,14 @@ export const powerSchema = z.object({
  * How far the rates reach: the one-sided 95 % upper bound, with none seen in n units 1 - 0.05^(1/n). Duplicates that any
  * lock would have do not count. Fault windows are those in which something stood still, if there were any.
  */
-export const boundsSchema = z.object({
+const boundsSchema = z.object({
   arm: z.string(),
   jobs: z.object({ n: z.int(), duplicated: z.int(), upper95: z.number() }),
   jobsInFlightDuringFaults: z.object({ n: z.int(), duplicated: z.int(), upper95: z.number() }),
   faultWindows: z.object({ n: z.int(), withDuplicates: z.int(), upper95: z.number() }),
 });
 
-export const adviceSchema = z.object({
+const adviceSchema = z.object({
   jobTimeP999Ms: z.number().nullable(),
   /** 1.5 x P99.9 of the job time. */
   suggestedTtlMs: z.number().nullable(),
@@ -194,7 +194,7 @@ export const adviceSchema = z.object({
 });
 
 /** A scenario that a lock went through after the comparison. If the lock failed, this is among the findings. */
-export const trialSchema = z.object({
+const trialSchema = z.object({
   scenario: z.string(),
   /** What a search in virtual time had found with this plan. Broke: it happened here, too. */
   defect: z.object({ tag: z.string(), title: z.string() }).optional(),

@@ -8,7 +8,7 @@ export const cellVerdictSchema = z.enum(["held", "broke", "hung", "unknown", "no
 /** A fault in the run that the cell shows. Times are ns since the start of this run. */
 export const cellFaultSchema = z.object({ name: z.string(), target: z.string(), fromNs: z.int(), toNs: z.int() });
 
-export const matrixCellSchema = z.object({
+const matrixCellSchema = z.object({
   lock: z.string(),
   scenario: z.string(),
   verdict: cellVerdictSchema,

@@ -22,6 +22,9 @@ export const resultSchema = z.discriminatedUnion("kind", [
 
 export type Result = z.infer<typeof resultSchema>;
 
+/** The results that can be compared. What `harness explore` finds depends on chance, so it cannot be compared. */
+export type RunResult = Exclude<Result, { kind: "compare" | "explore" }>;
+
 /**
  * Reads a result of this version or an older one.
  * @param source the file, for the message
@@ -50,7 +53,7 @@ const RESULT_VERSION = 1;
 type Upgrader = (result: Record<string, unknown>) => Record<string, unknown>;
 
 /** For each old version, the function that upgrades it. Version 1 is the first, so there is none yet. */
-export const upgraders: Readonly<Record<number, Upgrader>> = {};
+const upgraders: Readonly<Record<number, Upgrader>> = {};
 
 /**
  * Converts a result of an older version to the present version, step by step. Refuses a result of a newer version.

@@ -1,15 +1,13 @@
 import { upperBound95 } from "../statistics/intervals.ts";
 import { medianOf } from "../statistics/significance.ts";
-import { addFigures, powerOfCounts, sum, sumsOf } from "./add-figures.ts";
+import { addCountsByName, sum, sumsOf } from "../statistics/sums.ts";
+import { addFigures, powerOfCounts } from "./add-figures.ts";
 import type { Benchmark, BenchResult } from "./bench-schema.ts";
 import { uniteFindings } from "./causes.ts";
 import type { Status } from "./common-schema.ts";
 import { type ConvergeCrdt, type ConvergeResult, firstOfEachCause } from "./converge-schema.ts";
 import type { ArmResult, Bounds, LockResult, Power } from "./lock-schema.ts";
-import type { Result } from "./result-schema.ts";
-
-/** The results that can be compared. What `harness explore` finds depends on chance, so it cannot be compared. */
-export type RunResult = Exclude<Result, { kind: "compare" | "explore" }>;
+import type { RunResult } from "./result-schema.ts";
 
 /**
  * Makes one result from several runs of one configuration, with one round for each run. One side of `harness compare --run` is such a result.
@@ -61,17 +59,11 @@ function uniteCrdt(parts: readonly ConvergeCrdt[]): ConvergeCrdt {
     schedulesPerSecond: elapsedMs > 0 ? schedules / (elapsedMs / 1000) : first.schedulesPerSecond,
     // Each run counts as one round. The speeds of its parts are not independent of each other.
     speeds: parts.map((one) => one.schedulesPerSecond),
-    histogram: addUp(parts.map((one) => one.histogram)),
-    sometimes: addUp(parts.map((one) => one.sometimes)),
-    failed: addUp(parts.map((one) => one.failed)),
+    histogram: addCountsByName(parts.map((one) => one.histogram)),
+    sometimes: addCountsByName(parts.map((one) => one.sometimes)),
+    failed: addCountsByName(parts.map((one) => one.failed)),
     failures: firstOfEachCause(failures),
   };
-}
-
-function addUp(tables: readonly Readonly<Record<string, number>>[]): Record<string, number> {
-  const sums: Record<string, number> = {};
-  for (const table of tables) for (const [key, count] of Object.entries(table)) sums[key] = (sums[key] ?? 0) + count;
-  return sums;
 }
 
 function uniteBench(runs: readonly [BenchResult, ...BenchResult[]]): BenchResult {

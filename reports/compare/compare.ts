@@ -9,9 +9,9 @@ import type {
 import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { MatrixCell, MatrixResult } from "../../harness/results/matrix-schema.ts";
+import type { RunResult } from "../../harness/results/result-schema.ts";
 import { textOfFinding } from "../findings.ts";
 import { formatNumber, plural, visible } from "../format.ts";
-import type { RunResult } from "../reporter.ts";
 import { crdtVerdict, oracleTitle } from "../summary/converge.ts";
 import { type CompareOptions, judgeMetrics, type MetricPair, type SameOption } from "./judge.ts";
 import { comparedArms, seriesOf } from "./series.ts";

@@ -1,4 +1,5 @@
 import type { ComparedMetric, MetricVerdict } from "../../harness/results/compare-schema.ts";
+import type { RunResult } from "../../harness/results/result-schema.ts";
 import {
   hodgesLehmann,
   holm,
@@ -12,7 +13,6 @@ import {
   smallestSignedRankP,
 } from "../../harness/statistics/significance.ts";
 import { formatNumber } from "../format.ts";
-import type { RunResult } from "../reporter.ts";
 import type { MetricSeries } from "./series.ts";
 
 export interface MetricPair {

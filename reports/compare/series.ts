@@ -1,8 +1,8 @@
 import type { BenchResult } from "../../harness/results/bench-schema.ts";
 import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
 import type { ArmFigures, ArmResult, Latency, LockResult } from "../../harness/results/lock-schema.ts";
+import type { RunResult } from "../../harness/results/result-schema.ts";
 import { medianOf, SAMPLES_FOR } from "../../harness/statistics/significance.ts";
-import type { RunResult } from "../reporter.ts";
 import { latencyFloorMs } from "./judge.ts";
 
 /** One metric of one result, with a value for each round. The statistical sample is a round, and never a request. */

@@ -1,8 +1,8 @@
 import { capital } from "../../harness/results/causes.ts";
 import type { Status } from "../../harness/results/common-schema.ts";
 import type { Calibration, ComparedMetric, CompareResult, Correctness } from "../../harness/results/compare-schema.ts";
+import type { RunResult } from "../../harness/results/result-schema.ts";
 import { enumerate, formatNumber, plural } from "../format.ts";
-import type { RunResult } from "../reporter.ts";
 import { type CompareOptions, type Thresholds, thresholdOf, tooNoisy } from "./judge.ts";
 
 interface Compared {

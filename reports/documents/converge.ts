@@ -5,6 +5,7 @@ import type {
   ConvergeResult,
   ConvergeStep,
 } from "../../harness/results/converge-schema.ts";
+import { addCountsByName } from "../../harness/statistics/sums.ts";
 import type { Block, Cell, ReportDocument, ShownCause, Table } from "../document.ts";
 import { causesOf } from "../findings.ts";
 import { formatDuration, formatNumber, nothing, plural, visible } from "../format.ts";
@@ -215,12 +216,7 @@ const kindWords: Readonly<Record<string, string>> = {
 };
 
 function together(crdts: readonly ConvergeCrdt[]): Counted {
-  const sum = (counts: "sometimes" | "histogram") => {
-    const sums: Record<string, number> = {};
-    for (const crdt of crdts)
-      for (const [what, count] of Object.entries(crdt[counts])) sums[what] = (sums[what] ?? 0) + count;
-    return sums;
-  };
+  const sum = (counts: "sometimes" | "histogram") => addCountsByName(crdts.map((crdt) => crdt[counts]));
   return { name: "All together", sometimes: sum("sometimes"), histogram: sum("histogram") };
 }
 

@@ -98,7 +98,7 @@ function renderCell(cell: Cell): Markup {
   return tone === "plain" ? shown : html`<span class="${tone}">${shown}</span>`;
 }
 
-export interface PageSection {
+interface PageSection {
   id: string;
   /** In the navigation. */
   title: string;

@@ -6,7 +6,7 @@ import type { Trouble } from "../../app/trouble.ts";
 import type { PlannedFault } from "../../contracts/fault.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import type { Resolved } from "../../core/config/resolve.ts";
-import { messageOf, UsageError } from "../../core/errors.ts";
+import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { parseRedisUrl } from "../../core/redis-url.ts";
 import { expandFaults, type PlanContext } from "../../lock/faults/plan-language/fault-plan.ts";
@@ -17,8 +17,8 @@ import { baseFolder, pathOf } from "../config/config-file.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
 import { readFaults } from "./lock.ts";
 
-export const appTable = { ...appOptions, ...commonOptions } as const;
-export type AppOptions = Resolved<typeof appTable>;
+const appTable = { ...appOptions, ...commonOptions } as const;
+type AppOptions = Resolved<typeof appTable>;
 
 export const command = defineCommand({
   name: "app",
@@ -88,11 +88,8 @@ async function makeAppRequest(
     effects: readEffects(values, pathOf(values.effectFile, origins.effectFile, context), command),
   };
   if (values.redis !== undefined && parseRedisUrl(values.redis).tls) {
-    throw new UsageError(
+    throw impossible(
       "--redis: this does not work with a server that needs TLS. Use a server without TLS for the test.",
-      {
-        code: "IMPOSSIBLE",
-      },
     );
   }
   const expand = async (texts: readonly string[], roundMs: number) => {
@@ -140,7 +137,7 @@ const MAX_PER_SECOND = 1e9;
 
 function readWork({ start, bullmq, data, jobs, rate }: AppValues): Work {
   if (start !== undefined && bullmq !== undefined) {
-    throw new UsageError("--start and --bullmq both add jobs. Leave one of them out.", { code: "IMPOSSIBLE" });
+    throw impossible("--start and --bullmq both add jobs. Leave one of them out.");
   }
   const perSecond = rate === "max" ? MAX_PER_SECOND : rate.perMinute / 60;
   if (bullmq !== undefined) {
@@ -163,11 +160,8 @@ function readEffects(
 ): EffectSource {
   if (effectHttp !== undefined) {
     if (effect ?? effectFile) {
-      throw new UsageError(
+      throw impossible(
         "With --effect-http, HTTP requests show which jobs were done: leave out --effect and --effect-file.",
-        {
-          code: "IMPOSSIBLE",
-        },
       );
     }
     return { in: "requests", identity: readIdentity(effectHttp) };

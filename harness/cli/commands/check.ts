@@ -4,7 +4,7 @@ import { scenarioRegistry } from "../../../workloads/scenarios/registry.ts";
 import { assembleAppResult } from "../../app/assemble-result.ts";
 import { appPlanSchema } from "../../app/plan.ts";
 import { flag } from "../../core/config/option.ts";
-import { UsageError } from "../../core/errors.ts";
+import { impossible, UsageError } from "../../core/errors.ts";
 import { styleOfFault } from "../../lock/faults/registry.ts";
 import { readStoredHistory, whatIsMissing } from "../../lock/history/stored.ts";
 import { assembleMatrixResult } from "../../lock/matrix/assemble-matrix.ts";
@@ -76,9 +76,8 @@ function runToCheck(named: string | undefined, { out: folder, io }: { out: strin
 function refuseRunInParts(folder: string): void {
   const stored = readResult(folder);
   if (stored.kind !== "lock" || (stored.parts?.done ?? 1) === 1) return;
-  throw new UsageError(
+  throw impossible(
     `${basename(folder)} has the history of one part only. A new result would lose the figures of the other parts. Leave out --write.`,
-    { code: "IMPOSSIBLE" },
   );
 }
 

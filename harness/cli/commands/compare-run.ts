@@ -10,8 +10,8 @@ import { makeFolders, writing } from "../../core/storage-error.ts";
 import { type Supervisor, spawnOwned, startSupervisor } from "../../core/supervisor/parent.ts";
 import { HISTORY_FILE } from "../../lock/history/stored.ts";
 import type { CompareResult } from "../../results/compare-schema.ts";
-import { parseResult, type Result } from "../../results/result-schema.ts";
-import { type RunResult, uniteRounds } from "../../results/unite-rounds.ts";
+import { parseResult, type Result, type RunResult } from "../../results/result-schema.ts";
+import { uniteRounds } from "../../results/unite-rounds.ts";
 import { roundsForComparison } from "../../statistics/significance.ts";
 import type { CommandIo } from "../command.ts";
 import { type Run, recordAndReport } from "../run.ts";
@@ -151,7 +151,7 @@ function metaOf(request: TurnsRequest, run: Run<"compare">): CompareMeta {
   const { base, head, calibrate } = request;
   return {
     ...run.envelope(),
-    config: { ...request.config },
+    config: request.config,
     replay: request.replay,
     labels: { base: base.label, head: calibrate ? `${head.label} again` : head.label },
   };
@@ -222,7 +222,7 @@ export async function compareStored(request: CompareRequest, io: CommandIo): Pro
   return await recordAndReport({ kind: "compare", request, io }, async (run) =>
     compareResults(base.result, head.result, request.statistics, {
       ...run.envelope(),
-      config: { ...request.config },
+      config: request.config,
       replay: request.replay,
       labels: { base: base.label, head: head.label },
       warnings: [...warningsAbout("base", base), ...warningsAbout("head", head)],

@@ -3,15 +3,15 @@ import { existsSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { type CompareOptions, type SameOption, thresholdNames } from "../../../reports/compare/judge.ts";
-import type { RunResult } from "../../../reports/reporter.ts";
 import { appOptions } from "../../app/options.ts";
 import { convergeOptions } from "../../converge/options.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { flagName, type OptionTable, shellQuote } from "../../core/config/option.ts";
 import { isGiven, type Resolved } from "../../core/config/resolve.ts";
-import { UsageError } from "../../core/errors.ts";
+import { impossible, UsageError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
 import { lockOptions } from "../../lock/options.ts";
+import type { RunResult } from "../../results/result-schema.ts";
 import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
 import { benchOptions, compareOptions, matrixOptions } from "../config/command-options.ts";
@@ -170,14 +170,10 @@ function refuseImpossible({ values, origins }: CompareFlags): void {
     (key) => !runs && isGiven(origins[key]) && origins[key]?.kind !== "file",
   );
   if (pointless !== undefined) {
-    throw new UsageError(`--${pointless} works only with --run or --calibrate. Add one of them.`, {
-      code: "IMPOSSIBLE",
-    });
+    throw impossible(`--${pointless} works only with --run or --calibrate. Add one of them.`);
   }
   if (runs && values.gateUnpaired) {
-    throw new UsageError("--gate-unpaired is only for two stored results. Leave it out.", {
-      code: "IMPOSSIBLE",
-    });
+    throw impossible("--gate-unpaired is only for two stored results. Leave it out.");
   }
 }
 
@@ -241,10 +237,7 @@ const always = ["seed", "json", "out", "reporter", "dryRun", "printConfig", "qui
 export function readSide(text: string, common: string | undefined, cwd: string): Side {
   const [shared, own] = [readWords(splitWords(common ?? ""), cwd), readWords(splitWords(text), cwd)];
   const kinds = [...new Set([shared.kind, own.kind].filter((kind) => kind !== undefined))];
-  if (kinds.length > 1)
-    throw new UsageError(`${text}: --common says ${shared.kind}, and this side says ${own.kind}.`, {
-      code: "IMPOSSIBLE",
-    });
+  if (kinds.length > 1) throw impossible(`${text}: --common says ${shared.kind}, and this side says ${own.kind}.`);
   const kind = kinds[0] ?? "lock";
   const args = [...shared.args, ...own.args];
   refuseDecided(kind, args);
@@ -293,9 +286,8 @@ function refuseDecided(kind: ComparedKind, args: readonly string[]): void {
     if (!args.some((word) => word === flag || word === `--no-${flagName(key)}` || word.startsWith(`${flag}=`)))
       continue;
     const instead = { rounds: "--pairs", duration: "--round", time: "--round", seed: "--seed" }[key];
-    throw new UsageError(
+    throw impossible(
       `The comparison decides ${flag} itself${instead === undefined ? "" : `. Use ${instead} of harness compare`}.`,
-      { code: "IMPOSSIBLE" },
     );
   }
 }

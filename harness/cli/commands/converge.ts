@@ -6,7 +6,7 @@ import type { ConvergePlan, CrdtRef } from "../../converge/plan.ts";
 import { checkTestFile } from "../../converge/replay-file.ts";
 import { flagName, splitList } from "../../core/config/option.ts";
 import { type Origin, type Overrides, type Resolved, withoutOverridden } from "../../core/config/resolve.ts";
-import { UsageError } from "../../core/errors.ts";
+import { impossible } from "../../core/errors.ts";
 import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
 import { commonOptions } from "../config/common-options.ts";
@@ -137,9 +137,8 @@ function crdtsOf(
     const { ref, options: own } = findWorkload("crdt", text, folder);
     const isSound = crdtRegistry.some(({ name, expected }) => name === text && expected === "correct");
     if (zoo && isSound) {
-      throw new UsageError(
+      throw impossible(
         `--zoo works only with CRDTs that are broken on purpose, and ${text} is none of them. Name one that begins with broken/ (\`harness list crdts\`), or leave out --zoo.`,
-        { code: "IMPOSSIBLE" },
       );
     }
     const options = { ...crdtArgs, ...own };
@@ -199,5 +198,5 @@ function refuseImpossible(values: ConvergeValues, origins: Readonly<Record<strin
     index !== undefined && crdt.length > 1 ? "--index is a schedule of one CRDT: name one with --crdt." : undefined,
     crdt.length === 0 ? "There is no CRDT to test: give --crdt NAME or a file." : undefined,
   ].find((text) => text !== undefined);
-  if (problem !== undefined) throw new UsageError(problem, { code: "IMPOSSIBLE" });
+  if (problem !== undefined) throw impossible(problem);
 }

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { createColors } from "picocolors";
 import { flag, listOption, shellQuote } from "../../core/config/option.ts";
 import { redisUrl, text } from "../../core/config/value-types.ts";
-import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
+import { impossible, messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { findRedis } from "../../lock/redis/find.ts";
 import { findLeftoverRuns, isRunName, type LeftoverSearch, removeLeftoverRun } from "../../lock/redis/leftover-keys.ts";
@@ -73,9 +73,7 @@ function refuseUnknownRuns(runs: readonly string[], redis: readonly string[]): v
     );
   }
   if (runs.length > 0 && redis.length === 0) {
-    throw new UsageError("--remove-keys-of needs --redis URL, the server with the keys.", {
-      code: "IMPOSSIBLE",
-    });
+    throw impossible("--remove-keys-of needs --redis URL, the server with the keys.");
   }
 }
 

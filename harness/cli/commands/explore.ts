@@ -5,7 +5,7 @@ import { causesOf } from "../../../reports/findings.ts";
 import { plural } from "../../../reports/format.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import type { Resolved } from "../../core/config/resolve.ts";
-import { UsageError } from "../../core/errors.ts";
+import { impossible } from "../../core/errors.ts";
 import { gravestFirst } from "../../lock/checks/registry.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import type { ExploredDefect, ExploreResult } from "../../results/explore-schema.ts";
@@ -65,9 +65,8 @@ export async function makeExploreRequest(
   const { values, origins } = options;
   const [lock] = await findMatrixLocks([values.lock], baseFolder(origins.lock, context));
   if (lock!.queue) {
-    throw new UsageError(
+    throw impossible(
       `${lock!.name} is the lock inside a queue, which cannot be searched yet. \`harness matrix --lock ${lock!.name}\` tests it.`,
-      { code: "IMPOSSIBLE" },
     );
   }
   const subject = await subjectOf(lock!);

@@ -149,7 +149,7 @@ function showSimulated(count: number, unit: string, progress: Progress): (done: 
 
 function metaOf({ plan, config, replay }: LockRequest, storedPlan: { file: string; sha256: string }) {
   return {
-    config: { ...config },
+    config,
     replay,
     plan: { ...storedPlan, faultsText: faultsText(plan, faultRegistry) },
     warnings: planNotes(plan),

@@ -6,7 +6,7 @@ import { awaitsCommand, type TopologyName } from "../../contracts/fault.ts";
 import type { JobTime, LockPlan } from "../../contracts/lock-plan.ts";
 import { isGiven, type Resolved } from "../../core/config/resolve.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
-import { messageOf, UsageError } from "../../core/errors.ts";
+import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { parseRedisUrl } from "../../core/redis-url.ts";
 import { type FaultPlan, type PlanContext, resolveEntries } from "../../lock/faults/plan-language/fault-plan.ts";
@@ -414,5 +414,3 @@ export function refuseNotSimulated(plan: LockPlan): void {
   const what = notSimulated(plan);
   if (what !== undefined) throw impossible(`${what} cannot be simulated: leave it out, or --virtual.`);
 }
-
-const impossible = (message: string) => new UsageError(message, { code: "IMPOSSIBLE" });

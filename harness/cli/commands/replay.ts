@@ -10,7 +10,7 @@ import { type ConvergeRun, runReplay } from "../../converge/run-converge.ts";
 import type { Counterexample } from "../../converge/search/counterexample.ts";
 import { REGION_IDS } from "../../converge/world/region.ts";
 import { flag, type OptionValues, shellQuote } from "../../core/config/option.ts";
-import { UsageError } from "../../core/errors.ts";
+import { impossible, UsageError } from "../../core/errors.ts";
 import { faultNamed, faultRegistry } from "../../lock/faults/registry.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { describePlan } from "../../lock/plan/make-lock-plan.ts";
@@ -77,14 +77,12 @@ export const command = defineCommand({
         io,
       );
     }
-    if (values.real && values.virtual)
-      throw new UsageError("--real and --virtual exclude each other: give one.", { code: "IMPOSSIBLE" });
+    if (values.real && values.virtual) throw impossible("--real and --virtual exclude each other: give one.");
     const isDefect = /^defect-\d+\.json$/.test(basename(path));
     const defect = values.real || isDefect ? defectOf(path) : undefined;
     if (values.real && !defect) {
-      throw new UsageError(
+      throw impossible(
         `${path} is not a defect of harness explore: name a file such as harness-results/latest/defect-1.json, or leave out --real.`,
-        { code: "IMPOSSIBLE" },
       );
     }
     const plan = await readLockPlan(path, values);
@@ -195,27 +193,20 @@ function rebound(kind: WorkloadKind, { name, path }: ModuleRef): ModuleRef {
 
 function refuseUnfitServers(plan: LockPlan, { redis, redisBin, allowFaultsOnExternal }: ServerValues): void {
   if (plan.topology === "external" && redis.length === 0) {
-    throw new UsageError("This plan ran on servers of its own user: name them with --redis URL.", {
-      code: "IMPOSSIBLE",
-    });
+    throw impossible("This plan ran on servers of its own user: name them with --redis URL.");
   }
   if (plan.topology !== "external" && redis.length > 0) {
-    throw new UsageError(`This plan starts its own servers (topology ${plan.topology}): leave out --redis.`, {
-      code: "IMPOSSIBLE",
-    });
+    throw impossible(`This plan starts its own servers (topology ${plan.topology}): leave out --redis.`);
   }
   if (redis.length > 0 && redisBin !== undefined) {
-    throw new UsageError("--redis uses servers that run already and --redis-bin starts some: give one of the two.", {
-      code: "IMPOSSIBLE",
-    });
+    throw impossible("--redis uses servers that run already and --redis-bin starts some: give one of the two.");
   }
   const rounds = [plan, ...(plan.trials ?? []).map((trial) => trial.plan)].flatMap((each) => each.rounds);
   const names = rounds.flatMap(({ faults }) => faults.map(({ name }) => name));
   const harmful = names.find((name) => faultNamed(name)?.needsOwnServer);
   if (redis.length > 0 && !allowFaultsOnExternal && harmful !== undefined) {
-    throw new UsageError(
+    throw impossible(
       `${harmful} would hurt others on servers that the run does not own. Allow it with --allow-faults-on-external.`,
-      { code: "IMPOSSIBLE" },
     );
   }
   const unknown = names.find((name) => faultNamed(name) === undefined);

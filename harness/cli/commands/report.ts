@@ -3,7 +3,7 @@ import { resolve } from "node:path";
 import { renderBundleHtml } from "../../../reports/html/page.ts";
 import { option } from "../../core/config/option.ts";
 import { text } from "../../core/config/value-types.ts";
-import { messageOf, UsageError } from "../../core/errors.ts";
+import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { withKnownLength } from "../../lock/result/recheck.ts";
 import { readResult } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
@@ -54,8 +54,7 @@ export const command = defineCommand({
       io.stdout(`${path}\n`);
       return 0;
     }
-    if (values.json && results.length > 1)
-      throw new UsageError("--json prints one document: name one run.", { code: "IMPOSSIBLE" });
+    if (values.json && results.length > 1) throw impossible("--json prints one document: name one run.");
     const reporters = await loadReporters(values.reporter, baseFolder(origins.reporter, { file, cwd: io.cwd }));
     let isWhole = true;
     for (const [index, result] of results.entries()) {

@@ -71,7 +71,7 @@ const declarationSchema = z.looseObject({
 });
 
 /** The answer to `hello`: the properties of the adapter that are data, and the optional functions of its replicas. */
-export interface Declaration {
+interface Declaration {
   adapter: Omit<CrdtAdapter, "create" | "load">;
   can: ReadonlySet<(typeof abilities)[number]>;
 }
@@ -80,7 +80,7 @@ export interface Declaration {
 const JSON_VALUES: readonly unknown[] = [null, "", [], {}];
 
 /** Reads the answer to `hello`. `checkAdapter` checks the fields and the other properties later. */
-export function readDeclaration(answer: unknown, command: string): Declaration {
+function readDeclaration(answer: unknown, command: string): Declaration {
   const parsed = declarationSchema.safeParse(answer);
   if (!parsed.success) {
     const problems = parsed.error.issues.map(({ path, message }) => `${path.join(".") || "it"}: ${message}`).join("; ");
@@ -113,7 +113,7 @@ const PREFETCHED = ["value", "state", "version", "stamp", "tombstones"] as const
 type Prefetched = (typeof PREFETCHED)[number];
 
 /** A proxy for a replica in another process. */
-export class ProcessReplica implements Replica {
+class ProcessReplica implements Replica {
   private readonly line: Line;
   private readonly number: number;
   private readonly context: ReplicaContext;

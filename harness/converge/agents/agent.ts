@@ -15,7 +15,7 @@ import {
   shardOrderSchema,
 } from "./messages.ts";
 
-export interface AgentOptions {
+interface AgentOptions {
   bullmq: Bullmq;
   /** Options of ioredis. */
   connection: object;

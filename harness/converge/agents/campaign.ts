@@ -1,5 +1,6 @@
 import { z } from "zod";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
+import { sum } from "../../statistics/sums.ts";
 import type { ShardRun } from "../merge-shards.ts";
 import type { ConvergePlan } from "../plan.ts";
 import {
@@ -13,7 +14,7 @@ import {
   shardProgressSchema,
 } from "./messages.ts";
 
-export interface AgentCampaignOptions {
+interface AgentCampaignOptions {
   bullmq: Bullmq;
   /** Options of ioredis. */
   connection: object;
@@ -36,7 +37,7 @@ export interface AnsweredShard extends ShardRun {
   attempts: number;
 }
 
-export interface AgentsProgress {
+interface AgentsProgress {
   done: number;
   of: number;
   agents: number;
@@ -214,9 +215,13 @@ class Collector {
       done: this.answered.size,
       of: this.options.shards,
       agents: new Set(now.map(({ agent }) => agent)).size,
-      schedules: sum(done.map(({ schedules }) => schedules)) + sum(now.map(({ schedules }) => schedules)),
-      schedulesPerSecond: sum(now.map(({ schedulesPerSecond }) => schedulesPerSecond)),
-      failed: sum(done.flatMap(({ failed }) => Object.values(failed))) + sum(now.map(({ failed }) => failed)),
+      schedules: sum(done, ({ schedules }) => schedules) + sum(now, ({ schedules }) => schedules),
+      schedulesPerSecond: sum(now, ({ schedulesPerSecond }) => schedulesPerSecond),
+      failed:
+        sum(
+          done.flatMap(({ failed }) => Object.values(failed)),
+          (count) => count,
+        ) + sum(now, ({ failed }) => failed),
     });
   }
 
@@ -247,8 +252,6 @@ class Collector {
     );
   }
 }
-
-const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
 
 /** The error for a Redis of the agents that cannot be used. */
 export const agentsUnavailable = (address: string, error: unknown): UnavailableError =>

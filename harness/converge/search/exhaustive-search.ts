@@ -1,5 +1,5 @@
 import type { CrdtAdapter } from "../../contracts/crdt-adapter.ts";
-import { UsageError } from "../../core/errors.ts";
+import { impossible } from "../../core/errors.ts";
 import { Random } from "../../core/random-stream.ts";
 import { causeOf } from "../../results/converge-schema.ts";
 import { HEAD, HEADER, KIND, STRIDE } from "../schedule/schedule.ts";
@@ -89,9 +89,8 @@ export class Search {
     this.runner = new Runner(adapter, { regions, maxEvents: depth, allOracles, arguments: "unit", heartbeat });
     const { world } = this.runner;
     if (world.hasServer) {
-      throw new UsageError(
+      throw impossible(
         `${adapter.name} is a sync engine, and an exhaustive search takes all regions for alike: leave out --exhaustive.`,
-        { code: "IMPOSSIBLE" },
       );
     }
     const pool = poolOf((number) => world.poolNumber(number), alphabet);

@@ -3,7 +3,7 @@ import { flagName, flagText, type OptionTable, type OptionValues, variableName }
 import { UnitError } from "./units.ts";
 
 /** The sources of a value, in order of precedence. */
-export type OriginKind = "flag" | "code" | "environment" | "file" | "preset" | "default" | "derived";
+type OriginKind = "flag" | "code" | "environment" | "file" | "preset" | "default" | "derived";
 
 export interface Origin {
   kind: OriginKind;

@@ -5,7 +5,7 @@ import { builtFile } from "../../core/folders.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 
 /** A run that has keys on a server. The keys do not show whether the run is over. */
-export interface LeftoverRun {
+interface LeftoverRun {
   /** `lock-20260131T120005Z-3f9a1c`. */
   run: string;
   keys: number;

@@ -18,7 +18,7 @@ import {
   startServerProcess,
 } from "./server-process.ts";
 
-export interface RestartOptions extends RestartChanges {
+interface RestartOptions extends RestartChanges {
   /** How long the server stays down, ms. */
   delayMs?: number;
   /** True: the server's data on disk is deleted before the start. */

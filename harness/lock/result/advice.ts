@@ -1,9 +1,9 @@
 import type { Finding } from "../../contracts/check.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { sum } from "../../results/add-figures.ts";
 import type { Advice } from "../../results/lock-schema.ts";
 import { mean, quantile, sorted } from "../../statistics/quantiles.ts";
 import { gatedMetrics, medianOf, roundsForComparison } from "../../statistics/significance.ts";
+import { sum } from "../../statistics/sums.ts";
 import { duration } from "../checks/findings.ts";
 import type { RoundFacts } from "./round-facts.ts";
 
@@ -80,7 +80,7 @@ function assumptionNotes(findings: readonly Finding[]): Note[] {
 function sequentialNotes(findings: readonly Finding[], plan: LockPlan): Note[] {
   return findings
     .filter(({ check, class: kind }) => check === "duplicates" && kind === "sequential")
-    .map(({ arm, count }) => ({ topic: "ack", text: `${sequentialReason(arm, count, plan)}` }));
+    .map(({ arm, count }) => ({ topic: "ack", text: sequentialReason(arm, count, plan) }));
 }
 
 function sequentialReason(arm: string, count: number, plan: LockPlan): string {
@@ -139,14 +139,6 @@ const WORTH_IT_THRESHOLD = 0.01;
 /** The rule is only for critical code that is shorter than this, in ms. */
 const SHORT_JOB_MS = 100;
 
-interface LockWorthIt {
-  product: number | null;
-  productPerKey: number | null;
-  threshold: number;
-  meanJobMs: number | null;
-  worthIt: boolean | null;
-}
-
 /**
  * Whether different jobs need a lock. The mean time in the critical code, multiplied by the jobs per second, is about the chance that another job
  * runs at the same time. It is computed for all jobs, and for the busiest key. It does not count jobs that the queue delivers twice.
@@ -160,7 +152,7 @@ export function lockWorthIt({
   /** How many jobs each key had in the time `overMs`. */
   jobsPerKey: Iterable<number>;
   overMs: number;
-}): LockWorthIt {
+}): Advice["lockWorthIt"] {
   const meanJobMs = mean(jobTimesMs);
   let jobs = 0;
   let busiest = 0;

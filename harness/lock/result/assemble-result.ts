@@ -1,6 +1,6 @@
 import type { ArmRound, Finding } from "../../contracts/check.ts";
 import type { LockPlan, PlannedArm } from "../../contracts/lock-plan.ts";
-import { addFigures, sum } from "../../results/add-figures.ts";
+import { addFigures } from "../../results/add-figures.ts";
 import type {
   AcquirePoints,
   ArmFigures,
@@ -12,6 +12,7 @@ import type {
 import { summariseLatencies } from "../../statistics/histogram.ts";
 import { quantile, sorted, tailQuantile } from "../../statistics/quantiles.ts";
 import { startFigures } from "../../statistics/starts.ts";
+import { sum } from "../../statistics/sums.ts";
 import { duration } from "../checks/findings.ts";
 import type { CheckOutcome } from "../checks/registry.ts";
 import { checkRegistry, isTraced } from "../checks/registry.ts";

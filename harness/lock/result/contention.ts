@@ -1,7 +1,7 @@
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { sum } from "../../results/add-figures.ts";
 import type { Contention } from "../../results/lock-schema.ts";
 import { summariseLatencies } from "../../statistics/histogram.ts";
+import { sum } from "../../statistics/sums.ts";
 import { groupBy } from "../checks/collections.ts";
 import { faultWindows, pausesWorker } from "../checks/fault-windows.ts";
 import { commandsOfHold } from "../checks/hold-commands.ts";

@@ -1,9 +1,10 @@
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { ENOUGH, powerOfCounts, sum } from "../../results/add-figures.ts";
+import { ENOUGH, powerOfCounts } from "../../results/add-figures.ts";
 import { groupByCause, type ShownFinding, sentence, timesText } from "../../results/causes.ts";
 import type { Status } from "../../results/common-schema.ts";
 import type { ArmResult, Bounds, FaultRecord, Power, TrialResult } from "../../results/lock-schema.ts";
 import { upperBound95 } from "../../statistics/intervals.ts";
+import { sum } from "../../statistics/sums.ts";
 import { groupBy } from "../checks/collections.ts";
 import { type Duplicate, duplicatesOf } from "../checks/duplicates.ts";
 import { effectsByJob } from "../checks/effects.ts";
