@@ -13,7 +13,7 @@ const benchmarkSchema = z.object({
   p50: z.number(),
   /** null: a round has fewer than 100 samples, or a sample is the mean of many operations. */
   p99: z.number().nullable(),
-  /** The 95 % interval of the P50. */
+  /** The smallest and the greatest P50 of a round. */
   range: z.tuple([z.number(), z.number()]).nullable(),
   /**
    * The ratio to another benchmark of the same run, round by round. `range` is its 95 % interval. null: there are too few rounds for an

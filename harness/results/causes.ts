@@ -19,7 +19,7 @@ export interface Cause {
   fix: string | undefined;
   /** True: no lock can prevent it, so it does not fail the run. */
   inherent: boolean;
-  /** What the others follow from. */
+  /** The finding from which the other findings follow. */
   root: ShownFinding;
   /** All findings of this cause. The evidence of the first one shows best what happened. */
   findings: readonly [ShownFinding, ...ShownFinding[]];
@@ -28,14 +28,14 @@ export interface Cause {
 /** The name of a kind of finding in reports and documentation: `exclusion: expired hold`. */
 export const tagOf = ({ check, class: kind }: Pick<Finding, "check" | "class">): string => `${check}: ${kind}`;
 
-/** What comes of it when two workers hold one lock. */
+/** The consequences if two workers hold one lock. */
 export const HARM: readonly string[] = ["duplicates: concurrent", "lost work: lost update"];
 
-/** Their titles also say why two workers held one lock. */
+/** The titles of these findings also say why two workers held one lock. */
 const WITH_REASON = ["exclusion: released early", "exclusion: same holder", "exclusion: worker's clock"];
 
 /** If a cause has one of these findings, the title describes the first of them, because it says best what happened. */
-const mostTelling = [...WITH_REASON, ...HARM, "exclusion"];
+const titleOrder = [...WITH_REASON, ...HARM, "exclusion"];
 
 /** Returns what is known about a class of findings. Undefined: only an older version has this class. */
 type ClassOf = (finding: ShownFinding) => FindingClass | undefined;
@@ -53,7 +53,7 @@ export function groupByCause(findings: readonly ShownFinding[], classOf: ClassOf
 
 function rootOf(finding: ShownFinding, all: readonly ShownFinding[], classOf: ClassOf): ShownFinding {
   const reasons = classOf(finding)?.followsFrom ?? [];
-  // What no lock can prevent does not follow from a mistake, nor a mistake from it.
+  // A limit of all locks and a mistake of this lock never have the same cause.
   const isAlike = (other: ShownFinding) => other.arm === finding.arm && !other.inherent === !finding.inherent;
   const [root] = all
     .filter((other) => isAlike(other) && reasons.some((reason) => isOf(other, reason)))
@@ -65,7 +65,7 @@ const isOf = (finding: ShownFinding, name: string): boolean => finding.check ===
 
 function causeOf(root: ShownFinding, group: readonly ShownFinding[], classOf: ClassOf): Cause {
   const find = (name: string) => group.find((finding) => isOf(finding, name));
-  const told = mostTelling.map(find).find((finding) => finding !== undefined) ?? root;
+  const told = titleOrder.map(find).find((finding) => finding !== undefined) ?? root;
   const text = classOf(root);
   // If two workers held one lock, their evidence explains more than the evidence of the reason, which may be a single command.
   const shown = find("exclusion") ?? root;

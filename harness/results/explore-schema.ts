@@ -18,20 +18,20 @@ const defectSchema = z.object({
   foundAfterMs: z.number(),
   /** The file name of its plan in the run folder. */
   file: z.string(),
-  /** Name of a test that fails as long as the lock does it. */
+  /** The file name of a test that fails as long as the lock has this defect. */
   test: z.string(),
   /** The command that runs it again. */
   replay: z.string(),
 });
 
-/** How much of one fault the lock stands while nothing else goes wrong. */
+/** How much of one fault the lock tolerates if nothing else goes wrong. */
 const marginSchema = z.object({
   fault: z.string(),
   /** `A worker may stand still for up to 0.9 s.` */
   told: z.string(),
-  /** Up to this length, or size, nothing breaks, ms. */
+  /** Nothing breaks if the fault lasts this long, or a clock steps this far, in ms. */
   standsMs: z.number(),
-  /** The shortest with which something broke, ms. Null: nothing did. */
+  /** The smallest value with which something broke, in ms. null: nothing broke. */
   breaksMs: z.number().nullable(),
 });
 
@@ -49,7 +49,7 @@ export const exploreResultSchema = z.object({
     lastNewOrder: z.int(),
   }),
   defects: z.array(defectSchema),
-  /** Empty where something breaks without any fault; those that there was no time for are missing. */
+  /** Empty if the lock breaks without any fault. If the time ran out, some margins are missing. */
   margins: z.array(marginSchema),
   warnings: z.array(z.string()),
 });

@@ -14,7 +14,7 @@ export const latencySchema = z.object({
 });
 
 const jobCountsSchema = z.object({
-  /** Jobs, not deliveries: executed + dropped + lost + those that still waited for a held key at the end. */
+  /** The number of jobs, not of deliveries. It is the sum of executed, dropped and lost jobs, and of jobs that still waited at the end. */
   offered: z.int(),
   executed: z.int(),
   /** Jobs with more than one effect. */
@@ -23,11 +23,11 @@ const jobCountsSchema = z.object({
   concurrentDuplicates: z.int(),
   /** Jobs whose second effect came after the first execution had ended. */
   sequentialDuplicates: z.int(),
-  /** Of the sequential ones, those that any lock would have: after a planned kill or an unknown acknowledgement. */
+  /** Sequential duplicates that no lock can prevent. They follow a planned kill, or an acknowledgement whose outcome is unknown. */
   inherentDuplicates: z.int(),
   /** duplicated / executed, 0 to 1. */
   duplicateRate: z.number(),
-  /** 95 % interval of the rate; with none seen, [0, one-sided upper bound]. */
+  /** The 95 % interval of the rate. If there was no duplicate, it goes from 0 to the one-sided upper bound. */
   duplicateRate95: z.tuple([z.number(), z.number()]),
   /** Greatest number of effects of one job. */
   maxExecutionsOfOneJob: z.int(),
@@ -36,9 +36,9 @@ const jobCountsSchema = z.object({
   /** Jobs dropped by policy (`--on-skip drop`). */
   dropped: z.int(),
   lost: z.int(),
-  /** Writes to shared documents that were overwritten unseen. Absent: the job writes none. */
+  /** Writes to a shared document that another job overwrote without reading them. Absent: the job writes no document. */
   lostUpdates: z.int().optional(),
-  /** Rows that its executions left with different values. Absent: the job is not idempotent. */
+  /** Rows to which two executions of one job wrote different values. Absent: the job is not idempotent. */
   harmedRows: z.int().optional(),
 });
 
@@ -47,25 +47,25 @@ const startsSchema = z.object({
   late: z.int(),
   /** Jobs not added within 1 s. */
   dropped: z.int(),
-  /** Of those, planned inside a window in which Redis was stopped on purpose. */
+  /** Dropped jobs that were planned for a time in which a fault had stopped Redis. */
   droppedInFaults: z.int(),
   lateP50Ms: z.number().nullable(),
   lateP99Ms: z.number().nullable(),
 });
 
-/** How a lock fares where its keys are asked for by several: figures, none of them a finding. */
+/** Figures of a lock when several workers ask for the same key. They never fail a run. */
 const contentionSchema = z.object({
-  /** Of jobs that were not granted at their first try: from the call of that try to the grant. */
+  /** For each job whose first acquire failed: the time from this call to the grant. */
   waits: latencySchema,
   /** From the end of a hold to the next grant of its key, if another worker had been refused in the meantime. */
   nextGrants: latencySchema,
-  /** Times that several asked for a free key at once and none was granted it; of locks on several nodes. */
+  /** How often several workers asked for a free key at the same time, and none got it. Only locks on several nodes have this. */
   splitVotes: z.int(),
   /** Redis commands that carried the token of a hold, on the node that got most of them; null: no command trace. */
   commandsPerHold: z.object({ holds: z.int(), total: z.int(), most: z.int() }).nullable(),
-  /** Grants that were dead when they returned, after a stop of the worker that no lock could have seen. */
+  /** Grants whose lease had already ended when acquire returned, because the worker stood still. No lock can notice this. */
   unseenDeadGrants: z.int(),
-  /** Longest time that a key stood at a server though nobody believed to hold it; null: no command trace. */
+  /** The longest time for which a server had a key that no worker held. null: there is no command trace. */
   longestOrphanMs: z.number().nullable(),
 });
 
@@ -75,39 +75,39 @@ const armFiguresSchema = z.object({
   acquire: latencySchema,
   /** Acquisitions that neither began nor ended inside a window of a pause or a stop. */
   acquireOutsideFaults: latencySchema,
-  /** Planned arrival to acknowledgement. */
+  /** The time from the planned arrival of a job to its acknowledgement. */
   response: latencySchema,
-  /** Delivery to acknowledgement. */
+  /** The time from the delivery of a job to its acknowledgement. */
   service: latencySchema,
   starts: startsSchema,
-  /** Deliveries that the look found to be another's by now. */
+  /** Deliveries that a worker left, because the queue had already given the job to another worker. */
   refusedDeliveries: z.int(),
   crashes: z.int(),
   cyclesPerSecond: z.number().nullable(),
-  /** Absent: of a control, of a saturation run, or of a result from before there was such a thing. */
+  /** Absent for a control, for `--rate max`, and in results of older versions. */
   contention: contentionSchema.optional(),
 });
 
-/** One step of the series over time, of one round. Steps go on after the load, until everything is drained. */
+/** One time step of a round. The steps go on after the load, until the queue is empty. */
 export const seriesPointSchema = z.object({
   /** Start of the step, ms since the start of the round's load. */
   atMs: z.number(),
   round: z.int(),
   offered: z.int(),
   achieved: z.int(),
-  /** Executions that began although another one of the same job did its work, or had done it. */
+  /** Executions that began during or after another execution of the same job. */
   duplicates: z.int(),
   acquireP50Ms: z.number().nullable(),
-  /** Null also where there are too few values for one to lie beyond it: 10 for the P90, 100 for the P99. */
+  /** null: there are too few values. The P90 needs 10, and the P99 needs 100. */
   acquireP90Ms: z.number().nullable(),
   acquireP99Ms: z.number().nullable(),
   acquireMaxMs: z.number().nullable(),
 });
 
-/** One call of acquire: round, ms from the start of the round's load to its end, ms that it took. */
+/** One call of acquire: its round, its end in ms since the start of the load, and its duration in ms. */
 const acquirePointSchema = z.tuple([z.int(), z.number(), z.number()]);
 
-/** Single calls of acquire by what came of them, to be drawn. Where there were many: the slowest, and a part of the others. */
+/** Calls of acquire for a chart, grouped by their outcome. Of many calls, only the slowest and a sample of the others are kept. */
 const acquirePointsSchema = z.object({
   granted: z.array(acquirePointSchema),
   refused: z.array(acquirePointSchema),
@@ -116,7 +116,7 @@ const acquirePointsSchema = z.object({
 
 const roundFiguresSchema = armFiguresSchema.extend({
   round: z.int(),
-  /** Start of the round's load, ns since the run's start: where the offsets of faults and series meet the history. */
+  /** The start of the round's load, in ns since the start of the run. The times of faults and series count from here. */
   loadStartNs: z.int().optional(),
 });
 
@@ -124,13 +124,13 @@ const armSchema = armFiguresSchema.extend({
   name: z.string(),
   lock: z.string(),
   role: z.enum(["control", "lock"]),
-  /** What the lock's adapter does not leave at its library's defaults. */
+  /** The options of the lock's library that differ from its defaults. */
   changedDefaults: z.array(changedDefaultSchema).optional(),
   rounds: z.array(roundFiguresSchema),
   /** Step of the series, ms. */
   seriesStepMs: z.number(),
   series: z.array(seriesPointSchema),
-  /** Absent: of a control, of rounds that were united, or of a result from before there was such a thing. */
+  /** Absent for a control, for rounds of several runs, and in results of older versions. */
   acquires: acquirePointsSchema.optional(),
 });
 
@@ -141,31 +141,29 @@ export const faultRecordSchema = z.object({
   round: z.int(),
   target: z.string(),
   params: z.record(z.string(), z.union([z.number(), z.string()])),
-  /** ms since the start of the round's load; null: it waits for an event. */
+  /** In ms since the start of the round's load. null: the fault waits for an event. */
   plannedAtMs: z.number().nullable(),
   injectedAtMs: z.number().nullable(),
   healedAtMs: z.number().nullable(),
-  /**
-   * For faults that take a server away: when the arm's grants flowed again after their longest interruption, ms since
-   * the injection; null: not within the round.
-   */
+  /** Only for faults that end a server: when workers got locks again, in ms since the injection. null: not within the round. */
   grantsAgainAfterMs: z.number().nullable().optional(),
-  /** Set when it could not be injected or healed: the run is then unknown. */
+  /** Why the fault could not be injected or healed. The run is then unknown. */
   error: z.string().optional(),
   look: z.object({ colour: z.string(), pattern: z.string() }),
 });
 
-/** Could this run have failed? At least 5 concurrent duplicates in the control, over at least 2 fault windows. */
+/** Whether the run could have failed. For this, the control needs at least 5 concurrent duplicates, in at least 2 fault windows. */
 const powerSchema = z.object({
   concurrentDuplicatesInControl: z.int(),
-  /** Fault windows that concurrent duplicates of the control lay in. */
+  /** The number of fault windows in which the control had concurrent duplicates. */
   faultWindows: z.int(),
   enough: z.boolean(),
 });
 
 /**
- * How far the rates reach: the one-sided 95 % upper bound, with none seen in n units 1 - 0.05^(1/n). Duplicates that any
- * lock would have do not count. Fault windows are those in which something stood still, if there were any.
+ * One-sided 95 % upper bounds of the rate of duplicates. Without a duplicate in n cases, the bound is 1 - 0.05^(1/n).
+ * Duplicates that no lock can prevent do not count. If a round has faults that interrupt something or delete keys, only their
+ * windows count.
  */
 const boundsSchema = z.object({
   arm: z.string(),
@@ -179,7 +177,7 @@ const adviceSchema = z.object({
   /** 1.5 x P99.9 of the job time. */
   suggestedTtlMs: z.number().nullable(),
   lockWorthIt: z.object({
-    /** Job seconds x jobs per second, in total. Speaks of chance collisions, not of redeliveries. */
+    /** The mean job time in seconds, multiplied by the jobs per second. It estimates how often different jobs overlap. */
     product: z.number().nullable(),
     /** The same per key. */
     productPerKey: z.number().nullable(),
@@ -196,7 +194,7 @@ const adviceSchema = z.object({
 /** A scenario that a lock went through after the comparison. If the lock failed, this is among the findings. */
 const trialSchema = z.object({
   scenario: z.string(),
-  /** What a search in virtual time had found with this plan. Broke: it happened here, too. */
+  /** The defect that a search in virtual time found with this plan. The verdict `broke` means that it also happened on real processes. */
   defect: z.object({ tag: z.string(), title: z.string() }).optional(),
   arm: z.string(),
   round: z.int(),
@@ -210,9 +208,9 @@ const trialSchema = z.object({
   verdict: z.enum(["held", "broke", "unknown"]),
   /** Why it is unknown: a sentence. */
   doubt: z.string().optional(),
-  /** Times that a key was granted to one after another had held it. */
+  /** How often a worker got a key that another worker had held before. */
   takeOvers: z.int(),
-  /** Times that a holder had outlived its lease, and another held beside it: no lock can prevent that. */
+  /** How often a worker went on after its lease had ended, while another worker held the key. No lock can prevent this. */
   outlivedLeases: z.int(),
   /** Jobs that ran twice for this reason. */
   ranTwice: z.int(),
@@ -223,11 +221,11 @@ const trialSchema = z.object({
   faults: z.array(faultRecordSchema),
 });
 
-/** What a short search in virtual time found out about a lock of the user's own. None of it was measured. */
+/** The result of a short search in virtual time for a user's own lock. It is simulated, and not measured. */
 const exploredLockSchema = z.object({
   arm: z.string(),
   schedules: z.int(),
-  /** What the lock did wrong, the gravest first: `The lock was granted after its lease had already ended`. What no lock can prevent is left out. */
+  /** The mistakes of the lock, the worst first. Limits that every lock has are left out. */
   mistakes: z.array(z.string()),
   /** The command that searches for longer. */
   command: z.string(),
@@ -239,7 +237,10 @@ export const lockResultSchema = z.object({
   topology: z.string(),
   /** True: carried out in virtual time, with a model of Redis and of the network. Absent: on real processes. */
   simulated: z.literal(true).optional(),
-  /** A long run in virtual time has parts. Figures and findings are of all that are done; plan, history, rounds and faults are of the one that is shown. */
+  /**
+   * A long run in virtual time has parts. Figures and findings come from all parts that are done. Plan, history, rounds and
+   * faults come from the part `shown`.
+   */
   parts: z.object({ planned: z.int(), done: z.int(), shown: z.int() }).optional(),
   plan: z.object({
     file: z.string(),
@@ -252,19 +253,19 @@ export const lockResultSchema = z.object({
   }),
   /** Names of the checks that ran over the history. */
   checks: z.array(z.string()).optional(),
-  /** Planned ones that never came about included. */
+  /** All planned faults, also those that did not happen. */
   faults: z.array(faultRecordSchema),
   arms: z.array(armSchema),
   power: powerSchema.nullable(),
   bounds: z.array(boundsSchema),
   advice: adviceSchema,
-  /** What the look removed (literal control - control) and what the lock removed (control - lock), in jobs. */
+  /** How many duplicated jobs the look prevented (`none-literal` minus `none`), and how many each lock prevented (`none` minus the lock). */
   removed: z.object({ byLook: z.int().nullable(), byLock: z.array(z.object({ arm: z.string(), jobs: z.int() })) }),
-  /** Absent: the faults were not those of the default. */
+  /** Absent: the run had no trials, for example because the user chose the faults. */
   trials: z.array(trialSchema).optional(),
   explored: z.array(exploredLockSchema).optional(),
   warnings: z.array(z.string()),
-  /** What made the runner doubt the run, as sentences: with any, it is unknown. */
+  /** Reasons to doubt the run, as sentences. If there is one, the run cannot pass. */
   doubts: z.array(z.string()).optional(),
 });
 

@@ -22,7 +22,7 @@ export function readStoredPlan<Plan>(file: string, kind: PlanKind, parse: (value
   return parsePlan(readText(file), { file, kind, parse });
 }
 
-/** The same for a text that is already read. */
+/** Like `readStoredPlan`, for a text that is already read. */
 export function parsePlan<Plan>(
   text: string,
   { file, kind, parse }: { file: string; kind: PlanKind; parse: (value: unknown) => Plan },
@@ -92,7 +92,7 @@ function whatToDoWith(value: unknown, file: string): string {
   return "Name the folder of a run, or its plan.json";
 }
 
-/** Only plans of lock runs can run again. Other runs have a command that runs them again, and may have counterexamples. */
+/** Says how to repeat a run: with its command, or with one of its counterexamples. */
 function again(result: unknown, folder: string): string {
   const counterexample = counterexamplesIn(folder)[0];
   const command = commandOf(result) ?? storedCommand(folder);

@@ -92,13 +92,13 @@ function uniteBenchmark(parts: readonly Benchmark[]): Benchmark {
   };
 }
 
-const gravity: Readonly<Record<Status, number>> = { passed: 0, unknown: 1, interrupted: 2, failed: 3 };
+const severity: Readonly<Record<Status, number>> = { passed: 0, unknown: 1, interrupted: 2, failed: 3 };
 
 /** The worst status of the rounds. */
 function statusOf(runs: readonly [RunResult, ...RunResult[]]): { status: Status; statusReason: string } {
   const [first] = runs;
   const { status, statusReason } = runs.reduce(
-    (worst, run) => (gravity[run.status] > gravity[worst.status] ? run : worst),
+    (worst, run) => (severity[run.status] > severity[worst.status] ? run : worst),
     first,
   );
   const same = runs.filter((run) => run.status === status).length;
@@ -190,7 +190,7 @@ function uniteBounds(list: readonly Bounds[]): Bounds {
     return { n, seen, upper95: upperBound95(Math.min(seen, n), n) };
   };
   const jobs = counts((one) => ({ n: one.jobs.n, seen: one.jobs.duplicated }));
-  const flying = counts((one) => ({
+  const inFlight = counts((one) => ({
     n: one.jobsInFlightDuringFaults.n,
     seen: one.jobsInFlightDuringFaults.duplicated,
   }));
@@ -198,7 +198,7 @@ function uniteBounds(list: readonly Bounds[]): Bounds {
   return {
     arm: first.arm,
     jobs: { n: jobs.n, duplicated: jobs.seen, upper95: jobs.upper95 },
-    jobsInFlightDuringFaults: { n: flying.n, duplicated: flying.seen, upper95: flying.upper95 },
+    jobsInFlightDuringFaults: { n: inFlight.n, duplicated: inFlight.seen, upper95: inFlight.upper95 },
     faultWindows: { n: windows.n, withDuplicates: windows.seen, upper95: windows.upper95 },
   };
 }

@@ -77,7 +77,7 @@ describe("a wrong one fails, with counterexamples", () => {
     const mended = readFileSync(path, "utf8").replaceAll("broken/tombstones-not-merged", "or-set");
     writeFileSync(join(folder, "mended.json"), mended);
     const { stdout, exitCode } = await harness("replay", "mended.json");
-    expect(stdout).toContain("and does no longer");
+    expect(stdout).toContain("no longer fails by");
     expect(exitCode).toBe(0);
   });
 });

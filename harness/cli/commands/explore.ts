@@ -28,9 +28,9 @@ interface ExploreRequest extends ResolvedRequest {
   subject: Subject;
   seed: number;
   timeMs: number;
-  /** Only this one is played, in place of a search. */
+  /** If this is set, only this schedule is played, and there is no search. */
   schedule: Schedule | undefined;
-  /** How a test names the lock that it calls. */
+  /** The name or path of the lock in the tests that are written. */
   lockInTests: string;
   testRunner: TestRunner;
 }
@@ -54,8 +54,8 @@ export const command = defineCommand({
 });
 
 /**
- * @param given a schedule, where only one is to be played
- * @throws UsageError for a lock that there is not, and for a schedule that cannot be played
+ * @param given the only schedule to play. Undefined: the command searches
+ * @throws UsageError if the lock does not exist, or the schedule cannot be played
  */
 export async function makeExploreRequest(
   options: Resolved<typeof exploreTable>,
@@ -105,7 +105,7 @@ function testRunnerOf(cwd: string): TestRunner {
   }
 }
 
-/** The search without its reports. */
+/** Runs `harness explore` without its reports. */
 export async function recordExploreRun(request: ExploreRequest, io: CommandIo): Promise<RecordedRun<ExploreResult>> {
   return await recordRun({ kind: "explore", request, io }, (run) => exploreAndStore(request, run, io));
 }
@@ -160,7 +160,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     margins,
     warnings: [
       ...(isRenewalKnown ? [] : [RENEWAL_NOT_KNOWN]),
-      ...notAgain.map((tag) => `${tag} was seen once, and not again in a fresh process: it is left out.`),
+      ...notAgain.map((tag) => `${tag} happened once, but not again in a fresh process. So it is left out.`),
     ],
   };
 }
@@ -180,7 +180,7 @@ function statusOf(defects: readonly ExploredDefect[], { schedules }: Tried, give
   if (schedules < ENOUGH_SCHEDULES) {
     return {
       status: "unknown",
-      statusReason: `Only ${plural(schedules, "schedule")} ${schedules === 1 ? "was" : "were"} played, which is too few to say anything: give it more --time.`,
+      statusReason: `Only ${plural(schedules, "schedule")} ${schedules === 1 ? "was" : "were"} played, which is too few for a verdict. Give the search more --time.`,
     } as const;
   }
   return { status: "passed", statusReason: "No schedule showed a defect of the lock." } as const;
@@ -230,9 +230,9 @@ type TestRunner = "vitest" | "node:test";
 
 interface RegressionTest {
   runner: TestRunner;
-  /** As `explore` takes it, such as `./my-lock.ts`. */
+  /** The option `lock` of `explore`, such as `./my-lock.ts`. */
   lock: string;
-  /** What the lock must not do any more. */
+  /** The name of the test. It describes the defect. */
   title: string;
   schedule: Schedule;
 }

@@ -72,7 +72,7 @@ function withTrials(request: LockRequest, more: readonly PlannedTrial[]): LockRe
   return more.length === 0 ? request : { ...request, plan: { ...plan, trials: [...(plan.trials ?? []), ...more] } };
 }
 
-/** The same in virtual time, without servers and processes. */
+/** Runs the plan in virtual time, without servers and processes. */
 async function recordSimulation(request: LockRequest, run: Run<"lock">, io: CommandIo): Promise<LockResult> {
   const { plan, parts } = request;
   const meta = metaOf(request, run.folder.writePlan(plan));

@@ -82,7 +82,7 @@ export interface LockRequest extends ResolvedRequest {
   virtual: boolean;
   /** Only a long run in virtual time has parts. */
   parts?: PlannedParts | undefined;
-  /** The user's own locks, which are also tried in virtual time after the rounds. */
+  /** The user's own locks. They are also searched in virtual time, beside the rounds. */
   ownLocks: readonly MatrixLock[];
   /** The servers of --redis. Empty: the run starts its own. */
   redisUrls: readonly string[];
@@ -389,7 +389,7 @@ function refuseOnToxiproxy(
 ): void {
   if (plan.topology === "replicated" || plan.topology === "sentinel") {
     throw impossible(
-      `--toxiproxy cannot tell replicas and sentinels from clients: --topology ${plan.topology} takes the harness's own proxy.`,
+      `--toxiproxy cannot tell replicas and sentinels from clients. So --topology ${plan.topology} needs the built-in proxy.`,
     );
   }
   const socket = redisUrls.find((url) => parseRedisUrl(url).path !== undefined);
@@ -400,7 +400,7 @@ function refuseOnToxiproxy(
     const { name } = fault;
     if (awaitsCommand(fault)) {
       throw impossible(
-        `A Toxiproxy server cannot tell when ${name} is to start: it knows no commands. Leave out --toxiproxy, or use another event.`,
+        `A Toxiproxy server cannot tell when ${name} is to start, because it does not read commands. Leave out --toxiproxy, or use another event.`,
       );
     }
     if (faultNamed(name)?.group === "network") {
@@ -412,5 +412,5 @@ function refuseOnToxiproxy(
 /** @throws UsageError that names the part of the plan that cannot be simulated */
 export function refuseNotSimulated(plan: LockPlan): void {
   const what = notSimulated(plan);
-  if (what !== undefined) throw impossible(`${what} cannot be simulated: leave it out, or --virtual.`);
+  if (what !== undefined) throw impossible(`${what} cannot be simulated: leave it out, or run without --virtual.`);
 }

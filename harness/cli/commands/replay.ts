@@ -112,7 +112,7 @@ export const command = defineCommand({
   },
 });
 
-/** What a search had found with a plan. */
+/** A defect that `harness explore` found. */
 interface FoundDefect {
   tag: string;
   title: string;
@@ -120,7 +120,7 @@ interface FoundDefect {
   inherent: boolean;
 }
 
-/** Undefined: no search wrote the plan. */
+/** The defect that this plan shows. Undefined: `harness explore` did not write the plan. */
 function defectOf(path: string): FoundDefect | undefined {
   const result = existsSync(dirname(path)) ? readResult(dirname(path)) : undefined;
   if (result?.kind !== "explore") return undefined;
@@ -135,8 +135,8 @@ function onRealServers(defect: FoundDefect, result: LockResult): string {
   const { title } = defect;
   if (shows(result, defect)) return `It happens on real processes and a real Redis, too: ${title}.`;
   return (
-    `This run did not show it on real processes and a real Redis: ${title}. ` +
-    "Packets and timers take other times there than in the simulation, so that another run may show it."
+    `In this run, the defect did not happen on real processes and a real Redis: ${title}. ` +
+    "Real packets and timers have other delays than simulated ones. So it may happen in another run."
   );
 }
 
@@ -188,12 +188,12 @@ function rebind(plan: LockPlan): LockPlan {
 function rebound(kind: WorkloadKind, { name, path }: ModuleRef): ModuleRef {
   if (existsSync(path)) return { name, path };
   if (/[/\\]dist[/\\]workloads[/\\]/.test(path)) return findWorkload(kind, name, ".").ref;
-  throw new UsageError(`The plan's ${kind} ${name} was at ${path}, and is not there.`, { code: "NO_FILE" });
+  throw new UsageError(`The plan's ${kind} ${name} was at ${path}, but this file does not exist.`, { code: "NO_FILE" });
 }
 
 function refuseUnfitServers(plan: LockPlan, { redis, redisBin, allowFaultsOnExternal }: ServerValues): void {
   if (plan.topology === "external" && redis.length === 0) {
-    throw impossible("This plan ran on servers of its own user: name them with --redis URL.");
+    throw impossible("This plan ran on servers that Holdfast did not start. Name them with --redis URL.");
   }
   if (plan.topology !== "external" && redis.length > 0) {
     throw impossible(`This plan starts its own servers (topology ${plan.topology}): leave out --redis.`);
@@ -211,7 +211,9 @@ function refuseUnfitServers(plan: LockPlan, { redis, redisBin, allowFaultsOnExte
   }
   const unknown = names.find((name) => faultNamed(name) === undefined);
   if (unknown !== undefined)
-    throw new UsageError(`The plan has a fault "${unknown}", which this harness does not know.`, { code: "BAD_PLAN" });
+    throw new UsageError(`The plan has a fault "${unknown}", which this version of Holdfast does not know.`, {
+      code: "BAD_PLAN",
+    });
 }
 
 /** Whether a file is the plan of a convergence run. If it cannot be read, the answer is no, and the next reader throws the error. */
@@ -317,10 +319,10 @@ function judgeReplay(
   oracle: string,
 ): Pick<ConvergeRun, "status" | "statusReason"> {
   if (oracle !== "") {
-    const other = oracle === before ? "" : `, where it was ${before}`;
+    const other = oracle === before ? "" : `. Before, it failed by ${before}`;
     return { status: "failed", statusReason: `The schedule still fails by ${oracle}${other}.` };
   }
   if (steps.length === 0)
     return { status: "unknown", statusReason: "The counterexample has no steps: nothing was tried." };
-  return { status: "passed", statusReason: `The schedule failed by ${before}, and does no longer.` };
+  return { status: "passed", statusReason: `The schedule no longer fails by ${before}.` };
 }

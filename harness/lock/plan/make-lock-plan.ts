@@ -9,10 +9,10 @@ import { expandFaults, type FaultPlan, type PlanContext } from "../faults/plan-l
 import { formatFaults } from "../faults/plan-language/parse.ts";
 import { formatJobTime } from "./job-time.ts";
 
-/** The default time between two looks for jobs that other workers have left. */
+/** How often a worker looks for jobs that other workers have left, by default. */
 export const defaultClaimIntervalMs = (visibilityMs: number): number => Math.max(10, Math.round(visibilityMs / 10));
 
-/** Fields that go into the plan unchanged. New fields of the plan's schema are included by themselves. */
+/** Fields that go into the plan unchanged. A new field of the plan's schema is included automatically. */
 type Settings = Omit<
   LockPlan,
   "schema" | "kind" | "queueOn" | "load" | "roundMs" | "arms" | "rounds" | "proxied" | "trace" | "profile" | "trials"
@@ -24,7 +24,7 @@ type Settings = Omit<
   queueOn?: LockPlan["queueOn"] | undefined;
 };
 
-/** Everything that a lock experiment is planned from. It was checked already. */
+/** The checked values from which a lock experiment is planned. */
 export interface LockExperiment {
   settings: Settings;
   rate: { perMinute: number } | "max";
@@ -34,11 +34,11 @@ export interface LockExperiment {
   roundMs: number;
   rounds: number;
   locks: readonly LockChoice[];
-  /** True: a lock under test is the one inside the queue, so that faults must reach the queue. */
+  /** True: one of the tested locks belongs to the queue. Then faults must reach the queue. */
   lockInQueue?: boolean;
   /** False: no arms without a lock. Default true. */
   withControl?: boolean;
-  /** The module behind both controls. */
+  /** The module that both controls use in place of a lock. */
   control: ModuleRef;
   /** `auto`: the run is traced if it has faults, but never on servers of the user, and never in a benchmark. */
   trace: "auto" | "on" | "off";
@@ -113,9 +113,9 @@ interface ArmShape {
 }
 
 /**
- * The arms: first the literal control, whose workers do not look whether their delivery is still the latest, then the
- * control whose workers do, then the locks. With acknowledgement after the release no worker looks, as in the article. The
- * two controls would then be the same, so the literal one is left out.
+ * Plans the two controls, and then the locks. Workers of `none` check whether their delivery is still the latest, and workers
+ * of `none-literal` do not. With `--ack after`, no worker checks this. Both controls would then be the same, so `none-literal`
+ * is left out.
  */
 function planArms({ ack, withControl, locks, control }: ArmShape): PlannedArm[] {
   const look = ack === "inside";
@@ -171,9 +171,7 @@ export function planArrivals(shape: ArrivalShape, streamOf: Streams): PlannedArr
   });
 }
 
-/**
- * Poisson: exponential gaps. Constant: equal gaps, the first arrival half a gap after the start.
- */
+/** Poisson arrivals have exponential gaps. Constant arrivals have equal gaps, and the first comes half a gap after the start. */
 function arrivalTimesUs({ roundMs, perMinute, arrivals }: ArrivalShape, random: RandomStream): number[] {
   const endUs = roundMs * 1_000;
   const gapUs = 60e6 / perMinute;
@@ -236,14 +234,14 @@ export function planNotes(plan: LockPlan): string[] {
   return notes;
 }
 
-/** The faults of a plan as text: one line for all rounds if they are the same, else one a round. */
+/** The faults of a plan as text. Each round has a line, unless all rounds have the same faults. */
 export function faultsText(plan: LockPlan, descriptions: readonly FaultDescription[]): string {
   const texts = plan.rounds.map((round) => formatFaults(round.faults, descriptions) || "none");
   if (new Set(texts).size <= 1) return texts[0] ?? "none";
   return texts.map((text, index) => `round ${index + 1}: ${text}`).join("\n");
 }
 
-/** The explicit plan, for a person to read. */
+/** The text of `--dry-run`. */
 export function describePlan(plan: LockPlan, descriptions: readonly FaultDescription[]): string {
   const { load, rounds, arms } = plan;
   const arrivals = rounds.reduce((sum, round) => sum + round.arrivals.length, 0);

@@ -119,7 +119,7 @@ export function assembleLockResult({ plan, armRounds: all, findings, trials = []
   };
 }
 
-/** The rounds of a plan, without those of its trials, or those of one trial. */
+/** The rounds that belong to this plan. Each trial has a plan of its own. */
 export function partOf(armRounds: readonly ArmRound[], { rounds }: LockPlan): ArmRound[] {
   return armRounds.filter((each) => rounds.some(({ round }) => round === each.round));
 }

@@ -51,7 +51,7 @@ interface Try {
   key: string;
   startNs: number;
   endNs: number;
-  became: "granted" | "unsuccessful" | "other";
+  outcome: "granted" | "unsuccessful" | "other";
 }
 
 /** All calls of acquire that returned, in the order in which they began. */
@@ -62,8 +62,8 @@ function triesOf(index: RoundIndex): Try[] {
       const { invoke, end } = acquire;
       const key = execution.key ?? end?.key;
       if (!invoke || !end || key === undefined) continue;
-      const became = isGranted(acquire) ? "granted" : isUnsuccessful(acquire) ? "unsuccessful" : "other";
-      tries.push({ execution, key, startNs: invoke.atNs, endNs: end.atNs, became });
+      const outcome = isGranted(acquire) ? "granted" : isUnsuccessful(acquire) ? "unsuccessful" : "other";
+      tries.push({ execution, key, startNs: invoke.atNs, endNs: end.atNs, outcome });
     }
   }
   return tries.sort((a, b) => a.startNs - b.startNs);
@@ -71,17 +71,17 @@ function triesOf(index: RoundIndex): Try[] {
 
 function waitsOf(tries: readonly Try[]): number[] {
   const waits: number[] = [];
-  const firstInVain = new Map<string, number>();
+  const firstFailedNs = new Map<string, number>();
   const granted = new Set<string>();
-  for (const { execution, startNs, endNs, became } of tries) {
+  for (const { execution, startNs, endNs, outcome } of tries) {
     const { job } = execution;
     if (job === undefined || granted.has(job)) continue;
-    if (became !== "granted") {
-      if (!firstInVain.has(job)) firstInVain.set(job, startNs);
+    if (outcome !== "granted") {
+      if (!firstFailedNs.has(job)) firstFailedNs.set(job, startNs);
       continue;
     }
     granted.add(job);
-    const since = firstInVain.get(job);
+    const since = firstFailedNs.get(job);
     if (since !== undefined) waits.push(endNs - since);
   }
   return waits;
@@ -89,13 +89,13 @@ function waitsOf(tries: readonly Try[]): number[] {
 
 /** @param holds of one key, in the order in which they began @param tries of the same key */
 function nextGrants(holds: readonly Hold[], tries: readonly Try[]): number[] {
-  const inVain = tries.filter(({ became }) => became !== "granted");
+  const failed = tries.filter(({ outcome }) => outcome !== "granted");
   const took: number[] = [];
   let next = 0;
   for (const [position, hold] of holds.slice(0, -1).entries()) {
     const { startNs: grantedNs } = holds[position + 1]!;
-    while (next < inVain.length && inVain[next]!.startNs < hold.startNs) next += 1;
-    const asked = inVain[next];
+    while (next < failed.length && failed[next]!.startNs < hold.startNs) next += 1;
+    const asked = failed[next];
     if (asked !== undefined && asked.startNs < grantedNs && grantedNs >= hold.endNs) took.push(grantedNs - hold.endNs);
   }
   return took;
@@ -108,7 +108,7 @@ function splitVotes(tries: readonly Try[], holds: readonly Hold[]): number {
   let untilNs = Number.NEGATIVE_INFINITY;
   const count = () => {
     const [first] = together;
-    const isSplit = together.length > 1 && together.every(({ became }) => became === "unsuccessful");
+    const isSplit = together.length > 1 && together.every(({ outcome }) => outcome === "unsuccessful");
     const isHeld = () => holds.some(({ startNs, endNs }) => startNs < untilNs && endNs > (first?.startNs ?? untilNs));
     if (isSplit && !isHeld()) votes += 1;
   };

@@ -29,10 +29,10 @@ export function faultRecordsOf(armRounds: readonly ArmRound[], plan: PlannedFaul
     const failed = failedInjections(index).map(ofFailure);
     const named = new Set([...happened, ...failed].map(({ id }) => id));
     const isControl = plan.arms.some(({ name, role }) => name === armRound.arm && role === "control");
-    const isNoMatter = (fault: PlannedFault) =>
+    const isExcused = (fault: PlannedFault) =>
       // A control uses no lock. So a fault that waits for a command of the lock never happens there.
       wasCutShort(index) || (isControl && awaitsCommand(fault));
-    const missed = planned.filter(({ id }) => !named.has(id)).map((fault) => ofMissed(fault, isNoMatter(fault)));
+    const missed = planned.filter(({ id }) => !named.has(id)).map((fault) => ofMissed(fault, isExcused(fault)));
     return [...happened, ...failed, ...missed].map((record) => ({
       ...record,
       arm: armRound.arm,
@@ -75,7 +75,7 @@ function ofFailure({ detail = {}, error }: HistoryEvent): FaultFacts {
   };
 }
 
-function ofMissed({ id, name, targets, parameters, trigger }: PlannedFault, isNoMatter: boolean): FaultFacts {
+function ofMissed({ id, name, targets, parameters, trigger }: PlannedFault, isExcused: boolean): FaultFacts {
   const waited =
     trigger.kind === "at"
       ? `did not happen, although it was planned at ${trigger.atMs} ms`
@@ -88,7 +88,7 @@ function ofMissed({ id, name, targets, parameters, trigger }: PlannedFault, isNo
     plannedAtMs: trigger.kind === "at" ? trigger.atMs : null,
     injectedAtMs: null,
     healedAtMs: null,
-    error: isNoMatter ? undefined : waited,
+    error: isExcused ? undefined : waited,
   };
 }
 

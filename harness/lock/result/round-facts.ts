@@ -156,8 +156,8 @@ function acquiresOf(executions: readonly Execution[]): TimedAcquire[] {
   for (const { worker, acquires: operations } of executions) {
     for (const operation of operations) {
       const { invoke, end } = operation;
-      const toldNs = end?.detail?.tookNs;
-      const tookNs = typeof toldNs === "number" ? toldNs : invoke && end && end.atNs - invoke.atNs;
+      const reportedNs = end?.detail?.tookNs;
+      const tookNs = typeof reportedNs === "number" ? reportedNs : invoke && end && end.atNs - invoke.atNs;
       const outcome = end?.phase === "ok" ? "granted" : isRefused(operation) ? "refused" : "failed";
       if (end && tookNs !== undefined) acquires.push({ atNs: end.atNs, tookNs, worker, outcome });
     }

@@ -142,7 +142,7 @@ export function boundsOf(arm: string, rounds: readonly RoundIndex[]): Bounds {
   const perRound = rounds.map((index) => {
     const blamed = duplicatesOf(index).filter((duplicate) => duplicate.class !== "inherent");
     const faults = judgedFaults(index);
-    const inFlight = (job: string) => flewInAny(faults, effectsByJob(index).get(job));
+    const inFlight = (job: string) => ranDuringAny(faults, effectsByJob(index).get(job));
     return {
       jobs: effectsByJob(index).size,
       duplicated: blamed.length,
@@ -191,7 +191,7 @@ function lifeOf({ effects }: Pick<Duplicate, "effects">): [startNs: number, endN
   return [Math.min(...starts), Math.max(...effects.map(({ endNs }) => endNs))];
 }
 
-function flewInAny(faults: readonly FaultWindow[][], effects: Duplicate["effects"] | undefined): boolean {
+function ranDuringAny(faults: readonly FaultWindow[][], effects: Duplicate["effects"] | undefined): boolean {
   if (!effects) return false;
   const life = lifeOf({ effects });
   return faults.some((windows) => windows.some((window) => intersects(window, ...life)));
