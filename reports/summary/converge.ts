@@ -192,7 +192,7 @@ export function counterexamplesOf(crdts: readonly ConvergeCrdt[]): { first: Exam
 
 /** What ran, in one line. */
 export function convergeSetting(result: ConvergeResult): string {
-  if (result.crdts.length === 0) return `${visible(result.mode, 40)}, seed ${result.seed}; no data type has run.`;
+  if (result.crdts.length === 0) return `${visible(result.mode, 40)}, seed ${result.seed}; no data type is done.`;
   const regions = [...new Set(result.crdts.map(({ regions }) => regions))].join(" or ");
   // Without --regions, the number of regions varies between random schedules.
   const most = result.config.regions === undefined && result.mode === "fuzz" ? "up to " : "";

@@ -135,16 +135,22 @@ describe("a replica that misbehaves", () => {
     },
   );
 
-  test("takes the whole process along: the journal tells the step that ran last", async () => {
+  test("takes the whole process along: the journal has the last step, and the result has the type before it", async () => {
     const journal = join(folder, "journal.ndjson");
-    const { exitCode, signal } = await bad("aborts", "--schedules", "20", "--threads", "1", "--journal", journal);
-    expect(signal ?? exitCode).not.toBe(0);
+    const types = ["--crdt", "row-lww", "--crdt", `${fixture("bad-counter.mjs")}(fault=aborts)`];
+    const limits = ["--seed", "7", "--ops", "30", "--schedules", "20", "--threads", "1"];
+    const { signal } = await harness("converge", ...types, ...limits, "--journal", journal);
+    expect(signal).toBe("SIGKILL");
     const lines = readFileSync(journal, "utf8").trimEnd().split("\n");
     const last = JSON.parse(lines.at(-1)!);
     const schedule = lines.map((line) => JSON.parse(line)).findLast((line) => "schedule" in line);
     expect(["deliver", "again", "the final exchange"]).toContain(last.kind);
     expect(schedule.index).toBeGreaterThanOrEqual(0);
     expect(last.event).toBeGreaterThanOrEqual(0);
+    const latest = join(folder, "harness-results/latest");
+    const { status, crdts } = JSON.parse(readFileSync(join(latest, "result.json"), "utf8"));
+    expect({ status, crdts }).toMatchObject({ status: "interrupted", crdts: [{ name: "row-lww" }] });
+    expect(existsSync(join(latest, crdts[0].failures[0].file))).toBe(true);
   });
 });
 
