@@ -15,7 +15,9 @@ const FIRST_PUBLISHED = 7001;
 // biome-ignore lint/suspicious/noTemplateCurlyInString: a variable of Compose
 const RESULTS_OWNER = "${HOLDFAST_USER:-1000:1000}";
 const RESULTS = {
-  ...{ type: "bind", source: "../../harness-results", target: "/work/harness-results" },
+  type: "bind",
+  source: "../../harness-results",
+  target: "/work/harness-results",
   // An engine would make it as root's.
   bind: { create_host_path: false },
 };
@@ -87,7 +89,12 @@ interface ServerFacts {
 /** A server with the directives that a local one gets; its file is made in the container, since a sentinel rewrites it. */
 function server({ sentinel, published, extra, after = [], announced }: ServerFacts): Service {
   const config = serverConfig({
-    ...{ version: "7.2.0", port: PORT, folder: "/data", persistence: "none", sentinel, published: true },
+    version: "7.2.0",
+    port: PORT,
+    folder: "/data",
+    persistence: "none",
+    sentinel,
+    published: true,
     config: { ...extra, ...(announced === undefined ? {} : { "replica-announce-ip": announced }) },
   });
   const program = `redis-server /data/redis.conf${sentinel ? " --sentinel" : ""}`;
@@ -103,7 +110,9 @@ function server({ sentinel, published, extra, after = [], announced }: ServerFac
     ports: [`127.0.0.1:${published}:${PORT}`],
     healthcheck: {
       test: ["CMD", "redis-cli", "-p", String(PORT), "ping"],
-      ...{ interval: "1s", timeout: "2s", retries: 30 },
+      interval: "1s",
+      timeout: "2s",
+      retries: 30,
     },
     ...(after.length === 0
       ? {}

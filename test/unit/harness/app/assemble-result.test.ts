@@ -8,14 +8,27 @@ test("a run in which most faults did not happen does not pass", () => {
   const [fault] = faults;
   const missed = { ...fault!, injectedAtMs: null, error: "did not happen" };
   const effect: HistoryEvent = {
-    ...{ atNs: 1, round: 1, arm: "app", op: "effect", phase: "ok", outcome: "first", worker: 1, incarnation: 1 },
+    atNs: 1,
+    round: 1,
+    arm: "app",
+    op: "effect",
+    phase: "ok",
+    outcome: "first",
+    worker: 1,
+    incarnation: 1,
     job: "7",
   };
   const statusWith = (recorded: typeof faults) =>
     assembleAppResult({
       plan: {
-        ...{ schema: "harness.plan/1", kind: "app", seed: 7, workers: 3, command: ["node", "worker.js"], env: {} },
-        ...{ work: { from: "command", command: "node enqueue.js" }, effects: { in: "output", pattern: "sent (\\d+)" } },
+        schema: "harness.plan/1",
+        kind: "app",
+        seed: 7,
+        workers: 3,
+        command: ["node", "worker.js"],
+        env: {},
+        work: { from: "command", command: "node enqueue.js" },
+        effects: { in: "output", pattern: "sent (\\d+)" },
       },
       armRounds: [1, 2].map((round) => ({ arm: "app", round, events: [{ ...effect, round }] })),
       meta: { id, startedAt, tool, environment, durationMs, config, argv, replay, faultsReason, faults: recorded },

@@ -22,7 +22,11 @@ function startScript(script: string, workers: number) {
   const copies = startCopies({
     supervisor: { runId: "copies-test", childEnv: {}, own() {}, disown() {} } as Partial<Supervisor> as Supervisor,
     journal: { record: (entry) => told.push(entry) } as Partial<Journal> as Journal,
-    ...{ cwd: folder, workers, logOf: (worker) => join(folder, `${worker}`), onLine() {}, hasWorked: () => true },
+    cwd: folder,
+    workers,
+    logOf: (worker) => join(folder, `${worker}`),
+    onLine() {},
+    hasWorked: () => true,
     programOf: (worker) => ({ command: ["sh", "-c", script], env: { ...process.env, COPY: `${worker}` } }),
   });
   onTestFinished(() => void copies.kill());

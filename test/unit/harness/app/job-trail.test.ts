@@ -199,7 +199,13 @@ test("a job that was added, and that no copy ever got, was not done either", () 
 });
 
 const effectOf = (job: string): HistoryEvent => ({
-  ...{ atNs: 0, round: 1, arm: "app", worker: 1, op: "effect", phase: "ok", job },
+  atNs: 0,
+  round: 1,
+  arm: "app",
+  worker: 1,
+  op: "effect",
+  phase: "ok",
+  job,
 });
 
 const jobs = ["/reports/7", "/reports/8", "/reports/9"];

@@ -6,8 +6,14 @@ import type { FaultEffects } from "../../../../harness/contracts/fault.ts";
 import type { HistoryEvent } from "../../../../harness/contracts/history.ts";
 
 const plan: AppPlan = {
-  ...{ schema: "harness.plan/1", kind: "app", seed: 1, workers: 3, command: ["node", "worker.js"], env: {} },
-  ...{ work: { from: "command", command: "node enqueue.js" }, effects: { in: "output", pattern: "sent (\\d+)" } },
+  schema: "harness.plan/1",
+  kind: "app",
+  seed: 1,
+  workers: 3,
+  command: ["node", "worker.js"],
+  env: {},
+  work: { from: "command", command: "node enqueue.js" },
+  effects: { in: "output", pattern: "sent (\\d+)" },
 };
 
 type Event = Omit<HistoryEvent, "round" | "arm" | "atNs" | "phase"> & { phase?: HistoryEvent["phase"] };
@@ -33,7 +39,8 @@ const fault = (fromMs: number, toMs: number, target: string, effects: FaultEffec
   });
 
 const inOrder = (round: number, events: readonly HistoryEvent[]): ArmRound => ({
-  ...{ arm: "app", round },
+  arm: "app",
+  round,
   events: events.map((event) => ({ ...event, round })).sort((a, b) => a.atNs - b.atNs),
 });
 const calm = (...jobs: string[]) =>
@@ -66,7 +73,9 @@ test("a copy that stood still did a job that another had taken over", () => {
   expect(takeOvers).toBe(1);
   expect(findings).toMatchObject([
     {
-      ...{ check: "duplicates", class: "worker stood still", count: 1 },
+      check: "duplicates",
+      class: "worker stood still",
+      count: 1,
       message:
         "The test paused worker 1 for 3.89 s. The lock lock:7 (1 s) of worker 1 ran out, and worker 2 did job 7 too.",
     },
@@ -128,7 +137,8 @@ test("a copy that deletes the lock of another fails the run, also if no job was 
   const { findings, help } = judge(["7"], events(false));
   expect(findings).toMatchObject([
     {
-      ...{ class: "lock deleted", count: 1 },
+      class: "lock deleted",
+      count: 1,
       message: "Worker 1 deleted the lock lock:7 (1 s) of worker 2. In this run, no job was done twice for it.",
     },
   ]);
@@ -173,7 +183,8 @@ test("a copy that starts again takes back the jobs of others: the restart is the
   );
   expect(findings).toMatchObject([
     {
-      ...{ class: "taken back at a start", count: 2 },
+      class: "taken back at a start",
+      count: 2,
       message:
         "Worker 2 was started again, and took back job 8 (RPOPLPUSH active waiting), although worker 3 still worked on it. So worker 3 and worker 2 both did it.",
     },
@@ -246,7 +257,8 @@ test("a job whose reply came late is lost if its copy runs on, and the jobs of a
   expect(judge(["6", "7", "8"], events, "gave-up")).toMatchObject({
     findings: [
       {
-        ...{ class: "forgotten", count: 1 },
+        class: "forgotten",
+        count: 1,
         message: expect.stringMatching(
           /^Job 8 was never done\. Redis gave job 8 to worker 1 \(LMOVE waiting .*\), but the reply came late or never: the test held back replies .* for 4\.75 s\. .* Worker 1 runs on/,
         ),
@@ -433,7 +445,8 @@ test("faults that hit no copy at work are worth another try, and the last try co
   const idle = [mark(0, "load-start"), ...done, ...fault(200, 4_000, "worker:1", { worker: "stopped" })];
   const missed = inOrder(2, [...idle, mark(9_000, "drained")]);
   expect(judgeApp(plan, [calm("7"), missed])).toMatchObject({
-    ...{ findings: [], isWorthAnotherTry: true },
+    findings: [],
+    isWorthAnotherTry: true,
     doubts: [expect.stringMatching(/^No copy lost the lock of a job while it did the job/)],
   });
   const hit = inOrder(3, [
@@ -593,7 +606,8 @@ test("an empty Redis tells nothing about jobs that are kept elsewhere", () => {
   const trouble = inOrder(2, [effect(50, 1, "7"), mark(9_000, "drained")]);
   expect(judgeApp(plan, [calmRound(2), trouble]).jobs).toMatchObject({ lost: 1, unfinished: 0 });
   expect(judgeApp(plan, [calmRound(0), trouble])).toMatchObject({
-    ...{ findings: [], jobs: { lost: 0, unfinished: 1 } },
+    findings: [],
+    jobs: { lost: 0, unfinished: 1 },
     doubts: [expect.stringMatching(/^1 of 2 jobs was not done .* probably not kept in Redis/)],
   });
 });

@@ -3,7 +3,12 @@ import { seenLocks } from "../../../../harness/app/locks.ts";
 import type { HistoryEvent } from "../../../../harness/contracts/history.ts";
 
 const event = (atMs: number, worker: number, more: Partial<HistoryEvent>): HistoryEvent => ({
-  ...{ atNs: atMs * 1e6, round: 1, arm: "app", phase: "ok", op: "effect", worker },
+  atNs: atMs * 1e6,
+  round: 1,
+  arm: "app",
+  phase: "ok",
+  op: "effect",
+  worker,
   ...more,
 });
 const acquire = (atMs: number, worker: number, key: string) => event(atMs, worker, { op: "acquire", key });

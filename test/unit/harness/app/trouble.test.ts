@@ -10,7 +10,15 @@ import {
 import { faultRegistry } from "../../../../harness/lock/faults/registry.ts";
 
 const event = (atMs: number, job: string, op: "trace" | "effect", detail = {}): HistoryEvent => ({
-  ...{ atNs: atMs * 1e6, round: 1, arm: "app", op, phase: "ok", worker: 1, incarnation: 1, job, detail },
+  atNs: atMs * 1e6,
+  round: 1,
+  arm: "app",
+  op,
+  phase: "ok",
+  worker: 1,
+  incarnation: 1,
+  job,
+  detail,
 });
 const take = (atMs: number, job: string, keys: string[], command = "LMOVE") =>
   event(atMs, job, "trace", { command, args: keys, keys, does: "moves", gets: true, atStart: false });
@@ -45,8 +53,13 @@ test("with any number of copies and jobs, the faults do not get in each other's 
         const calm = { jobs, isLed, workedMs: 1_000, locks: [], leaseMs: null, recheckMs: 0, fetch: null };
         const { faults, lastsMs } = planTrouble(calm, { workers, ownsRedis: true });
         const context: PlanContext = {
-          ...{ faults: faultRegistry, counts: { nodes: 1, workers, sentinels: 0 }, roundMs: lastsMs, rounds: 1 },
-          ...{ topology: "single", sparesServers: true, hasForeignWorkers: true },
+          faults: faultRegistry,
+          counts: { nodes: 1, workers, sentinels: 0 },
+          roundMs: lastsMs,
+          rounds: 1,
+          topology: "single",
+          sparesServers: true,
+          hasForeignWorkers: true,
         };
         const planned = expandFaults(readFaultPlan({ name: "--faults", text: faults }, context), context, () =>
           randomStream(1, "faults"),

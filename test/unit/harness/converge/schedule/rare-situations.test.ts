@@ -115,7 +115,8 @@ function prunedSet(): CrdtAdapter<Tags, Tags> {
     };
   };
   return {
-    ...{ name: "pruned-set", style: "mutable" },
+    name: "pruned-set",
+    style: "mutable",
     fields: [{ name: "tags", type: "set", conflict: "add-wins" }],
     encodings: [{ name: "state", kind: "full" }],
     create: (context) => replica(context, { added: new Map(), removed: [] }),

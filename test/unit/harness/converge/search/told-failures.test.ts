@@ -27,7 +27,8 @@ function log(changed: (replica: Replica<Entries, Entries>, id: string) => object
     return { ...correct, ...changed(correct, id) };
   };
   return {
-    ...{ name: "log", style: "immutable" },
+    name: "log",
+    style: "immutable",
     fields: [{ name: "stock", type: "counter" }],
     encodings: [{ name: "state", kind: "full" }],
     create: ({ id }) => replica(id, {}),
@@ -36,7 +37,10 @@ function log(changed: (replica: Replica<Entries, Entries>, id: string) => object
 }
 
 const add = (region: string, amount: number): RecordedStep => ({
-  ...{ event: "operation", region, kind: "increment", field: "stock" },
+  event: "operation",
+  region,
+  kind: "increment",
+  field: "stock",
   amount,
 });
 const give = (region: string, to: string, message: number): RecordedStep[] => [
@@ -45,7 +49,13 @@ const give = (region: string, to: string, message: number): RecordedStep[] => [
 ];
 const run = (adapter: CrdtAdapter, steps: RecordedStep[], more: Partial<Recording> = {}) =>
   replayRecording(adapter, {
-    ...{ regions: 2, deep: false, all: false, cells: [["stock", "", ""]], encodings: ["state"], finish: 0, random: 0 },
+    regions: 2,
+    deep: false,
+    all: false,
+    cells: [["stock", "", ""]],
+    encodings: ["state"],
+    finish: 0,
+    random: 0,
     steps,
     ...more,
   });
@@ -69,7 +79,8 @@ test("INPUT-MUTATED: apply() changes its operation, and all other steps stay wha
   }));
   expect(run(changing, [add("fra", 3)])).toMatchObject({ oracle: "" });
   expect(run(changing, [add("fra", 3)], { deep: true })).toMatchObject({
-    ...{ oracle: "INPUT-MUTATED", failedAt: 0 },
+    oracle: "INPUT-MUTATED",
+    failedAt: 0,
     expected: "apply() leaves the amount of its operation at 3",
     actual: "apply() changed it to 0",
   });

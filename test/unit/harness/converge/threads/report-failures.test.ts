@@ -101,7 +101,9 @@ describe("failures are told", () => {
   test("one that passes in a new thread: the module keeps state", async () => {
     const recording = { steps: [] } as unknown as NonNullable<Counterexample["recording"]>;
     const failure: FoundFailure = {
-      ...{ oracle: "A", index: 1, eventsBefore: 1 },
+      oracle: "A",
+      index: 1,
+      eventsBefore: 1,
       shrink: async () => ({ ...told("A", 3), recording }),
       asFound: async () => expect.unreachable(),
     };
@@ -160,7 +162,9 @@ describe("failures are told", () => {
   test("one whose step is slow when it is told: a new thread gives it more time", async () => {
     let calls = 0;
     const slow: FoundFailure = {
-      ...{ oracle: "A", index: 1, eventsBefore: 1 },
+      oracle: "A",
+      index: 1,
+      eventsBefore: 1,
       shrink: async () => undefined,
       asFound: async () => {
         if (++calls < 3) throw new BrokenThread("did not return", { index: 1, event: 0, schedule: [] });

@@ -17,11 +17,17 @@ describe("a delta may have more than its receiver asked for", () => {
 
 test("an operation may wait for causes that came to its author with such a delta", async () => {
   const change = (region: "fra" | "cai", kind: "add" | "remove"): RecordedStep => ({
-    ...{ event: "operation", region, kind, field: "elements" },
+    event: "operation",
+    region,
+    kind,
+    field: "elements",
     element: "x",
   });
   const broadcast = (region: "fra" | "cai", message: number): RecordedStep => ({
-    ...{ event: "send", region, operations: 1, encoding: "operations" },
+    event: "send",
+    region,
+    operations: 1,
+    encoding: "operations",
     message,
   });
   const deliver = (message: number): RecordedStep => ({ event: "deliver", message });
@@ -34,7 +40,12 @@ test("an operation may wait for causes that came to its author with such a delta
     ...[change("cai", "add"), broadcast("cai", 8), deliver(8)],
   ];
   const counterexample = replayRecording(await loadAdapter("op-set"), {
-    ...{ regions: 3, deep: false, all: false, cells: [["elements", "", "x"]], finish: 0, random: 0 },
+    regions: 3,
+    deep: false,
+    all: false,
+    cells: [["elements", "", "x"]],
+    finish: 0,
+    random: 0,
     encodings: ["operations", "lacking", "log"],
     steps,
   });

@@ -35,7 +35,9 @@ function engine(isForgetful: boolean, sendsOnlyOwn = false): CrdtAdapter<Log, Lo
     };
   };
   return {
-    ...{ name: "engine", style: "immutable", server: true },
+    name: "engine",
+    style: "immutable",
+    server: true,
     fields: [{ name: "stock", type: "counter" }],
     encodings: [{ name: "log", kind: "full" }],
     create: (context) => replica(context, []),
@@ -105,7 +107,10 @@ function epochEngine(isForgetful: boolean, network: NetworkNeeds): CrdtAdapter<P
     };
   };
   return {
-    ...{ name: "epochs", style: "immutable", server: true, network },
+    name: "epochs",
+    style: "immutable",
+    server: true,
+    network,
     fields: [{ name: "stock", type: "counter" }],
     encodings: [{ name: "log", kind: "full" }],
     create: (context) => replica(context, { epoch: 0, log: [] }),
@@ -148,7 +153,10 @@ function followingEngine(network: NetworkNeeds): CrdtAdapter<Log, Followed> {
     };
   };
   return {
-    ...{ name: "following", style: "immutable", server: true, network },
+    name: "following",
+    style: "immutable",
+    server: true,
+    network,
     fields: [{ name: "stock", type: "counter" }],
     encodings: [{ name: "log", kind: "full" }],
     create: (context) => replica(context, { base: [], own: [] }),
@@ -173,7 +181,9 @@ type Rows = ReadonlyMap<string, Row>;
 
 /** A server sends the rows whose stamps differ from those that the client had. The greater stamp wins. */
 const rowEngine: CrdtAdapter<Rows, Rows, Rows> = {
-  ...{ name: "rows", style: "immutable", server: true },
+  name: "rows",
+  style: "immutable",
+  server: true,
   fields: [{ name: "notes", type: "map", keys: ["a", "b"], conflict: "any" }],
   encodings: [{ name: "rows", kind: "delta" }],
   create: (context) => rowReplica(context, new Map()),
@@ -205,7 +215,11 @@ function rowReplica({ id }: ReplicaContext<Rows>, saved: Rows): Replica<Rows, Ro
 
 test("a client that lost everything is not expected to show what an answer to its earlier state leaves out", () => {
   const set = (region: "cai" | "iad", value: number): RecordedStep => ({
-    ...{ event: "operation", region, kind: "set", field: "notes", key: "a" },
+    event: "operation",
+    region,
+    kind: "set",
+    field: "notes",
+    key: "a",
     value,
   });
   const steps: RecordedStep[] = [
@@ -220,7 +234,13 @@ test("a client that lost everything is not expected to show what an answer to it
     { event: "deliver", message: 2 },
   ];
   const counterexample = replayRecording(rowEngine as CrdtAdapter, {
-    ...{ regions: 3, deep: false, all: false, cells: [["notes", "a", ""]], encodings: ["rows"], finish: 0, random: 0 },
+    regions: 3,
+    deep: false,
+    all: false,
+    cells: [["notes", "a", ""]],
+    encodings: ["rows"],
+    finish: 0,
+    random: 0,
     steps,
   });
   expect(counterexample).toMatchObject({ oracle: "", eventsAfter: steps.length });

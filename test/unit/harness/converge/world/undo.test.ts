@@ -5,12 +5,20 @@ import type { RecordedStep } from "../../../../../harness/converge/world/recorde
 import { loadAdapter } from "../../../workloads/crdts/fixture.ts";
 
 const set = (region: "fra" | "cai", value: number): RecordedStep => ({
-  ...{ event: "operation", region, kind: "set", field: "notes", key: "a" },
+  event: "operation",
+  region,
+  kind: "set",
+  field: "notes",
+  key: "a",
   value,
 });
 const insert = (region: "fra" | "cai", value: number): RecordedStep => ({
-  ...{ event: "operation", region, kind: "insert", field: "items" },
-  ...{ value, index: 0 },
+  event: "operation",
+  region,
+  kind: "insert",
+  field: "items",
+  value,
+  index: 0,
 });
 const undo = (region: "fra" | "cai"): RecordedStep => ({ event: "operation", region, kind: "undo", field: "" });
 const give = (region: "fra" | "cai", message: number): RecordedStep[] => [
@@ -54,7 +62,13 @@ test.each<[string, RecordedStep[]]>([
     ["notes", "a", ""],
   ];
   const counterexample = replayRecording(await loadAdapter("outline"), {
-    ...{ regions: 2, deep: false, all: false, cells, encodings: ["state"], finish: 0, random: 0 },
+    regions: 2,
+    deep: false,
+    all: false,
+    cells,
+    encodings: ["state"],
+    finish: 0,
+    random: 0,
     steps,
   });
   expect(counterexample).toMatchObject({ oracle: "", eventsAfter: steps.length });
@@ -102,7 +116,8 @@ function beforeImage(id: string, start: Note): Replica<Note, Note> {
 }
 
 const beforeImages: CrdtAdapter<Note, Note> = {
-  ...{ name: "before-image", style: "immutable" },
+  name: "before-image",
+  style: "immutable",
   fields: [{ name: "notes", type: "map", keys: ["a"], conflict: "any", undo: true }],
   encodings: [{ name: "state", kind: "full" }],
   create: ({ id }) => beforeImage(id, { cell: undefined, steps: [] }),
@@ -117,7 +132,13 @@ test.each<[string, RecordedStep[]]>([
   ],
 ])("UNDO: an undo takes away a write of another replica %s", (_, steps) => {
   const counterexample = replayRecording(beforeImages as CrdtAdapter, {
-    ...{ regions: 2, deep: false, all: false, cells: [["notes", "a", ""]], encodings: ["state"], finish: 0, random: 0 },
+    regions: 2,
+    deep: false,
+    all: false,
+    cells: [["notes", "a", ""]],
+    encodings: ["state"],
+    finish: 0,
+    random: 0,
     steps,
   });
   expect(counterexample).toMatchObject({ oracle: "UNDO", failedAt: steps.length - 1 });
@@ -194,7 +215,8 @@ function text(by: string, saved: Letters, mistake: Mistake): Replica<readonly En
 }
 
 const textWith = (mistake: Mistake): CrdtAdapter<readonly Entry[], Letters> => ({
-  ...{ name: "text", style: "immutable" },
+  name: "text",
+  style: "immutable",
   fields: [{ name: "text", type: "list", undo: true, mayInterleave: "always" }],
   encodings: [{ name: "state", kind: "full" }],
   create: ({ id }) => text(id, { log: [], undoable: [] }, mistake),
@@ -202,11 +224,19 @@ const textWith = (mistake: Mistake): CrdtAdapter<readonly Entry[], Letters> => (
 });
 
 const type = (region: "fra" | "cai", value: string, index = 0): RecordedStep => ({
-  ...{ event: "operation", region, kind: "insert", field: "text" },
-  ...{ value, index },
+  event: "operation",
+  region,
+  kind: "insert",
+  field: "text",
+  value,
+  index,
 });
 const erase = (region: "fra" | "cai", index: number): RecordedStep => ({
-  ...{ event: "operation", region, kind: "erase", field: "text", index },
+  event: "operation",
+  region,
+  kind: "erase",
+  field: "text",
+  index,
 });
 /** The first undo is refused: some libraries record changes only from then on. */
 const undoBesideOthers = [undo("fra"), type("cai", "a"), type("fra", "b"), ...give("cai", 0), undo("fra")];
@@ -225,8 +255,14 @@ test.each<[Mistake, RecordedStep[], string, string]>([
   ],
 ])("UNDO beside changes of others: a text that %s", (mistake, steps, expected, actual) => {
   const recording = {
-    ...{ regions: 2, deep: false, all: false, cells: [["text", "", ""]] as [string, string, string][] },
-    ...{ encodings: ["state"], finish: 0, random: 0, steps },
+    regions: 2,
+    deep: false,
+    all: false,
+    cells: [["text", "", ""]] as [string, string, string][],
+    encodings: ["state"],
+    finish: 0,
+    random: 0,
+    steps,
   };
   const counterexample = replayRecording(textWith(mistake) as CrdtAdapter, recording);
   expect(counterexample).toMatchObject({ oracle: "UNDO", failedAt: steps.length - 1, expected, actual });

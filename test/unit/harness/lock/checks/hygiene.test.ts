@@ -308,7 +308,13 @@ test("commands with a token that many holds have belong to none of them", () => 
 test("a script that Redis has forgotten, and that is not sent again", () => {
   const failing = execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [500] });
   const ended = event([510, "release", "info", { outcome: "unknown", error: "NOSCRIPT No matching script." }], {
-    ...{ worker: 1, incarnation: 1, job: "j1", key: "k1", attempt: 1, execution: "j1/1@1.1", token: "t1" },
+    worker: 1,
+    incarnation: 1,
+    job: "j1",
+    key: "k1",
+    attempt: 1,
+    execution: "j1/1@1.1",
+    token: "t1",
   });
   expect(hygiene.check(runOf([...failing, ended]))).toMatchObject([
     {

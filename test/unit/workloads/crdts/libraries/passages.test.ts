@@ -9,7 +9,12 @@ async function typeTogether(library: string, way: "forwards" | "backwards") {
     ({ event: "operation", region, kind: "insert", field: "text", value, index }) as const;
   const second = way === "forwards" ? 1 : 0;
   return replayRecording(adapter, {
-    ...{ regions: 2, deep: false, all: false, cells: [["text", "", ""]], finish: 0, random: 0 },
+    regions: 2,
+    deep: false,
+    all: false,
+    cells: [["text", "", ""]],
+    finish: 0,
+    random: 0,
     encodings: [adapter.encodings[0]!.name],
     steps: [type("fra", "a", 0), type("fra", "b", second), type("cai", "x", 0), type("cai", "y", second)],
   });
