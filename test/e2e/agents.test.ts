@@ -168,7 +168,7 @@ test("Ctrl-C keeps what was answered and takes the rest out of the queue", async
   // Nobody had answered yet: the run has a result all the same, and it says so.
   expect(parse(stdout)).toMatchObject({
     status: "interrupted",
-    statusReason: expect.stringContaining("before any agent had answered"),
+    statusReason: expect.stringContaining("before an agent had answered"),
     crdts: [],
     shards: [],
   });
