@@ -60,13 +60,22 @@ export function schedulerTimesMs(): { ranMs: number; waitedMs: number } {
   const times = { ranMs: 0, waitedMs: 0 };
   if (process.platform !== "linux") return times;
   for (const thread of readdirSync("/proc/self/task")) {
-    try {
-      const [ranNs, waitedNs] = readFileSync(`/proc/self/task/${thread}/schedstat`, "utf8").split(" ");
-      times.ranMs += Number(ranNs) / 1e6;
-      times.waitedMs += Number(waitedNs) / 1e6;
-    } catch {
-      // The thread has ended.
-    }
+    const { ranMs, waitedMs } = timesOfThread(`/proc/self/task/${thread}`);
+    times.ranMs += ranMs;
+    times.waitedMs += waitedMs;
   }
   return times;
+}
+
+/** A clock that stands still while this thread waits for a processor, ms. A time limit by it means the same on a busy machine. */
+export const unhinderedNowMs = (): number => performance.now() - timesOfThread("/proc/thread-self").waitedMs;
+
+function timesOfThread(folder: string): { ranMs: number; waitedMs: number } {
+  try {
+    const [ranNs, waitedNs] = readFileSync(`${folder}/schedstat`, "utf8").split(" ");
+    return { ranMs: Number(ranNs) / 1e6, waitedMs: Number(waitedNs) / 1e6 };
+  } catch {
+    // The thread has ended, or the system is not Linux.
+    return { ranMs: 0, waitedMs: 0 };
+  }
 }

@@ -121,6 +121,7 @@ function isOfOwnLease(finding: Finding, all: readonly Finding[], compared: reado
 /** What the trial of a defect needs and excuses: nothing. Its faults decide what every lock may do there. */
 const SEARCHED = { reach: [], premises: [] };
 
+/** "When a finding counts" in checks/README.md explains the steps. */
 function judgeTrial(
   { scenario: name, plan: planned, defect }: PlannedTrial,
   scenario: Pick<Scenario, "reach" | "premises">,
@@ -131,24 +132,24 @@ function judgeTrial(
   const plan = { ...planned, ttlMs: chosenTtlMs(index) ?? planned.ttlMs };
   const mints = holdsOf(index).some(({ acquire }) => acquire.end.fencingToken !== undefined);
   const fenced = mints && plan.fencing === "on";
-  const speaking = found.filter((finding) => !finding.inherent);
+  const avoidable = found.filter((finding) => !finding.inherent);
   const isExcused = (finding: Finding) =>
     finding.inherent === true ||
     excused(finding, scenario, fenced) ||
-    ((defect !== undefined || nobodyRenews(planned, index)) && isLimit(finding, speaking, index)) ||
+    ((defect !== undefined || nobodyRenews(planned, index)) && isLimit(finding, avoidable, index)) ||
     // The job is longer than the lease. A lock that ends it then has done right.
     (nobodyRenews(planned, index) && tagOf(finding) === "lost work: never executed");
   // On a machine that was too busy, findings that depend on times do not count.
   const late = whyTooLate([round], plan);
-  const against = found.filter((finding) => !isExcused(finding));
-  const suspicions = defect ? [] : suspicionsIn(against, planned, explored);
-  const harmful = against.filter((finding) => !suspicions.includes(finding));
+  const unexcused = found.filter((finding) => !isExcused(finding));
+  const suspicions = defect ? [] : suspicionsIn(unexcused, planned, explored);
+  const harmful = unexcused.filter((finding) => !suspicions.includes(finding));
   const certain = late === undefined ? harmful : certainFindings(harmful);
   const findings = defect ? certain.filter((finding) => tagOf(finding) === defect.tag) : certain;
   const faults = faultRecordsOf([round], plan, styleOf);
   const doubt = defect
     ? (late ?? missingFault(faults))
-    : late !== undefined && against.length > findings.length
+    : late !== undefined && unexcused.length > findings.length
       ? late
       : (unreached(scenario, [round], plan) ?? doubts[0] ?? doubtsAbout(suspicions, explored)[0]);
   const seen = defect ? "Found in virtual time, and then seen on real processes." : `Seen in the trial ${name}.`;

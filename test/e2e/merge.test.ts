@@ -82,8 +82,8 @@ test("parts of a matrix are one table, with every cell's history; one that ran t
 test.each([
   [["merge"], "needs DIR"],
   [["merge", "nowhere"], "There is no result in"],
-  [["matrix", "--shard", "1/2"], "give every part the same --seed"],
-  [["converge", "--shard", "1/2"], "give every part the same --seed"],
+  [["matrix", "--shard", "1/2"], "Give every part the same --seed"],
+  [["converge", "--shard", "1/2"], "Give every part the same --seed"],
   [["converge", "--shard", "1/2", "--seed", "7", "--zoo"], "--shard splits random schedules"],
 ])("%j is refused", async (args, message) => {
   const cwd = folderForTest();

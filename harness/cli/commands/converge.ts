@@ -193,7 +193,7 @@ function refuseImpossible(values: ConvergeValues, origins: Readonly<Record<strin
       : undefined,
     isGiven("shard") && index !== undefined ? "--index runs one schedule alone: leave out --shard." : undefined,
     isGiven("shard") && !isGiven("seed")
-      ? "--shard runs a part of one campaign, and a part without --seed would be of a campaign of its own: give every part the same --seed."
+      ? "--shard runs a part of one campaign, and a part without --seed would belong to another campaign. Give every part the same --seed."
       : undefined,
     index !== undefined && crdt.length > 1 ? "--index is a schedule of one CRDT: name one with --crdt." : undefined,
     crdt.length === 0 ? "There is no CRDT to test: give --crdt NAME or a file." : undefined,

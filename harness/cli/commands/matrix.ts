@@ -111,7 +111,7 @@ async function makeMatrixRequest(options: MatrixFlags, context: RequestContext):
   if (resumed !== undefined) refuseBesideResume(options);
   if (values.shard !== undefined && !isGiven(origins.seed)) {
     throw new UsageError(
-      "--shard runs a part of one matrix, and a part without --seed would be of a matrix of its own: give every part the same --seed.",
+      "--shard runs a part of one matrix, and a part without --seed would belong to another matrix. Give every part the same --seed.",
       { code: "IMPOSSIBLE" },
     );
   }

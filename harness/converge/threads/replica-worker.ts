@@ -1,6 +1,7 @@
 import { closeSync, openSync } from "node:fs";
 import type { CrdtAdapter } from "../../contracts/crdt-adapter.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
+import { unhinderedNowMs } from "../../core/process-state.ts";
 import { writeWhole, writing } from "../../core/storage-error.ts";
 import { loadAdapter } from "../adapter/load-adapter.ts";
 import type { DecidedPlan } from "../options.ts";
@@ -180,8 +181,13 @@ export class ReplicaWorker {
    * busy the machine is.
    */
   private shrinkLimit(untilMs: number | undefined, minRuns: number): IsOver {
-    const latestMs = untilMs === undefined ? undefined : untilMs + MIN_RUNS_WITHIN_MS;
-    return (runs) => this.isOver(runs >= minRuns ? untilMs : latestMs);
+    let extraEndsMs: number | undefined;
+    return (runs) => {
+      if (!this.isOver(untilMs)) return false;
+      if (runs >= minRuns || this.heartbeat[HEARTBEAT.stop] === 1) return true;
+      extraEndsMs ??= unhinderedNowMs() + MIN_RUNS_WITHIN_MS;
+      return unhinderedNowMs() >= extraEndsMs;
+    };
   }
 
   private isOver(untilMs: number | undefined): boolean {

@@ -2,7 +2,10 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { Journal } from "../../../../../harness/converge/threads/replica-worker.ts";
+import { findWorkload } from "../../../../../harness/cli/workloads.ts";
+import { decidePlan } from "../../../../../harness/converge/options.ts";
+import { FailureCounts } from "../../../../../harness/converge/search/best-failures.ts";
+import { Journal, ReplicaWorker } from "../../../../../harness/converge/threads/replica-worker.ts";
 
 test("every schedule and every step is on disk before it runs", () => {
   const folder = mkdtempSync(join(tmpdir(), "holdfast-journal-"));
@@ -25,4 +28,15 @@ test.runIf(existsSync("/dev/full"))("a full disk is told with the path", () => {
   const journal = new Journal("/dev/full");
   expect(() => journal.begin(0, Int32Array.of(1))).toThrow(expect.objectContaining(full));
   journal.close();
+});
+
+test("the first attempts to shrink are made however long ago the deadline was", async () => {
+  const { ref } = findWorkload("crdt", "row-lww", "/");
+  const worker = new ReplicaWorker(new Int32Array(16));
+  await worker.open(ref, decidePlan({ crdts: [ref], seed: 7 }));
+  const found = new FailureCounts();
+  found.take(worker.runChunk({ first: 0, stride: 1, count: 20 }).found);
+  const { index, oracle } = found.best()[0]!;
+  const stepsBy = (untilMs: number | undefined) => worker.shrinkIndex(index, oracle, untilMs, 400)?.recording?.steps;
+  expect(stepsBy(0)).toHaveLength(stepsBy(undefined)!.length);
 });
