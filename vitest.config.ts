@@ -22,6 +22,7 @@ const long = [
     "join",
     "lock-external",
     "locks",
+    "mixed-versions",
     "public-bugs",
   ],
   ...["package", "reports-in-browser", "use-from-code", "lock-sentinel", "lock-toxiproxy", "mutex-server"],

@@ -2,8 +2,10 @@
 // npm run soak -- accused [--seeds N] [--seed N] [--minutes N] [--only lock|matrix] [--load N] [--at-once N]
 // npm run soak -- model [--commands N] [--seed N]
 // npm run soak -- virtual [--schedules N] [--seed N] [--twice]
-// Long runs that look for what a test cannot: each file says what. All end with 1 when they found something.
+// npm run soak -- known-bugs [yjs@13.2.0 ...]
+// Long runs that look for what a test cannot: each file says what. All end with 1 when something is wrong.
 import { soakAccused } from "./accused.ts";
+import { soakKnownBugs } from "./known-bugs.ts";
 import { soakModel } from "./model.ts";
 import { soakFaults } from "./random-faults.ts";
 import { soakVirtual } from "./virtual.ts";
@@ -13,6 +15,7 @@ const soaks: Readonly<Record<string, (args: string[]) => Promise<number>>> = {
   accused: soakAccused,
   model: soakModel,
   virtual: soakVirtual,
+  "known-bugs": soakKnownBugs,
 };
 
 const [name = "", ...args] = process.argv.slice(2);
