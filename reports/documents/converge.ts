@@ -53,7 +53,7 @@ export function convergeDocument(result: ConvergeResult): ReportDocument {
         id: "types",
         title: "Data types",
         blocks: [
-          ...(others.length > 0 ? [{ table: typeTable(others) }] : []),
+          ...(others.length > 0 ? [{ table: typeTable(others, result) }] : []),
           ...(mutants.length > 0 ? [{ table: mutantTable(mutants) }] : []),
           { list: priceSentences(result) },
         ],
@@ -109,12 +109,14 @@ export function exampleOf({ crdt, failure }: Example): ShownCause {
 const anchorOf = ({ name }: ConvergeCrdt, index: number): string =>
   `counterexample-${name.replace(/[^a-zA-Z0-9-]+/g, "-").slice(0, 60)}${index > 0 ? `-${index + 1}` : ""}`;
 
-const typeTable = (crdts: readonly ConvergeCrdt[]): Table => ({
+const typeTable = (crdts: readonly ConvergeCrdt[], { status }: ConvergeResult): Table => ({
   head: ["Data type", "Verdict", "Schedules", "Events", "Schedules/s", "Time", "Found"],
   align: "llrrrrt",
   rows: crdts.map((crdt) => [
     visible(crdt.name, 60),
-    verdictOf(crdt),
+    crdtVerdict(crdt) === "held" && (status === "interrupted" || status === "unknown")
+      ? "? not broken yet"
+      : verdictOf(crdt),
     formatNumber(crdt.schedules),
     formatNumber(crdt.events),
     formatNumber(crdt.schedulesPerSecond),

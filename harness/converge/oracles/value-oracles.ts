@@ -124,15 +124,21 @@ const causality: ValueOracle = {
   fix: "Check that the newer write gets into every message, merge and save, and that it wins over every write that its replica had seen.",
   fixOf: (failure) =>
     failure.steps.some(({ kind }) => kind === "clock")
-      ? "In these steps, a wall clock jumps. Check that a write still gets a greater stamp than everything that it had seen."
+      ? "In these steps, a wall clock jumps. Check that a write still gets a greater stamp than everything that it had seen, and that stamps which are far apart compare rightly."
       : fixWithoutMerge(failure),
   tier: "step",
   summary: "An older write shows over a newer one that saw it",
-  explains: ({ type, shown, known }) =>
+  explains: ({ type, shown, expected, known }) =>
     (type === "register" || type === "map") &&
     shown !== ABSENT &&
-    known.some(({ live, value }) => !live && same(value, shown)),
+    known.some(({ live, value }) => !live && (same(value, shown) || isSurplus(value, shown, expected[0]))),
 };
+
+/** Does a multi-value register show this value, although it should not? */
+function isSurplus(value: unknown, shown: unknown, expected: unknown): boolean {
+  if (!Array.isArray(shown) || !Array.isArray(expected)) return false;
+  return shown.some((each) => same(each, value)) && !expected.some((each) => same(each, value));
+}
 
 const LOST_WRITE =
   "Find the first step after which the write is missing: a message or a save that leaves it out, or a write that replaces it without having seen it.";

@@ -96,7 +96,10 @@ export function performUndo(world: World, region: Region, operation: Operation):
   region.hasUndone = true;
   if (isFirst && refusal !== undefined && changes.length === 0) region.undoable.length = 0;
   const wrong =
-    takeBack(world, region, changes) ?? (isOfOthers ? "an undo takes away no write of another replica" : undefined);
+    takeBack(world, region, changes) ??
+    (isOfOthers
+      ? "after an undo, the writes of other replicas show, also those that the undone write had hidden"
+      : undefined);
   if (wrong !== undefined) {
     world.fail("UNDO", region.index, wrong, describe(changes), changes[0]?.group.field.name);
     return true;

@@ -1,4 +1,5 @@
 import { describe, expect, it } from "vitest";
+import { convergeDocument } from "../../../../reports/documents/converge.ts";
 import {
   changesBetween,
   changesOfStep,
@@ -160,4 +161,12 @@ it.each([
 it("the first operation of a replica does not change its other, empty fields", () => {
   const steps = [{ kind: "operation", region: 0, text: "fra sets map.a to 0", value: '{count: 0, map: Map{"a": 0}}' }];
   expect(changesOfStep({ steps }, 0)).toEqual([{ place: "map.a", before: undefined, after: "0" }]);
+});
+
+it("a data type is said to have held only in a run that has a verdict", () => {
+  const shown = (status: "passed" | "interrupted" | "unknown") =>
+    JSON.stringify(convergeDocument({ ...convergeResult(), status }).sections[0]);
+  expect(shown("passed")).toContain("✓ held");
+  expect(shown("interrupted")).not.toContain("held");
+  expect(shown("unknown")).not.toContain("held");
 });

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { fixOfFailure } from "../../../../../harness/converge/oracles/registry.ts";
+import { VALUE_ORACLES } from "../../../../../harness/converge/oracles/value-oracles.ts";
 import type { ConvergeFailure } from "../../../../../harness/results/converge-schema.ts";
 
 describe("what helps against the failure of a counter", () => {
@@ -66,4 +67,13 @@ describe("a hint claims only what the counterexample shows", () => {
     expect(fixOf("DIVERGED", kinds, { shrinkingCutShort: true })).not.toContain("backup");
     expect(fixOf("CRASH", kinds)).not.toContain("backup");
   });
+});
+
+test("an overwritten value in a multi-value register is no lost update, and a missing value is one", () => {
+  const known = [0, 5, 6].map((value) => ({ value, amount: 0, removal: false, live: value > 0 }));
+  const nameOf = (shown: number[]) =>
+    VALUE_ORACLES.find(({ explains }) => explains({ type: "map", shown, expected: [[5, 6]], repeated: false, known }))
+      ?.name;
+  expect(nameOf([0, 5, 6])).toBe("CAUSALITY");
+  expect(nameOf([5])).toBe("LOST-UPDATE");
 });
