@@ -295,8 +295,8 @@ const shortestIntervalNs = oncePerObject((index: RoundIndex): number => {
 });
 
 /**
- * The worker's longest wait for a processor, ms, if this wait explains a late renewal. The renewal must have come
- * within that time after the end of the lease.
+ * The worker's longest wait for a processor, ms, if this wait explains why it acted late. Within that time after the end
+ * of the lease, it must have sent a renewal, told its job of the loss, or died.
  */
 export function lateByMachineMs(index: RoundIndex, hold: Hold): number | undefined {
   const atNs = carriedOutNs(index);
@@ -305,12 +305,14 @@ export function lateByMachineMs(index: RoundIndex, hold: Hold): number | undefin
     const fromNs = atNs(extensions.findLast((event) => atNs(event) <= hold.endNs) ?? set);
     const endNs = fromNs + (ttlMs ?? Number.POSITIVE_INFINITY) * 1e6;
     const next = renewalCommandsOf(index)(hold).find((command) => command.node === node && atNs(command.event) > endNs);
-    if (!next) continue;
+    const hasGivenUp = (hold.endedBy === "lost" || hold.endedBy === "death") && hold.endNs > endNs;
+    if (!next && !hasGivenUp) continue;
+    const actedNs = next ? atNs(next.event) : hold.endNs;
     const waits = samplesOf(index, execution).filter(
-      (sample) => sample.atNs >= fromNs && sample.atNs <= atNs(next.event) + SAMPLE_EVERY_NS,
+      (sample) => sample.atNs >= fromNs && sample.atNs <= actedNs + SAMPLE_EVERY_NS,
     );
     const longestMs = Math.max(0, ...waits.map((sample) => machineDelayMs(index, sample)));
-    if (atNs(next.event) - endNs <= longestMs * 1e6) return longestMs;
+    if (actedNs - endNs <= longestMs * 1e6) return longestMs;
   }
   return undefined;
 }

@@ -313,8 +313,17 @@ function startSampling(journal: Journal): () => void {
   delay.enable();
   const timer = setInterval(sample, SAMPLE_EVERY_MS);
   timer.unref();
+  let sampledAtMs = performance.now();
+  process.on("uncaughtExceptionMonitor", sampleBeforeDeath);
 
-  function sample(): void {
+  /** The histogram has only the turns of the event loop that have ended. The present turn took the rest of the time. */
+  function sampleBeforeDeath(): void {
+    const endedMs = delay.count === 0 ? 0 : (delay.count * delay.mean) / 1e6;
+    sample(performance.now() - sampledAtMs - endedMs);
+    journal.flush();
+  }
+
+  function sample(presentTurnMs = 0): void {
     const { rss, heapUsed } = process.memoryUsage();
     journal.record({
       op: "sample",
@@ -323,15 +332,17 @@ function startSampling(journal: Journal): () => void {
         rssBytes: rss,
         heapUsedBytes: heapUsed,
         loopDelayP99Ms: delay.percentile(99) / 1e6,
-        loopDelayMaxMs: delay.max / 1e6,
+        loopDelayMaxMs: Math.max(delay.max / 1e6, presentTurnMs),
         handles: process.getActiveResourcesInfo().length,
       },
     });
     delay.reset();
+    sampledAtMs = performance.now();
   }
 
   return () => {
     clearInterval(timer);
+    process.off("uncaughtExceptionMonitor", sampleBeforeDeath);
     delay.disable();
     sample();
   };

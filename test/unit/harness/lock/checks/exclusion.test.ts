@@ -147,6 +147,27 @@ test("a renewal that the machine held up is a doubt, and no finding", () => {
   }
 });
 
+test("a worker that the machine held up while it died of a failed renewal is a doubt, and no finding", () => {
+  const history = (loopDelayMaxMs: number) =>
+    runOf([
+      ready(0, 1, { renewal: "auto", nodes: 1 }),
+      ...execution({ worker: 1, acquire: [0, 10, { token: "t1" }] }),
+      ...execution({ worker: 2, attempt: 2, acquire: [1_040, 1_050, { token: "t2" }], release: [1_300, 1_310] }),
+      command(5, "SET k1 t1 NX PX 1000"),
+      command(1_045, "SET k1 t2 NX PX 1000"),
+      event([
+        1_200,
+        "sample",
+        "info",
+        { worker: 1, incarnation: 1, detail: { unhandled: "TRYAGAIN", loopDelayMaxMs } },
+      ]),
+      worker(1_500, "crashed", { worker: 1 }),
+    ]);
+  expect(exclusion.check(history(280))).toEqual([]);
+  expect(exclusion.doubts?.(history(280))).toHaveLength(1);
+  expect(exclusion.check(history(20))).toMatchObject([{ class: "broken promise" }]);
+});
+
 test("a lock that chooses its lease is judged by it, but not by the time that a key stays after the lease it was asked for", () => {
   const two = (leaseMs: number, grantedMs: number) => [
     ready(0, 1, { lease: "own", tellsLoss: false }),
