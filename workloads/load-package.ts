@@ -17,14 +17,19 @@ export class MissingPackageError extends Error {
   override readonly name = "MissingPackageError";
 }
 
+/** Virtual time makes thousands of locks, and each search for a package reads files. */
+const loaded = new Map<string, unknown>();
+
 /**
  * Loads a package when it is asked for: from beside holdfast, else from the working directory.
  * @returns what the package exports
  * @throws MissingPackageError
  */
 export function loadPackage<Exports>(wanted: WantedPackage, from?: readonly string[]): Exports {
-  const path = locatePackage(wanted, from);
-  return createRequire(path)(path) as Exports;
+  if (from) return requireFile(locatePackage(wanted, from)) as Exports;
+  const key = JSON.stringify([wanted, process.cwd()]);
+  if (!loaded.has(key)) loaded.set(key, requireFile(locatePackage(wanted)));
+  return loaded.get(key) as Exports;
 }
 
 /**
@@ -57,6 +62,8 @@ export function locatePackage(wanted: WantedPackage, from: readonly string[] = s
   }
   throw new MissingPackageError(message(wanted, other));
 }
+
+const requireFile = (path: string): unknown => createRequire(path)(path);
 
 const searchedFrom = () => [import.meta.url, pathToFileURL(join(process.cwd(), "package.json")).href];
 

@@ -10,7 +10,8 @@ import { createLockOf, jobOf, type Workloads } from "../lock/worker/lock-worker.
 import { currentSimulation, setSimulation } from "./current-simulation.ts";
 
 const BUILT = builtFile("") + sep;
-const isOfPackage = (file: string): boolean => file.includes(`${sep}node_modules${sep}`) || file.startsWith(BUILT);
+const isBuiltIn = (file: string): boolean => file.startsWith(BUILT);
+const isOfPackage = (file: string): boolean => file.includes(`${sep}node_modules${sep}`) || isBuiltIn(file);
 
 /**
  * Hands the query of a module's address, `?copy=3&start=12`, on to every module that it imports. Packages get `?copy=3`, so that all processes of a
@@ -18,7 +19,7 @@ const isOfPackage = (file: string): boolean => file.includes(`${sep}node_modules
  */
 const HAND_ON_THE_COPY = `
 import { receiveMessageOnPort } from "node:worker_threads";
-const isOfPackage = (url) => url.includes("/node_modules/") || url.startsWith(${JSON.stringify(pathToFileURL(BUILT).href)});
+const BUILT = ${JSON.stringify(pathToFileURL(BUILT).href)};
 let port;
 let present;
 export function initialize(given) { port = given; }
@@ -29,9 +30,9 @@ export async function resolve(specifier, context, next) {
   const isOfJiti = parentURL.includes("/node_modules/jiti/");
   const [copy, start = ""] = /[?&]copy=\\d+(&start=\\d+)?/.exec(isOfJiti ? present : parentURL) ?? [];
   const { url } = resolved;
-  const isShared = !url.startsWith("file:") || url.includes("copy=") || url.endsWith("/harness/cli/library.js");
+  const isShared = !url.startsWith("file:") || url.includes("copy=") || url.startsWith(BUILT) || url.endsWith("/harness/cli/library.js");
   if (copy === undefined || isShared || url.includes("/node_modules/jiti/")) return resolved;
-  const query = isOfPackage(url) ? copy.replace(start, "") : copy;
+  const query = url.includes("/node_modules/") ? copy.replace(start, "") : copy;
   return { ...resolved, url: url + query.replace("&copy", "?copy") };
 }`;
 
@@ -58,15 +59,22 @@ const isOfJiti = (module: NodeJS.Module | undefined): boolean =>
 const CLIENTS = /[/\\]node_modules[/\\](@?redis|@?ioredis)[/\\]/;
 
 /**
- * Loads the lock, the job and the queue for each worker, with everything that they import. Real processes share no module state, so simulated ones must not
- * share it, either. To load a package takes long, so it is loaded once for each worker. The user's own modules are loaded anew for each process:
- * many keep their client in a variable. If that fails, a package keeps state, too, such as a list of metrics. Then all but the clients of Redis is loaded
- * anew.
+ * Loads the lock, the job and the queue for each worker, with everything that they import. Real processes share no
+ * module state, so simulated ones must not share it, either. But each copy takes time to load and to optimize:
+ *
+ * - Built-in workloads keep no state of a worker in their modules. All workers share them, with the libraries that they load.
+ * - A package that the user's modules import is loaded once for each worker.
+ * - The user's own modules are loaded anew for each process, because many keep their client in a variable. If that
+ *   fails, a package keeps state, too, such as a list of metrics. Then all but the clients of Redis is loaded anew.
  */
 export async function loadCopies(options: Paths & { workers: number }): Promise<StartProcess[]> {
+  const paths = [options.lock, options.job, options.queue ?? []].flat();
+  if (paths.every(isBuiltIn)) {
+    const shared = await load(options, "");
+    return Array.from({ length: options.workers }, () => async () => shared);
+  }
   const require = createRequire(import.meta.url);
   if (copies === 0) {
-    speedUpNodeRedis(require);
     register(`data:text/javascript,${encodeURIComponent(HAND_ON_THE_COPY)}`, {
       data: ofHook,
       transferList: [ofHook],
@@ -96,7 +104,7 @@ export async function loadCopies(options: Paths & { workers: number }): Promise<
       return next;
     };
     started.push(async () => {
-      if ([options.lock, options.job, options.queue ?? []].flat().every(isOfPackage)) return first;
+      if (paths.every(isOfPackage)) return first;
       if (sharesPackages) {
         starts += 1;
         try {
@@ -106,7 +114,7 @@ export async function loadCopies(options: Paths & { workers: number }): Promise<
         }
       }
       copies += 1;
-      const clients = packages.filter(([file]) => file.startsWith(BUILT) || CLIENTS.test(file));
+      const clients = packages.filter(([file]) => isBuiltIn(file) || CLIENTS.test(file));
       return await loadAnew(clients, `?copy=${copies}`);
     });
   }
@@ -117,60 +125,21 @@ export async function loadCopies(options: Paths & { workers: number }): Promise<
 /** @param first what was loaded before: what comes from a package stays */
 async function load({ lock, job, queue }: Paths, query: string, first?: Workloads): Promise<Workloads> {
   toHook.postMessage(query);
+  const copyOf = (path: string) => loadModule(path, isBuiltIn(path) ? "" : query);
   return {
-    createLock: first && isOfPackage(lock) ? first.createLock : createLockOf(await loadModule(lock, query), lock),
+    createLock: first && isOfPackage(lock) ? first.createLock : createLockOf(await copyOf(lock), lock),
     createConsumer:
       queue === undefined
         ? noQueue
         : first && isOfPackage(queue)
           ? first.createConsumer
-          : exportedFunction(await loadModule(queue, query), "createConsumer", queue),
-    job: first && isOfPackage(job) ? first.job : jobOf(await loadModule(job, query), job),
+          : exportedFunction(await copyOf(queue), "createConsumer", queue),
+    job: first && isOfPackage(job) ? first.job : jobOf(await copyOf(job), job),
   };
 }
 
 function noQueue(): never {
   throw new Error("this simulation has a queue of its own");
-}
-
-const CLASSES_OF_NODE_REDIS = /[/\\]@redis[/\\]client[/\\]dist[/\\]lib[/\\]single-entry-cache\.js$/;
-const MAX_REMEMBERED = 20;
-
-/** Changes each copy of node-redis when it loads. Some locks load it only when they connect. */
-function speedUpNodeRedis({ extensions }: NodeJS.Require): void {
-  const compile = extensions[".js"];
-  extensions[".js"] = (module, file) => {
-    compile(module, file);
-    if (CLASSES_OF_NODE_REDIS.test(file)) rememberAll(module.exports);
-  };
-}
-
-interface SingleEntryCache {
-  get(options: unknown): unknown;
-  set(options: unknown, made: unknown): void;
-}
-
-/**
- * node-redis makes new classes for each client whose options differ from those of the client before, and this takes longer than a whole schedule. With
- * several servers they always differ. So it is made to remember more than the last ones. The classes stay the same.
- */
-function rememberAll({ default: Single }: { default: new () => SingleEntryCache }): void {
-  const { get, set } = Single.prototype as SingleEntryCache;
-  const remembered = new WeakMap<SingleEntryCache, SingleEntryCache[]>();
-  Object.assign(Single.prototype, {
-    get(this: SingleEntryCache, options: unknown) {
-      for (const one of remembered.get(this) ?? []) {
-        const made = get.call(one, options);
-        if (made !== undefined) return made;
-      }
-      return undefined;
-    },
-    set(this: SingleEntryCache, options: unknown, made: unknown) {
-      const one = new Single();
-      set.call(one, options, made);
-      remembered.set(this, [one, ...(remembered.get(this) ?? [])].slice(0, MAX_REMEMBERED));
-    },
-  });
 }
 
 const firstLoaded = new WeakMap<CreateLock, CreateLock>();

@@ -11,6 +11,7 @@ import { promisify } from "node:util";
 import workerThreads from "node:worker_threads";
 import { UnavailableError } from "../core/errors.ts";
 import { currentSimulation, setSimulation } from "./current-simulation.ts";
+import { speedUpNodeRedis } from "./node-redis.ts";
 import { loadLua } from "./redis/lua.ts";
 import { VirtualNetwork, VirtualServer, VirtualSocket } from "./sockets.ts";
 import { EPOCH_MS, ORCHESTRATOR, type VirtualEvent, VirtualTime } from "./virtual-time.ts";
@@ -409,5 +410,6 @@ export async function prepareThread(): Promise<void> {
   const time = new VirtualTime();
   setSimulation({ time, network: new VirtualNetwork(time, () => 0), random: () => 0.5 });
   replaceGlobals();
+  speedUpNodeRedis();
   await loadLua();
 }

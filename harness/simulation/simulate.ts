@@ -163,11 +163,9 @@ async function buildWorldAndRun(
 ) {
   const { nodes: count = 1, clientNodes = 1 } = topologyNamed(plan.topology) ?? {};
   const remembers = round.faults.some(takesLastWrites);
-  // Workers find a server at the same port, with and without the proxy: node-redis makes its classes anew for each other port.
-  const portOf = (index: number) => (plan.proxied ? 10_001 + index : network.freePort());
   const servers = Array.from(
     { length: count },
-    (_, index) => new SimulatedServer(`node:${index + 1}`, time, network, { port: portOf(index), remembers }),
+    (_, index) => new SimulatedServer(`node:${index + 1}`, time, network, { port: network.freePort(), remembers }),
   );
   const proxy = plan.proxied ? new SimulatedProxy(new VirtualProcess("proxy", time), seed) : undefined;
   const topology = await topologyOf(servers, clientNodes, proxy);

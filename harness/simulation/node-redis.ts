@@ -1,0 +1,42 @@
+import { createRequire } from "node:module";
+
+const CACHE_OF_CLASSES = /[/\\]@redis[/\\]client[/\\]dist[/\\]lib[/\\]single-entry-cache\.js$/;
+
+/**
+ * node-redis makes new classes for each client whose options differ from those of the client before, if only by the port.
+ * This takes longer than a whole schedule. So each copy of it that loads from now on gets a better cache. The classes stay the same.
+ */
+export function speedUpNodeRedis(): void {
+  const { extensions } = createRequire(import.meta.url);
+  const compile = extensions[".js"];
+  extensions[".js"] = (module, file) => {
+    compile(module, file);
+    if (CACHE_OF_CLASSES.test(file)) module.exports.default = CacheOfClasses;
+  };
+}
+
+class CacheOfClasses {
+  private readonly classes = new Map<string, unknown>();
+
+  get(options?: ClientOptions): unknown {
+    return this.classes.get(keyOf(options));
+  }
+
+  set(options: ClientOptions | undefined, made: unknown): void {
+    this.classes.set(keyOf(options), made);
+  }
+}
+
+/** The options that the classes are made from: see `attachConfig` of node-redis. */
+interface ClientOptions {
+  RESP?: number;
+  unstableResp3?: boolean;
+  modules?: Record<string, object>;
+  functions?: object;
+  scripts?: object;
+}
+
+function keyOf({ RESP, unstableResp3, modules = {}, functions, scripts }: ClientOptions = {}): string {
+  const commands = Object.entries(modules).map(([name, module]) => [name, Object.keys(module)]);
+  return JSON.stringify([RESP, unstableResp3, commands, functions, scripts]);
+}
