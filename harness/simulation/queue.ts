@@ -103,7 +103,7 @@ export class SimulatedQueue {
         const delivery = this.deliveryOf(message, attempt, context.consumer);
         void handler(delivery).finally(() =>
           this.network.ask(this.process, () => {
-            // It reads again only now.
+            // A consumer that was full begins to wait for a message only now.
             if (consumer.free === 0) this.toEnd(consumer);
             consumer.free += 1;
             this.serve();
@@ -117,7 +117,7 @@ export class SimulatedQueue {
     return consumer;
   }
 
-  /** Gives what waits to those who have waited longest for it. */
+  /** Gives the waiting messages to the consumers that have waited longest. */
   private serve(): void {
     for (const consumer of this.consumers) {
       while (consumer.reads && consumer.free > 0 && this.waiting.length > 0)
@@ -126,7 +126,7 @@ export class SimulatedQueue {
     }
   }
 
-  /** The others have waited longer. */
+  /** Moves a consumer to the end of the line. */
   private toEnd(consumer: Consumer): void {
     if (this.consumers.delete(consumer)) this.consumers.add(consumer);
   }

@@ -198,7 +198,7 @@ class VirtualTimer {
   }
 }
 
-/** Timers that somebody wanted the number of: they may be cleared by it. */
+/** The timers that were converted to a number. `clearTimeout` takes this number, too. */
 const timersById = new Map<number, VirtualTimer>();
 
 function replaceTimers(): void {

@@ -99,7 +99,7 @@ interface RoundOfProcesses extends Omit<RoundToSimulate, "startProcess"> {
   connectProducer: ConnectProducer | undefined;
 }
 
-/** Loads what the processes of a round need. In virtual time it would take too long. */
+/** Loads what the processes of a round need. This comes first, because virtual time does not wait for a module to load. */
 async function startProcesses({ plan, round, arm, seed, startNs, startProcess }: RoundToSimulate) {
   const time = new VirtualTime(startNs);
   const processes: Workloads[][] = [];
@@ -124,7 +124,7 @@ function endsAWorker(fault: PlannedFault): boolean {
   return worker === "killed" || worker === "told to end";
 }
 
-/** Do the keys of an earlier moment come back? */
+/** True: after this fault, the server has the keys of an earlier moment. */
 function takesLastWrites(fault: PlannedFault): boolean {
   const { takesKeys } = effectsOf(fault);
   return takesKeys === "power loss" || takesKeys === "failover";

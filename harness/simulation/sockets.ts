@@ -37,14 +37,14 @@ export class VirtualNetwork {
     return ++this.lastPort;
   }
 
-  /** Has something reach a process after the time that the way takes, and not before what was sent before it. */
+  /** Calls `arrive` in a process after a random delay. Packets on one way keep their order. */
   send(way: Way, to: VirtualProcess, arrive: () => void): void {
     const tookNs = MIN_DELAY_NS + Math.floor(this.random() * VARIED_DELAY_NS);
     way.lastNs = Math.max(way.lastNs, this.time.nowNs + tookNs);
     this.time.at(way.lastNs, arrive, to);
   }
 
-  /** Has another process answer. Nothing comes back from one that is stopped, or gone. */
+  /** Calls `answer` in another process, and sends the result back. A process does not answer while it is stopped, or after its end. */
   ask<Value>(other: VirtualProcess, answer: () => Value | Promise<Value>): Promise<Value> {
     const asking = this.time.current;
     return new Promise((resolve, reject) => {

@@ -80,7 +80,7 @@ function traceServer(
       if (key === undefined || toRead.has(name)) continue;
       toRead.add(name);
       if (!seen.has(name)) seen.set(name, () => readState(db, physicalKey, key));
-      // When the command has been carried out.
+      // The key is read in a later event, because the command has not been carried out yet.
       time.at(time.nowNs, () => readState(db, physicalKey, key), server.process);
     }
   };

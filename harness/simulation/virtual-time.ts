@@ -35,7 +35,7 @@ export function showPulseIn(shared: Int32Array<SharedArrayBuffer>): void {
  */
 export class VirtualTime {
   nowNs: number;
-  /** Its code runs now. */
+  /** The process whose code runs now. */
   current: VirtualProcess;
   /** The storages that simulated code has used. They are disabled when `run` ends. */
   readonly asyncStorages = new Set<AsyncLocalStorage<unknown>>();
@@ -55,7 +55,7 @@ export class VirtualTime {
     return this.nowNs / 1e6;
   }
 
-  /** Has something happen in a process at a moment, or at once if that has passed. */
+  /** Schedules a function in a process. If the moment has passed, it is scheduled for now. */
   at(atNs: number, run: () => void, process: VirtualProcess = this.current): VirtualEvent {
     const event = { atNs: Math.max(this.nowNs, Math.round(atNs)), order: ++this.lastOrder, process, run };
     this.add(event);
@@ -75,7 +75,7 @@ export class VirtualTime {
     return ++this.lastPid;
   }
 
-  /** Has an event happen now whose moment has passed. */
+  /** Schedules an overdue event for now. */
   catchUp(event: VirtualEvent): void {
     event.atNs = this.nowNs;
     event.order = ++this.lastOrder;
@@ -116,7 +116,7 @@ export class VirtualTime {
     if (this.failure) throw this.failure.error;
   }
 
-  /** Makes the present code part of a process: for what is not called by an event. */
+  /** Runs a function at once as code of another process. */
   as<Value>(process: VirtualProcess, run: () => Value): Value {
     const before = this.current;
     this.current = process;
@@ -190,7 +190,7 @@ const realSetTimeout = setTimeout;
 const MOST_WAITS = 400;
 const WAIT_MS = 5;
 
-/** For tests: has every event be an immediate, or not. */
+/** For tests: chooses whether each event runs in an immediate of its own. */
 export function useImmediates(wanted: boolean): void {
   drainQueues = wanted ? undefined : (process as { _tickCallback?: () => void })._tickCallback;
 }

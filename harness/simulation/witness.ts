@@ -58,7 +58,7 @@ export class SimulatedWitness {
     };
   }
 
-  /** An effect that is sent again hears what became of it the first time. */
+  /** Records an effect. If it is sent again, the answer has the outcome of the first time. */
   private take(entry: Omit<WitnessEntry, "outcome" | "version">, isFenced: boolean): EffectOutcome {
     const id = `${entry.execution}\n${entry.effect}`;
     const before = this.seen.get(id);

@@ -129,7 +129,7 @@ export function startSimulatedWorker(
   };
 }
 
-/** They are the same for every lock that a module makes, and cost more than all else that a worker does at its start. */
+/** Finds the facts of a lock only once. They are the same for each lock of a module, and take long to find. */
 function factsOnce({ createLock }: Workloads, lock: Lock): Facts {
   let facts = knownFacts.get(firstOf(createLock));
   if (!facts) {
@@ -139,10 +139,8 @@ function factsOnce({ createLock }: Workloads, lock: Lock): Facts {
   return facts;
 }
 
-/** They are searched for once, since many plans may be played with one lock. */
+/** Searches for the key names of a lock only once, since many plans may be played with it. */
 async function keysOnce({ createLock }: Workloads, lock: Lock, assignment: WorkerProcess["assignment"]) {
-  // Without a trace, nothing is searched for.
-  if (!assignment.plan.trace) return findKeyTemplates(lock, assignment);
   const first = firstOf(createLock);
   if (!knownKeys.has(first)) knownKeys.set(first, await findKeyTemplates(lock, assignment));
   return knownKeys.get(first) ?? null;

@@ -67,9 +67,12 @@ export function causeOfDefect({ findings }: ExploreResult, defect: ExploredDefec
 
 /** Says how many faults the defect needs, and how long the search took. */
 function foundSentence({ steps, faultsBefore, foundAfter, foundAfterMs }: ExploredDefect): string {
-  const needed =
-    steps.length === 0
-      ? "This happens without any fault."
-      : `The search had injected ${plural(Math.max(faultsBefore, steps.length), "fault")}, and this needs ${steps.length === 1 ? "one" : steps.length} of them.`;
+  const needed = neededFaults(steps.length, faultsBefore);
   return `${needed} Found after ${plural(foundAfter, "schedule")} (${formatDuration(foundAfterMs)}), and again in a fresh process.`;
+}
+
+function neededFaults(needed: number, injected: number): string {
+  if (needed === 0) return "This happens without any fault.";
+  if (needed >= injected) return "No other fault is needed.";
+  return `The search had injected ${injected} faults, and this needs ${needed === 1 ? "one" : needed} of them.`;
 }

@@ -15,7 +15,7 @@ export interface ExplorerListener {
 }
 
 export interface Progress {
-  /** Schedules, those of the shrinking included. */
+  /** The schedules so far, counted as in the result. */
   played: number;
   defects: number;
   elapsedMs: number;
@@ -46,7 +46,7 @@ const PATIENCE = 6;
 export class Explorer {
   private readonly trueNowMs: () => number;
   private readonly tell: ExplorerListener["progress"];
-  /** There is one virtual time for the whole process. */
+  /** The last call of `play`. The next one waits for it, because the process has only one virtual time. */
   private last: Promise<unknown> = Promise.resolve();
 
   constructor(trueNowMs: () => number, tell: ExplorerListener["progress"]) {
@@ -70,12 +70,11 @@ export class Explorer {
     };
     const defects: Defect[] = [];
     const playOne = createPlayer(subject);
-    // The longest that the lock gave its key, if it chooses this itself.
+    // The longest TTL that the lock gave its key, if the lock chooses the TTL itself.
     let leaseMs = 0;
     let [played, toldMs] = [0, 0];
     const play = async (schedule: Schedule) => {
       const outcome = await playOne(schedule);
-      played += 1;
       if (outcome) leaseMs = Math.max(leaseMs, ownLeaseMs(indexRound(outcome.round)));
       const nowMs = elapsedMs();
       if (nowMs - toldMs > TOLD_EVERY_MS) {
@@ -89,9 +88,13 @@ export class Explorer {
       ...wanted,
       lock,
       elapsedMs,
+      onTried(schedules) {
+        played = schedules;
+      },
       onDefect: (defect) => defects.push(defect),
       play,
     });
+    this.tell({ played, defects: defects.length, elapsedMs: elapsedMs() });
     if (wanted.schedule || wanted.isPartOfRun) return { tried, defects, margins: [], isRenewalKnown };
     const endsMs = elapsedMs() + MARGINS_SHARE * wanted.timeMs;
     const breaks = async (schedule: Schedule) => (await play(schedule))?.broke ?? false;

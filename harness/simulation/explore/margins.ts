@@ -3,7 +3,7 @@ import { RENEW_EVERY_MS, type Schedule, secondsOfMs, TTL_MS } from "./schedule.t
 
 /** How much of one fault a lock stands while nothing else goes wrong. */
 export interface Margin {
-  /** Its name, or `long job` where there is none. */
+  /** The name of the fault. `long job`: there is no fault, and a job lasts long. */
   fault: string;
   /** `A worker may stand still for up to 0.9 s.` */
   told: string;
@@ -34,7 +34,7 @@ const LONG_JOB: Kind = {
   told: (howMuch) => `A job may last ${howMuch}: nobody renews the lock.`,
 };
 
-/** Each at the moment at which a lock is most likely to break by it. */
+/** Each fault comes at the moment at which it is most likely to break a lock. */
 const KINDS: readonly Kind[] = [
   {
     fault: "worker-stop",
@@ -70,7 +70,9 @@ const askedForAllTheTime = (forMs: number, plan?: string): Schedule => ({
   jobs: [
     { key: "k1", atMs: 0, forMs },
     ...Array.from({ length: 15 + Math.ceil(forMs / ASK_EVERY_MS) }, (_, index) => ({
-      ...{ key: "k1", atMs: (index + 1) * ASK_EVERY_MS, forMs: 20 },
+      key: "k1",
+      atMs: (index + 1) * ASK_EVERY_MS,
+      forMs: 20,
     })),
   ],
   faults: plan === undefined ? [] : [{ plan, told: "" }],
@@ -137,7 +139,7 @@ async function firstBroken(
   return undefined;
 }
 
-/** What the lease of a lock that chooses it itself means, if it is much longer than the one that was asked for. */
+/** Says how long the key of a dead worker stays, if the lock chooses a much longer lease than it was asked for. */
 export function longLease(leaseMs: number): Margin[] {
   if (leaseMs < 2 * TTL_MS) return [];
   const length = leaseMs === Number.POSITIVE_INFINITY ? "for ever" : `for up to ${secondsOfMs(leaseMs)}`;

@@ -273,7 +273,7 @@ export function drawSchedule(random: RandomStream, lock: ScenarioLock, commands:
   };
 }
 
-/** The same schedule with one thing changed: to look round one that showed something new. */
+/** The same schedule with one thing changed: the search tries the neighbours of a schedule that showed something new. */
 export function varySchedule(
   schedule: Schedule,
   random: RandomStream,
@@ -300,8 +300,8 @@ export interface Moment {
 }
 
 /**
- * The same schedule, in which harm comes of what looked wrong at a moment if any can: others want the key right after it, and the holder keeps it for
- * longer, or dies, or the command comes only after its lease.
+ * Variants of a schedule in which a suspicious command would do harm. Other workers want the key right after the moment.
+ * In addition, the holder keeps the key for longer, or a worker dies, or the command arrives after the lease has ended.
  */
 export function provoke(schedule: Schedule, { atMs, holders, sent }: Moment, random: RandomStream): Schedule[] {
   const { jobs, faults } = schedule;

@@ -28,11 +28,11 @@ export interface Played {
 
 /** A way in which the lock breaks a promise, in the smallest schedule that shows it. */
 export interface Defect {
-  /** `exclusion: broken promise`: what the others follow from. */
+  /** `exclusion: broken promise`: the finding that the other findings follow from. */
   tag: string;
   /** Every lock has this limit. */
   inherent: boolean;
-  /** Of one cause, seen in that schedule. */
+  /** The findings of this defect in `schedule`. They have one cause. */
   findings: readonly Finding[];
   schedule: Schedule;
   /** Faults of the schedule in which it was seen first. */
@@ -58,7 +58,9 @@ export interface SearchOptions {
   schedule?: Schedule | undefined;
   /** Undefined: there can be no such schedule, since its faults get in each other's way. */
   play(schedule: Schedule): Promise<Played | undefined>;
-  /** Told once for each defect. */
+  /** Called with the number of each schedule that counts as tried. Those that only shrink a defect do not count. */
+  onTried?(schedules: number): void;
+  /** Called once for each defect. */
   onDefect(defect: Defect): void;
   /** How long to search. To shrink what was found may take a quarter of this time more. */
   timeMs: number;
@@ -67,12 +69,12 @@ export interface SearchOptions {
 
 /** How many schedules that showed a new order are kept, to go on from. */
 const MAX_KEPT = 200;
-/** So many schedules are played to see harm come of one suspicion. */
+/** At most this many schedules test whether one suspicion leads to harm. */
 const MAX_PROVOCATIONS = 60;
 
 /** Plays one schedule after the other, and shrinks each that shows a defect of a new kind. */
 export async function search(options: SearchOptions): Promise<Tried> {
-  const { lock, seed, schedule: only, play, onDefect, timeMs, elapsedMs } = options;
+  const { lock, seed, schedule: only, play, onTried, onDefect, timeMs, elapsedMs } = options;
   const told = new Set<string>();
   const orders = new Set<string>();
   const kept: Schedule[] = [];
@@ -94,6 +96,7 @@ export async function search(options: SearchOptions): Promise<Tried> {
     const played = await play(schedule);
     if (!played) continue;
     tried.schedules += 1;
+    onTried?.(tried.schedules);
     for (const name of commandsIn(played.round)) commands.add(name);
     const order = takeOverOrder(played.round);
     // A schedule that provokes harm has many more jobs. One that went on from it would have more still.
@@ -148,7 +151,7 @@ function holderIn(round: ArmRound): Holder | undefined {
   return { worker, commands: commandsIn({ events: own }) };
 }
 
-/** Does it count? What looks wrong does so only if harm comes of it. */
+/** A suspicion counts as a defect only if it led to harm. */
 const isProvenBy = (cause: Cause, played: Played): boolean => cause.inherent || showHarm(findingsOf(cause, played));
 
 /** The last moments of what looks wrong, or the end of a lease, with the command and the jobs that held the lock then. */

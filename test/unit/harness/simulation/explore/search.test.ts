@@ -17,6 +17,7 @@ const finding = (check: string, kind: string): Finding => ({
 
 async function searched(findingsOf: (schedule: Schedule) => Finding[], timeMs = 300) {
   const defects: Defect[] = [];
+  const counts: number[] = [];
   let played = 0;
   const play = async (schedule: Schedule): Promise<Played> => {
     played += 1;
@@ -25,9 +26,10 @@ async function searched(findingsOf: (schedule: Schedule) => Finding[], timeMs = 
   const tried = await search({
     // Each schedule takes a millisecond here.
     ...{ lock, seed: 1, play, elapsedMs: () => played, timeMs },
+    onTried: (count) => counts.push(count),
     onDefect: (defect) => defects.push(defect),
   });
-  return { tried, defects };
+  return { tried, defects, counts, played };
 }
 
 const has = (name: string) => (schedule: Schedule) => schedule.faults.some(({ plan }) => plan.startsWith(`${name}(`));
@@ -41,6 +43,12 @@ test("a defect is told once, with nothing in its schedule that it does not need"
   expect(schedule?.faults.map(({ plan }) => plan.split("(")[0])).toEqual(["worker-stop"]);
   expect(schedule).toMatchObject({ workers: 2, jobs: [{ key: "k1" }, { key: "k1" }] });
   expect(schedule).not.toHaveProperty("commandTimeoutMs");
+});
+
+test("the progress ends at the count of the result, which leaves out the shrinking", async () => {
+  const { tried, counts, played } = await searched(() => [finding("exclusion", "broken promise")]);
+  expect(counts.at(-1)).toBe(tried.schedules);
+  expect(played).toBeGreaterThan(tried.schedules);
 });
 
 test("a schedule that is given is played once, and judged as it is", async () => {
