@@ -33,7 +33,7 @@ test("a release without a check of the owner is found; its plan shows it again, 
 
   // Whether it happens at these very moments depends on the machine. What is said of it does not.
   const onRedis = await startHarness(["replay", file, "--real", "--json"], cwd);
-  expect(onRedis.stderr).toMatch(/(It happens|This run did not show it) on real processes and a real Redis/);
+  expect(onRedis.stderr).toMatch(/(It happens|the defect did not happen) on real processes and a real Redis/);
 
   mkdirSync(join(cwd, "node_modules"));
   symlinkSync(resolve("."), join(cwd, "node_modules", "holdfast"));
