@@ -14,10 +14,17 @@ export function blankSecrets(text: string): string {
   return blanked;
 }
 
-/** A pattern for one character: as it is, escaped as in JSON, or percent-encoded as in a URL. */
+/**
+ * A pattern for one character: as it is, escaped as in JSON, or encoded as in a URL. An error may quote another error,
+ * so the character may be escaped or encoded twice.
+ */
 function spellings(character: string): string {
   const plain = character.replace(/[\\^$.*+?()[\]{}|/]/u, "\\$&");
   const bytes = [...new TextEncoder().encode(character)].map((byte) => byte.toString(16).padStart(2, "0"));
-  const encoded = bytes.map((hex) => `%${hex.replace(/[a-f]/g, (digit) => `[${digit}${digit.toUpperCase()}]`)}`);
-  return `(?:\\\\?${plain}|${encoded.join("")})`;
+  const anyCase = (hex: string) => hex.replace(/[a-f]/g, (digit) => `[${digit}${digit.toUpperCase()}]`);
+  const patterns = [`\\\\{0,3}${plain}`, bytes.map((hex) => `%(?:25)?${anyCase(hex)}`).join("")];
+  if (character === " ") patterns.push("\\+");
+  // JSON writes a control character with other letters, such as \n.
+  if (character < " ") patterns.push(`\\\\{1,2}${JSON.stringify(character).slice(2, -1)}`);
+  return `(?:${patterns.join("|")})`;
 }

@@ -190,13 +190,14 @@ export function startLocalProcess(supervisor: Supervisor): ProcessHandle {
   if (pid === undefined) throw new Error("a worker process could not be started");
 
   let stderr = "";
-  child.stderr?.on("data", (chunk: Buffer) => {
-    stderr = (stderr + chunk.toString()).slice(-STDERR_TAIL);
+  child.stderr?.setEncoding("utf8").on("data", (chunk: string) => {
+    // The text is blanked before it is cut, because a part of a password would not be found.
+    stderr = blankSecrets(stderr + chunk).slice(-STDERR_TAIL);
   });
   const exited = new Promise<WorkerExit>((resolve) => {
     // `close` comes after all output of the process has been read.
     child.once("close", (code, signal) =>
-      resolve({ code: code ?? undefined, signal: signal ?? undefined, stderr: blankSecrets(stderr.trim()) }),
+      resolve({ code: code ?? undefined, signal: signal ?? undefined, stderr: stderr.trim() }),
     );
   });
   child.on("error", () => {});

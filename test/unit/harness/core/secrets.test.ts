@@ -11,8 +11,11 @@ test.each([
     (password: string) => encodeURIComponent(password).replace(/%../g, (code) => code.toLowerCase()),
   ],
   ["as JSON", (password: string) => JSON.stringify(password)],
+  ["as JSON inside JSON", (password: string) => JSON.stringify(JSON.stringify(password).slice(1, -1))],
+  ["in a query", (password: string) => String(new URLSearchParams({ p: password })).slice(2)],
+  ["percent-encoded twice", (password: string) => encodeURIComponent(encodeURIComponent(password))],
 ])("a password that is known is blanked %s", (_how, spelled) => {
-  const password = 'p/a:s+s "w@rd" \\ ä^.*';
+  const password = 'p/a:s+s "w@rd" \\ ä^.*\n';
   parseRedisUrl(`redis://ann:${encodeURIComponent(password)}@127.0.0.1:6379`);
   const message = messageOf(new Error(`connecting to redis://ann:${spelled(password)}@127.0.0.1:6379 failed`));
   expect(message).toMatch(/^connecting to redis:\/\/ann:"?\*\*\*"?@127\.0\.0\.1:6379 failed$/);
