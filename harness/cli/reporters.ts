@@ -8,6 +8,7 @@ import { didYouMean } from "../core/config/nearest.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
 import { loadModule } from "../core/load-module.ts";
 import { machineErrorOf } from "../core/storage-error.ts";
+import { unlessAborted } from "../core/waiting.ts";
 import { resultText, writeAtomically } from "../results/store.ts";
 import type { CommandIo } from "./command.ts";
 import { whyNotLoadable } from "./module-probe.ts";
@@ -72,7 +73,7 @@ export async function runReporters(result: AnyResult, options: ReportOptions): P
     if (json && name === "terminal") continue;
     try {
       const output =
-        (await settled(async () =>
+        (await settled(io.signal, async () =>
           reporter.onResult?.(result, { ...contextOf(options), hasPage: existsSync(join(folder, PAGE)) }),
         )) ?? {};
       writeOutput(output, folder, json ? io.stderr : io.stdout);
@@ -95,14 +96,20 @@ const PAGE = "report.html";
 
 const ended = (text: string): string => text.replace(/\.?$/, ".");
 
-/** If a reporter waits for a promise that never settles, Node would end without a message. Then this rejects. */
-async function settled<Value>(call: () => Promise<Value>): Promise<Value> {
+/**
+ * If a reporter waits for a promise that never settles, Node would end without a message. Then this rejects. With an
+ * open socket, Node waits for ever, so a signal ends the wait, too. An earlier signal does not: an interrupted run is reported.
+ */
+async function settled<Value>(signal: AbortSignal, call: () => Promise<Value>): Promise<Value> {
   let giveUp = () => {};
   const nothingLeft = new Promise<never>((_, reject) => {
     giveUp = () => reject(new Error("it waits for a promise that never settles"));
   });
   process.once("beforeExit", giveUp);
-  return await Promise.race([call(), nothingLeft]).finally(() => process.off("beforeExit", giveUp));
+  const result = Promise.race([call(), nothingLeft]);
+  return await (signal.aborted ? result : unlessAborted(signal, result)).finally(() =>
+    process.off("beforeExit", giveUp),
+  );
 }
 
 function contextOf({ folder, json, io: { colour, width, environment, cwd } }: ReportOptions): ReporterContext {

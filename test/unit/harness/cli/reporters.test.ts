@@ -123,3 +123,9 @@ test("interrupted while the reports are made: the run itself was complete", asyn
   const slow: NamedReporter = { name: "slow", reporter: { onResult } };
   expect((await run([slow])).stderr).toContain("The run was complete and is stored");
 });
+
+test("a signal ends the wait for a reporter that never settles", async () => {
+  const reporting = run([{ name: "stuck", reporter: { onResult: () => new Promise(() => {}) } }]);
+  interruption.abort(new Error("interrupted by SIGTERM"));
+  expect((await reporting).stderr).toContain("The report stuck could not be made: interrupted by SIGTERM.");
+});
