@@ -83,6 +83,9 @@ test("an acquire that comes back without the lock, goes on, and takes the key wh
     message:
       "The key of k1 was taken by SET k1 t2 NX PX 5000 although nobody asked for it any more: the last acquire, by worker 2, had come back refused 1.11 s before. The lock went on after it had given up, and the key keeps everybody out until its TTL is over.",
   });
+  // A step of the worker's clock explains nothing.
+  const step = { name: "worker-clock", target: "worker:2", params: { step: 10_000 }, lasts: false };
+  expect(judged(taken, fault(200, "inject", step))[0]?.class).toBe("taken after giving up");
   // It notices, and gives the key back.
   expect(judged(taken, command(1_520, "DEL k1 t2"))).toEqual([]);
   // While the clock of the server runs too fast, nobody knows when it took the key.
