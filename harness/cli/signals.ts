@@ -1,3 +1,5 @@
+import { isOrphan } from "../core/process-state.ts";
+
 /** The exit code for each signal that can interrupt a command. */
 export const signalExitCodes = { SIGINT: 130, SIGTERM: 143, SIGHUP: 129 } as const;
 
@@ -55,12 +57,15 @@ export function endWithNpm({
   environment = process.env as Readonly<Record<string, string | undefined>>,
   leadsGroup = leadsItsGroup(),
   parent = () => process.ppid,
+  isOrphaned = isOrphan,
   end = () => void process.kill(process.pid, "SIGTERM"),
 } = {}): void {
   if (environment.npm_lifecycle_event === undefined || leadsGroup) return;
   const first = parent();
+  // The shell may have ended while Node was starting.
+  const wasGone = isOrphaned();
   const timer = setInterval(() => {
-    if (parent() === first) return;
+    if (!wasGone && parent() === first) return;
     clearInterval(timer);
     end();
   }, LOOK_EVERY_MS);

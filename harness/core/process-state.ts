@@ -38,6 +38,16 @@ export async function untilProcess(pid: number, state: "running" | "stopped", li
   }
 }
 
+/**
+ * Whether the process that started this one has ended. A process inherits its session, so a parent in another session
+ * has adopted it. This does not hold after `setsid`. On Linux, the id of the parent proves nothing: npm can be process 1 of a container.
+ */
+export function isOrphan(): boolean {
+  if (process.platform !== "linux") return process.ppid === 1;
+  const [session, parentSession] = [process.pid, process.ppid].map((pid) => fieldsFromProc(pid)?.[3]);
+  return parentSession !== undefined && parentSession !== session;
+}
+
 /** The fields of a process in /proc after its name. The name is in parentheses, and can have any characters. */
 function fieldsFromProc(pid: number): string[] | undefined {
   try {

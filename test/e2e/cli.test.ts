@@ -440,3 +440,15 @@ test("the proxy ends with the npx that started it", async () => {
   shell.kill("SIGTERM");
   while (identify(proxy)) await new Promise((resolve) => setTimeout(resolve, 50));
 });
+
+test("the proxy also ends if its npx was gone before it had started", async () => {
+  const afterShell = `while kill -0 $$; do sleep 0.05; done; exec "${process.execPath}" "${bin}" proxy --port 0`;
+  const shell = spawn("sh", ["-c", `(${afterShell}) & echo $!`], {
+    env: { ...process.env, npm_lifecycle_event: "npx" },
+    stdio: ["ignore", "pipe", "ignore"],
+    detached: true,
+  });
+  const lines = createInterface({ input: shell.stdout })[Symbol.asyncIterator]();
+  const proxy = Number((await lines.next()).value);
+  while (identify(proxy)) await new Promise((resolve) => setTimeout(resolve, 50));
+});

@@ -44,7 +44,7 @@ test.each([
   onTestFinished(() => void vi.useRealTimers());
   let parent = 7;
   const end = vi.fn();
-  endWithNpm({ environment, leadsGroup, parent: () => parent, end });
+  endWithNpm({ environment, leadsGroup, parent: () => parent, isOrphaned: () => false, end });
   vi.advanceTimersByTime(10_000);
   expect(end).not.toHaveBeenCalled();
   parent = 1;
