@@ -1,6 +1,8 @@
+import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { messageOf } from "../core/errors.ts";
 import { makeFolders, writing } from "../core/storage-error.ts";
+import { groupBy } from "../lock/checks/collections.ts";
 import { HISTORY_FILE, readStoredHistory } from "../lock/history/stored.ts";
 import { isFenced, planOfCell } from "../lock/matrix/cell-plan.ts";
 import type { Cell, CellOutcome } from "../lock/matrix/cells.ts";
@@ -16,14 +18,29 @@ type SimulatedMatrixOptions = Pick<
   "cells" | "workloads" | "folder" | "signal" | "onCell" | "outcomes"
 >;
 
-/** Runs the cells of a matrix in virtual time, one after the other, and stores each one as soon as it is judged. */
+/** Each thread needs memory of its own, and the main thread judges the cells of all. */
+const MAX_THREADS = 4;
+
+/**
+ * Runs the cells of a matrix in virtual time, and stores each one as soon as it is judged. Libraries keep state in their
+ * modules. So each lock has a fixed thread: its events do not depend on which thread was faster.
+ */
 export async function simulateMatrix(options: SimulatedMatrixOptions): Promise<void> {
+  const locks = [...new Set(options.cells.map(({ lock }) => lock))];
+  const threads = Math.min(availableParallelism(), MAX_THREADS);
+  const shares = groupBy(options.cells, ({ lock }) => String(locks.indexOf(lock) % threads));
+  const ends = await Promise.allSettled([...shares.values()].map((share) => simulateOnOneThread(share, options)));
+  const failed = ends.find((end) => end.status === "rejected");
+  if (failed) throw failed.reason;
+}
+
+async function simulateOnOneThread(share: readonly Cell[], options: SimulatedMatrixOptions): Promise<void> {
   const { cells, folder, signal, onCell, outcomes } = options;
   let thread = startSimulationThread({ signal });
   const tell = (running: readonly string[], ended?: { cell: Cell; outcome: CellOutcome }) =>
-    onCell({ done: outcomes.size, of: cells.length, running, ...(ended ? { ended } : {}) });
+    onCell({ done: outcomes.size, of: cells.length, running, ended });
   try {
-    for (const cell of cells) {
+    for (const cell of share) {
       const stored = storedOutcome(folder, cell);
       if (stored) outcomes.set(cell.id, stored);
       if (stored || signal.aborted) continue;
