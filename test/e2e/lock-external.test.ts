@@ -216,7 +216,10 @@ describe("on a server of somebody else", () => {
 
   test("doctor refuses what is no run, and a run without a server", async () => {
     const refused = await startHarness(["doctor", "--redis", "redis://127.0.0.1:1", "--remove-keys-of", "*"], folder);
-    expect(refused).toMatchObject({ exitCode: 64, stderr: expect.stringContaining("--remove-keys-of *: a run is") });
+    expect(refused).toMatchObject({
+      exitCode: 64,
+      stderr: expect.stringContaining("*: this is not the name of a run"),
+    });
     const alone = await startHarness(["doctor", "--remove-keys-of", "lock-20260131T120005Z-3f9a1c"], folder);
     expect(alone).toMatchObject({ exitCode: 64, stderr: expect.stringContaining("needs --redis URL") });
   });
@@ -235,6 +238,6 @@ describe("on a server of somebody else", () => {
     const fault = "error-reply(command=SET, error=READONLY)";
     const args = ["lock", "--redis", `rediss://localhost:${tlsPort}`, "--faults", fault];
     const { exitCode, stderr } = await startHarness(args, folderForTest());
-    expect({ exitCode, stderr }).toEqual({ exitCode: 64, stderr: expect.stringMatching(/over TLS/) });
+    expect({ exitCode, stderr }).toEqual({ exitCode: 64, stderr: expect.stringMatching(/with TLS/) });
   });
 });

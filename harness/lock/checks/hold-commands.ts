@@ -45,7 +45,8 @@ export const commandsOfHold = oncePerObject((index: RoundIndex): ((hold: Hold) =
   return ({ acquire, key, startNs }) => {
     const token = acquire.end.token ?? "";
     const taken = storedKeys.get(token)?.filter((stored) => stored.key === key && atNs(stored.set) <= startNs) ?? [];
-    return [...groupBy(byToken.get(token) ?? [], ({ node }) => String(node)).values()].flatMap((own) => {
+    const commands = byToken.get(token)?.filter(({ event }) => (event.key ?? key) === key) ?? [];
+    return [...groupBy(commands, ({ node }) => String(node)).values()].flatMap((own) => {
       const set = taken.findLast(({ node }) => node === own[0]!.node)?.set;
       // In the trace, the call of a script stands before the commands that the script runs.
       const first = set

@@ -2,11 +2,13 @@ import type { HistoryEvent } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { groupBy, oncePerObject } from "./collections.ts";
 import { endOfRoundNs, faultWindows, intersects, isInterruption } from "./fault-windows.ts";
+import { commandOf } from "./findings.ts";
 import { renewalOf } from "./hold-commands.ts";
-import { holdsOf, isGranted } from "./holds.ts";
-import { isCollectionChange, ttlOf } from "./redis-commands.ts";
+import { type Hold, holdsOf, isGranted } from "./holds.ts";
+import { isCollectionChange, isTry, ttlOf } from "./redis-commands.ts";
 import { capabilitiesOf, clockErrorNs, type Execution, type RecordedCall, type RoundIndex } from "./round-index.ts";
 import { type StoredKey, serverKeys } from "./server-keys.ts";
+import { senderOfCommand } from "./trace-senders.ts";
 import { COMMAND_TIME_ERROR_NS, carriedOutNs } from "./trace-times.ts";
 
 // A refusal is wrong only if the key was surely free. So the checks must know when a key may have been taken.
@@ -241,10 +243,16 @@ export function leftoverOf(index: RoundIndex, key: string, momentNs: number): Le
   if (holder) {
     if (holder.endedBy !== "release") return undefined;
     const name = `worker ${holder.execution.worker}`;
+    const sent = releaseCommandOf(index, holder, node);
+    const commands = sent ? ` The key was written by ${commandOf(set)}, and the release sent ${commandOf(sent)}.` : "";
     return {
       by: "release",
-      message: `Node ${node} still has the token of ${name}, whose release has left the key there.`,
-      evidence: [written, [holder.endEvent, `${name} releases it, and the key stays`]],
+      message: `Node ${node} still has the token of ${name}, whose release has left the key there.${commands}`,
+      evidence: [
+        written,
+        [holder.endEvent, `${name} releases it, and the key stays`],
+        [sent, "the release sends this"],
+      ],
     };
   }
   const refused = refusedWriterOf(index, standing);
@@ -254,6 +262,17 @@ export function leftoverOf(index: RoundIndex, key: string, momentNs: number): Le
     message: `Node ${node} has the key with a token that nobody was granted: an acquire wrote it, and came back refused.`,
     evidence: [written, [refused, "and the acquire that wrote it comes back refused"]],
   };
+}
+
+/** The last command for the key that the worker sent to a node during its release. */
+function releaseCommandOf(index: RoundIndex, { key, execution, endNs }: Hold, node: number): HistoryEvent | undefined {
+  const atNs = carriedOutNs(index);
+  const untilNs = (execution.releases.at(-1)?.end?.atNs ?? endNs) + COMMAND_TIME_ERROR_NS;
+  return index.trace
+    .filter(
+      (event) => event.key === key && event.detail?.node === node && atNs(event) >= endNs && atNs(event) <= untilNs,
+    )
+    .findLast((event) => senderOfCommand(index, event) === execution.worker && !isTry(event));
 }
 
 /** The key of an acquire that was not granted is deleted at most this long after its return, ns. */

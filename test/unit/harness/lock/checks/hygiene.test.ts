@@ -182,6 +182,9 @@ test("more commands than 10 + 10 x hold / TTL; what a script calls inside does n
   expect(classes([...hold, set, ...calls(14)])).toEqual([]);
   expect(classes([...hold, set, ...calls(15)])).toEqual(["too many commands"]);
   expect(classes([...hold, set, ...calls(40, "lua")])).toEqual([]);
+  // Commands that have its token by mistake belong to the holds of their own keys.
+  const ofOtherKey = calls(40).map((each) => ({ ...each, key: "k2" }));
+  expect(classes([...hold, set, ...ofOtherKey])).toEqual([]);
   // A worker that calls extend often is answered as often.
   const extended = execution({
     worker: 1,

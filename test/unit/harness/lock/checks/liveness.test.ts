@@ -58,6 +58,10 @@ describe("no grant", () => {
     const left = found([...owner, command(5, "SET k1 t1 NX PX 9000"), ...refusedAt(700, 1300)])[0];
     expect(left?.class).toBe("left by a release");
     expect(left?.message).toMatch(/ Node 1 still has the token of worker 1, whose release has left the key there\.$/);
+    const wrong = [command(5, "SET k1 t1 NX PX 9000"), command(105, "DELEX k1 IFEQ t7")];
+    expect(found([...owner, ...wrong, ...refusedAt(700, 1300)])[0]?.message).toContain(
+      "The key was written by SET k1 t1 NX PX 9000, and the release sent DELEX k1 IFEQ t7.",
+    );
     // The command that took the key was answered too late, and was sent again.
     const twice = [command(703, "SET k1 t2 NX PX 9000"), command(740, "SET k1 t2 NX PX 9000")];
     const tries = [...attempt(2, [700, 750]), ...refusedAt(1300, 2000)];
