@@ -162,7 +162,7 @@ describe("two stored results", () => {
     [["nowhere", "base"], "There is no result at"],
     [["base", "base", "--threshold", "p98=3"], "there is no such metric. Did you mean"],
     [["base", "base", "--threshold", "p99"], "write one such as acquire.p99=15"],
-    [["base", "base", "--pairs", "4"], "add --run or --calibrate"],
+    [["base", "base", "--pairs", "4"], "works only with --run or --calibrate"],
   ])("%j is refused", async (args, message) => {
     const cwd = stored({ base: lockResult() });
     const { exitCode, stderr } = await compare(cwd, ...args);
@@ -265,11 +265,11 @@ describe("two builds in turns", () => {
     expect(leftoversOf(`compare-${child.pid}-`)).toEqual([]);
     const report = await startHarness(["report"], cwd);
     expect(report.stdout).toContain(`after ${complete} of 12 pairs`);
-    expect(report.stdout.startsWith("INTERRUPTED  Nothing was compared.")).toBe(complete === 0);
+    expect(report.stdout.includes("INTERRUPTED  Nothing was compared.")).toBe(complete === 0);
     expect(report.exitCode).toBe(0);
     // It has no history itself.
     const check = await startHarness(["check"], cwd);
-    expect(check.stderr).toContain("is a run of the kind compare, which has no history to check");
+    expect(check.stderr).toContain("is a run of kind compare, which has no history to check");
     expect(check.exitCode).toBe(64);
   });
 

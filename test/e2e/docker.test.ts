@@ -87,8 +87,8 @@ test.runIf(process.platform === "linux")("--runtime docker: a run whose servers 
     true,
   );
   const calls = readFileSync(join(engine, "calls"), "utf8");
-  // The two nodes, the queue and the witness, each a container of its own.
-  expect(calls.match(/^run .*--name holdfast-lock-.* redis-server \//gm)).toHaveLength(4);
+  // The two nodes, the queue and the witness, each a container of its own. A run has two such sets, so that rounds overlap.
+  expect(calls.match(/^run .*--name holdfast-lock-.* redis-server \//gm)).toHaveLength(8);
   expect(calls).toMatch(/^kill --signal STOP holdfast-lock-/m);
   expect(
     readdirSync(engine)

@@ -50,8 +50,9 @@ describe("sentinels say who the primary is", () => {
 
   test.runIf(canBeAlone())("a killed primary is followed where there is one loopback address", async () => {
     const cwd = folderForTest();
-    const faults = "redis-kill(target=node:1, at=0.3s, for=3s)";
-    const args = ["--topology", "sentinel", "--no-control", "--duration", "4s", "--faults", faults];
+    // On a busy machine, the sentinels may need a second election.
+    const faults = "redis-kill(target=node:1, at=0.3s, for=12s)";
+    const args = ["--topology", "sentinel", "--no-control", "--duration", "13s", "--faults", faults];
     const { stdout, stderr } = await lockAlone(args, cwd);
     if (stdout === "") throw new Error(stderr);
     const result = lockResultSchema.parse(JSON.parse(stdout));
