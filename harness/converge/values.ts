@@ -38,15 +38,17 @@ function sameItems(a: readonly unknown[], b: readonly unknown[]): boolean {
   return true;
 }
 
+/** Within `for...in`, V8 leaves this call out for the keys of the loop. It does not do that for `Object.hasOwn`. */
+const hasOwn = Object.prototype.hasOwnProperty;
+
 function sameProperties(a: object, b: object): boolean {
   let count = 0;
   for (const key in a) {
-    if (!Object.hasOwn(a, key)) continue;
-    if (!Object.hasOwn(b, key)) return false;
-    if (!same(a[key as never], b[key as never])) return false;
+    if (!hasOwn.call(a, key)) continue;
+    if (!hasOwn.call(b, key) || !same(a[key as never], b[key as never])) return false;
     count++;
   }
-  for (const key in b) if (Object.hasOwn(b, key)) count--;
+  for (const key in b) if (hasOwn.call(b, key)) count--;
   return count === 0;
 }
 
@@ -176,7 +178,7 @@ function mixObject(hash: number, value: object, depth: number): number {
   if (value instanceof Date) return mixNumber(mix(hash, 11), value.getTime());
   if (Array.isArray(value)) {
     let result = mix(mix(hash, 12), value.length);
-    for (const item of value) result = mixValue(result, item, depth);
+    for (let at = 0; at < value.length; at++) result = mixValue(result, value[at], depth);
     return result;
   }
   if (value instanceof Map) {
@@ -191,7 +193,7 @@ function mixObject(hash: number, value: object, depth: number): number {
   }
   let result = mix(hash, 15);
   for (const key in value) {
-    if (Object.hasOwn(value, key)) result = mixValue(mixText(result, key), value[key as never], depth);
+    if (hasOwn.call(value, key)) result = mixValue(mixText(result, key), value[key as never], depth);
   }
   return result;
 }

@@ -28,7 +28,14 @@ export function startSimulationThread({
   onProgress?: (done: number) => void;
 }): SimulationThread {
   const pulse = new Int32Array(new SharedArrayBuffer(4));
-  const thread = new Worker(builtFile("harness/simulation/entry.js"), { workerData: pulse });
+  const thread = new Worker(builtFile("harness/simulation/entry.js"), {
+    workerData: pulse,
+    stdout: true,
+    stderr: true,
+  });
+  // What a lock prints is dropped, as in a real worker. It would otherwise get into the output of --json.
+  thread.stdout.resume();
+  thread.stderr.resume();
   const channel = new Channel<SimulationServer, SimulationListener>(threadPort(thread), { progress: onProgress });
   const end = (reason: Error) => {
     channel.close(reason);

@@ -49,7 +49,8 @@ export function spokenVerdict(result: AnyResult): SpokenVerdict {
       const word = matrixWord(result);
       const [headline = "", ...more] = matrixSentences(result);
       const cause = result.status === "interrupted" ? undefined : mainCause(result);
-      const why = cause && `Look at this first: ${cause.title}. ${cause.why}`;
+      const where = cause && result.locks.length > 1 ? `, in ${visible(cause.arm, 60)}` : "";
+      const why = cause && `Look at this first${where}: ${cause.title}. ${cause.why}`;
       const said = [...more, why, word === undefined ? reason : cause && exitCodeSentence].filter(Boolean).join(" ");
       return { word, headline, reason: said === "" ? undefined : said, fix: cause?.fix };
     }

@@ -93,3 +93,10 @@ test("what cannot be simulated is refused before anything starts", async () => {
   expect(exitCode).toBe(64);
   expect(stderr).toContain("The topology sentinel cannot be simulated");
 });
+
+test("what a lock prints in virtual time stays out of the output of the command", async () => {
+  const args = ["matrix", "--virtual", "--lock", "simple-redis-mutex", "--scenario", "outage", "--json", "--quiet"];
+  const { stdout, stderr } = await startHarness(args, folderForTest());
+  expect((JSON.parse(stdout) as MatrixResult).cells).toHaveLength(1);
+  expect(stderr).not.toContain("subscriber error");
+});

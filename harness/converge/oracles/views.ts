@@ -29,7 +29,7 @@ export function unexpectedKey(shown: unknown, groups: readonly Group[]): unknown
     for (const key of shown.keys()) if (!hasKey(groups, key)) return key;
     return undefined;
   }
-  for (const key in shown) if (Object.hasOwn(shown, key) && !hasKey(groups, key)) return key;
+  for (const key in shown) if (!hasKey(groups, key) && Object.hasOwn(shown, key)) return key;
   return undefined;
 }
 

@@ -221,10 +221,18 @@ export class Generator {
     const toWriter = [KIND.send, reader, 0];
     const events = [
       [KIND.backup, reader],
-      ...[[KIND.operation, writer], toReader, [KIND.deliver], [KIND.deliver]],
-      ...[toWriter, [KIND.deliver], [KIND.deliver]],
-      ...[[KIND.operation, writer], toReader],
-      ...[[KIND.restore, reader], [KIND.deliver], [KIND.deliver]],
+      [KIND.operation, writer],
+      toReader,
+      [KIND.deliver],
+      [KIND.deliver],
+      toWriter,
+      [KIND.deliver],
+      [KIND.deliver],
+      [KIND.operation, writer],
+      toReader,
+      [KIND.restore, reader],
+      [KIND.deliver],
+      [KIND.deliver],
     ];
     const start = end - events.length * STRIDE;
     if (start < HEADER) return;

@@ -50,7 +50,7 @@ describe("what is said of a matrix", () => {
 
   it("says why most cells broke, and what helps", () => {
     const { reason, fix } = spokenVerdict(matrixResult());
-    expect(reason).toContain("Look at this first: Two workers held the same lock");
+    expect(reason).toMatch(/Look at this first, in \S+: Two workers held the same lock/);
     expect(fix).toMatch(/^Renew the lock/);
   });
 
