@@ -150,7 +150,8 @@ function scenariosByCause(result: MatrixResult, locks: readonly Lock[]): Map<str
         : [];
     });
     const times = (title: string) => titles.filter((one) => one === title).length;
-    const [cause = nothingBroke] = titles.toSorted((a, b) => times(b) - times(a));
+    const [most = nothingBroke] = titles.toSorted((a, b) => times(b) - times(a));
+    const cause = times(most) === titles.length ? most : `${most}, and other findings`;
     groups.set(cause, [...(groups.get(cause) ?? []), scenario]);
   }
   return new Map([...groups].sort(([a], [b]) => Number(a === nothingBroke) - Number(b === nothingBroke)));

@@ -431,6 +431,9 @@ function ownRelease(index: RoundIndex, { earlier, later }: Overlapping): Mistake
 function sameHolder(index: RoundIndex, { earlier, later }: Overlapping): Mistake | undefined {
   const [one, other] = [earlier.execution, later.execution];
   if (one.worker !== other.worker || one.incarnation !== other.incarnation) return undefined;
+  const [first, second] = [earlier, later].map((hold) => storedKeyOf(index, hold));
+  // Two keys on different servers with different values are two holders. A renewal of the first may fall into the second acquire.
+  if (first && second && first.node !== second.node && first.value !== second.value) return undefined;
   const ofFirst = changesDuring(index, earlier);
   const writes = ofFirst.filter(({ detail }) => !/EXPIRE|DEL|UNLINK/.test(String(detail?.command)));
   for (const event of changesDuring(index, later)) {

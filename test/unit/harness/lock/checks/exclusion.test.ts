@@ -568,3 +568,14 @@ test("two acquires of one process at the same time have the same holder only if 
   expect(sending("random-value-1", "random-value-2")).toEqual(["broken promise"]);
   expect(sending("name-of-process", "name-of-process")).toEqual(["same holder"]);
 });
+
+test("a renewal of the first job is not the second job's value, if the second wrote its own key on another server", () => {
+  const events = [
+    ...execution({ worker: 1, job: "j1", acquire: [0, 10, { token: "random-value-1" }], release: [99] }),
+    ...execution({ worker: 1, job: "j2", acquire: [20, 40, { token: "random-value-2" }], release: [99] }),
+    command(5, "SET k1 random-value-1 NX PX 1000"),
+    command(25, "SET k1 random-value-2 NX PX 1000", { node: 2 }),
+    command(30, "PEXPIRE k1 1000", { by: "lua", scriptArgs: ["random-value-1"] }),
+  ];
+  expect(classes(events)).toEqual(["broken promise"]);
+});
