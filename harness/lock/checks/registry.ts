@@ -1,5 +1,6 @@
 import type { Check, CheckedRun, Finding, FindingClass } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
+import { tagOf } from "../../results/causes.ts";
 import { groupBy } from "./collections.ts";
 import { duplicates } from "./duplicates.ts";
 import { exclusion } from "./exclusion.ts";
@@ -53,7 +54,7 @@ export function certainFindings(findings: readonly Finding[]): Finding[] {
   const reasons = findings
     .filter((finding) => !isTimed(finding))
     .flatMap((finding) => classOf(finding)?.followsFrom ?? []);
-  return findings.filter((finding) => !isTimed(finding) || reasons.includes(`${finding.check}: ${finding.class}`));
+  return findings.filter((finding) => !isTimed(finding) || reasons.includes(tagOf(finding)));
 }
 
 /**
