@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { assembleAppResult } from "../../../../harness/app/assemble-result.ts";
 import type { HistoryEvent } from "../../../../harness/contracts/history.ts";
-import { appResult } from "../../../fixtures/results/app-result.ts";
+import { appResult, plan } from "../../../fixtures/results/app-result.ts";
 
 test("a run in which most faults did not happen does not pass", () => {
   const { id, startedAt, tool, environment, durationMs, config, argv, replay, faultsReason, faults } = appResult();
@@ -20,16 +20,7 @@ test("a run in which most faults did not happen does not pass", () => {
   };
   const statusWith = (recorded: typeof faults) =>
     assembleAppResult({
-      plan: {
-        schema: "harness.plan/1",
-        kind: "app",
-        seed: 7,
-        workers: 3,
-        command: ["node", "worker.js"],
-        env: {},
-        work: { from: "command", command: "node enqueue.js" },
-        effects: { in: "output", pattern: "sent (\\d+)" },
-      },
+      plan,
       armRounds: [1, 2].map((round) => ({ arm: "app", round, events: [{ ...effect, round }] })),
       meta: { id, startedAt, tool, environment, durationMs, config, argv, replay, faultsReason, faults: recorded },
     });

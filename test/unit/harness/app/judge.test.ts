@@ -4,17 +4,7 @@ import type { AppPlan } from "../../../../harness/app/plan.ts";
 import type { ArmRound } from "../../../../harness/contracts/check.ts";
 import type { FaultEffects } from "../../../../harness/contracts/fault.ts";
 import type { HistoryEvent } from "../../../../harness/contracts/history.ts";
-
-const plan: AppPlan = {
-  schema: "harness.plan/1",
-  kind: "app",
-  seed: 1,
-  workers: 3,
-  command: ["node", "worker.js"],
-  env: {},
-  work: { from: "command", command: "node enqueue.js" },
-  effects: { in: "output", pattern: "sent (\\d+)" },
-};
+import { plan } from "../../../fixtures/results/app-result.ts";
 
 type Event = Omit<HistoryEvent, "round" | "arm" | "atNs" | "phase"> & { phase?: HistoryEvent["phase"] };
 const at = (atMs: number, event: Event): HistoryEvent => ({
