@@ -36,7 +36,11 @@ describe("a hint claims only what the counterexample shows", () => {
   /** All steps are in one region, and the last one fails. */
   const fixOf = (oracle: string, kinds: string[], more: Partial<ConvergeFailure> = {}, value = "") =>
     fixOfFailure({
-      ...{ oracle, region: 0, expected: "", actual: "", failedAt: kinds.length - 1 },
+      oracle,
+      region: 0,
+      expected: "",
+      actual: "",
+      failedAt: kinds.length - 1,
       steps: kinds.map((kind) => ({ kind, region: 0, text: "", value })),
       ...more,
     } as ConvergeFailure);

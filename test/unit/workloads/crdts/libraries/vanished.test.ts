@@ -11,7 +11,12 @@ it.each([
     const set = (region: string, value: number) =>
       ({ event: "operation", region, kind: "set", field: "map", key: "a", value }) as const;
     const found = replayRecording(await loadAdapter("yjs", { keepsKeys }), {
-      ...{ regions: 2, deep: false, all: false, cells: [["map", "a", ""]], finish: 0, random: 0 },
+      regions: 2,
+      deep: false,
+      all: false,
+      cells: [["map", "a", ""]],
+      finish: 0,
+      random: 0,
       encodings: ["update-v1", "diff-v1"],
       steps: [
         set("fra", 0),
