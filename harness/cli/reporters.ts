@@ -97,8 +97,9 @@ const PAGE = "report.html";
 const ended = (text: string): string => text.replace(/\.?$/, ".");
 
 /**
- * If a reporter waits for a promise that never settles, Node would end without a message. Then this rejects. With an
- * open socket, Node waits for ever, so a signal ends the wait, too. An earlier signal does not: an interrupted run is reported.
+ * If a reporter waits for a promise that never settles, Node would end without a message. Then this rejects. If the
+ * reporter keeps a socket open, Node does not end. So this also rejects when a signal comes during the call.
+ * A signal from before the call is ignored, because an interrupted run needs its reports.
  */
 async function settled<Value>(signal: AbortSignal, call: () => Promise<Value>): Promise<Value> {
   let giveUp = () => {};

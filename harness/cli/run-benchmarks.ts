@@ -11,7 +11,7 @@ export interface BenchPlan {
 
 interface BenchRunOptions extends BenchPlan {
   signal: AbortSignal;
-  /** Is called when a benchmark begins. Round 0 is the warm-up. `figures` returns what is measured until it is called. */
+  /** Is called when a benchmark begins. Round 0 is the warm-up. `figures` returns what has been measured so far. */
   onProgress(progress: { name: string; round: number }, figures: () => Benchmark[]): void;
 }
 

@@ -152,7 +152,7 @@ export const endsOf = (target: string): [TargetEnd, TargetEnd?] =>
     return { name, kind, number: Number(number) };
   }) as [TargetEnd, TargetEnd?];
 
-/** The numbers of the ends of these kinds. `targets` are joined by spaces, as in a history: `client:1-node:3 node:4` has the nodes 3 and 4. */
+/** The numbers of the targets of some kinds: `numbersIn("client:1-node:3 node:4", "node")` is `[3, 4]`. */
 export const numbersIn = (targets: string, ...kinds: readonly string[]): number[] =>
   targetsOf(targets).flatMap((ends) => ends.flatMap((end) => (end && kinds.includes(end.kind) ? end.number : [])));
 

@@ -77,7 +77,7 @@ export function schedulerTimesMs(): { ranMs: number; waitedMs: number } {
   return times;
 }
 
-/** A clock that stands still while this thread waits for a processor, ms. A time limit by it means the same on a busy machine. */
+/** A clock that stands still while this thread waits for a processor, ms. So a busy machine does not use up a time limit. */
 export const unhinderedNowMs = (): number => performance.now() - timesOfThread("/proc/thread-self").waitedMs;
 
 function timesOfThread(folder: string): { ranMs: number; waitedMs: number } {

@@ -57,20 +57,20 @@ const COMMON_LIMITS = [
   "hang",
 ];
 
-/** The lower, the more a cause says about a mistake of this lock. A broken promise without a known reason says less than a reason. */
-function vaguenessOf({ root }: Cause): number {
+/** 0: a mistake of this lock, with its reason. 1: a mistake whose reason is not known. 2: a limit that sound locks have, too. */
+function rankOf({ root }: Cause): number {
   if (COMMON_LIMITS.includes(root.check) || COMMON_LIMITS.includes(tagOf(root))) return 2;
   return tagOf(root) === "exclusion: broken promise" ? 1 : 0;
 }
 
-/** The cause to look at first: the most frequent one of those that say most. Locks that are broken on purpose do not count. */
+/** The cause to look at first: the most frequent one of the lowest rank. Locks that are broken on purpose do not count. */
 export function mainCause(result: MatrixResult): Cause | undefined {
   const onPurpose = onPurposeOf(result);
   const causes = result.cells
     .filter((cell) => isBad(cell) && !onPurpose.has(cell.lock))
     .flatMap(({ evidence }) => causesOf(evidence).slice(0, 1));
   const times = ({ title, why }: Cause) => causes.filter((other) => other.title === title && other.why === why).length;
-  return causes.toSorted((a, b) => vaguenessOf(a) - vaguenessOf(b) || times(b) - times(a))[0];
+  return causes.toSorted((a, b) => rankOf(a) - rankOf(b) || times(b) - times(a))[0];
 }
 
 /** The locks that are broken on purpose. They are expected to break, so their cells are counted separately. */

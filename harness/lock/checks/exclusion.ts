@@ -432,7 +432,7 @@ function sameHolder(index: RoundIndex, { earlier, later }: Overlapping): Mistake
   const [one, other] = [earlier.execution, later.execution];
   if (one.worker !== other.worker || one.incarnation !== other.incarnation) return undefined;
   const [first, second] = [earlier, later].map((hold) => storedKeyOf(index, hold));
-  // Two keys on different servers with different values are two holders. A renewal of the first may fall into the second acquire.
+  // Each job wrote its own value, on different servers. A later command with the first value is only a renewal.
   if (first && second && first.node !== second.node && first.value !== second.value) return undefined;
   const ofFirst = changesDuring(index, earlier);
   const writes = ofFirst.filter(({ detail }) => !/EXPIRE|DEL|UNLINK/.test(String(detail?.command)));
