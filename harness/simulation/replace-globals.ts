@@ -56,6 +56,9 @@ function replaceMonotonicClocks(): void {
   const { performance } = perfHooks;
   Object.defineProperty(performance, "now", { configurable: true, value: () => now().nowMs });
   Object.defineProperty(performance, "timeOrigin", { configurable: true, value: EPOCH_MS });
+  // Code takes no virtual time, so the event loop is always idle.
+  const utilization = (since?: { idle: number }) => ({ idle: now().nowMs - (since?.idle ?? 0), active: 0, utilization: 0 });
+  Object.defineProperty(performance, "eventLoopUtilization", { configurable: true, value: utilization });
   const hrtime = (since?: [number, number]): [number, number] => {
     const ns = now().nowNs - (since ? since[0] * 1e9 + since[1] : 0);
     return [Math.floor(ns / 1e9), ns % 1e9];
@@ -330,8 +333,9 @@ function replaceChance(): void {
     const [min, max] = second === undefined ? [0, first] : [first, second];
     return answer(min + Math.floor(random() * (max - min)), done);
   };
+  const uuidBytes = Buffer.alloc(16);
   const randomUUID = () => {
-    const bytes = fill(Buffer.alloc(16));
+    const bytes = fill(uuidBytes);
     bytes[6] = (bytes[6]! & 0x0f) | 0x40;
     bytes[8] = (bytes[8]! & 0x3f) | 0x80;
     const hex = bytes.toString("hex");

@@ -49,22 +49,22 @@ function traceServer(
     toRead.delete(`${db} ${physicalKey}`);
     const entry = server.model.read(db, physicalKey);
     const serverMs = server.process.wallMs();
-    const of = { node, db, physicalKey };
     if (!entry) {
       lastExpiry.delete(physicalKey);
-      record({ kind: "state", ...of, serverMs, value: null, pttlMs: -2 }, key);
+      record({ kind: "state", node, db, physicalKey, serverMs, value: null, pttlMs: -2 }, key);
       return;
     }
     if (typeof entry.value !== "string") return;
     const expires = entry.expiresAtMs !== Number.POSITIVE_INFINITY;
     const pttlMs = expires ? entry.expiresAtMs - serverMs : -1;
-    record({ kind: "state", ...of, serverMs, value: entry.value.slice(0, ARGUMENT_LENGTH), pttlMs }, key);
+    const value = entry.value.slice(0, ARGUMENT_LENGTH);
+    record({ kind: "state", node, db, physicalKey, serverMs, value, pttlMs }, key);
     lastExpiry.set(physicalKey, entry.expiresAtMs);
     if (!expires) return;
     const noteExpiry = () => {
       if (lastExpiry.get(physicalKey) !== entry.expiresAtMs || server.model.read(db, physicalKey)) return;
       lastExpiry.delete(physicalKey);
-      record({ kind: "expired", ...of }, key);
+      record({ kind: "expired", node, db, physicalKey }, key);
     };
     time.at(time.nowNs + (pttlMs + 1) * 1e6, noteExpiry, server.process);
   }

@@ -67,7 +67,8 @@ export class VirtualTime {
   }
 
   private next(): VirtualEvent | undefined {
-    const [soon, later] = [this.soon.peek(), this.later.peek()];
+    const soon = this.soon.peek();
+    const later = this.later.peek();
     return (later && (!soon || inOrder(later, soon) < 0) ? this.later : this.soon).pop();
   }
 

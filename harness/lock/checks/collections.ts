@@ -20,13 +20,25 @@ export function greatest<Value>(values: readonly Value[], measure: (value: Value
  * need the same facts of a round: the first one computes them.
  */
 export function oncePerObject<Key extends object, Value>(compute: (key: Key) => Value): (key: Key) => Value {
-  const answers = new WeakMap<Key, { value: Value }>();
-  return (key) => {
-    let answer = answers.get(key);
-    if (!answer) {
-      answer = { value: compute(key) };
-      answers.set(key, answer);
+  // The answer is a private field of the object. In a WeakMap, an answer that refers to its object would keep the whole round alive until
+  // the next full garbage collection.
+  class WithAnswer extends SameObject {
+    readonly #answer: Value;
+
+    constructor(key: Key, answer: Value) {
+      super(key);
+      this.#answer = answer;
     }
-    return answer.value;
-  };
+
+    static of = (key: Key): Value => (#answer in key ? key : new WithAnswer(key, compute(key))).#answer;
+  }
+  return WithAnswer.of;
+}
+
+/** A class that extends this one adds its private fields to an object that exists already. */
+class SameObject {
+  constructor(object: object) {
+    // biome-ignore lint/correctness/noConstructorReturn: this is the purpose of the class
+    return object;
+  }
 }

@@ -329,7 +329,7 @@ function renewalsWithoutToken(index: RoundIndex): (hold: Hold) => Case[] {
 
 function isRenewalByClient(detail: TraceDetail | undefined): boolean {
   if (detail?.kind !== "command" || detail.client === "lua" || detail.client === "fault") return false;
-  const change = keyChangeOf(detail.command, detail.args, detail.serverMs);
+  const change = keyChangeOf(detail);
   return change?.kind === "expire" && !change.onlyFirst;
 }
 

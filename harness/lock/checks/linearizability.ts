@@ -1,6 +1,7 @@
 import type { Check, CheckedRun, Evidence } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { oncePerObject } from "./collections.ts";
 import { brokenAssumptionBetween } from "./fault-windows.ts";
 import { type Case, commandOf, duration, excerpt, findingsOf, withArticle, worker } from "./findings.ts";
 import { shortestTtlMs, storedKeysOfToken } from "./hold-commands.ts";
@@ -103,19 +104,17 @@ interface KeyVerdict {
   verdict: ReturnType<typeof linearize<Source>>;
 }
 
-const knownVerdicts = new WeakMap<RoundIndex, readonly KeyVerdict[]>();
+const knownVerdicts = oncePerObject((_: RoundIndex): { verdicts?: readonly KeyVerdict[] } => ({}));
 
 /** The verdict for each key. Verdicts are cached: the search is slow, and both findings and doubts need it. */
 function verdictsOf(index: RoundIndex, plan: LockPlan, maxOrders: number): readonly KeyVerdict[] {
-  const known = knownVerdicts.get(index);
-  if (known) return known;
-  const verdicts = [...lockOperations(index, plan)].map(([key, operations]) => ({
+  const known = knownVerdicts(index);
+  known.verdicts ??= [...lockOperations(index, plan)].map(([key, operations]) => ({
     key,
     operations,
     verdict: linearize(operations, maxOrders),
   }));
-  knownVerdicts.set(index, verdicts);
-  return verdicts;
+  return known.verdicts;
 }
 
 const CLASS_OF: Record<ModelOperation["kind"], keyof typeof CLASSES> = {

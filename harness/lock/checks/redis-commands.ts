@@ -1,4 +1,5 @@
 import type { CommandDetail, HistoryEvent, TraceDetail } from "../../contracts/history.ts";
+import { oncePerObject } from "./collections.ts";
 
 /** What a command does to its key, if the key is in the state that the command asks for. */
 export type KeyChange =
@@ -38,15 +39,15 @@ export const valuesOf = ({ command, args }: { command: string; args: readonly st
 /**
  * What a command of the trace does. It knows the commands by which a lock can use a string. For other commands it returns
  * undefined: what they do to the key is not known.
- * @param args what follows the command, the key first
- * @param serverMs the server's time, for expiries given as a moment
  */
-export function keyChangeOf(command: string, args: readonly string[], serverMs: number): KeyChange | undefined {
+export const keyChangeOf = oncePerObject(({ command, args, serverMs }: SentCommand): KeyChange | undefined => {
   const change = readChange(command, args, serverMs);
   if (change?.kind !== "write" || change.keepsTtl) return change;
   const leaseEndMs = endInValue(change, serverMs);
   return leaseEndMs === undefined ? change : { ...change, ttlMs: leaseEndMs - serverMs, leaseEndMs };
-}
+});
+
+type SentCommand = Pick<CommandDetail, "command" | "args" | "serverMs">;
 
 /**
  * A time in the value counts as the end of the lease only if it comes this many times sooner than the key's expiry. A
@@ -111,15 +112,14 @@ const OTHER_READS =
 /** Does the command change its key? */
 export function isChange({ detail }: Pick<HistoryEvent, "detail">): boolean {
   if (detail?.kind !== "command" || detail.client === "fault") return false;
-  const { command, args, serverMs } = detail as unknown as CommandDetail;
-  const change = keyChangeOf(command, args, serverMs);
-  return change ? change.kind !== "none" : !OTHER_READS.test(command);
+  const sent = detail as CommandDetail;
+  const change = keyChangeOf(sent);
+  return change ? change.kind !== "none" : !OTHER_READS.test(sent.command);
 }
 
 /** Does the command change a hash, a list or a set? */
 export function isCollectionChange(event: HistoryEvent): boolean {
-  const { command, args, serverMs } = event.detail as unknown as CommandDetail;
-  return isChange(event) && keyChangeOf(command, args, serverMs) === undefined;
+  return isChange(event) && keyChangeOf(event.detail as CommandDetail) === undefined;
 }
 
 const expiry = (ttlMs: number, option: string): KeyChange =>
@@ -133,14 +133,13 @@ export function isTry({ detail }: HistoryEvent): boolean {
 /** The write that a line of the trace asks for, if any. */
 export function writeOf(detail: TraceDetail | undefined): Extract<KeyChange, { kind: "write" }> | undefined {
   if (detail?.kind !== "command") return undefined;
-  const change = keyChangeOf(detail.command, detail.args, detail.serverMs);
+  const change = keyChangeOf(detail);
   return change?.kind === "write" ? change : undefined;
 }
 
 /** The TTL that a recorded command gives a key, ms. Redis deletes the key if it is 0 or less. Undefined: the command gives none. */
 export function ttlOf({ detail }: HistoryEvent): number | undefined {
-  const { command, args, serverMs } = detail as CommandDetail;
-  const change = keyChangeOf(command, args, serverMs);
+  const change = keyChangeOf(detail as CommandDetail);
   if (change?.kind === "write" && change.keepsTtl) return undefined;
   return change?.kind === "write" || change?.kind === "expire" ? (change.ttlMs ?? undefined) : undefined;
 }

@@ -316,7 +316,7 @@ function replayCommand(state: Replay, event: HistoryEvent, command: CommandDetai
     watchedBy.delete(client);
     inTransaction.delete(client);
   }
-  const change = keyChangeOf(command.command, command.args, serverMs);
+  const change = keyChangeOf(command);
   if (!change) {
     // A later command or poll shows what is there now.
     state.current.delete(keyIdOf(command));

@@ -15,6 +15,8 @@ export const MAX_LATE_NS = 5e9;
  */
 export const carriedOutNs = oncePerObject((index: RoundIndex): ((event: HistoryEvent) => number) => {
   const lateness = traceLateness(index);
+  // In virtual time no command is late, and the checks ask very often.
+  if ([...lateness.values()].every((lateNs) => lateNs === 0)) return ({ atNs }) => atNs;
   return (event) => event.atNs - (lateness.get(event) ?? 0);
 });
 

@@ -284,7 +284,7 @@ function keyStateOn(index: RoundIndex, hold: Hold, declared: readonly Declared[]
 const MARGIN_NS = 2 * COMMAND_TIME_ERROR_NS;
 
 /** Locks in hashes, sorted sets and lists are not judged here: what their commands mean depends on the lock. */
-const isUnderstood = ({ command, args, serverMs }: CommandDetail) => keyChangeOf(command, args, serverMs) !== undefined;
+const isUnderstood = (command: CommandDetail) => keyChangeOf(command) !== undefined;
 
 const WRITES = new Set(["SET", "SETNX", "GETSET", "SETEX", "PSETEX"]);
 
@@ -424,9 +424,9 @@ function promisesTooLong(index: RoundIndex, { ttlMs }: LockPlan): Case[] {
 
 /** The TTL that a command gives as a length. Undefined for a time of day (PXAT): it depends on the client's clock. */
 function relativeTtlMs({ detail }: HistoryEvent): number | undefined {
-  const { command, args, serverMs } = detail as CommandDetail;
+  const { command, args } = detail as CommandDetail;
   if (command.endsWith("AT") || args.some((arg) => /^(px|ex)at$/i.test(arg))) return undefined;
-  const change = keyChangeOf(command, args, serverMs);
+  const change = keyChangeOf(detail as CommandDetail);
   return change?.kind === "write" || change?.kind === "expire" ? (change.ttlMs ?? undefined) : undefined;
 }
 

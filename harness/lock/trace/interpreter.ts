@@ -33,8 +33,8 @@ export function createInterpreter({ node, readKey, whose }: InterpreterOptions):
   const watching = new Set<string>();
 
   return ({ serverMs, db, client, words }) => {
-    const [name = "", ...args] = words;
-    const command = name.toUpperCase();
+    const command = (words[0] ?? "").toUpperCase();
+    const args = words.slice(1);
     const inner = client === "lua";
     const by = inner ? (script?.sender ?? "client") : whose(client);
     if (!inner) {
@@ -48,7 +48,7 @@ export function createInterpreter({ node, readKey, whose }: InterpreterOptions):
       serverMs,
       command,
       physicalKey,
-      args: isScript(command) ? [nameOf(args[0] ?? ""), ...args.slice(1).map(cut)] : args.map(cut),
+      args: isScript(command) ? args.map((arg, at) => (at === 0 ? nameOf(arg) : cut(arg))) : args.map(cut),
       client: by === "fault" ? "fault" : client,
       scriptArgs: inner && script ? script.args : undefined,
     });
@@ -59,10 +59,12 @@ export function createInterpreter({ node, readKey, whose }: InterpreterOptions):
       if (command !== "MULTI") watching.delete(client);
       return [{ detail: detailOf("") }];
     }
-    const traced = [...new Set(keysOf(command, args))].flatMap((physicalKey): TracedLine[] => {
+    const traced: TracedLine[] = [];
+    const physicalKeys = keysOf(command, args);
+    for (const physicalKey of physicalKeys.length > 1 ? new Set(physicalKeys) : physicalKeys) {
       const key = readKey(db, physicalKey);
-      return key === undefined ? [] : [{ key, detail: detailOf(physicalKey) }];
-    });
+      if (key !== undefined) traced.push({ key, detail: detailOf(physicalKey) });
+    }
     if (command === "WATCH" && traced.length > 0) watching.add(client);
     return traced;
   };

@@ -122,7 +122,11 @@ function toLua(reply: Reply): LuaValue {
   return null;
 }
 
+const GREATEST_INTEGER = 2n ** 63n - 1n;
+
 function fromLua(value: LuaValue): Reply {
+  // A number that is too great becomes the greatest integer in WebAssembly, and the lowest in Redis on x86.
+  if (value === GREATEST_INTEGER) return -value - 1n;
   if (value === null || typeof value === "number" || typeof value === "bigint") return value;
   if (typeof value === "boolean") return value ? 1 : null;
   if (Buffer.isBuffer(value)) return value.toString("latin1");

@@ -36,8 +36,10 @@ export class Wait {
 }
 
 /** `xgroup create`, and without its subcommand for all other commands. */
-export const fullNameOf = ([name = "", subcommand = ""]: readonly string[]): string =>
-  /^xgroup$/i.test(name) ? `xgroup ${subcommand.toLowerCase()}` : name.toLowerCase();
+export function fullNameOf(words: readonly string[]): string {
+  const name = (words[0] ?? "").toLowerCase();
+  return name === "xgroup" ? `xgroup ${(words[1] ?? "").toLowerCase()}` : name;
+}
 
 /** `write`: the command may change data. `denyoom`: it may need more memory, and is refused when there is none. */
 export function commandHasFlag(fullName: string, flag: "write" | "denyoom"): boolean {

@@ -3,7 +3,7 @@ import { keyChangeOf } from "../../../../../harness/lock/checks/redis-commands.t
 
 const read = (text: string, serverMs = 1000) => {
   const [name = "", ...args] = text.split(" ");
-  return keyChangeOf(name, args, serverMs);
+  return keyChangeOf({ command: name, args, serverMs });
 };
 const write = (over: Record<string, unknown>) => ({
   kind: "write",
@@ -55,7 +55,7 @@ test("a lease in the value counts, if Redis keeps the key for much longer", () =
   const nowMs = 1_798_000_000_000;
   const at = (leaseMs: number) => `t1|${nowMs + leaseMs}`;
   const ttlOf = (...args: string[]) => {
-    const change = keyChangeOf("SET", ["k1", ...args], nowMs);
+    const change = keyChangeOf({ command: "SET", args: ["k1", ...args], serverMs: nowMs });
     return change?.kind === "write" ? change.ttlMs : undefined;
   };
   expect(ttlOf(at(1_000), "PX", "3600000")).toBe(1_000);
