@@ -1,14 +1,16 @@
 import { Parser } from "yargs/helpers";
 import { didYouMean, nearestName } from "../core/config/nearest.ts";
-import { flagName, type OptionTable, variableName } from "../core/config/option.ts";
 import {
+  flagName,
   fromEnvironment,
   fromFlags,
   type Given,
+  type OptionTable,
   type Origin,
   type Resolved,
   resolveOptions,
-} from "../core/config/resolve.ts";
+  variableName,
+} from "../core/config/option.ts";
 import { UsageError } from "../core/errors.ts";
 import { redactValues } from "../core/redis-url.ts";
 import type { Command, CommandInput } from "./command.ts";

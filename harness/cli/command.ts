@@ -1,5 +1,4 @@
-import type { OptionTable } from "../core/config/option.ts";
-import type { Resolved } from "../core/config/resolve.ts";
+import type { OptionTable, Resolved } from "../core/config/option.ts";
 import type { ConfigFile } from "./config/config-file.ts";
 import type { Progress } from "./terminal.ts";
 

@@ -1,7 +1,6 @@
 import { accessSync, constants, existsSync, statSync } from "node:fs";
 import { dirname } from "node:path";
-import { flagName, type OptionTable, type OptionValues, shellQuote } from "../core/config/option.ts";
-import type { Resolved } from "../core/config/resolve.ts";
+import { flagName, type OptionTable, type OptionValues, type Resolved, shellQuote } from "../core/config/option.ts";
 import { UsageError } from "../core/errors.ts";
 import { redactArgv, redactValues } from "../core/redis-url.ts";
 import type { commonOptions } from "./config/common-options.ts";

@@ -1,6 +1,14 @@
 import { getHeapStatistics } from "node:v8";
-import { flag, flagName, listOption, type OptionValues, option, type ValueType } from "../core/config/option.ts";
-import { isGiven, type Origin } from "../core/config/resolve.ts";
+import {
+  flag,
+  flagName,
+  isGiven,
+  listOption,
+  type OptionValues,
+  type Origin,
+  option,
+  type ValueType,
+} from "../core/config/option.ts";
 import { formatDurationMs } from "../core/config/units.ts";
 import { duration, httpUrl, oneOf, rate, redisUrl, secretWord, seed, text, whole } from "../core/config/value-types.ts";
 import { impossible } from "../core/errors.ts";

@@ -6,8 +6,7 @@ import { type CompareOptions, type SameOption, thresholdNames } from "../../../r
 import { appOptions } from "../../app/options.ts";
 import { convergeOptions } from "../../converge/options.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
-import { flagName, type OptionTable, shellQuote } from "../../core/config/option.ts";
-import { isGiven, type Resolved } from "../../core/config/resolve.ts";
+import { flagName, isGiven, type OptionTable, type Resolved, shellQuote } from "../../core/config/option.ts";
 import { impossible, UsageError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
 import { lockOptions } from "../../lock/options.ts";

@@ -4,8 +4,14 @@ import { crdtRegistry } from "../../../workloads/crdts/registry.ts";
 import { convergeDefaults, convergeOptions } from "../../converge/options.ts";
 import type { ConvergePlan, CrdtRef } from "../../converge/plan.ts";
 import { checkTestFile } from "../../converge/replay-file.ts";
-import { flagName, splitList } from "../../core/config/option.ts";
-import { type Origin, type Overrides, type Resolved, withoutOverridden } from "../../core/config/resolve.ts";
+import {
+  flagName,
+  type Origin,
+  type Overrides,
+  type Resolved,
+  splitList,
+  withoutOverridden,
+} from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
 import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";

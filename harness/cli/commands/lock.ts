@@ -4,7 +4,7 @@ import { relative, resolve } from "node:path";
 import { trialScenarios } from "../../../workloads/scenarios/registry.ts";
 import { awaitsCommand, type TopologyName } from "../../contracts/fault.ts";
 import type { JobTime, LockPlan } from "../../contracts/lock-plan.ts";
-import { isGiven, type Resolved } from "../../core/config/resolve.ts";
+import { isGiven, type Resolved } from "../../core/config/option.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";

@@ -1,5 +1,4 @@
-import type { OptionTable } from "../../core/config/option.ts";
-import { type Given, type Resolved, resolveOptions } from "../../core/config/resolve.ts";
+import { type Given, type OptionTable, type Resolved, resolveOptions } from "../../core/config/option.ts";
 
 /** A named set of values. They override the defaults, and every other source overrides them. */
 interface Preset {

@@ -8,8 +8,7 @@ import { parseReplayFile, type ReplayFile } from "../../converge/replay-file.ts"
 import { type RunReplayOptions, runReplay } from "../../converge/run-converge.ts";
 import type { Counterexample } from "../../converge/search/counterexample.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
-import { fileKey, type OptionTable } from "../../core/config/option.ts";
-import { type Given, type Resolved, resolveOptions } from "../../core/config/resolve.ts";
+import { fileKey, type Given, type OptionTable, type Resolved, resolveOptions } from "../../core/config/option.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import type { lockOptions } from "../../lock/options.ts";

@@ -2,8 +2,7 @@ import { expect, test } from "vitest";
 import { lockTable } from "../../../../harness/cli/commands/lock.ts";
 import { presetOf } from "../../../../harness/cli/config/presets.ts";
 import { replayCommand } from "../../../../harness/cli/request.ts";
-import { shellQuote } from "../../../../harness/core/config/option.ts";
-import { fromEnvironment, fromFlags, resolveOptions } from "../../../../harness/core/config/resolve.ts";
+import { fromEnvironment, fromFlags, resolveOptions, shellQuote } from "../../../../harness/core/config/option.ts";
 
 test("has what differs from the defaults, wherever it came from, and the seed", () => {
   const flags = fromFlags({

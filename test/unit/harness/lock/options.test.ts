@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { fromFlags, resolveOptions } from "../../../../harness/core/config/resolve.ts";
+import { fromFlags, resolveOptions } from "../../../../harness/core/config/option.ts";
 import { UsageError } from "../../../../harness/core/errors.ts";
 import { countParts, lockOptions, refuseImpossible } from "../../../../harness/lock/options.ts";
 

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { convergeTable, makeConvergeRequest } from "../../../../../harness/cli/commands/converge.ts";
-import { fromFlags, type Given, resolveOptions } from "../../../../../harness/core/config/resolve.ts";
+import { fromFlags, type Given, resolveOptions } from "../../../../../harness/core/config/option.ts";
 
 /** A run with these flags, beside a configuration file. */
 function request(flags: Given["texts"], inFile: Given["texts"] = {}) {

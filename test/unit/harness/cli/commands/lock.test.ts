@@ -1,7 +1,7 @@
 import { tmpdir } from "node:os";
 import { expect, test } from "vitest";
 import { lockTable, makeLockRequest } from "../../../../../harness/cli/commands/lock.ts";
-import { fromFlags, type Given, resolveOptions } from "../../../../../harness/core/config/resolve.ts";
+import { fromFlags, type Given, resolveOptions } from "../../../../../harness/core/config/option.ts";
 import { turnsOf } from "../../../../../harness/lock/run/run.ts";
 
 const request = (flags: Given["texts"] = {}) =>

@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
-import { option } from "../../../../../harness/core/config/option.ts";
 import {
   fromEnvironment,
   fromFlags,
   type Given,
+  option,
   resolveOptions,
   withoutOverridden,
-} from "../../../../../harness/core/config/resolve.ts";
+} from "../../../../../harness/core/config/option.ts";
 import { duration, whole } from "../../../../../harness/core/config/value-types.ts";
 
 const group = "x";

@@ -2,12 +2,15 @@ import { expect, test } from "vitest";
 import {
   flag,
   flagText,
+  fromEnvironment,
+  fromFlags,
+  type Given,
   listOption,
   option,
+  resolveOptions,
   splitList,
   variableName,
 } from "../../../../../harness/core/config/option.ts";
-import { fromEnvironment, fromFlags, type Given, resolveOptions } from "../../../../../harness/core/config/resolve.ts";
 import { duration, oneOf, text, whole } from "../../../../../harness/core/config/value-types.ts";
 import { UsageError } from "../../../../../harness/core/errors.ts";
 
