@@ -10,7 +10,6 @@ import type { CounterexampleFile, ReplayContent } from "./replay-file.ts";
 import { runExhaustive } from "./run-exhaustive.ts";
 import type { Counterexample } from "./search/counterexample.ts";
 import { Campaign, type CampaignReport } from "./threads/campaign.ts";
-import { MAX_REGIONS } from "./threads/chunk.ts";
 import {
   BrokenThread,
   patientDeadlineMs,
@@ -19,6 +18,7 @@ import {
   startInCallersThread,
   startWorkerThread,
 } from "./threads/replica-thread.ts";
+import { MAX_REGIONS } from "./threads/replica-worker.ts";
 import { judgeOutcome } from "./verdict.ts";
 import { REGION_IDS } from "./world/region.ts";
 

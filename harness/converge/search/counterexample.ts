@@ -1,16 +1,16 @@
 import type { CrdtAdapter } from "../../contracts/crdt-adapter.ts";
+import type { Operation } from "../../contracts/crdt-fields.ts";
 import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schema.ts";
 import { LAW_ORACLES } from "../oracles/end-oracles.ts";
 import { REFUSED } from "../oracles/registry.ts";
 import { cellNames } from "../schedule/pool.ts";
 import { EVENT_KINDS, type EventKind, eventCount, HEAD, HEADER, STRIDE } from "../schedule/schedule.ts";
-import { UnstorableValue } from "../values.ts";
+import { show, UnstorableValue, writeKey } from "../values.ts";
 import { EVENTS } from "../world/events.ts";
 import { type RecordedStep, type Recording, recordStep, StaleStep } from "../world/recorded-steps.ts";
 import { Runner, type Watcher } from "../world/runner.ts";
 import type { Failure, World } from "../world/world.ts";
 import { type IsOver, shrink } from "./shrink.ts";
-import { describeEvent, describeStep, endSteps, shownBy } from "./step-texts.ts";
 
 /** A failing schedule for the report: shrunk, with a text for each step. */
 export type Counterexample = Omit<ConvergeFailure, "seed" | "index" | "replay" | "file"> & {
@@ -359,4 +359,153 @@ function watchThrower(watched: CrdtAdapter): { adapter: CrdtAdapter; thrower(): 
       },
     });
   return { adapter: watch(watched), thrower: () => thrower };
+}
+
+// The steps of a counterexample in words. They are read from `world.action`, which the next event overwrites.
+
+const shownBy = (replica: { value(): unknown }): string => {
+  try {
+    return show(replica.value());
+  } catch (error) {
+    return `value() threw: ${String(error)}`;
+  }
+};
+
+function describeStep(world: World, kind: EventKind, didSomething: boolean): ConvergeStep {
+  const { mail, regions, action } = world;
+  const step: ConvergeStep = { kind, region: action.region, text: describeEvent(world, kind, didSomething) };
+  if (!didSomething) return step;
+  const message = (number: number) => ({ number, from: mail.via[number]!, to: mail.to[number]! });
+  if (kind === "send" && action.message < mail.count)
+    step.sent = Array.from({ length: action.sent }, (_, at) => message(action.message + at));
+  if (kind === "forward") step.sent = [message(action.message)];
+  if (kind === "deliver" || kind === "again" || kind === "lose") step.received = message(action.message);
+  if (kind === "cut" || kind === "heal") step.peer = action.peer;
+  if ((kind === "operation" || kind === "deliver" || kind === "again") && action.refusal !== undefined) {
+    step.refused = action.refusal;
+  }
+  if (kind === "lose" || kind === "cut" || kind === "heal") return step;
+  step.clock = clockOf(world, action.region);
+  step.value = shownBy(regions[action.region]!.replica);
+  return step;
+}
+
+function clockOf(world: World, region: number): NonNullable<ConvergeStep["clock"]> {
+  const { clock, replica } = world.regions[region]!;
+  const stamp = world.adapter.hlc === undefined ? undefined : replica.stamp?.();
+  return { wallMs: clock.ms, l: stamp?.l, c: stamp?.c };
+}
+
+const END_TEXTS = {
+  "after the exchange": "takes what all others held when the links healed and the clocks were mended",
+  "after the second round": "takes what all others hold once more",
+  "after the collection": "collects garbage, all having seen all",
+} as const;
+
+function endSteps(world: World, moment: keyof typeof END_TEXTS): ConvergeStep[] {
+  return world.regions.map(({ index, id, replica }) => ({
+    kind: "exchange",
+    region: index,
+    text: `${id} ${END_TEXTS[moment]}`,
+    clock: clockOf(world, index),
+    value: shownBy(replica),
+  }));
+}
+
+/** What the event that just ran did, in one sentence without a full stop. */
+function describeEvent(world: World, kind: EventKind, didSomething: boolean): string {
+  if (!didSomething) return `nothing to do (${kind})`;
+  const { regions, mail, action } = world;
+  const { message, refusal } = action;
+  const { id } = regions[action.region]!;
+  const peer = regions[action.peer]!.id;
+  const sender = message >= 0 && message < mail.count ? regions[mail.from[message]!]!.id : "";
+  const refused = refusal === undefined ? "" : `, and refuses it: ${refusal}`;
+  switch (kind) {
+    case "operation":
+      return `${id} ${describeOperation(action.operation!, action.template!.cell?.group.field.type === "tree")}${refused}`;
+    case "clock":
+      return `${id}'s wall clock steps by ${action.stepMs > 0 ? "+" : ""}${action.stepMs} ms`;
+    case "send":
+      return describeSend(world);
+    case "deliver":
+      return `${id} receives m${message} from ${sender}${refused}`;
+    case "again":
+      return `${id} receives m${message} from ${sender} ${mail.arrivals[message]! > 1 ? "again" : "late"}${refused}`;
+    case "lose":
+      return `m${message} from ${sender} to ${id} is lost`;
+    case "cut":
+      return `the link between ${id} and ${peer} breaks`;
+    case "heal":
+      return `the link between ${id} and ${peer} heals`;
+    case "restart":
+      return `${id} restarts from what it saved${action.lost === undefined ? "" : `, without its ${action.lost}`}`;
+    case "amnesia":
+      return action.sameId
+        ? `${id} loses everything and comes back empty under the same id`
+        : `${regions[action.region]!.regions[action.region]} loses everything and comes back empty as ${id}`;
+    case "collect":
+      return `${id} collects garbage`;
+    case "forward":
+      return `${id} passes a message of ${sender} on to ${peer} as m${message}`;
+    case "backup":
+      return `${id} makes a backup`;
+    case "restore":
+      return `${id} comes back from its backup`;
+  }
+}
+
+function describeSend({ regions, mail, encodings, action }: World): string {
+  const { region, message, sent, throughCodec, peer } = action;
+  const { id } = regions[region]!;
+  const { name, kind } = encodings[action.encoding]!;
+  const encoding = `${name}${throughCodec ? ", through the codec" : ""}`;
+  // If export() threw, there is no message.
+  if (kind !== "operations") return `${id} sends m${message} (${encoding}) to ${regions[peer]!.id}`;
+  if (message >= mail.count) return `${id} sends its operations (${encoding}) to all`;
+  if (sent === 1) return `${id} sends m${message} (${encoding}) to ${regions[mail.to[message]!]!.id}`;
+  return `${id} sends m${message} to m${message + sent - 1} (${encoding}) to all`;
+}
+
+function describeOperation(operation: Operation, isTree: boolean): string {
+  const { kind, field, key, value, element, amount, index, to } = operation;
+  const place = key === "" ? field : `${field}.${writeKey(key)}`;
+  if (isTree) return describeTreeOperation(operation, place);
+  switch (kind) {
+    case "set":
+      return `sets ${place} to ${show(value)}`;
+    case "delete":
+      return `deletes ${place}`;
+    case "add":
+      return `adds ${show(element)} to ${place}`;
+    case "remove":
+      return `removes ${show(element)} from ${place}`;
+    case "increment":
+      return amount < 0 ? `takes ${-amount} from ${place}` : `adds ${amount} to ${place}`;
+    case "decrement":
+      return `takes ${amount} from ${place}`;
+    case "reset":
+      return `resets ${place}`;
+    case "transfer":
+      return `gives rights to ${amount} of ${place} to ${to}`;
+    case "insert":
+      return `inserts ${show(value)} at ${index} of ${place}`;
+    case "erase":
+      return `erases item ${index} of ${place}`;
+    case "move":
+      return `moves ${show(value)} to ${index} of ${place}`;
+    case "undo":
+      return "undoes what it did last";
+    case "claim":
+      return `claims ${place} for ${show(value)}`;
+    case "own":
+      return value === undefined ? field : `${field} ${show(value)}`;
+  }
+}
+
+function describeTreeOperation({ kind, value, parent }: Operation, place: string): string {
+  const where = parent === "" ? "the top" : show(parent);
+  if (kind === "insert") return `inserts ${show(value)} below ${where} of ${place}`;
+  if (kind === "move") return `moves ${show(value)} below ${where} of ${place}`;
+  return `erases ${show(value)} of ${place} and all below it`;
 }

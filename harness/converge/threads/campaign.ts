@@ -4,7 +4,6 @@ import type { CrdtRef } from "../plan.ts";
 import { FailureCounts } from "../search/best-failures.ts";
 import { Coverage } from "../world/coverage.ts";
 import { absoluteNowMs } from "../world/heartbeat.ts";
-import type { Chunk, ChunkReport } from "./chunk.ts";
 import {
   BrokenThread,
   OUT_OF_MEMORY,
@@ -13,7 +12,7 @@ import {
   type StartThread,
   ThreadPool,
 } from "./replica-thread.ts";
-import type { AdapterFacts } from "./replica-worker.ts";
+import type { AdapterFacts, Chunk, ChunkReport } from "./replica-worker.ts";
 import {
   type BrokenSchedule,
   MAX_BROKEN,

@@ -7,7 +7,7 @@ import { makePool, type OperationTemplate, POOLS, type Pool } from "../schedule/
 import { EPOCH_MS } from "../schedule/schedule.ts";
 import { show } from "../values.ts";
 import { Coverage } from "./coverage.ts";
-import { Mailbox } from "./mailbox.ts";
+import { Mailbox } from "./messages.ts";
 import { REGION_IDS, Region, refusePromise, type ScheduleEnvironment } from "./region.ts";
 import { ListOrder, Truth } from "./truth.ts";
 

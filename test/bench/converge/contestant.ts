@@ -4,7 +4,7 @@
 import type { CrdtModule } from "../../../harness/contracts/crdt-adapter.ts";
 import { POOLS } from "../../../harness/converge/schedule/pool.ts";
 import { Generator, HEAD } from "../../../harness/converge/schedule/schedule.ts";
-import { DEEP_EVERY } from "../../../harness/converge/threads/chunk.ts";
+import { DEEP_EVERY } from "../../../harness/converge/threads/replica-worker.ts";
 import { possibleKinds } from "../../../harness/converge/world/events.ts";
 import { Runner } from "../../../harness/converge/world/runner.ts";
 import { BareLoop } from "./bare-loop.ts";

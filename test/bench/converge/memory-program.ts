@@ -1,7 +1,7 @@
 // Runs schedules of the reference document in one thread. After the warm-up, and after every tenth of the schedules, it forces a
 // garbage collection and notes the size of the heap. Prints the sizes in MB. It must be started with --expose-gc.
 import { loadAdapter } from "../../../harness/converge/adapter/load-adapter.ts";
-import { ChunkRunner } from "../../../harness/converge/threads/chunk.ts";
+import { ChunkRunner } from "../../../harness/converge/threads/replica-worker.ts";
 import { builtFile } from "../../../harness/core/folders.ts";
 
 const schedules = Number(process.argv[2]);

@@ -3,8 +3,8 @@ import type { ActiveFault, CommandAction, ReplyAction, ReplyFault, Shaper } from
 import { Command, type CommandKind, commandKind, encodeRequest, requestArguments } from "../resp/command.ts";
 import { type Frame, type Framer, ReplyFramer, RequestFramer } from "../resp/framers.ts";
 import type { Connection } from "./connection.ts";
+import { type FaultDelay, WriteQueue } from "./delay-line.ts";
 import type { PendingReplies } from "./pending-replies.ts";
-import { type FaultDelay, WriteQueue } from "./write-queue.ts";
 
 /**
  * One direction of a connection, from the socket that is read (`source`) to the one that is written (`sink`):

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { CrdtAdapter, Replica, ReplicaContext } from "../../../../../harness/contracts/crdt-adapter.ts";
-import { ChunkRunner } from "../../../../../harness/converge/threads/chunk.ts";
+import { ChunkRunner } from "../../../../../harness/converge/threads/replica-worker.ts";
 
 interface Write {
   readonly by: string;

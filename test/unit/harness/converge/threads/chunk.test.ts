@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { eventCount } from "../../../../../harness/converge/schedule/schedule.ts";
-import { ChunkRunner } from "../../../../../harness/converge/threads/chunk.ts";
+import { ChunkRunner } from "../../../../../harness/converge/threads/replica-worker.ts";
 import { loadAdapter } from "../../../workloads/crdts/fixture.ts";
 
 test("the limit of time for a long schedule ends with its run: its failure can be shrunk later", async () => {

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { replayRecording } from "../../../../../harness/converge/search/counterexample.ts";
-import { ChunkRunner } from "../../../../../harness/converge/threads/chunk.ts";
+import { ChunkRunner } from "../../../../../harness/converge/threads/replica-worker.ts";
 import type { RecordedStep } from "../../../../../harness/converge/world/recorded-steps.ts";
 import { soundDeltas } from "../../../../fixtures/converge/sound-deltas.ts";
 import { loadAdapter } from "../../../workloads/crdts/fixture.ts";

@@ -6,7 +6,7 @@ import type {
   ReplicaContext,
 } from "../../../../../harness/contracts/crdt-adapter.ts";
 import { replayRecording } from "../../../../../harness/converge/search/counterexample.ts";
-import { ChunkRunner } from "../../../../../harness/converge/threads/chunk.ts";
+import { ChunkRunner } from "../../../../../harness/converge/threads/replica-worker.ts";
 import type { RecordedStep } from "../../../../../harness/converge/world/recorded-steps.ts";
 
 type Log = readonly { id: string; amount: number }[];

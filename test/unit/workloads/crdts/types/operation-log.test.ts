@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { type CrdtAdapter, ORACLE_NAMES } from "../../../../../harness/contracts/crdt-adapter.ts";
-import { ChunkRunner } from "../../../../../harness/converge/threads/chunk.ts";
+import { ChunkRunner } from "../../../../../harness/converge/threads/replica-worker.ts";
 import {
   type CounterOperation,
   counterEffect,

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { CrdtAdapter } from "../../../../../harness/contracts/crdt-adapter.ts";
-import { ChunkRunner } from "../../../../../harness/converge/threads/chunk.ts";
+import { ChunkRunner } from "../../../../../harness/converge/threads/replica-worker.ts";
 import { loadAdapter } from "../fixture.ts";
 
 function run(adapter: CrdtAdapter, count: number) {
