@@ -1,8 +1,9 @@
 import type { Benchmark, BenchResult } from "../harness/results/bench-schema.ts";
 import type { ConvergeResult } from "../harness/results/converge-schema.ts";
 import type { ArmResult, Latency, LockResult } from "../harness/results/lock-schema.ts";
+import type { Result } from "../harness/results/result-schema.ts";
 import { ratioText } from "./documents/bench.ts";
-import type { AnyResult, BuiltInReporter } from "./reporter.ts";
+import type { BuiltInReporter } from "./registry.ts";
 import { whoRan } from "./summary/converge.ts";
 
 export const benchmark: BuiltInReporter = {
@@ -16,7 +17,7 @@ export const benchmark: BuiltInReporter = {
 };
 
 /** Undefined for results without figures. */
-function entriesOf(result: AnyResult): BenchmarkEntry[] | undefined {
+function entriesOf(result: Result): BenchmarkEntry[] | undefined {
   switch (result.kind) {
     case "lock":
       return lockEntries(result);

@@ -1,4 +1,5 @@
 import { endsOf } from "../harness/contracts/fault.ts";
+import type { ReporterContext } from "../harness/contracts/reporter.ts";
 
 /** Shown in place of a missing figure. */
 
@@ -159,4 +160,12 @@ export function unbroken(text: string): string {
     .replace(/\b(worker|job|round|node) (?=\d)/gi, "$1\u00a0")
     .replace(/(?<!(?:worker|job|round|node)\u00a0[\d.]*)(\d\)?) (?=[^\s→(])/gi, "$1\u00a0")
     .replace(/ → /g, "\u00a0→\u00a0");
+}
+
+/** The path of the run folder. It is relative if the folder is below the working directory. */
+export function shownFolder({ folder, cwd }: Pick<ReporterContext, "folder" | "cwd">): string {
+  const base = cwd === undefined || cwd.endsWith("/") ? cwd : `${cwd}/`;
+  return base !== undefined && folder.startsWith(base) && folder.length > base.length
+    ? folder.slice(base.length)
+    : folder;
 }

@@ -2,9 +2,10 @@ import { timesText } from "../harness/results/causes.ts";
 import type { CompareResult } from "../harness/results/compare-schema.ts";
 import type { ConvergeResult } from "../harness/results/converge-schema.ts";
 import type { MatrixResult } from "../harness/results/matrix-schema.ts";
+import type { Result } from "../harness/results/result-schema.ts";
 import { causesOf } from "./findings.ts";
 import { plural, visible } from "./format.ts";
-import type { AnyResult, BuiltInReporter } from "./reporter.ts";
+import type { BuiltInReporter } from "./registry.ts";
 import { metricWithEffect } from "./summary/compare.ts";
 import { counterexamplesOf } from "./summary/converge.ts";
 import { cellWeights, onPurposeOf } from "./summary/matrix.ts";
@@ -20,7 +21,7 @@ export const github: BuiltInReporter = {
   },
 };
 
-function annotationsOf(result: AnyResult): Annotation[] {
+function annotationsOf(result: Result): Annotation[] {
   switch (result.kind) {
     case "app":
     case "explore":
@@ -38,7 +39,7 @@ function annotationsOf(result: AnyResult): Annotation[] {
 }
 
 /** One annotation for each cause. In a failed run, the annotation of the verdict already has the worst cause. */
-function causeAnnotations({ findings, status }: AnyResult): Annotation[] {
+function causeAnnotations({ findings, status }: Result): Annotation[] {
   return causesOf(findings)
     .slice(status === "failed" ? 1 : 0)
     .map((cause) => ({
@@ -106,7 +107,7 @@ function compareAnnotations(result: CompareResult): Annotation[] {
 }
 
 /** The verdict of the run; nothing when it passed. */
-function verdictAnnotations(result: AnyResult): Annotation[] {
+function verdictAnnotations(result: Result): Annotation[] {
   const { kind, status } = result;
   if (status === "passed") return [];
   const { headline, reason = "", fix = "" } = spokenVerdict(result);

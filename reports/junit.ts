@@ -5,11 +5,12 @@ import type { CompareResult } from "../harness/results/compare-schema.ts";
 import type { ConvergeCrdt, ConvergeResult } from "../harness/results/converge-schema.ts";
 import type { LockResult } from "../harness/results/lock-schema.ts";
 import type { MatrixCell, MatrixResult } from "../harness/results/matrix-schema.ts";
+import type { Result } from "../harness/results/result-schema.ts";
 import { groupsOf, ratioText } from "./documents/bench.ts";
 import { exampleOf } from "./documents/converge.ts";
 import { causesOf, textOfFinding } from "./findings.ts";
 import { escapeXml, formatFigure, visible } from "./format.ts";
-import type { AnyResult, BuiltInReporter } from "./reporter.ts";
+import type { BuiltInReporter } from "./registry.ts";
 import { effectText, weighty } from "./summary/compare.ts";
 import { crdtVerdict } from "./summary/converge.ts";
 import { type CellWeight, cellWeights } from "./summary/matrix.ts";
@@ -22,7 +23,7 @@ export const junit: BuiltInReporter = {
   report: (result) => ({ files: { "junit.xml": renderSuites(result, suitesOf(result)) } }),
 };
 
-function suitesOf(result: AnyResult): TestSuite[] {
+function suitesOf(result: Result): TestSuite[] {
   switch (result.kind) {
     case "app":
       return appSuites(result);
@@ -243,7 +244,7 @@ interface TestSuite {
 const maxTextLength = 20_000;
 
 /** JUnit's XML, in the dialect that CI systems share: failures are findings, errors mean that there is no verdict. */
-function renderSuites(result: AnyResult, found: readonly TestSuite[]): string {
+function renderSuites(result: Result, found: readonly TestSuite[]): string {
   const { kind, status, statusReason, startedAt, durationMs } = result;
   const runSeconds = Math.max(0, durationMs / 1000 - found.reduce((sum, suite) => sum + suite.seconds, 0));
   const suites = [{ name: `${kind} run`, seconds: runSeconds, cases: [verdictCase(status, statusReason)] }, ...found];

@@ -1,4 +1,5 @@
 import { tagOf, timesText } from "../harness/results/causes.ts";
+import type { Result } from "../harness/results/result-schema.ts";
 import {
   type Block,
   type Cell,
@@ -10,7 +11,7 @@ import {
 } from "./document.ts";
 import { documentOf } from "./documents/registry.ts";
 import { escapeMarkdown, formatNumber, visible } from "./format.ts";
-import type { AnyResult, BuiltInReporter } from "./reporter.ts";
+import type { BuiltInReporter } from "./registry.ts";
 import { spokenVerdict } from "./summary/verdict.ts";
 import { createPaint, proofLines } from "./terminal/text.ts";
 
@@ -27,7 +28,7 @@ export const markdown: BuiltInReporter = {
 /** A marker with which a workflow finds its own comment on a pull request. */
 const commentMark = "<!-- holdfast compare -->\n";
 
-function renderDocument(result: AnyResult, { setting, evidence, sections }: ReportDocument): string {
+function renderDocument(result: Result, { setting, evidence, sections }: ReportDocument): string {
   const { word, headline, reason, fix } = spokenVerdict(result);
   const sign = word === undefined ? statusSign[result.status] : "▫️";
   const parts = [

@@ -1,11 +1,12 @@
 import type { CrdtAdapter } from "../contracts/crdt-adapter.ts";
+import type { Reporter } from "../contracts/reporter.ts";
 import type { ProcessAdapterOptions } from "../converge/adapter/process-adapter.ts";
+import type { Result } from "../results/result-schema.ts";
 
 /**
  * The exports of `holdfast`: the commands as functions, and the types for your own locks, queues, jobs, CRDTs and reporters.
  */
 
-export { defineReporter } from "../../reports/reporter.ts";
 export type { Check, Evidence, Finding } from "../contracts/check.ts";
 export type { Clock } from "../contracts/clock.ts";
 export type * from "../contracts/crdt-adapter.ts";
@@ -42,6 +43,11 @@ export type {
 } from "./library/runs.ts";
 export { runFolder } from "./library/runs.ts";
 export type { ProcessAdapterOptions };
+
+/** Types a user's module: `export default defineReporter({ onResult: (result) => ({ stdout: result.status }) })`. */
+export function defineReporter(reporter: Reporter<Result>): Reporter<Result> {
+  return reporter;
+}
 
 /** The large part of the package is loaded only when something runs. So the module of a lock, which imports only types and helpers, loads fast. */
 export const runLock: typeof import("./library/runs.ts").runLock = async (options) =>

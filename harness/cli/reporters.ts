@@ -1,14 +1,13 @@
 import { appendFileSync, existsSync } from "node:fs";
 import { basename, join, relative, resolve } from "node:path";
 import { builtInReporters, findReporter } from "../../reports/registry.ts";
-import type { AnyResult } from "../../reports/reporter.ts";
-import { readReporterModule } from "../../reports/reporter.ts";
 import type { Reporter, ReporterContext, ReporterOutput, RunBegin } from "../contracts/reporter.ts";
 import { didYouMean } from "../core/config/nearest.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
 import { loadModule } from "../core/load-module.ts";
 import { machineErrorOf } from "../core/storage-error.ts";
 import { unlessAborted } from "../core/waiting.ts";
+import type { Result } from "../results/result-schema.ts";
 import { resultText, writeAtomically } from "../results/store.ts";
 import type { CommandIo } from "./command.ts";
 import { whyNotLoadable } from "./module-probe.ts";
@@ -16,7 +15,7 @@ import { parseWorkloadText } from "./workloads.ts";
 
 export interface NamedReporter {
   name: string;
-  reporter: Reporter<AnyResult>;
+  reporter: Reporter<Result>;
 }
 
 /**
@@ -61,7 +60,7 @@ export const NOT_REPORTED = 69;
  * Makes every report. If a reporter fails, it prints a message, and the others still run.
  * @returns whether all of them were made
  */
-export async function runReporters(result: AnyResult, options: ReportOptions): Promise<boolean> {
+export async function runReporters(result: Result, options: ReportOptions): Promise<boolean> {
   const { reporters, folder, json, io } = options;
   if (json) io.stdout(resultText(result));
   const written: string[] = [];
@@ -130,7 +129,7 @@ function printWritten(
   }
 }
 
-async function loadReporter(name: string, folder: string): Promise<Reporter<AnyResult>> {
+async function loadReporter(name: string, folder: string): Promise<Reporter<Result>> {
   const builtIn = findReporter(name);
   if (builtIn) return builtIn;
   const path = resolve(folder, name);
@@ -155,6 +154,28 @@ async function loadReporterModule(path: string): Promise<unknown> {
   } catch (error) {
     throw new UsageError(`--reporter: ${messageOf(error)}`, { code: "BAD_MODULE", cause: error });
   }
+}
+
+/**
+ * The reporter that a user's module exports: an object with `onResult` or `onBegin`, or a function that makes one, as the default
+ * export or as `reporter`. A string says what is wrong with the module.
+ */
+export function readReporterModule(exports: unknown): Reporter<Result> | string {
+  const exported = propertyOf(exports, "default") ?? propertyOf(exports, "reporter") ?? exports;
+  const inner = propertyOf(exported, "default") ?? exported;
+  const made: unknown = typeof inner === "function" ? inner() : inner;
+  const [onBegin, onResult] = [propertyOf(made, "onBegin"), propertyOf(made, "onResult")];
+  if (typeof onResult !== "function" && typeof onBegin !== "function") {
+    return "it must export, as default or as `reporter`, an object with a function `onResult(result, context)`";
+  }
+  const reporter: Reporter<Result> = {};
+  if (typeof onBegin === "function") reporter.onBegin = onBegin.bind(made);
+  if (typeof onResult === "function") reporter.onResult = onResult.bind(made);
+  return reporter;
+}
+
+function propertyOf(value: unknown, name: string): unknown {
+  return typeof value === "object" && value !== null ? Reflect.get(value, name) : undefined;
 }
 
 function writeOutput(

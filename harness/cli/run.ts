@@ -1,6 +1,5 @@
 import { existsSync, readdirSync } from "node:fs";
 import os from "node:os";
-import type { ResultOf } from "../../reports/reporter.ts";
 import { HarnessError, messageOf } from "../core/errors.ts";
 import { StorageError } from "../core/storage-error.ts";
 import { makeOwnedFolder, type Supervisor, startSupervisor } from "../core/supervisor/parent.ts";
@@ -8,7 +7,7 @@ import { type FindRedisOptions, findRedis } from "../lock/redis/find.ts";
 import type { RedisInstallation } from "../lock/redis/find-system.ts";
 import type { Status } from "../results/common-schema.ts";
 import type { LockResult } from "../results/lock-schema.ts";
-import type { Result } from "../results/result-schema.ts";
+import type { Result, ResultOf } from "../results/result-schema.ts";
 import { createRunFolder, PLAN_FILE, RESULT_FILE, type RunFolder } from "../results/store.ts";
 import type { CommandIo } from "./command.ts";
 import { type NamedReporter, NOT_REPORTED, runReporters, tellBegin } from "./reporters.ts";

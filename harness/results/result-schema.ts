@@ -22,6 +22,8 @@ export const resultSchema = z.discriminatedUnion("kind", [
 
 export type Result = z.infer<typeof resultSchema>;
 
+export type ResultOf<Kind extends Result["kind"]> = Extract<Result, { kind: Kind }>;
+
 /** The results that can be compared. What `harness explore` finds depends on chance, so it cannot be compared. */
 export type RunResult = Exclude<Result, { kind: "compare" | "explore" }>;
 

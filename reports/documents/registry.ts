@@ -1,5 +1,5 @@
+import type { Result } from "../../harness/results/result-schema.ts";
 import type { ReportDocument } from "../document.ts";
-import type { AnyResult } from "../reporter.ts";
 import { appDocument } from "./app.ts";
 import { benchDocument } from "./bench.ts";
 import { compareDocument } from "./compare.ts";
@@ -9,7 +9,7 @@ import { lockDocument } from "./lock.ts";
 import { matrixDocument } from "./matrix.ts";
 
 /** What the report on a result says. */
-export function documentOf(result: AnyResult): ReportDocument {
+export function documentOf(result: Result): ReportDocument {
   switch (result.kind) {
     case "app":
       return appDocument(result);

@@ -1,11 +1,11 @@
 import type { Evidence } from "../../harness/contracts/check.ts";
 import { capital, tagOf, timesText } from "../../harness/results/causes.ts";
 import type { Status } from "../../harness/results/common-schema.ts";
+import type { Result } from "../../harness/results/result-schema.ts";
 import { type ShownCause, says } from "../document.ts";
 import { describeEvidence } from "../evidence/describe.ts";
 import { meaningOf } from "../findings.ts";
 import { formatMs, formatNumber, plural, unbroken } from "../format.ts";
-import type { AnyResult } from "../reporter.ts";
 import type { SpokenVerdict } from "../summary/verdict.ts";
 import { eventTimeline } from "./charts/timeline.ts";
 import { type Fragment, html, type Markup, name, render } from "./markup.ts";
@@ -159,7 +159,7 @@ export function facts(entries: readonly (readonly [string, Fragment])[]): Markup
   return html`<dl class="facts">${entries.map(([term, value]) => html`<div><dt>${term}</dt><dd>${value}</dd></div>`)}</dl>`;
 }
 
-type Run = Pick<AnyResult, "argv" | "tool" | "environment" | "config">;
+type Run = Pick<Result, "argv" | "tool" | "environment" | "config">;
 
 /** The machine and the configuration of the run, at the end of every report. */
 export function runFacts(

@@ -1,9 +1,10 @@
 import { createHash } from "node:crypto";
 import type { Status } from "../../harness/results/common-schema.ts";
+import type { Result } from "../../harness/results/result-schema.ts";
 import { type Block, type Cell, type ReportDocument, type Section, type Table, textOf } from "../document.ts";
 import { documentOf } from "../documents/registry.ts";
 import { enumerate, formatDuration, formatInstant, plural, unbroken } from "../format.ts";
-import type { AnyResult, BuiltInReporter } from "../reporter.ts";
+import type { BuiltInReporter } from "../registry.ts";
 import { spokenVerdict } from "../summary/verdict.ts";
 import { definitionsFor } from "./charts/figure.ts";
 import { timelineLegend } from "./charts/timeline.ts";
@@ -23,7 +24,7 @@ import { scriptFor } from "./script.ts";
 import { base, components, tokens } from "./style.ts";
 
 /** The page of one result: its verdict with the evidence and the warnings, then the sections. */
-function renderDocument(result: AnyResult, { kind, about, setting, evidence, sections }: ReportDocument): string {
+function renderDocument(result: Result, { kind, about, setting, evidence, sections }: ReportDocument): string {
   const { status, replay, startedAt } = result;
   const verdict = spokenVerdict(result);
   const verdictText = [verdict.headline, verdict.reason].join(" ");
@@ -191,10 +192,10 @@ export const htmlReporter: BuiltInReporter = {
   report: (result) => ({ files: { "report.html": pageOf(result) } }),
 };
 
-const pageOf = (result: AnyResult): string => renderDocument(result, documentOf(result));
+const pageOf = (result: Result): string => renderDocument(result, documentOf(result));
 
 /** Several reports in one file: a common verdict, and below it each report, folded. */
-export function renderBundleHtml(results: readonly AnyResult[]): string {
+export function renderBundleHtml(results: readonly Result[]): string {
   const [first] = results;
   const status = gravest(results.map((result) => result.status));
   const worst = results.find((result) => result.status === status && status !== "passed");
@@ -229,7 +230,7 @@ function gravest(list: readonly Status[]): Status {
   return gravity.find((status) => list.includes(status)) ?? "passed";
 }
 
-function headlineOf(results: readonly AnyResult[]): string {
+function headlineOf(results: readonly Result[]): string {
   const of = (status: Status) => results.filter((result) => result.status === status).length;
   const said = gravity.filter((status) => of(status) > 0).map((status) => `${of(status)} ${status}`);
   return of("passed") === results.length
@@ -238,13 +239,13 @@ function headlineOf(results: readonly AnyResult[]): string {
 }
 
 /** What was run, in a few words. */
-function subjectOf(result: AnyResult): string {
+function subjectOf(result: Result): string {
   if (result.kind !== "compare")
     return `${result.kind}: ${name(result.replay.replace(/^(npx )?harness \w+ ?/, "") || "defaults", 120)}`;
   return `compare, ${result.of}: ${name(result.base.label, 60)} against ${name(result.head.label, 60)}`;
 }
 
-function row(result: AnyResult, index: number, openFailed: boolean): Markup {
+function row(result: Result, index: number, openFailed: boolean): Markup {
   const { status } = result;
   const verdict =
     spokenVerdict(result).word ?? (result.kind === "compare" && status === "passed" ? result.verdict : status);

@@ -1,10 +1,10 @@
 import { fixOfFailure } from "../../harness/converge/oracles/registry.ts";
 import { capital } from "../../harness/results/causes.ts";
+import type { Result } from "../../harness/results/result-schema.ts";
 import { appHeadline } from "../documents/app.ts";
 import { benchHeadline } from "../documents/bench.ts";
 import { causeOfDefect, exploreHeadline, worstDefect } from "../documents/explore.ts";
 import { visible } from "../format.ts";
-import type { AnyResult } from "../reporter.ts";
 import { compareHeadline, settleSentence, verdictWord, whatChanged } from "./compare.ts";
 import { convergeHeadline, explainExample, worstExample } from "./converge.ts";
 import { explainFailure, exploredSentences, limitSentences, headline as lockHeadline } from "./lock.ts";
@@ -21,7 +21,7 @@ export interface SpokenVerdict {
   fix?: string | undefined;
 }
 
-export function spokenVerdict(result: AnyResult): SpokenVerdict {
+export function spokenVerdict(result: Result): SpokenVerdict {
   const { statusReason: reason } = result;
   switch (result.kind) {
     case "app":
@@ -92,7 +92,7 @@ const exitCodeSentence = "This does not fail the command. With `--fail-on`, it c
  * Does the reason say more than the headline? If replicas failed, or broken ones were tested on purpose, it says the
  * same.
  */
-function saysMore({ status, crdts }: Extract<AnyResult, { kind: "converge" }>): boolean {
+function saysMore({ status, crdts }: Extract<Result, { kind: "converge" }>): boolean {
   if (status === "failed") return crdts.every(({ failures, mutant }) => failures.length === 0 && mutant === undefined);
   return status !== "passed" || crdts.every(({ mutant }) => mutant === undefined);
 }

@@ -1,7 +1,8 @@
+import type { Result } from "../../harness/results/result-schema.ts";
 import type { Block, ReportDocument, Section } from "../document.ts";
 import { documentOf } from "../documents/registry.ts";
-import { visible } from "../format.ts";
-import { type AnyResult, type BuiltInReporter, shownFolder } from "../reporter.ts";
+import { shownFolder, visible } from "../format.ts";
+import type { BuiltInReporter } from "../registry.ts";
 import { type SpokenVerdict, spokenVerdict } from "../summary/verdict.ts";
 import { columns, createPaint, type Paint, paragraph, renderCauses, renderTable } from "./text.ts";
 
@@ -19,7 +20,7 @@ export const terminal: BuiltInReporter = {
 
 /** The verdict and its evidence come last, so that they are still on the screen when the run is over. */
 function renderDocument(
-  result: AnyResult,
+  result: Result,
   { setting, sections, evidence }: ReportDocument,
   { paint, width, folder }: { paint: Paint; width: number; folder: string | undefined },
 ): string {
@@ -55,7 +56,7 @@ function renderBlock(block: Block, paint: Paint, width: number, verdictText?: st
 }
 
 /** The word, what happened, and why. */
-function renderVerdict({ status }: AnyResult, { word, headline, reason }: SpokenVerdict, paint: Paint, width: number) {
+function renderVerdict({ status }: Result, { word, headline, reason }: SpokenVerdict, paint: Paint, width: number) {
   const badge = word === undefined ? paint.status(status) : paint.strong(word.toUpperCase());
   const indent = " ".repeat(columns(badge) + 2);
   return [
@@ -66,7 +67,7 @@ function renderVerdict({ status }: AnyResult, { word, headline, reason }: Spoken
 
 /** The fix, the command that repeats the run, and the path of the page if there is one. */
 function renderEnding(
-  { replay }: AnyResult,
+  { replay }: Result,
   { fix }: SpokenVerdict,
   folder: string | undefined,
   paint: Paint,

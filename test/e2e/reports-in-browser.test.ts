@@ -5,9 +5,9 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import type { Browser, BrowserContextOptions, Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import type { Result } from "../../harness/results/result-schema.ts";
 import { renderBundleHtml } from "../../reports/html/page.ts";
 import { findReporter } from "../../reports/registry.ts";
-import type { AnyResult } from "../../reports/reporter.ts";
 import { spokenVerdict } from "../../reports/summary/verdict.ts";
 import { exampleResults, hostileResults } from "../fixtures/results/all.ts";
 import { context } from "../fixtures/results/context.ts";
@@ -62,7 +62,7 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
 
   async function open(
     name: string,
-    result: AnyResult,
+    result: Result,
     options: BrowserContextOptions = {},
   ): Promise<{ page: Page; troubles: string[] }> {
     const output = await findReporter("html")?.onResult?.(result, context);
@@ -92,7 +92,7 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
 
   it("several in one file are sound, and opened one by one", async () => {
     const names = ["lock-passed", "matrix", "compare-broken", "converge-passed"];
-    const results = names.map((name) => exampleResults[name]?.() as AnyResult);
+    const results = names.map((name) => exampleResults[name]?.() as Result);
     const { page, troubles } = await openText("bundle", renderBundleHtml(results), {
       viewport: { width: 375, height: 800 },
     });
@@ -161,7 +161,7 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
   });
 
   it.each(["lock-failed", "matrix"])("reaches the evidence of %s by keyboard and opens it", async (name) => {
-    const { page } = await open(name, exampleResults[name]?.() as AnyResult);
+    const { page } = await open(name, exampleResults[name]?.() as Result);
     const evidence = /Evidence, \d+ events|broke/;
     const opened = () => page.evaluate("document.activeElement.parentElement.open");
     for (let presses = 0; presses < 120; presses++) {
@@ -180,7 +180,7 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
   });
 
   it("opens the evidence of a cell from the grid", async () => {
-    const { page } = await open("matrix", exampleResults.matrix?.() as AnyResult);
+    const { page } = await open("matrix", exampleResults.matrix?.() as Result);
     const cell = page.locator("a.chip").first();
     const target = (await cell.getAttribute("href")) ?? "";
     await cell.click();
@@ -189,14 +189,14 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
   });
 
   it("opens a counterexample from the kill table", async () => {
-    const { page } = await open("converge-zoo", exampleResults["converge-zoo"]?.() as AnyResult);
+    const { page } = await open("converge-zoo", exampleResults["converge-zoo"]?.() as Result);
     await page.locator("main table a").nth(2).click();
     await page.locator("#counterexample-broken-no-tombstone svg").first().waitFor({ state: "visible" });
     await close(page);
   });
 
   it("goes through a timeline by keys: the event, its line in the list and a note light up together; it zooms", async () => {
-    const { page, troubles } = await open("lock-failed", exampleResults["lock-failed"]?.() as AnyResult);
+    const { page, troubles } = await open("lock-failed", exampleResults["lock-failed"]?.() as Result);
     const timeline = page.locator(".timeline").first();
     const note = timeline.locator(".event-note");
     const mark = timeline.locator('use[data-n="3"]');
@@ -219,7 +219,7 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
   });
 
   it("zooms a timeline by the wheel and moves it by dragging, and tells of what is under the pointer", async () => {
-    const { page } = await open("lock-passed", exampleResults["lock-passed"]?.() as AnyResult);
+    const { page } = await open("lock-passed", exampleResults["lock-passed"]?.() as Result);
     const timeline = page.locator(".timeline").first();
     const drawing = timeline.locator(":scope > svg");
     await drawing.scrollIntoViewIfNeeded();
@@ -244,7 +244,7 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
   });
 
   it("goes through the steps of a counterexample by keys", async () => {
-    const { page } = await open("converge-failed", exampleResults["converge-failed"]?.() as AnyResult);
+    const { page } = await open("converge-failed", exampleResults["converge-failed"]?.() as Result);
     const steps = page.locator(".steps").first();
     await steps.focus();
     for (let presses = 0; presses < 2; presses++) await page.keyboard.press("ArrowDown");
@@ -254,7 +254,7 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
   });
 
   it("shows the other theme on request", async () => {
-    const { page } = await open("lock-passed", exampleResults["lock-passed"]?.() as AnyResult);
+    const { page } = await open("lock-passed", exampleResults["lock-passed"]?.() as Result);
     const ground = "getComputedStyle(document.body).backgroundColor";
     const before = await page.evaluate(ground);
     await page.locator("#theme").click();

@@ -1,7 +1,7 @@
 import { exampleOf } from "../../../reports/documents/converge.ts";
 import { causeOfDefect, exploreHeadline } from "../../../reports/documents/explore.ts";
 import { causesOf } from "../../../reports/findings.ts";
-import { shownFolder } from "../../../reports/reporter.ts";
+import { shownFolder } from "../../../reports/format.ts";
 import { headline } from "../../../reports/summary/lock.ts";
 import { createPaint, renderCauses } from "../../../reports/terminal/text.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";

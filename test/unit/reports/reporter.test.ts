@@ -1,5 +1,7 @@
 import { describe, expect, it } from "vitest";
-import { defineReporter, readReporterModule, shownFolder } from "../../../reports/reporter.ts";
+import { defineReporter } from "../../../harness/cli/library.ts";
+import { readReporterModule } from "../../../harness/cli/reporters.ts";
+import { shownFolder } from "../../../reports/format.ts";
 import { context } from "../../fixtures/results/context.ts";
 import { lockResult } from "../../fixtures/results/lock-result.ts";
 

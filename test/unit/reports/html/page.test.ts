@@ -1,9 +1,9 @@
 import { describe, expect, it } from "vitest";
+import type { Result } from "../../../../harness/results/result-schema.ts";
 import { renderBundleHtml } from "../../../../reports/html/page.ts";
-import type { AnyResult } from "../../../../reports/reporter.ts";
 import { exampleResults, hostileResults } from "../../../fixtures/results/all.ts";
 
-const example = (name: string) => exampleResults[name]?.() as AnyResult;
+const example = (name: string) => exampleResults[name]?.() as Result;
 
 describe("several reports in one file", () => {
   it("begin with the verdict of all, and open what failed", () => {

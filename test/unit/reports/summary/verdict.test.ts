@@ -1,11 +1,11 @@
 import { expect, it } from "vitest";
+import type { Result } from "../../../../harness/results/result-schema.ts";
 import { unbroken } from "../../../../reports/format.ts";
-import type { AnyResult } from "../../../../reports/reporter.ts";
 import { spokenVerdict } from "../../../../reports/summary/verdict.ts";
 import { exampleResults } from "../../../fixtures/results/all.ts";
 import { lockResult, shortLeaseTrial as trial } from "../../../fixtures/results/lock-result.ts";
 
-const spoken = (name: string) => spokenVerdict(exampleResults[name]?.() as AnyResult);
+const spoken = (name: string) => spokenVerdict(exampleResults[name]?.() as Result);
 
 it.each(Object.keys(exampleResults))("the verdict of %s says nothing twice", (name) => {
   const { word, headline, reason } = spoken(name);
