@@ -1,7 +1,7 @@
-import { lockPresets } from "../../harness/cli/config/presets.ts";
 import type { LockFamily } from "../../harness/contracts/module-ref.ts";
 import type { Scenario } from "../../harness/contracts/scenario.ts";
 import { faultProfiles } from "../../harness/lock/faults/profiles.ts";
+import { lockPresets } from "../../harness/lock/options.ts";
 import { topologies } from "../../harness/lock/plan/topologies.ts";
 import { builtInReporters } from "../../reports/registry.ts";
 import { crdtRegistry } from "../../workloads/crdts/registry.ts";

@@ -4,7 +4,6 @@ import {
   flagName,
   fromEnvironment,
   fromFlags,
-  type Given,
   type OptionTable,
   type Origin,
   type Resolved,
@@ -14,9 +13,7 @@ import {
 import { UsageError } from "../core/errors.ts";
 import { redactValues } from "../core/redis-url.ts";
 import type { Command, CommandInput } from "./command.ts";
-import { commonOptions } from "./config/common-options.ts";
 import type { ConfigFile } from "./config/config-file.ts";
-import { presetOf } from "./config/presets.ts";
 
 interface ResolvedCommand extends CommandInput<OptionTable> {
   quiet: boolean;
@@ -35,9 +32,10 @@ export async function resolveCommand(
 ): Promise<ResolvedCommand> {
   const { flags, positionals } = parseArgv(command, argv);
   const outside = [fromFlags(flags), fromEnvironment(command.options, environment)];
-  const file = "config" in command.options ? await configFile(outside, cwd) : undefined;
-  const sources = file ? [...outside, file.given(command.name)] : outside;
-  const options = resolveOptions(command.options, [...sources, ...presetOf(command.options, sources)]);
+  const { config } = command.options;
+  const named = resolveOptions<OptionTable>(config ? { config } : {}, outside);
+  const file = config && (await configFile(named.values.config as string | undefined, cwd));
+  const options = resolveOptions(command.options, file ? [...outside, file.given(command.name)] : outside, named);
   const values = options.values as { quiet?: boolean; json?: boolean; color?: boolean; printConfig?: boolean };
   const warnings = await unknownVariables(command, environment);
   const input = {
@@ -87,10 +85,9 @@ async function unknownVariables(
 
 const PREFIX = "HARNESS_".length;
 
-async function configFile(outside: readonly Given[], cwd: string): Promise<ConfigFile | undefined> {
+async function configFile(named: string | undefined, cwd: string): Promise<ConfigFile | undefined> {
   // Only commands with a configuration file load this, because it takes long to load.
   const { readConfigFile } = await import("./config/config-file.ts");
-  const named = resolveOptions({ config: commonOptions.config }, outside).values.config;
   return await readConfigFile({ named, cwd });
 }
 

@@ -7,6 +7,7 @@ import {
   type OptionValues,
   type Origin,
   option,
+  type Preset,
   type ValueType,
 } from "../core/config/option.ts";
 import { formatDurationMs } from "../core/config/units.ts";
@@ -37,6 +38,23 @@ export const joinToken = option({
   whenAbsent: "random, and printed",
   summary: "Token that hosts need to join. Set it in HARNESS_JOIN_TOKEN, because others can see a command line",
 });
+
+export const lockPresets = [
+  {
+    name: "incident",
+    summary: "5 workers, and a Redis that does not answer for 2 s. Several workers get the same job",
+    // With a visibility timeout of 2 s, a job of 5 s is delivered after 0, 2 and 4 s, to three workers.
+    values: {
+      workers: ["5"],
+      job: ["email"],
+      jobTime: ["lognormal(p50=1s, p99=6s, max=5s)"],
+      rate: ["600/min"],
+      faults: ["incident"],
+      // The queue is on the same Redis, so it stands still too.
+      queueOn: ["lock"],
+    },
+  },
+] as const satisfies readonly Preset[];
 
 /** Options of `harness lock`. A key is written like this in the configuration file, and in kebab case as a flag. */
 export const lockOptions = {
@@ -178,7 +196,8 @@ export const lockOptions = {
   }),
   preset: option({
     group: trouble,
-    type: oneOf("incident"),
+    type: oneOf(...lockPresets.map(({ name }) => name)),
+    presets: lockPresets,
     summary: "Set several options at once. Options that you set yourself go before it",
   }),
   allowFaultsOnExternal: flag({

@@ -34,7 +34,7 @@ const listings: Readonly<Record<string, Listing>> = {
   },
   presets: {
     summary: "Sets of values for --preset",
-    load: async () => (await import("../config/presets.ts")).lockPresets,
+    load: async () => (await import("../../lock/options.ts")).lockPresets,
   },
   queues: {
     summary: "Queues for --queue",

@@ -31,7 +31,6 @@ import { command as matrixCommand } from "../commands/matrix.ts";
 import type { compareOptions, exploreOptions, matrixOptions } from "../config/command-options.ts";
 import type { commonOptions } from "../config/common-options.ts";
 import { type ConfigFile, readConfigFile, type Section } from "../config/config-file.ts";
-import { presetOf } from "../config/presets.ts";
 import { reportRun } from "../run.ts";
 import { createProgress, usesColour } from "../terminal.ts";
 import { crdtOfCounterexample } from "../workloads.ts";
@@ -264,7 +263,7 @@ export async function resolveCode<Table extends OptionTable>(
   const file = config === undefined ? undefined : await readConfigFile({ named: config, cwd });
   const sources = file ? [code, file.given(section)] : [code];
   const reports: Given = { kind: "derived", nameOf: () => "used from code", texts: { reporter: ["html"] } };
-  return { options: resolveOptions(table, [...sources, ...presetOf(table, sources), reports]), file };
+  return { options: resolveOptions(table, [...sources, reports]), file };
 }
 
 /** Converts options from code to their command-line texts. */

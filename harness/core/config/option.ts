@@ -29,6 +29,15 @@ export interface OptionData {
   boolean: boolean;
   /** Set if the option has another key in the configuration file. Its `name=value` pairs are an object there. */
   inFile?: { key: string; map: true };
+  /** Set if the value of the option is the name of a preset. */
+  presets?: readonly Preset[];
+}
+
+/** A named set of values. They override the defaults, and every other source overrides them. */
+export interface Preset {
+  name: string;
+  summary: string;
+  values: Readonly<Record<string, readonly string[]>>;
 }
 
 /**
@@ -168,22 +177,35 @@ export interface Resolved<Table extends OptionTable> {
 /**
  * Reads every option of a table from the first source that has it; the sources come in order of precedence.
  * Throws `UsageError` naming the option as it was given and its value.
+ * @param known options that were read before, to find one of the sources
  */
-export function resolveOptions<Table extends OptionTable>(table: Table, sources: readonly Given[]): Resolved<Table> {
-  const values: Record<string, unknown> = {};
-  const texts: Record<string, readonly string[] | undefined> = {};
-  const origins: Record<string, Origin> = {};
-  for (const [key, option] of Object.entries(table)) {
-    const source = sources.find((candidate) => candidate.texts[key] !== undefined);
+export function resolveOptions<Table extends OptionTable>(
+  table: Table,
+  sources: readonly Given[],
+  known?: Resolved<OptionTable>,
+): Resolved<Table> {
+  const values: Record<string, unknown> = { ...known?.values };
+  const texts = { ...known?.texts };
+  const origins = { ...known?.origins };
+  const withPreset = [...sources];
+  // A preset is a source for the other options, so it is read first.
+  const inOrder = Object.entries(table).sort(([, a], [, b]) => Number(!a.presets) - Number(!b.presets));
+  for (const [key, option] of inOrder) {
+    if (key in origins) continue;
+    const source = withPreset.find((candidate) => candidate.texts[key] !== undefined);
     const given = source?.texts[key];
-    texts[key] = given ?? (typeof option.default === "string" ? [option.default] : option.default);
-    origins[key] = source
-      ? { kind: source.kind, detail: source.nameOf(key) }
-      : { kind: "default", detail: option.whenAbsent ?? "" };
+    texts[key] = given ?? defaultTexts(option);
+    origins[key] = source ? { kind: source.kind, detail: source.nameOf(key) } : defaultOrigin(option);
     values[key] = readOrExplain(source?.nameOf(key) ?? flagText(key, option), given, () => option.read(given));
+    const preset = option.presets?.find(({ name }) => name === values[key]);
+    if (preset)
+      withPreset.push({ kind: "preset", nameOf: () => `--${flagName(key)} ${preset.name}`, texts: preset.values });
   }
   return { values: values as OptionValues<Table>, texts, origins };
 }
+
+const defaultTexts = ({ default: texts }: OptionData) => (typeof texts === "string" ? [texts] : texts);
+const defaultOrigin = ({ whenAbsent = "" }: OptionData): Origin => ({ kind: "default", detail: whenAbsent });
 
 /** The flags of a command line. */
 export const fromFlags = (texts: Given["texts"]): Given => ({
@@ -250,8 +272,8 @@ export function withoutOverridden<Table extends OptionTable>(
       const option = table[overridden]!;
       if (origins[overridden]?.kind === "default" || !isStronger(origins[key], origins[overridden])) continue;
       values[overridden] = option.read(undefined);
-      texts[overridden] = typeof option.default === "string" ? [option.default] : option.default;
-      origins[overridden] = { kind: "default", detail: option.whenAbsent ?? "" };
+      texts[overridden] = defaultTexts(option);
+      origins[overridden] = defaultOrigin(option);
     }
   }
   return { values: values as Resolved<Table>["values"], texts, origins };

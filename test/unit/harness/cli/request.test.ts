@@ -1,6 +1,5 @@
 import { expect, test } from "vitest";
 import { lockTable } from "../../../../harness/cli/commands/lock.ts";
-import { presetOf } from "../../../../harness/cli/config/presets.ts";
 import { replayCommand } from "../../../../harness/cli/request.ts";
 import { fromEnvironment, fromFlags, resolveOptions, shellQuote } from "../../../../harness/core/config/option.ts";
 
@@ -14,7 +13,7 @@ test("has what differs from the defaults, wherever it came from, and the seed", 
     json: ["true"],
     out: ["elsewhere"],
   });
-  const sources = [flags, fromEnvironment(lockTable, { HARNESS_WORKERS: "6" }), ...presetOf(lockTable, [flags])];
+  const sources = [flags, fromEnvironment(lockTable, { HARNESS_WORKERS: "6" })];
   expect(replayCommand("lock", lockTable, resolveOptions(lockTable, sources), { seed: 7 })).toBe(
     "npx harness lock --workers 6 --job-time 'constant(3s)' --lock set-nx --lock './my lock.ts' --preset incident " +
       "--allow-faults-on-external --redis 'redis://user:***@host:6379/0' --seed 7",
