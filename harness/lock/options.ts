@@ -260,7 +260,7 @@ export const lockOptions = {
   seed: option({ group: load, type: seed, whenAbsent: "random", summary: "Seed of everything random in the plan" }),
 } as const;
 
-type LockValues = OptionValues<typeof lockOptions>;
+export type LockValues = OptionValues<typeof lockOptions>;
 type Origins = Readonly<Record<string, Origin>>;
 
 /** A rule for values that exclude each other. Returns the error message, or undefined. */

@@ -15,14 +15,9 @@ import { faultNamed, faultRegistry } from "../../lock/faults/registry.ts";
 import { refuseIfUnable } from "../../lock/faults/toxiproxy-api/toxiproxy-network.ts";
 import { planTrials } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
-import { countParts, lockOptions, refuseImpossible } from "../../lock/options.ts";
+import { countParts, type LockValues, lockOptions, refuseImpossible } from "../../lock/options.ts";
 import { parseRecordedMs, type WrittenJobTime } from "../../lock/plan/job-time.ts";
-import {
-  defaultClaimIntervalMs,
-  describePlan,
-  type LockExperiment,
-  makeLockPlan,
-} from "../../lock/plan/make-lock-plan.ts";
+import { describePlan, type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
 import { topologyNamed } from "../../lock/plan/topologies.ts";
 import { serializePlan } from "../../results/store.ts";
 import type { PlannedParts } from "../../simulation/long-run.ts";
@@ -145,28 +140,11 @@ async function planRun(
   const time = readJobTime(values.jobTime, folderOf("jobTime"));
   const { locks, job, queue, ack } = await loadWorkloads(options, shape, folderOf);
   const experiment: LockExperiment = {
-    settings: {
-      seed,
-      topology: shape.topology,
-      workers: values.workers,
-      concurrency: values.concurrency,
-      ttlMs: values.ttl,
-      renewEveryMs: values.renewEvery,
-      visibilityMs: values.visibility,
-      claimIntervalMs: values.claimInterval ?? defaultClaimIntervalMs(values.visibility),
-      ack,
-      onSkip: values.onSkip,
-      fencing: values.fencing,
-      queue: Object.keys(queue.options).length === 0 ? queue.ref : { ...queue.ref, options: queue.options },
-      queueOn: values.queueOn,
-      job: { ...job.ref, time, idempotent: job.idempotent || undefined },
-      commandTimeoutMs: values.commandTimeout,
-    },
-    rate: values.rate,
-    arrivals: values.arrivals,
-    keys: values.keys,
-    roundMs,
-    rounds: values.rounds,
+    values,
+    seed,
+    ack,
+    queue: Object.keys(queue.options).length === 0 ? queue.ref : { ...queue.ref, options: queue.options },
+    job: { ...job.ref, time, idempotent: job.idempotent || undefined },
     locks: locks.map(({ found, changedDefaults }) => ({
       ...found.ref,
       options: found.options,
@@ -174,9 +152,7 @@ async function planRun(
       changedDefaults,
     })),
     lockInQueue: locks.some(({ found }) => queueOfLock(found) !== undefined),
-    withControl: values.control,
     control: controlModule(),
-    trace: values.trace,
     faults,
     faultContext,
   };
@@ -189,10 +165,8 @@ async function planRun(
   return { plan: trials.length === 0 ? plan : { ...plan, trials }, parts, tried };
 }
 
-function planPart({ settings, ...experiment }: LockExperiment, part: number): LockPlan {
-  const seed = randomStream(settings.seed, "part", part).whole(0, 0x7fff_ffff);
-  return makeLockPlan({ ...experiment, settings: { ...settings, seed } });
-}
+const planPart = (experiment: LockExperiment, part: number): LockPlan =>
+  makeLockPlan({ ...experiment, seed: randomStream(experiment.seed, "part", part).whole(0, 0x7fff_ffff) });
 
 /** Loads the locks, the job and the queue, and refuses them if they do not fit together. */
 async function loadWorkloads(
@@ -229,8 +203,6 @@ function hasTrials({ values, origins }: LockOptions): boolean {
   const elsewhere = values.redis.length > 0 || values.toxiproxy !== undefined || values.remoteWorkers > 0;
   return !asked && !elsewhere && (values.topology === "single" || values.topology === "redlock");
 }
-
-type LockValues = LockOptions["values"];
 
 interface Shape {
   topology: TopologyName;

@@ -7,52 +7,32 @@ import { formatDurationMs, formatRate } from "../../core/config/units.ts";
 import { type RandomStream, randomStream } from "../../core/random-stream.ts";
 import { expandFaults, type FaultPlan, type PlanContext } from "../faults/plan-language/fault-plan.ts";
 import { formatFaults } from "../faults/plan-language/parse.ts";
+import type { LockValues } from "../options.ts";
 import { formatJobTime } from "./job-time.ts";
 
 /** How often a worker looks for jobs that other workers have left, by default. */
 export const defaultClaimIntervalMs = (visibilityMs: number): number => Math.max(10, Math.round(visibilityMs / 10));
 
-/** Fields that go into the plan unchanged. A new field of the plan's schema is included automatically. */
-type Settings = Omit<
-  LockPlan,
-  "schema" | "kind" | "queueOn" | "load" | "roundMs" | "arms" | "rounds" | "proxied" | "trace" | "profile" | "trials"
-> & {
-  /**
-   * Undefined: the queue has a server of its own if there are faults or several nodes. The faults are meant for the lock.
-   * If they stopped the queue too, no job would ask for a lock during a fault.
-   */
-  queueOn?: LockPlan["queueOn"] | undefined;
-};
-
-/** The checked values from which a lock experiment is planned. */
-export interface LockExperiment {
-  settings: Settings;
-  rate: { perMinute: number } | "max";
-  arrivals: "poisson" | "constant";
-  keys: "per-job" | number;
-  /** Length of the load of one round, ms. */
-  roundMs: number;
-  rounds: number;
+/** What a lock experiment is planned from: the options, and what they name. */
+export interface LockExperiment extends Pick<LockPlan, "seed" | "ack" | "queue" | "job"> {
+  values: Omit<LockValues, "seed" | "ack" | "queue" | "job" | "lock" | "faults" | "topology">;
   locks: readonly LockChoice[];
   /** True: one of the tested locks belongs to the queue. Then faults must reach the queue. */
   lockInQueue?: boolean;
-  /** False: no arms without a lock. Default true. */
-  withControl?: boolean;
   /** The module that both controls use in place of a lock. */
   control: ModuleRef;
-  /** `auto`: the run is traced if it has faults, but never on servers of the user, and never in a benchmark. */
-  trace: "auto" | "on" | "off";
   faults: FaultPlan;
   faultContext: PlanContext;
 }
 
 /** Decides everything random in a lock experiment. The same experiment always gives the same plan. */
 export function makeLockPlan(experiment: LockExperiment): LockPlan {
-  const { settings, rate, arrivals, keys, roundMs, faultContext } = experiment;
-  const { seed, ack, concurrency, job } = settings;
+  const { values, seed, ack, queue, job, faultContext } = experiment;
+  const { rate, arrivals, keys, concurrency } = values;
+  const { topology, roundMs } = faultContext;
   const costOnly = rate === "max";
-  const arms = planArms({ ...experiment, ack, withControl: !costOnly && experiment.withControl !== false });
-  const rounds = balancedOrders(arms.length, experiment.rounds).map((order, index): PlannedRound => {
+  const arms = planArms(experiment, values.control && !costOnly);
+  const rounds = balancedOrders(arms.length, values.rounds).map((order, index): PlannedRound => {
     const round = index + 1;
     const load = { round, roundMs, arrivals, keys, time: job.time };
     return {
@@ -68,8 +48,21 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
   return {
     schema: "harness.plan/1",
     kind: "lock",
-    ...settings,
-    queueOn: settings.queueOn ?? queuePlace(experiment, faults),
+    seed,
+    topology,
+    workers: values.workers,
+    concurrency,
+    ttlMs: values.ttl,
+    renewEveryMs: values.renewEvery,
+    visibilityMs: values.visibility,
+    claimIntervalMs: values.claimInterval ?? defaultClaimIntervalMs(values.visibility),
+    ack,
+    onSkip: values.onSkip,
+    fencing: values.fencing,
+    queue,
+    queueOn: values.queueOn ?? queuePlace(experiment, faults),
+    job,
+    commandTimeoutMs: values.commandTimeout,
     load: costOnly
       ? { kind: "max", inFlight: concurrency }
       : { kind: "open", perMinute: rate.perMinute, arrivals, keys },
@@ -83,14 +76,17 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
 }
 
 /** A trace costs throughput. So a run that measures cost has none, and servers of the user have one only with `on`. */
-function isTraced({ settings, trace, rate }: LockExperiment, faults: readonly PlannedFault[]): boolean {
+function isTraced({ values: { trace, rate }, faultContext }: LockExperiment, faults: readonly PlannedFault[]): boolean {
   if (rate === "max") return false;
-  return trace === "auto" ? faults.length > 0 && settings.topology !== "external" : trace === "on";
+  return trace === "auto" ? faults.length > 0 && faultContext.topology !== "external" : trace === "on";
 }
 
-function queuePlace(experiment: LockExperiment, faults: readonly PlannedFault[]): "lock" | "own" {
-  const { settings, faultContext, lockInQueue = false } = experiment;
-  if (["redlock", "sentinel", "replicated"].includes(settings.topology)) return "own";
+/**
+ * The queue has a server of its own if there are faults or several nodes. The faults are meant for the lock. If they
+ * stopped the queue too, no job would ask for a lock during a fault.
+ */
+function queuePlace({ faultContext, lockInQueue }: LockExperiment, faults: readonly PlannedFault[]): "lock" | "own" {
+  if (["redlock", "sentinel", "replicated"].includes(faultContext.topology)) return "own";
   if (!lockInQueue) return faults.length > 0 ? "own" : "lock";
   const descriptions = new Map<string, FaultDescription>(faultContext.faults.map((fault) => [fault.name, fault]));
   return faults.some(({ name }) => descriptions.get(name)?.harmsQueue) ? "own" : "lock";
@@ -104,20 +100,12 @@ type LockChoice = ModuleRef & {
   ttlMs?: number | undefined;
 };
 
-interface ArmShape {
-  ack: "inside" | "after";
-  /** False for runs that show cost only. */
-  withControl: boolean;
-  locks: readonly LockChoice[];
-  control: ModuleRef;
-}
-
 /**
  * Plans the two controls, and then the locks. Workers of `none` check whether their delivery is still the latest, and workers
  * of `none-literal` do not. With `--ack after`, no worker checks this. Both controls would then be the same, so `none-literal`
  * is left out.
  */
-function planArms({ ack, withControl, locks, control }: ArmShape): PlannedArm[] {
+function planArms({ ack, locks, control }: LockExperiment, withControl: boolean): PlannedArm[] {
   const look = ack === "inside";
   const literal: PlannedArm = {
     name: "none-literal",

@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 import type { JobTime } from "../../../../../harness/contracts/lock-plan.ts";
+import { resolveOptions } from "../../../../../harness/core/config/option.ts";
 import { type PlanContext, readFaultPlan } from "../../../../../harness/lock/faults/plan-language/fault-plan.ts";
 import { formatFaults } from "../../../../../harness/lock/faults/plan-language/parse.ts";
 import { lockOptions } from "../../../../../harness/lock/options.ts";
-import { parseJobTime } from "../../../../../harness/lock/plan/job-time.ts";
 import {
   describePlan,
   faultsText,
@@ -23,37 +23,22 @@ const faultContext: PlanContext = {
 };
 const ref = (name: string) => ({ name, path: `/dist/workloads/${name}.js` });
 
-type Changes = Omit<Partial<LockExperiment>, "settings"> & {
-  settings?: Partial<LockExperiment["settings"]>;
+type Changes = Omit<Partial<LockExperiment>, "values"> & {
+  values?: Partial<LockExperiment["values"]>;
   faultText?: string;
 };
 
-function experiment({ faultText = "article", settings, ...changed }: Changes = {}): LockExperiment {
+function experiment({ faultText = "article", values, ...changed }: Changes = {}): LockExperiment {
   const context = { ...faultContext, ...changed.faultContext };
+  const defaults = resolveOptions(lockOptions, []).values;
   return {
-    settings: {
-      seed: 7,
-      topology: "single",
-      workers: 4,
-      concurrency: 16,
-      ttlMs: 15_000,
-      visibilityMs: 2_000,
-      claimIntervalMs: 200,
-      ack: "inside",
-      onSkip: "leave",
-      fencing: "on",
-      queue: ref("streams"),
-      job: { ...ref("webhook"), time: parseJobTime(String(lockOptions.jobTime.default)) as JobTime },
-      ...settings,
-    },
-    rate: { perMinute: 1_200 },
-    arrivals: "poisson",
-    keys: "per-job",
-    roundMs: 5_000,
-    rounds: 3,
+    values: { ...defaults, ...values },
+    seed: 7,
+    ack: "inside",
+    queue: ref("streams"),
+    job: { ...ref("webhook"), time: defaults.jobTime as JobTime },
     locks: [{ ...ref("set-nx"), options: {} }],
     control: ref("none"),
-    trace: "auto",
     faults: readFaultPlan({ name: "--faults", text: faultText }, context),
     faultContext: context,
     ...changed,
@@ -64,11 +49,11 @@ describe("the plan of a lock experiment", () => {
   test("is the same, byte for byte, for the same seed, and another for another", () => {
     const bytes = serializePlan(makeLockPlan(experiment()));
     expect(serializePlan(makeLockPlan(experiment()))).toBe(bytes);
-    expect(serializePlan(makeLockPlan(experiment({ settings: { seed: 8 } })))).not.toBe(bytes);
+    expect(serializePlan(makeLockPlan(experiment({ seed: 8 })))).not.toBe(bytes);
   });
 
   test("is stored with one line for an arrival, and reads back as it was", () => {
-    for (const changed of [{}, { rate: "max" as const, faultText: "none" }]) {
+    for (const changed of [{}, { values: { rate: "max" as const }, faultText: "none" }]) {
       const plan = makeLockPlan(experiment(changed));
       expect(JSON.parse(serializePlan(plan))).toEqual(plan);
     }
@@ -93,7 +78,7 @@ describe("the plan of a lock experiment", () => {
   });
 
   test("leaves the literal control out when acknowledging after the release, and says so", () => {
-    const plan = makeLockPlan(experiment({ settings: { ack: "after" }, rounds: 4 }));
+    const plan = makeLockPlan(experiment({ ack: "after", values: { rounds: 4 } }));
     expect(plan.arms.map(({ name, look }) => [name, look])).toEqual([
       ["none", false],
       ["set-nx", false],
@@ -127,12 +112,12 @@ describe("the plan of a lock experiment", () => {
     const base = plan.rounds.map((round) => round.arrivals);
     // Other faults, keys or job times leave the rest as it was.
     expect(arrivals({ faultText: "none" })).toEqual(base);
-    expect(arrivals({ settings: { workers: 8, ttlMs: 1 } })).toEqual(base);
-    const constant = arrivals({ settings: { job: { ...ref("webhook"), time: { kind: "constant", ms: 3 } } } });
+    expect(arrivals({ values: { workers: 8, ttl: 1 } })).toEqual(base);
+    const constant = arrivals({ job: { ...ref("webhook"), time: { kind: "constant", ms: 3 } } });
     expect(constant.map((round) => round.map(({ atUs }) => atUs))).toEqual(
       base.map((round) => round.map(({ atUs }) => atUs)),
     );
-    const keyed = arrivals({ keys: 5 });
+    const keyed = arrivals({ values: { keys: 5 } });
     expect(keyed.map((round) => round.map(({ durationUs }) => durationUs))).toEqual(
       base.map((round) => round.map(({ durationUs }) => durationUs)),
     );
@@ -140,7 +125,7 @@ describe("the plan of a lock experiment", () => {
   });
 
   test("arrivals come at the rate, in order, within the round, and each job is named once", () => {
-    const plan = makeLockPlan(experiment({ rounds: 60 }));
+    const plan = makeLockPlan(experiment({ values: { rounds: 60 } }));
     const all = plan.rounds.flatMap(({ arrivals }) => arrivals);
     // 60 rounds of 5 s at 20/s: 6,000 expected; the seed is fixed, so this is a fact about it.
     expect(all.length).toBeGreaterThan(5_600);
@@ -160,14 +145,14 @@ describe("the plan of a lock experiment", () => {
   });
 
   test("constant arrivals stand at equal distances", () => {
-    const [round] = makeLockPlan(experiment({ arrivals: "constant" })).rounds;
+    const [round] = makeLockPlan(experiment({ values: { arrivals: "constant" } })).rounds;
     expect(round?.arrivals).toHaveLength(100);
     expect(round?.arrivals.slice(0, 3).map(({ atUs }) => atUs)).toEqual([25_000, 75_000, 125_000]);
   });
 
   test("recorded job times are drawn from the record", () => {
     const time = { kind: "recorded" as const, valuesMs: [1, 20.5] };
-    const [round] = makeLockPlan(experiment({ settings: { job: { ...ref("webhook"), time } } })).rounds;
+    const [round] = makeLockPlan(experiment({ job: { ...ref("webhook"), time } })).rounds;
     expect(new Set(round?.arrivals.map(({ durationUs }) => durationUs))).toEqual(new Set([1_000, 20_500]));
   });
 
@@ -182,7 +167,7 @@ describe("the plan of a lock experiment", () => {
   });
 
   test("rate max measures cost only: no control, no job, no proxy", () => {
-    const plan = makeLockPlan(experiment({ rate: "max", faultText: "none" }));
+    const plan = makeLockPlan(experiment({ values: { rate: "max" }, faultText: "none" }));
     expect(plan.arms.map(({ name }) => name)).toEqual(["set-nx"]);
     expect(plan.rounds.every(({ arrivals }) => arrivals.length === 0)).toBe(true);
     expect(plan.load).toEqual({ kind: "max", inFlight: 16 });
@@ -191,9 +176,11 @@ describe("the plan of a lock experiment", () => {
 
   test("faults of the lock's server leave the queue alone, so that jobs ask for locks meanwhile", () => {
     expect(makeLockPlan(experiment()).queueOn).toBe("own");
-    expect(makeLockPlan(experiment({ settings: { queueOn: "lock" } })).queueOn).toBe("lock");
+    expect(makeLockPlan(experiment({ values: { queueOn: "lock" } })).queueOn).toBe("lock");
     expect(makeLockPlan(experiment({ faultText: "none" })).queueOn).toBe("lock");
-    expect(makeLockPlan(experiment({ faultText: "none", settings: { topology: "redlock" } })).queueOn).toBe("own");
+    expect(
+      makeLockPlan(experiment({ faultText: "none", faultContext: { ...faultContext, topology: "redlock" } })).queueOn,
+    ).toBe("own");
   });
 
   test("faults reach a queue whose own lock is under test, unless they would destroy the queue", () => {
