@@ -1,4 +1,3 @@
-import { randomInt } from "node:crypto";
 import { availableParallelism } from "node:os";
 import { flag, listOption, option, type ValueType } from "../core/config/option.ts";
 import { formatDurationMs, UnitError } from "../core/config/units.ts";
@@ -17,6 +16,8 @@ export const convergeBounds = {
 /** The defaults of a plan. */
 export const convergeDefaults = {
   ops: 60,
+  threads: availableParallelism(),
+  shards: 16,
   timeMs: 10_000,
   stepDeadlineMs: 5_000,
   depth: 4,
@@ -149,7 +150,7 @@ export const convergeOptions = {
   shards: option({
     group: agents,
     type: whole({ max: 10_000 }),
-    whenAbsent: "16",
+    whenAbsent: String(convergeDefaults.shards),
     summary: "Number of parts for the agents",
   }),
   agentQueue,
@@ -174,9 +175,10 @@ export const convergeOptions = {
   }),
 } as const;
 
-/** A plan in which only the CRDTs are required. */
+/** A plan in which only the CRDTs and the seed are required. */
 interface OpenPlan extends Partial<Omit<ConvergePlan, "crdts">> {
   crdts: readonly CrdtRef[];
+  seed: number;
 }
 
 export interface ConvergeOptions extends OpenPlan {
@@ -224,8 +226,7 @@ export function decidePlan(plan: OpenPlan) {
     timeMs: plan.timeMs ?? (needsTimeLimit ? convergeDefaults.timeMs : undefined),
     /** The user set no limit. Then a busy machine makes the run longer, and not weaker. */
     waitsForProcessor: needsTimeLimit && plan.timeMs === undefined,
-    seed: plan.seed ?? randomInt(2 ** 32),
-    threads: plan.threads ?? availableParallelism(),
+    threads: plan.threads ?? convergeDefaults.threads,
     shard: plan.shard ?? { index: 0, count: 1 },
     stepDeadlineMs: plan.stepDeadlineMs ?? convergeDefaults.stepDeadlineMs,
   };

@@ -1,5 +1,4 @@
 import { randomInt } from "node:crypto";
-import { availableParallelism } from "node:os";
 import { crdtRegistry } from "../../../workloads/crdts/registry.ts";
 import { convergeDefaults, convergeOptions } from "../../converge/options.ts";
 import type { ConvergePlan, CrdtRef } from "../../converge/plan.ts";
@@ -64,25 +63,28 @@ export async function makeConvergeRequest(asked: ConvergeFlags, context: Request
   refuseImpossible(values, origins);
   const crdtFolder = baseFolder(origins.crdt, context);
   for (const text of values.crdt) await refuseUnloadable("crdt", findWorkload("crdt", text, crdtFolder));
-  const { depth, alphabet, symmetry } = values;
+  const { regions, ops, schedules, shard, oracles, index, depth, alphabet, symmetry } = values;
   const seed = values.seed ?? randomInt(2 ** 32);
   const plan: ConvergePlan = {
     schema: "harness.plan/1",
     kind: "converge",
     crdts: crdtsOf(values, origins, crdtFolder),
-    ...given(picked(values)),
+    regions,
+    ops,
+    schedules,
+    timeMs: values.time,
+    shard,
+    oracles,
+    index,
+    stepDeadlineMs: values.stepDeadline,
     seed,
-    threads: values.threads ?? availableParallelism(),
-    ...given({
-      exhaustive: values.exhaustive
-        ? { depth: depth ?? convergeDefaults.depth, symmetry, ...given({ alphabet }) }
-        : undefined,
-      zoo: values.zoo || undefined,
-      journal: pathOf(values.journal, origins.journal, context),
-    }),
+    threads: values.threads ?? convergeDefaults.threads,
+    exhaustive: values.exhaustive ? { depth: depth ?? convergeDefaults.depth, symmetry, alphabet } : undefined,
+    zoo: values.zoo || undefined,
+    journal: pathOf(values.journal, origins.journal, context),
   };
   const request = await resolveRequest("converge", convergeTable, options, context, { seed });
-  const { agents: url, shards = DEFAULT_SHARDS, agentQueue: queue } = values;
+  const { agents: url, shards = convergeDefaults.shards, agentQueue: queue } = values;
   const emitTest = pathOf(values.emitTest, origins.emitTest, context);
   checkTestFile(emitTest);
   return {
@@ -93,8 +95,6 @@ export async function makeConvergeRequest(asked: ConvergeFlags, context: Request
     emitTest,
   };
 }
-
-const DEFAULT_SHARDS = 16;
 
 /** For example, a limit on the command line replaces the other limits of the configuration file. */
 const OVERRIDES: Overrides<typeof convergeTable> = {
@@ -107,17 +107,6 @@ const OVERRIDES: Overrides<typeof convergeTable> = {
 };
 
 type ConvergeValues = ConvergeFlags["values"];
-
-function picked({ regions, ops, schedules, time, shard, oracles, index, stepDeadline }: ConvergeValues) {
-  return { regions, ops, schedules, timeMs: time, shard, oracles, index, stepDeadlineMs: stepDeadline };
-}
-
-/** Removes options without a value. */
-function given<Values extends object>(values: Values): { [Key in keyof Values]?: Exclude<Values[Key], undefined> } {
-  return Object.fromEntries(Object.entries(values).filter(([, value]) => value !== undefined)) as ReturnType<
-    typeof given<Values>
-  >;
-}
 
 /** The data types of one --crdt: `yjs,automerge`. Several versions of one library are one data type: `yjs@13.5.0,yjs@13.6.33`. */
 function splitCrdts(text: string): string[] {
@@ -148,7 +137,7 @@ function crdtsOf(
       );
     }
     const options = { ...crdtArgs, ...own };
-    return { ...ref, argument: text, ...(Object.keys(options).length > 0 ? { options } : {}) };
+    return { ...ref, argument: text, options: Object.keys(options).length > 0 ? options : undefined };
   });
   // Results, files and tests know a data type by its name. Modules with the same name are told apart by their paths.
   const isShared = (name: string) => refs.filter((ref) => ref.name === name).length > 1;

@@ -65,7 +65,7 @@ function poolOfFakes({
 }
 
 const ref = { name: "x", path: "x" };
-const plan = decidePlan({ crdts: [ref] });
+const plan = decidePlan({ crdts: [ref], seed: 7 });
 
 describe("a closed pool", () => {
   test("starts no thread in the place of those whose calls it ended", async () => {
