@@ -30,13 +30,13 @@ const injections: Readonly<Record<ServerFaultName, Inject | "as on a real server
   },
   "redis-power-loss": (server, fault) => {
     const syncedMs = server.process.wallMs();
-    later(server, Number(fault.parameters.loses ?? 1_000), () => server.kill());
+    later(server, Number(fault.parameters.loses), () => server.kill());
     return () => server.start(syncedMs);
   },
   // The replica that takes over has the keys that the primary had when the link between them was cut.
   "redis-failover": (server, fault) => {
     const cutMs = server.process.wallMs();
-    later(server, Number(fault.parameters.lag ?? 500), () => server.start(cutMs));
+    later(server, Number(fault.parameters.lag), () => server.start(cutMs));
     return () => {};
   },
   "redis-loading": refusing(() => "LOADING Redis is loading the dataset in memory"),
@@ -70,15 +70,15 @@ const injections: Readonly<Record<ServerFaultName, Inject | "as on a real server
     server.model.start(WITHOUT_KEYS);
     return undefined;
   },
-  "redis-faketime": (server, { parameters: { offset = 0, speed = 1 } }) => {
+  "redis-faketime": (server, { parameters: { offset, speed } }) => {
     server.process.changeClock({ offsetMs: Number(offset), speed: Number(speed) });
     return () => server.process.changeClock({ offsetMs: 0, speed: 1 });
   },
   "redis-sleep": stopping,
   "redis-client-pause": stopping,
   "redis-slow": (server, { parameters }) => {
-    const takesMs = Number(parameters.takes ?? 20);
-    const everyMs = Number(parameters.every ?? 20);
+    const takesMs = Number(parameters.takes);
+    const everyMs = Number(parameters.every);
     let over = false;
     const stop = () => {
       if (over) return;

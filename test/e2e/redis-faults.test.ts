@@ -6,6 +6,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test
 import type { FaultParameters, PlannedFault } from "../../harness/contracts/fault.ts";
 import { type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import type { SystemUnderTest } from "../../harness/lock/faults/fault.ts";
+import { withDefaults } from "../../harness/lock/faults/plan-language/parse.ts";
 import { startFaultProxy } from "../../harness/lock/faults/proxy/fault-proxy.ts";
 import { sourceAddress } from "../../harness/lock/faults/proxy/links.ts";
 import { faultNamed } from "../../harness/lock/faults/registry.ts";
@@ -65,7 +66,7 @@ async function inject(
     id: "f1",
     name,
     targets: [target],
-    parameters,
+    parameters: withDefaults(faultNamed(name)!, parameters),
     forMs,
     trigger: { kind: "at", atMs: 0 },
   };

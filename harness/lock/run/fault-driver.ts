@@ -4,6 +4,7 @@ import type { FaultDetail } from "../../contracts/history.ts";
 import { messageOf } from "../../core/errors.ts";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 import type { CommandWatch, FaultDefinition, FaultNetwork, Injection, SystemUnderTest } from "../faults/fault.ts";
+import { withDefaults } from "../faults/plan-language/parse.ts";
 import type { Journal } from "../journal.ts";
 import type { ArmedTrigger, TriggerEvent, TriggerLine } from "../messages.ts";
 
@@ -100,7 +101,8 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     const definition = definitionOf(fault.name);
     const calledNs = journal.now();
     try {
-      const injection = await definition.inject(system, fault);
+      const parameters = withDefaults(definition, fault.parameters);
+      const injection = await definition.inject(system, { ...fault, parameters });
       inForce.set(fault, injection);
       const returnedNs = journal.now();
       const { injectedAtNs } = injection;

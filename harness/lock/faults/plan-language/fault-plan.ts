@@ -12,6 +12,7 @@ import type { RandomStream } from "../../../core/random-stream.ts";
 import { type FaultProfile, faultProfiles } from "../profiles.ts";
 import {
   candidatesOf,
+  defaultOf,
   defaultTargets,
   type Endpoint,
   type FaultEntry,
@@ -208,12 +209,13 @@ function readParameters(
     if (token && parameter.excludes !== undefined && given.has(parameter.excludes)) {
       throw planError(token, `${name}= and ${parameter.excludes}= say the same thing twice: leave one of them out.`);
     }
+    const byDefault = defaultOf(parameter);
     if (token && parameter.type === "endpoints") {
       const side = readEndpoints(token, counts);
       sides.push(side);
       values[name] = side.flatMap((end) => namesOf(end, counts)).join("+");
     } else if (token) values[name] = readToken(token, (text) => readParameter(parameter, text));
-    else if (parameter.default !== undefined) values[name] = readParameter(parameter, parameter.default);
+    else if (byDefault !== undefined) values[name] = byDefault;
     else if (parameter.required) {
       throw planError(entry.name, `${fault.name} needs ${name}=: ${parameter.summary}.`);
     }

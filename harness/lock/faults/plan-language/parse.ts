@@ -1,6 +1,7 @@
 import type {
   FaultDescription,
   FaultParameter,
+  FaultParameters,
   FaultTargetKind,
   FaultTrigger,
   PlannedFault,
@@ -385,6 +386,31 @@ export function readParameter(parameter: FaultParameter, text: string): number |
   return value;
 }
 
+const readDefaults = new WeakMap<FaultParameter, number | string>();
+
+/** The default of a parameter in its canonical unit. Undefined: it has none. */
+export function defaultOf(parameter: FaultParameter): number | string | undefined {
+  if (parameter.default === undefined) return undefined;
+  if (!readDefaults.has(parameter)) readDefaults.set(parameter, readParameter(parameter, parameter.default));
+  return readDefaults.get(parameter);
+}
+
+/**
+ * Adds the defaults that are missing, so that the code of a fault need not repeat them. The plan language leaves none out.
+ * But a stored plan may be older than a parameter, and other programs set faults on the proxy.
+ */
+export function withDefaults(
+  { parameters = {} }: Partial<Pick<FaultDescription, "parameters">>,
+  given: FaultParameters,
+): FaultParameters {
+  const complete = { ...given };
+  for (const [name, parameter] of Object.entries(parameters)) {
+    const value = given[name] ?? defaultOf(parameter);
+    if (value !== undefined) complete[name] = value;
+  }
+  return complete;
+}
+
 function readNumber(type: Exclude<FaultParameter["type"], "string" | "enum" | "endpoints">, text: string): number {
   switch (type) {
     case "duration":
@@ -435,8 +461,7 @@ function formatFault(
       type: typeof value === "number" ? "number" : "string",
       summary: "",
     };
-    const isDefault = parameter.default !== undefined && readParameter(parameter, parameter.default) === value;
-    if (!isDefault) parts.push(`${key}=${formatParameter(parameter, value)}`);
+    if (value !== defaultOf(parameter)) parts.push(`${key}=${formatParameter(parameter, value)}`);
   }
   parts.push(...formatTrigger(trigger, description));
   if (forMs !== undefined) parts.push(`for=${formatDurationMs(forMs)}`);

@@ -2,7 +2,7 @@ import type { FaultDescription, FaultParameter, FaultParameters } from "../../..
 import { didYouMean } from "../../../core/config/nearest.ts";
 import { parseDurationMs, parseInteger, UnitError } from "../../../core/config/units.ts";
 import type { RandomStream } from "../../../core/random-stream.ts";
-import { type FaultEntry, findFault, planError, readParameter, readToken, type Token, tokenAt } from "./parse.ts";
+import { defaultOf, type FaultEntry, findFault, planError, readToken, type Token, tokenAt } from "./parse.ts";
 
 /** The entry `random(faults=3, of=redis-pause+worker-stop, longest=1s)`: faults that are drawn from the seed. */
 export interface RandomFaults {
@@ -91,7 +91,7 @@ function isDrawable({ parameters, needs }: FaultDescription): boolean {
 function drawParameters({ parameters }: FaultDescription, random: RandomStream): FaultParameters {
   const drawn: Record<string, number | string> = {};
   for (const [name, parameter] of Object.entries(parameters)) {
-    const preset = parameter.default === undefined ? undefined : readParameter(parameter, parameter.default);
+    const preset = defaultOf(parameter);
     // With a delay of 0 the fault would do nothing.
     if (preset === 0 && parameter.type === "duration") drawn[name] = drawValue(parameter, random);
     else if (preset !== undefined) drawn[name] = preset;

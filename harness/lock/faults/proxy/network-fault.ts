@@ -10,7 +10,7 @@ export const longLatencyMs = 50;
 export type Direction = "requests" | "replies";
 
 /** What the proxy does for a fault. */
-export interface ProxyBehaviour {
+export interface ProxyBehaviour extends Partial<Pick<FaultDefinition, "parameters">> {
   /**
    * Runs in the proxy, once for each fault that is set. It reads the parameters and makes what all links share, such as
    * a counter. The function that it returns is called once for each connection, before the connection's first byte.
@@ -156,23 +156,19 @@ export const directionParameter = (fallback: "requests" | "replies" | "both"): F
 });
 
 /** Makes a value for each direction that the parameter `direction` names. */
-export function inDirections<Value>(
-  parameters: FaultParameters,
-  fallback: Direction | "both",
-  make: () => Value,
-): Partial<Record<Direction, Value>> {
-  const direction = textOf<Direction | "both">(parameters, "direction", fallback);
+export function inDirections<Value>(parameters: FaultParameters, make: () => Value): Partial<Record<Direction, Value>> {
+  const direction = parameters.direction as Direction | "both";
   const directions: Direction[] = direction === "both" ? ["requests", "replies"] : [direction];
   return Object.fromEntries(directions.map((each) => [each, make()]));
 }
 
-/** A parameter as a number; `fallback` if it was not given. */
+/** A parameter without a default, as a number; `fallback` if it was not given. */
 export function numberOf(parameters: FaultParameters, name: string, fallback: number): number {
   const value = parameters[name];
   return value === undefined ? fallback : Number(value);
 }
 
-/** A parameter as text; `fallback` if it was not given. */
+/** A parameter without a default, as text; `fallback` if it was not given. */
 export function textOf<Text extends string = string>(
   parameters: FaultParameters,
   name: string,

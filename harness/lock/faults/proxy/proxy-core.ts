@@ -1,6 +1,7 @@
 import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
 import type { FaultParameters } from "../../../contracts/fault.ts";
 import { messageOf } from "../../../core/errors.ts";
+import { withDefaults } from "../plan-language/parse.ts";
 import { BusyPoll } from "./connection/busy-poll.ts";
 import { Connection, type Exchange, type SharedState, type Upstream } from "./connection/connection.ts";
 import { type DelayErrors, DelayLine, PreciseTimer } from "./connection/delay-line.ts";
@@ -157,7 +158,7 @@ export class ProxyCore {
   async setFault(id: string, { name, parameters, links }: FaultOptions): Promise<Applied> {
     const behaviour = proxyBehaviourNamed(name);
     if (!behaviour) throw new Error(`The proxy has no fault named ${name}`);
-    const fault = new ActiveFault(id, behaviour, parameters, links);
+    const fault = new ActiveFault(id, behaviour, withDefaults(behaviour, parameters), links);
     const replaced = this.faults.get(id);
     this.faults.set(id, fault);
     this.onFaultsChanged(true);

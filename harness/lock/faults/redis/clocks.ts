@@ -66,8 +66,8 @@ export const redisFaketime = redisFault({
   style: { colour: "clock", pattern: "cross" },
   async inject(system, fault) {
     const servers = ownServers(system, fault);
-    const offsetMs = Number(fault.parameters.offset ?? 0);
-    const speed = Number(fault.parameters.speed ?? 1);
+    const offsetMs = Number(fault.parameters.offset);
+    const speed = Number(fault.parameters.speed);
     const injectedAtNs = nowNs();
     await Promise.all(servers.map((server) => setClock(server, offsetMs, speed)));
     return { injectedAtNs, heal: () => Promise.all(servers.map((server) => setClock(server, 0, 1))) };

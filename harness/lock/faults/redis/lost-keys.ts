@@ -57,7 +57,7 @@ export const redisEviction = redisFault({
   style: { colour: "redis", pattern: "cross" },
   async inject(system, fault) {
     const admins = adminsOf(system, fault);
-    const policy = String(fault.parameters.policy ?? "volatile-ttl");
+    const policy = String(fault.parameters.policy);
     const injectedAtNs = nowNs();
     // The policy is set first. Under the old policy the memory limit could make the server refuse writes.
     const restore = await changeConfig(admins, { "maxmemory-policy": policy, maxmemory: "1" });

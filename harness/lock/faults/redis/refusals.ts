@@ -192,7 +192,7 @@ export const redisMaxclients = redisFault({
   effects: () => ({ server: "out of service" }),
   style: { colour: "redis", pattern: "dots" },
   async inject(system, fault) {
-    const maxclients = String(fault.parameters.clients ?? 1);
+    const maxclients = String(fault.parameters.clients);
     const restore = await changeConfig(adminsOf(system, fault), { maxclients });
     return { heal: restore };
   },

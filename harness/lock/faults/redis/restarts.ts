@@ -101,7 +101,7 @@ export const redisPowerLoss = redisFault({
     await Promise.all(servers.map(startPersistence));
     const injectedAtNs = nowNs();
     const synced = servers.map((server) => appendOnlyFile(server));
-    await sleep(Number(fault.parameters.loses ?? 1_000));
+    await sleep(Number(fault.parameters.loses));
     await Promise.all(servers.map((server) => server.kill()));
     for (const { path, bytes } of synced) truncateSync(path, bytes);
     return { injectedAtNs, heal: () => Promise.all(servers.map(restartFromDisk)) };
@@ -252,7 +252,7 @@ export const redisFailover = redisFault({
       targets: [],
       parameters: { a: replicas.map(({ name }) => name).join("+"), b: primary.name },
     });
-    await sleep(Number(fault.parameters.lag ?? 500));
+    await sleep(Number(fault.parameters.lag));
     await primary.kill();
     if (!sentinels) {
       await successor.admin.call("REPLICAOF", "NO", "ONE");

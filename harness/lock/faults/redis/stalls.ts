@@ -122,8 +122,8 @@ export const redisSlow = redisFault({
   effects: () => ({ server: "out of service" }),
   style: { colour: "redis", pattern: "dots" },
   async inject(system, fault) {
-    const takesMs = Number(fault.parameters.takes ?? 20);
-    const everyMs = Number(fault.parameters.every ?? 20);
+    const takesMs = Number(fault.parameters.takes);
+    const everyMs = Number(fault.parameters.every);
     const admins = adminsOf(system, fault);
     // Commands wait for a slow command to end, but after this limit of a script they get -BUSY.
     const restore = await changeConfig(admins, { "lua-time-limit": "0" });

@@ -2,8 +2,9 @@ import { z } from "zod";
 import type { FaultParameters } from "../../../contracts/fault.ts";
 import { describeIssues, messageOf, UnavailableError, UsageError } from "../../../core/errors.ts";
 import { type FaultNetwork, type NetworkFault, nowNs } from "../fault.ts";
+import { withDefaults } from "../plan-language/parse.ts";
 import { networkFaultNamed } from "../proxy/network/registry.ts";
-import { type Direction, inDirections, numberOf, textOf } from "../proxy/network-fault.ts";
+import { inDirections, numberOf, textOf } from "../proxy/network-fault.ts";
 
 interface ToxiproxyOptions {
   /** `http://127.0.0.1:8474`. */
@@ -154,10 +155,11 @@ export function refuseIfUnable(fault: NetworkFault, run: { nodes: readonly strin
 }
 
 function translate(fault: NetworkFault, run: { nodes: readonly string[]; clients: number }): Translation {
-  const { parameters } = fault;
-  const name = networkFaultNamed(fault.name)?.name ?? fault.name;
+  const definition = networkFaultNamed(fault.name);
+  const name = definition?.name ?? fault.name;
   const translation = translations[name];
-  if (!translation) throw unable(name, "it knows no commands");
+  if (!definition || !translation) throw unable(name, "it knows no commands");
+  const parameters = withDefaults(definition, fault.parameters);
   const toxicity = numberOf(parameters, "toxicity", 1);
   const { disables = false, toxics = [] } = translation(parameters, name);
   return { nodes: wholeNodes(name, fault.targets, run), toxics, disables, toxicity };
@@ -171,59 +173,51 @@ const translations: Readonly<Record<string, Translate>> = {
     const distribution = textOf(parameters, "distribution", parameters.p99 === undefined ? "uniform" : "lognormal");
     if (distribution !== "uniform" || parameters.p99 !== undefined)
       throw unable(name, "its jitter is uniform: base and jitter, no p99");
-    if (numberOf(parameters, "correlation", 0) !== 0) throw unable(name, "its jitter is not correlated");
-    const latency = whole(name, "base", numberOf(parameters, "base", 0), "ms");
+    if (Number(parameters.correlation) !== 0) throw unable(name, "its jitter is not correlated");
+    const latency = whole(name, "base", Number(parameters.base), "ms");
     const jitter = whole(name, "jitter", numberOf(parameters, "jitter", 0), "ms");
-    return { toxics: toxicsIn(parameters, "replies", "latency", { latency, jitter }) };
+    return { toxics: toxicsIn(parameters, "latency", { latency, jitter }) };
   },
   bandwidth(parameters, name) {
-    const rate = whole(name, "rate", numberOf(parameters, "rate", 0) / 1000, "KB/s");
+    const rate = whole(name, "rate", Number(parameters.rate) / 1000, "KB/s");
     if (rate < 1) throw unable(name, "the least is 1 KB/s");
-    return { toxics: toxicsIn(parameters, "replies", "bandwidth", { rate }) };
+    return { toxics: toxicsIn(parameters, "bandwidth", { rate }) };
   },
   slicer(parameters, name) {
-    const size = whole(name, "size", numberOf(parameters, "size", 64), "bytes");
-    const variation = whole(name, "variation", numberOf(parameters, "variation", 0), "bytes");
-    const delay = whole(name, "delay", numberOf(parameters, "delay", 0.01) * 1000, "us");
+    const size = whole(name, "size", Number(parameters.size), "bytes");
+    const variation = whole(name, "variation", Number(parameters.variation), "bytes");
+    const delay = whole(name, "delay", Number(parameters.delay) * 1000, "us");
     return {
-      toxics: toxicsIn(parameters, "replies", "slicer", { average_size: size, size_variation: variation, delay }),
+      toxics: toxicsIn(parameters, "slicer", { average_size: size, size_variation: variation, delay }),
     };
   },
-  partition: cutOff("hold"),
-  "black-hole": cutOff("lose"),
+  partition: cutOff,
+  "black-hole": cutOff,
   reset(parameters, name) {
     if (parameters.bytes !== undefined) throw unable(name, "it resets after a time, not after bytes");
-    const timeout = whole(name, "after", numberOf(parameters, "after", 0), "ms");
+    const timeout = whole(name, "after", Number(parameters.after), "ms");
     return { toxics: [{ type: "reset_peer", stream: "downstream", attributes: { timeout } }] };
   },
   refuse: () => ({ disables: true }),
   "slow-close"(parameters, name) {
-    const delay = whole(name, "delay", numberOf(parameters, "delay", 0), "ms");
-    return { toxics: toxicsIn(parameters, "both", "slow_close", { delay }) };
+    const delay = whole(name, "delay", Number(parameters.delay), "ms");
+    return { toxics: toxicsIn(parameters, "slow_close", { delay }) };
   },
   "limit-data"(parameters, name) {
-    const bytes = whole(name, "bytes", numberOf(parameters, "bytes", 0), "bytes");
-    return { toxics: toxicsIn(parameters, "replies", "limit_data", { bytes }) };
+    const bytes = whole(name, "bytes", Number(parameters.bytes), "bytes");
+    return { toxics: toxicsIn(parameters, "limit_data", { bytes }) };
   },
 };
 
-function cutOff(fallback: "hold" | "lose"): Translate {
-  return (parameters, name) => {
-    if (textOf(parameters, "mode", fallback) === "hold")
-      throw unable(name, "it loses bytes (mode=lose) and cannot hold them");
-    if (parameters.a !== undefined) throw unable(name, "it knows no sides a and b; aim it at nodes");
-    return { toxics: toxicsIn(parameters, "both", "timeout", { timeout: 0 }) };
-  };
+function cutOff(parameters: FaultParameters, name: string): ReturnType<Translate> {
+  if (parameters.mode === "hold") throw unable(name, "it loses bytes (mode=lose) and cannot hold them");
+  if (parameters.a !== undefined) throw unable(name, "it knows no sides a and b; aim it at nodes");
+  return { toxics: toxicsIn(parameters, "timeout", { timeout: 0 }) };
 }
 
 /** One toxic for each direction that the parameter `direction` names. */
-function toxicsIn(
-  parameters: FaultParameters,
-  fallback: Direction | "both",
-  type: string,
-  attributes: Record<string, number>,
-): Toxic[] {
-  const { requests, replies } = inDirections(parameters, fallback, () => ({ type, attributes }));
+function toxicsIn(parameters: FaultParameters, type: string, attributes: Record<string, number>): Toxic[] {
+  const { requests, replies } = inDirections(parameters, () => ({ type, attributes }));
   const toxics: Toxic[] = [];
   if (requests) toxics.push({ ...requests, stream: "upstream" });
   if (replies) toxics.push({ ...replies, stream: "downstream" });

@@ -1,15 +1,13 @@
 import type { FaultParameter, FaultParameters } from "../../../../contracts/fault.ts";
 import { delayParameters, randomDelays } from "../delay-distribution.ts";
 import {
-  type Direction,
   directionParameter,
   inDirections,
   type Link,
+  type LinkFault,
   longLatencyMs,
   networkFault,
-  numberOf,
   type Shaper,
-  textOf,
   toxicityParameter,
 } from "../network-fault.ts";
 
@@ -37,7 +35,7 @@ export const latency = networkFault({
   },
   effects: ({ base }) => ({ holdsReplies: Number(base ?? 0) >= longLatencyMs }),
   prepare: (parameters) => (link) => ({
-    shape: inDirections(parameters, "replies", () => delayed(randomDelays(parameters, link.random))),
+    shape: inDirections(parameters, () => delayed(randomDelays(parameters, link.random))),
   }),
 });
 
@@ -60,8 +58,8 @@ export const bandwidth = networkFault({
   },
   effects: () => ({ holdsReplies: true }),
   prepare(parameters) {
-    const bytesPerMs = numberOf(parameters, "rate", 1) / 1000;
-    return () => ({ shape: inDirections(parameters, "replies", () => limited(bytesPerMs)) });
+    const bytesPerMs = Number(parameters.rate) / 1000;
+    return () => ({ shape: inDirections(parameters, () => limited(bytesPerMs)) });
   },
 });
 
@@ -98,12 +96,12 @@ export const slicer = networkFault({
   },
   effects: () => ({}),
   prepare(parameters) {
-    const size = numberOf(parameters, "size", 64);
-    const variation = Math.min(numberOf(parameters, "variation", 0), size - 1);
-    const delayMs = numberOf(parameters, "delay", 0.01);
+    const size = Number(parameters.size);
+    const variation = Math.min(Number(parameters.variation), size - 1);
+    const delayMs = Number(parameters.delay);
     return ({ random }) => {
       const nextSize = () => Math.round(size + variation * (2 * random() - 1));
-      return { shape: inDirections(parameters, "replies", () => sliced(nextSize, delayMs)) };
+      return { shape: inDirections(parameters, () => sliced(nextSize, delayMs)) };
     };
   },
 });
@@ -131,7 +129,7 @@ export const partition = networkFault({
   style: { colour: "network", pattern: "hatch" },
   effects: () => ({ link: "interrupted", holdsReplies: true }),
   choosesLinks: namesSides,
-  prepare: (parameters) => cutOff(parameters, "hold"),
+  prepare: cutOff,
 });
 
 /** Drops every byte. Connections that lost bytes are reset when the fault is over. */
@@ -142,7 +140,7 @@ export const blackHole = networkFault({
   style: { colour: "network", pattern: "cross" },
   effects: () => ({ link: "interrupted", holdsReplies: true }),
   choosesLinks: namesSides,
-  prepare: (parameters) => cutOff(parameters, "lose"),
+  prepare: cutOff,
 });
 
 function partitionParameters(mode: "hold" | "lose"): Readonly<Record<string, FaultParameter>> {
@@ -176,32 +174,26 @@ function partitionParameters(mode: "hold" | "lose"): Readonly<Record<string, Fau
   };
 }
 
-function cutOff(parameters: FaultParameters, fallback: "hold" | "lose") {
-  const mode = textOf<"hold" | "lose">(parameters, "mode", fallback);
-  if (!namesSides(parameters)) return () => ({ gate: inDirections(parameters, "both", () => mode) });
-  return (link: Link) => ({
-    gate: Object.fromEntries(blockedDirections(parameters, link).map((direction) => [direction, mode])),
-  });
+function cutOff(parameters: FaultParameters): (link: Link) => LinkFault {
+  const mode = parameters.mode as "hold" | "lose";
+  if (!namesSides(parameters)) return () => ({ gate: inDirections(parameters, () => mode) });
+  const { way } = parameters;
+  const [a, b] = [sourcesIn(String(parameters.a)), sourcesIn(String(parameters.b))];
+  const isBlocked = (from: string, to: string) =>
+    (way !== "b-to-a" && a.includes(from) && b.includes(to)) ||
+    (way !== "a-to-b" && b.includes(from) && a.includes(to));
+  return ({ source, node }) => {
+    const gate: LinkFault["gate"] = {};
+    // Requests go from the source to the node, and replies back.
+    if (isBlocked(source, node)) gate.requests = mode;
+    if (isBlocked(node, source)) gate.replies = mode;
+    return { gate };
+  };
 }
 
 function namesSides({ a, b }: FaultParameters): boolean {
   return a !== undefined && b !== undefined;
 }
 
-/** The directions of a link in which nothing passes between the sides a and b. */
-function blockedDirections(parameters: FaultParameters, { source, node }: Link): Direction[] {
-  const [a, b] = ["a", "b"].map((side) =>
-    textOf(parameters, side, "")
-      .split("+")
-      .map((name) => name.trim().replace(/^worker:/, "client:")),
-  ) as [string[], string[]];
-  const way = textOf(parameters, "way", "both");
-  const directions: Direction[] = [];
-  // Requests go from the source to the node, and replies back.
-  const isBlocked = (from: string, to: string) =>
-    (way !== "b-to-a" && a.includes(from) && b.includes(to)) ||
-    (way !== "a-to-b" && b.includes(from) && a.includes(to));
-  if (isBlocked(source, node)) directions.push("requests");
-  if (isBlocked(node, source)) directions.push("replies");
-  return directions;
-}
+/** The processes of one side, by the names that the proxy has for them. */
+const sourcesIn = (side: string): string[] => side.split("+").map((name) => name.trim().replace(/^worker:/, "client:"));

@@ -157,9 +157,9 @@ export const errorReply = commandFault({
     },
   },
   pattern: "dots",
-  effects: (parameters) => ({ link: "interrupted", hitsOneCommand: numberOf(parameters, "nth", 0) > 0 }),
+  effects: (parameters) => ({ link: "interrupted", hitsOneCommand: Number(parameters.nth) > 0 }),
   prepareAction(parameters) {
-    const bytes = Buffer.from(`-${errorText(textOf(parameters, "error", "READONLY"))}\r\n`);
+    const bytes = Buffer.from(`-${errorText(String(parameters.error))}\r\n`);
     return () => ({ kind: "answer", bytes });
   },
 });
@@ -199,8 +199,8 @@ const ifLong = (delayMs: number, effects: FaultEffects): FaultEffects => (delayM
 /** Selects the commands that a fault affects. With `nth`, the matching commands of all connections are counted together. */
 function commandSelector(parameters: FaultParameters): (command: Command, random: () => number) => boolean {
   const matches = commandMatcher(parameters);
-  const probability = numberOf(parameters, "probability", 1);
-  const nth = numberOf(parameters, "nth", 0);
+  const probability = Number(parameters.probability);
+  const nth = Number(parameters.nth);
   let count = 0;
   return (command, random) => {
     if (!matches(command) || (probability < 1 && random() >= probability)) return false;
@@ -247,9 +247,9 @@ const scriptCommands = new Map([
 export const watch: ProxyBehaviour = {
   prepare(parameters) {
     const matches = commandMatcher(parameters);
-    const nth = numberOf(parameters, "nth", 1);
-    const holds = textOf(parameters, "holds", "no") === "yes";
-    const isExtension = textOf(parameters, "extension", "no") === "yes" ? extensionRecognizer() : () => true;
+    const nth = Number(parameters.nth);
+    const holds = parameters.holds === "yes";
+    const isExtension = parameters.extension === "yes" ? extensionRecognizer() : () => true;
     let count = 0;
     let heldSource: string | undefined;
     return (link) => {

@@ -7,7 +7,6 @@ import {
   networkFault,
   numberOf,
   type ProxyBehaviour,
-  textOf,
   toxicityParameter,
 } from "../network-fault.ts";
 
@@ -28,7 +27,7 @@ export const reset = networkFault({
   style: { colour: "network", pattern: "cross" },
   effects: () => ({ link: "interrupted" }),
   prepare(parameters) {
-    const afterMs = numberOf(parameters, "after", 0);
+    const afterMs = Number(parameters.after);
     const bytes = numberOf(parameters, "bytes", Number.NaN);
     return (link) => {
       if (!Number.isNaN(bytes)) return afterBytes(link, "replies", bytes, () => link.reset());
@@ -68,7 +67,7 @@ export const slowClose = networkFault({
   },
   effects: () => ({}),
   prepare: (parameters) => () => ({
-    closeDelayMs: inDirections(parameters, "both", () => numberOf(parameters, "delay", 0)),
+    closeDelayMs: inDirections(parameters, () => Number(parameters.delay)),
   }),
 });
 
@@ -88,8 +87,8 @@ export const limitData = networkFault({
   },
   effects: () => ({ link: "interrupted" }),
   prepare(parameters) {
-    const limit = numberOf(parameters, "bytes", 0);
-    const direction = textOf<Direction>(parameters, "direction", "replies");
+    const limit = Number(parameters.bytes);
+    const direction = parameters.direction as Direction;
     return (link) => afterBytes(link, direction, limit, () => link.close());
   },
 });
@@ -116,8 +115,8 @@ function afterBytes(link: Link, direction: Direction, limit: number, action: () 
  */
 export const toxiproxyTimeout: ProxyBehaviour = {
   prepare(parameters) {
-    const afterMs = numberOf(parameters, "after", 0);
-    const direction = textOf<Direction>(parameters, "direction", "replies");
+    const afterMs = Number(parameters.after);
+    const direction = parameters.direction as Direction;
     return (link) => {
       const timer = afterMs > 0 ? setTimeout(() => link.close(), afterMs) : undefined;
       return {

@@ -51,7 +51,7 @@ function driver(
     name: "test-fault",
     group: "worker",
     summary: "",
-    parameters: {},
+    parameters: { grace: { type: "duration", summary: "", default: "5s" } },
     targets: ["worker"],
     lasts: true,
     style: { colour: "worker", pattern: "solid" },
@@ -91,6 +91,16 @@ test("a fault at a time is injected then, and healed after its duration", async 
   const [inject, heal] = events;
   expect(inject!.atNs! - loadStart).toBeGreaterThanOrEqual(3e6);
   expect(heal!.atNs! - inject!.atNs!).toBeGreaterThanOrEqual(8e6);
+});
+
+test.each([
+  [{}, 5_000],
+  [{ grace: 0 }, 0],
+])("a fault gets the defaults that a stored plan lacks: %j", async (parameters, grace) => {
+  const injected: PlannedFault[] = [];
+  const before = async (fault: PlannedFault) => void injected.push(fault);
+  await driver([planned({ trigger: { kind: "at", atMs: 0 }, parameters })], { before }).driven.injectInitial();
+  expect(injected).toMatchObject([{ parameters: { grace } }]);
 });
 
 test("its events say what it does with its parameters", async () => {
