@@ -132,76 +132,125 @@ interface ServerSet {
 
 /** Runs a lock plan on servers that run already. The workers have ended when this returns. */
 export async function playTurns(options: PlayTurnsOptions): Promise<void> {
-  const { plan, folder, servers, spareServers, moreTrials = async () => [] } = options;
+  const { plan, folder, moreTrials } = options;
   writing(folder, () => makeFolders(join(folder, JOURNALS_FOLDER)));
   const turns = turnsOf(plan);
   if (turns.length === 0) throw new Error("the plan has no rounds");
-
-  // An error ends the run in the same way as the signal of the caller does.
-  const breaking = new AbortController();
-  const signal = AbortSignal.any([options.signal, breaking.signal]);
-  // Every fault of two rounds listens to the signal, and Node warns of a leak from the eleventh listener on.
-  setMaxListeners(0, signal);
-  const breakOff = (error: unknown) => breaking.abort(error);
-  void options.supervisor.lost.then(breakOff);
-  options.hosts?.begin(servers, options.startedAtMonotonicNs);
-  options.hosts?.lost.catch(breakOff);
-  const serverSets = [servers, ...(spareServers ? [spareServers] : [])].map((each): ServerSet => {
-    each.broken.catch(breakOff);
-    return { servers: each, witness: readWitness(each.witnessNode), idle: Promise.resolve() };
-  });
-  const serverSetOf = (index: number) => serverSets[index % serverSets.length] as ServerSet;
-  const makeWorkers = (index: number) =>
-    workersFor(turns[index] as Turn, { ...options, servers: serverSetOf(index).servers });
-  let next: RoundWorkers | undefined;
-  let latest = 0;
-
-  /** Runs one round of an arm. Resolves when the next one may begin: when this one drains, or when it is over. */
-  async function beginTurn(index: number): Promise<void> {
-    const turn = turns[index] as Turn;
-    const serverSet = serverSetOf(index);
-    await serverSet.idle;
-    if (signal.aborted) return;
-    const workers = next ?? makeWorkers(index);
-    next = undefined;
-    workers.broken.catch(breakOff);
-    await new Promise<void>((mayBegin) => {
-      const onPhase = (phase: ArmRoundPhase) => {
-        // Once the next round has begun, only that one reports its progress.
-        if (index === latest) options.onProgress(progressOf(turn, index, turns, phase, serverSet.witness));
-        if (phase.phase !== "drain") return;
-        // The workers of the next round start while the queue drains, which saves time.
-        if (turns[index + 1] && !signal.aborted) next = makeWorkers(index + 1);
-        if (serverSets.length > 1) mayBegin();
-      };
-      serverSet.idle = runTurn(turn, { ...options, ...serverSet, signal, breakOff, workers }, onPhase)
-        .catch(breakOff)
-        .then(mayBegin);
-    });
-  }
-
-  async function playFrom(first: number): Promise<void> {
-    for (let index = first; index < turns.length && !signal.aborted; index++) {
-      latest = index;
-      await beginTurn(index);
-    }
-  }
-
+  options.hosts?.begin(options.servers, options.startedAtMonotonicNs);
+  const { signal, breakOff } = earlyEnd(options);
+  const player = new TurnPlayer({ ...options, signal, breakOff });
   try {
-    next = makeWorkers(0);
+    player.add(turns);
+    player.startNextWorkers();
     if (options.triesLocksFirst) await tryLocks(turns, options);
-    await playFrom(0);
-    const planned = turns.length;
-    if (!signal.aborted) turns.push(...turnsOfTrials(await unlessAborted(signal, moreTrials())));
-    await playFrom(planned);
+    await player.beginAll();
+    if (moreTrials && !signal.aborted) player.add(turnsOfTrials(await unlessAborted(signal, moreTrials())));
+    await player.beginAll();
   } catch (error) {
     breakOff(error);
   } finally {
-    await Promise.all(serverSets.map(({ idle }) => idle));
-    next?.kill();
-    for (const { witness } of serverSets) witness.close();
+    await player.close();
   }
-  if (!options.signal.aborted) breaking.signal.throwIfAborted();
+  if (!options.signal.aborted) signal.throwIfAborted();
+}
+
+interface EarlyEnd {
+  /** Aborted by the signal of the caller, or by `breakOff`. */
+  signal: AbortSignal;
+  /** Ends the run early, for this reason. */
+  breakOff(error: unknown): void;
+}
+
+/** An error ends the run in the same way as the signal of the caller does. So does the loss of a process that the run needs. */
+function earlyEnd({ signal: ofCaller, supervisor, hosts, servers, spareServers }: PlayTurnsOptions): EarlyEnd {
+  const breaking = new AbortController();
+  const signal = AbortSignal.any([ofCaller, breaking.signal]);
+  // Every fault of two rounds listens to the signal, and Node warns of a leak from the eleventh listener on.
+  setMaxListeners(0, signal);
+  const breakOff = (error: unknown) => breaking.abort(error);
+  void supervisor.lost.then(breakOff);
+  for (const loss of [hosts?.lost, servers.broken, spareServers?.broken]) loss?.catch(breakOff);
+  return { signal, breakOff };
+}
+
+/**
+ * Plays turns in their order. While the jobs of one turn drain, the workers of the next one start. With two sets of
+ * servers, its load begins then, too:
+ *
+ * ```
+ * servers        | load 1 | drain 1 |       | load 3 | drain 3 |
+ * spare servers           |     load 2      | drain 2 |
+ * ```
+ */
+class TurnPlayer {
+  private readonly options: PlayTurnsOptions & EarlyEnd;
+  private readonly serverSets: readonly ServerSet[];
+  private readonly turns: Turn[] = [];
+  /** The index of the first turn that has not begun. */
+  private next = 0;
+  /** The workers of this turn, if they were started ahead. */
+  private nextWorkers: RoundWorkers | undefined;
+
+  constructor(options: PlayTurnsOptions & EarlyEnd) {
+    this.options = options;
+    this.serverSets = [options.servers, options.spareServers]
+      .filter((servers) => servers !== undefined)
+      .map((servers) => ({ servers, witness: readWitness(servers.witnessNode), idle: Promise.resolve() }));
+  }
+
+  add(turns: readonly Turn[]): void {
+    this.turns.push(...turns);
+  }
+
+  /** Starts the workers of the next turn, unless they run already. Undefined: no further turn is to be played. */
+  startNextWorkers(): RoundWorkers | undefined {
+    const turn = this.turns[this.next];
+    if (!turn || this.options.signal.aborted) return undefined;
+    this.nextWorkers ??= workersFor(turn, { ...this.options, servers: this.nextServerSet.servers });
+    return this.nextWorkers;
+  }
+
+  /** Resolves when every turn has begun, and a further one may begin. */
+  async beginAll(): Promise<void> {
+    while (this.next < this.turns.length) {
+      const serverSet = this.nextServerSet;
+      await serverSet.idle;
+      const workers = this.startNextWorkers();
+      if (!workers) return;
+      this.nextWorkers = undefined;
+      await this.begin(this.next++, serverSet, workers);
+    }
+  }
+
+  /** Waits for the turns that have begun. */
+  async close(): Promise<void> {
+    await Promise.all(this.serverSets.map(({ idle }) => idle));
+    this.nextWorkers?.kill();
+    for (const { witness } of this.serverSets) witness.close();
+  }
+
+  private get nextServerSet(): ServerSet {
+    return this.serverSets[this.next % this.serverSets.length] as ServerSet;
+  }
+
+  /** Resolves when the next turn may begin: when this one drains, or with one set of servers, when it is over. */
+  private begin(index: number, serverSet: ServerSet, workers: RoundWorkers): Promise<void> {
+    const { options, turns } = this;
+    const turn = turns[index] as Turn;
+    workers.broken.catch(options.breakOff);
+    return new Promise((nextMayBegin) => {
+      const onPhase = (phase: ArmRoundPhase) => {
+        // Once the next turn has begun, only that one reports its progress.
+        if (index === this.next - 1) options.onProgress(progressOf(turn, index, turns, phase, serverSet.witness));
+        if (phase.phase !== "drain") return;
+        this.startNextWorkers();
+        if (this.serverSets.length > 1) nextMayBegin();
+      };
+      serverSet.idle = runTurn(turn, { ...options, ...serverSet, workers }, onPhase)
+        .catch(options.breakOff)
+        .then(nextMayBegin);
+    });
+  }
 }
 
 /** How long createLock may take before the first fault, ms. */
@@ -231,11 +280,9 @@ async function tryLocks(turns: readonly Turn[], options: PlayTurnsOptions): Prom
   );
 }
 
-interface TurnOptions extends PlayTurnsOptions {
+interface TurnOptions extends PlayTurnsOptions, EarlyEnd {
   witness: WitnessReader;
   workers: RoundWorkers;
-  /** Ends the run early, for this reason. */
-  breakOff(error: unknown): void;
 }
 
 /** How long after an event the orchestrator's journal is written, ms. */
