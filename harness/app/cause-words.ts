@@ -39,7 +39,13 @@ export function copyFaults(armRound: ArmRound): CopyFault[] {
       target: `worker:${worker}`,
       workers: [worker],
     };
-    const rest = { nodes: [], params: {}, effects: { worker: "killed" }, plannedAtMs: null } as const;
+    const rest = {
+      nodes: [],
+      isAimedAtNode: false,
+      params: {},
+      effects: { worker: "killed" },
+      plannedAtMs: null,
+    } as const;
     return [{ ...about, ...rest, incarnation, crash, injected: crash, startNs: atNs, endNs: atNs }];
   });
   return [...faults, ...crashes].sort((a, b) => a.startNs - b.startNs);

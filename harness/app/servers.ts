@@ -1,5 +1,5 @@
 import type { Redis } from "ioredis";
-import { numbersIn } from "../contracts/fault.ts";
+import { numbersIn, targetsOf } from "../contracts/fault.ts";
 import { messageOf, UnavailableError, UsageError } from "../core/errors.ts";
 import type { NodeAddress } from "../core/redis-url.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
@@ -97,7 +97,7 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
   );
 
   const owners = new Map<string, number>();
-  const workerOf = (source: string) => numbersIn(source, "client")[0] ?? 0;
+  const workerOf = (source: string) => numbersIn(targetsOf(source), "client")[0] ?? 0;
   let usualSets: ReadonlySet<string> | undefined;
   const connected = new Set<number>();
   proxy.on("connected", (source, address) => {

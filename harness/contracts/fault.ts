@@ -145,16 +145,18 @@ export interface TargetEnd {
   number: number;
 }
 
+type Target = [TargetEnd, TargetEnd?];
+
 /** Reads the target of a planned fault: `client:1-node:3` has two ends, and `worker:2` has one. */
-export const endsOf = (target: string): [TargetEnd, TargetEnd?] =>
+export const endsOf = (target: string): Target =>
   target.split("-").map((name) => {
     const [kind = "", number] = name.split(":");
     return { name, kind, number: Number(number) };
-  }) as [TargetEnd, TargetEnd?];
+  }) as Target;
 
-/** The numbers of the targets of some kinds: `numbersIn("client:1-node:3 node:4", "node")` is `[3, 4]`. */
-export const numbersIn = (targets: string, ...kinds: readonly string[]): number[] =>
-  targetsOf(targets).flatMap((ends) => ends.flatMap((end) => (end && kinds.includes(end.kind) ? end.number : [])));
+/** The numbers of the targets of some kinds: the nodes of `client:1-node:3 node:4` are `[3, 4]`. */
+export const numbersIn = (targets: readonly Target[], ...kinds: readonly string[]): number[] =>
+  targets.flatMap((ends) => ends.flatMap((end) => (end && kinds.includes(end.kind) ? end.number : [])));
 
 /** Reads the targets of a fault in a history. */
 export const targetsOf = (targets: string) => targets.split(/[, ]+/).map(endsOf);

@@ -15,6 +15,8 @@ export interface FaultWindow {
   workers: readonly number[];
   /** The numbers of the servers in the target. Empty if it names none: the fault may then concern all of them. */
   nodes: readonly number[];
+  /** True: a target begins with a server, as `node:1` does. It is more than the link of a client. */
+  isAimedAtNode: boolean;
   params: Readonly<Record<string, number | string>>;
   /** What the fault does to workers, servers, keys and clocks. The checks judge by this, and never by the fault's name. */
   effects: FaultEffects;
@@ -76,22 +78,14 @@ export const interruptionsDuring = oncePerObject((index: RoundIndex): ((span: Sp
 });
 
 /** Did the fault stop a server, or cut it off from everybody? Then no client can reach it. */
-export function makesServerUnreachable({ effects: { server, link }, target }: FaultWindow): boolean {
-  return server !== undefined || (link !== undefined && targetsOf(target).some(([{ kind }]) => kind === "node"));
+export function makesServerUnreachable({ effects: { server, link }, isAimedAtNode }: FaultWindow): boolean {
+  return server !== undefined || (link !== undefined && isAimedAtNode);
 }
 
 /** Does the fault concern this server? */
 export function reachesNode({ nodes }: Pick<FaultWindow, "nodes">, node: number): boolean {
   return nodes.length === 0 || nodes.includes(node);
 }
-
-/** Does the event of a fault concern this server? */
-export function eventReachesNode({ detail }: Pick<HistoryEvent, "detail">, node: number): boolean {
-  return reachesNode({ nodes: nodesOf(String(detail?.target ?? "")) }, node);
-}
-
-/** The numbers of the servers in a target such as `node:1` or `client:1-node:3`. */
-const nodesOf = (target: string): number[] => numbersIn(target, "node");
 
 /** The time of the last event of the round, ns. */
 export function endOfRoundNs(index: RoundIndex): number {
@@ -126,13 +120,15 @@ function readWindows(index: RoundIndex): FaultWindow[] {
 
 function openWindow(event: HistoryEvent, unhealedEndNs: number | undefined): FaultWindow {
   const { id, name, target } = identityOf(event);
+  const targets = targetsOf(target);
   const { params = {}, effects = {}, plannedAtMs = null, lasts }: Partial<FaultDetail> = event.detail ?? {};
   return {
     id,
     name,
     target,
-    workers: numbersIn(target, "worker", "client"),
-    nodes: nodesOf(target),
+    workers: numbersIn(targets, "worker", "client"),
+    nodes: numbersIn(targets, "node"),
+    isAimedAtNode: targets.some(([{ kind }]) => kind === "node"),
     params,
     effects,
     plannedAtMs,
@@ -237,7 +233,7 @@ export function workerPauseAt(index: RoundIndex, workerNumber: number, atNs: num
  * Every lock in Redis assumes that servers keep their keys and measure time correctly. This is a fault that broke one of these
  * assumptions. A finding names the broken assumption that caused it.
  */
-export interface BrokenAssumption {
+export interface BrokenAssumption extends Pick<FaultWindow, "nodes"> {
   name: NonNullable<FaultEffects["takesKeys"]> | "server clock step";
   startNs: number;
   endNs: number;
@@ -271,18 +267,20 @@ export function serverClockStep(
       broken.name === "server clock step" &&
       broken.startNs <= endNs &&
       broken.endNs >= startNs &&
-      eventReachesNode(broken.event, node),
+      reachesNode(broken, node),
   );
 }
 
 function assumptionsBrokenBy(window: FaultWindow): BrokenAssumption[] {
-  const { startNs, endNs, injected } = window;
+  const { startNs, endNs, injected, nodes } = window;
   const { clock, takesKeys } = window.effects;
   if (!injected) return [];
   const steps = clock && clock.of !== "worker" ? clockSteps(window) : [];
   return [
-    ...steps.map((step) => ({ ...step, name: "server clock step" as const })),
-    ...(takesKeys ? [{ name: takesKeys, startNs, endNs: Math.max(endNs, doneNs(injected)), event: injected }] : []),
+    ...steps.map((step) => ({ ...step, nodes, name: "server clock step" as const })),
+    ...(takesKeys
+      ? [{ name: takesKeys, nodes, startNs, endNs: Math.max(endNs, doneNs(injected)), event: injected }]
+      : []),
   ];
 }
 

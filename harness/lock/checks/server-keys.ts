@@ -1,6 +1,6 @@
 import type { CommandDetail, HistoryEvent, TraceDetail } from "../../contracts/history.ts";
 import { oncePerObject } from "./collections.ts";
-import { eventReachesNode, faultWindows } from "./fault-windows.ts";
+import { type FaultWindow, faultWindows, reachesNode } from "./fault-windows.ts";
 import { type KeyChange, keyChangeOf, valuesOf } from "./redis-commands.ts";
 import type { RoundIndex } from "./round-index.ts";
 import { traceLateness } from "./trace-times.ts";
@@ -134,7 +134,7 @@ interface Replay extends ServerKeys {
   tokens: Set<string>;
   values: ValueOwners;
   /** Faults after which a server has none of its keys any more. */
-  keyLosses: readonly HistoryEvent[];
+  keyLosses: readonly FaultWindow[];
   /** How late each event of the trace was received, ns. */
   lateness: ReadonlyMap<HistoryEvent, number>;
   /** The same for the last command of each node. */
@@ -165,10 +165,8 @@ interface Replay extends ServerKeys {
  * The faults that restart a server without its keys. After other restarts, later commands and polls show which keys are
  * left.
  */
-function keyLossesOf(index: RoundIndex): HistoryEvent[] {
-  return faultWindows(index).flatMap(({ effects, injected }) =>
-    effects.takesKeys === "amnesia" && injected ? [injected] : [],
-  );
+function keyLossesOf(index: RoundIndex): FaultWindow[] {
+  return faultWindows(index).filter(({ effects }) => effects.takesKeys === "amnesia");
 }
 
 function replayEvent(state: Replay, event: HistoryEvent, detail: TraceDetail | undefined): void {
@@ -195,8 +193,8 @@ function forgetKeysOfNode(
 ) {
   const seenUntilNs = gaps.findLast((gap) => gap.node === node)?.endNs ?? 0;
   const death = keyLosses.findLast(
-    (fault) => fault.atNs > seenUntilNs && fault.atNs <= event.atNs && eventReachesNode(fault, node),
-  );
+    (fault) => fault.startNs > seenUntilNs && fault.startNs <= event.atNs && reachesNode(fault, node),
+  )?.injected;
   // What was on its way when the trace broke off is lost. So the gap begins earlier, by the delay of the last command.
   gaps.push({ node, startNs: event.atNs - forNs - (latestDelayNs.get(node) ?? 0), endNs: event.atNs });
   knownSinceGap.set(node, new Set());
