@@ -15,9 +15,8 @@ import type { LockResult } from "../../results/lock-schema.ts";
 import type { MatrixResult } from "../../results/matrix-schema.ts";
 import { PLAN_FILE, RESULT_FILE, readResult, resultText } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
-import type { CommandIo } from "../command.ts";
-import { defineCommand } from "../command.ts";
-import { commonOptions } from "../config/common-options.ts";
+import { type CommandIo, defineCommand } from "../command.ts";
+import { storedRunOptions } from "../config/common-options.ts";
 import { baseFolder } from "../config/config-file.ts";
 import { loadReporters, runReporters } from "../reporters.ts";
 import { exitCodeOf } from "../run.ts";
@@ -25,19 +24,12 @@ import { findRunFolder, newestOf, runFolderArgument } from "../stored-run.ts";
 import { findMatrixLocks, matrixWorkloads } from "../workloads.ts";
 import { cellsOfPlan, expectationsOfPlan, failOnOf, findScenarios, readMatrixPlan, replayOfCell } from "./matrix.ts";
 
-const { out, json, reporter, config, printConfig, color } = commonOptions;
-
 export const command = defineCommand({
   name: "check",
   positionals: [runFolderArgument],
   options: {
     write: flag({ group: "Output and configuration", summary: "Store the new result and its reports in the folder" }),
-    out,
-    json,
-    reporter,
-    config,
-    printConfig,
-    color,
+    ...storedRunOptions,
   },
   examples: [
     { command: "check", does: "checks the latest run; the exit code says whether it passed" },

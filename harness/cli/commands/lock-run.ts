@@ -22,11 +22,16 @@ import type { RunFolder } from "../../results/store.ts";
 import { SIMULATED } from "../../simulation/server-faults.ts";
 import type { CommandIo } from "../command.ts";
 import { sentModules } from "../other-machines.ts";
-import { NOT_JUDGED, type RecordedRun, type Run, recordRun, withFullStop } from "../run.ts";
+import { NOT_JUDGED, type RecordedRun, type Run, recordRun, reportRun, withFullStop } from "../run.ts";
 import type { Progress } from "../terminal.ts";
 import { buildName } from "../version.ts";
 import type { LockRequest } from "./lock.ts";
 import type { Search } from "./lock-search.ts";
+
+/** Runs the plan, stores the result, and makes the reports. Returns the exit code. */
+export async function runLockCommand(request: LockRequest, io: CommandIo): Promise<number> {
+  return await reportRun(await recordLockRun(request, io), request, io);
+}
 
 /** Runs `harness lock` without its reports. */
 export async function recordLockRun(request: LockRequest, io: CommandIo): Promise<RecordedRun<LockResult>> {

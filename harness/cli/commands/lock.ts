@@ -65,8 +65,8 @@ export const command = defineCommand({
       if (request.parts) io.stderr(`This is the first of ${request.parts.count} parts. The others have other seeds.\n`);
       return 0;
     }
-    const [{ recordLockRun }, { reportRun }] = await Promise.all([import("./lock-run.ts"), import("../run.ts")]);
-    return await reportRun(await recordLockRun(request, io), request, io);
+    const { runLockCommand } = await import("./lock-run.ts");
+    return await runLockCommand(request, io);
   },
 });
 

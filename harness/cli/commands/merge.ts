@@ -14,9 +14,8 @@ import type { Result } from "../../results/result-schema.ts";
 import { completeShards, type MergedShard, refuseDifferent, type Shard, shardText } from "../../results/shards.ts";
 import { PLAN_FILE, RESULT_FILE, readResult } from "../../results/store.ts";
 import { parsePlan } from "../../results/stored-document.ts";
-import type { CommandIo } from "../command.ts";
-import { defineCommand } from "../command.ts";
-import { commonOptions } from "../config/common-options.ts";
+import { type CommandIo, defineCommand } from "../command.ts";
+import { storedRunOptions } from "../config/common-options.ts";
 import { outputRequest } from "../request.ts";
 import { type RunRequest, recordAndReport } from "../run.ts";
 import { findMatrixLocks } from "../workloads.ts";
@@ -32,8 +31,6 @@ import {
   replayOfCell,
 } from "./matrix.ts";
 
-const { out, json, reporter, config, printConfig, color } = commonOptions;
-
 export const command = defineCommand({
   name: "merge",
   positionals: [
@@ -44,7 +41,7 @@ export const command = defineCommand({
       many: true,
     },
   ],
-  options: { out, json, reporter, config, printConfig, color },
+  options: storedRunOptions,
   examples: [
     {
       command: "merge part-1 part-2 part-3",

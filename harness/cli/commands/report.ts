@@ -7,12 +7,10 @@ import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { withKnownLength } from "../../lock/result/recheck.ts";
 import { readResult } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
-import { commonOptions } from "../config/common-options.ts";
+import { storedRunOptions } from "../config/common-options.ts";
 import { baseFolder } from "../config/config-file.ts";
 import { loadReporters, NOT_REPORTED, runReporters } from "../reporters.ts";
 import { findRunFolder, runFolderArgument } from "../stored-run.ts";
-
-const { out, json, reporter, config, printConfig, color } = commonOptions;
 
 export const command = defineCommand({
   name: "report",
@@ -23,12 +21,7 @@ export const command = defineCommand({
       type: text("FILE"),
       summary: "Write one HTML file with the reports of all these runs",
     }),
-    out,
-    json,
-    reporter,
-    config,
-    printConfig,
-    color,
+    ...storedRunOptions,
   },
   examples: [
     { command: "report", does: "shows the latest run, and writes its report.html again" },

@@ -29,3 +29,8 @@ export const commonOptions = {
   quiet: flag({ group, summary: "Show no progress, only the result" }),
   color: flag({ group, default: "true", summary: "Use no colours (the variables NO_COLOR and FORCE_COLOR work too)" }),
 } as const;
+
+const { out, json, reporter, config, printConfig, color } = commonOptions;
+
+/** Options of the commands that read stored runs. They have no plan and no progress. */
+export const storedRunOptions = { out, json, reporter, config, printConfig, color } as const;

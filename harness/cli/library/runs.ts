@@ -31,7 +31,7 @@ import { command as matrixCommand } from "../commands/matrix.ts";
 import type { compareOptions, exploreOptions, matrixOptions } from "../config/command-options.ts";
 import type { commonOptions } from "../config/common-options.ts";
 import { type ConfigFile, readConfigFile, type Section } from "../config/config-file.ts";
-import { reportRun } from "../run.ts";
+import { type RecordedRun, type RunRequest, reportRun } from "../run.ts";
 import { createProgress, usesColour } from "../terminal.ts";
 import { crdtOfCounterexample } from "../workloads.ts";
 
@@ -47,10 +47,7 @@ export async function runLock(given: LockRunOptions = {}): Promise<LockResult> {
   const { cwd } = givenOptions(given, "runLock");
   const { options, file } = await resolveCode(lockTable, given, { caller: "runLock", section: "lock", cwd });
   const request = await makeLockRequest(options, { cwd, argv: ["lock"], file });
-  const io = codeIo(given, { cwd, argv: request.argv });
-  const recorded = await recordLockRun(request, io);
-  await reportRun(recorded, { ...request, json: false }, io);
-  return storedIn(recorded.result, recorded.folder.path);
+  return await runFromCode(recordLockRun, request, codeIo(given, { cwd, argv: request.argv }));
 }
 
 /** The options of `harness converge`. */
@@ -65,10 +62,7 @@ export async function converge(given: ConvergeRunOptions = {}): Promise<Converge
   const { cwd } = givenOptions(given, "converge");
   const { options, file } = await resolveCode(convergeTable, given, { caller: "converge", section: "converge", cwd });
   const request = await makeConvergeRequest(options, { cwd, argv: ["converge"], file });
-  const io = codeIo(given, { cwd, argv: request.argv });
-  const recorded = await recordConvergeRun(request, io);
-  await reportRun(recorded, { ...request, json: false }, io);
-  return storedIn(recorded.result, recorded.folder.path);
+  return await runFromCode(recordConvergeRun, request, codeIo(given, { cwd, argv: request.argv }));
 }
 
 /** The options of `harness explore`. */
@@ -86,8 +80,16 @@ export async function explore(given: ExploreRunOptions = {}): Promise<ExploreRes
   const { schedule, ...rest } = given;
   const { options, file } = await resolveCode(exploreTable, rest, { caller: "explore", section: "explore", cwd });
   const request = await makeExploreRequest(options, { cwd, argv: ["explore"], file }, schedule);
-  const io = codeIo(rest, { cwd, argv: request.argv });
-  const recorded = await recordExploreRun(request, io);
+  return await runFromCode(recordExploreRun, request, codeIo(rest, { cwd, argv: request.argv }));
+}
+
+/** Records a run, makes its reports, and returns its result. */
+async function runFromCode<Request extends RunRequest, Made extends Result>(
+  record: (request: Request, io: CommandIo) => Promise<RecordedRun<Made>>,
+  request: Request,
+  io: CommandIo,
+): Promise<Made> {
+  const recorded = await record(request, io);
   await reportRun(recorded, { ...request, json: false }, io);
   return storedIn(recorded.result, recorded.folder.path);
 }

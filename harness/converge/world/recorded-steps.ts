@@ -106,15 +106,15 @@ export function recordStep({ action, encodings }: World, event: EventKind): Reco
         event,
         region: at,
         ...recordOperation(action.operation!),
-        ...(action.refusal === undefined ? {} : { refused: true }),
+        refused: action.refusal !== undefined || undefined,
       };
     case "clock":
       return { event, region: at, ms: action.stepMs };
     case "send": {
       const { name, kind } = encodings[action.encoding]!;
       const goes = kind === "operations" ? { operations: action.operations } : { to };
-      const codec = action.throughCodec ? { codec: true as const } : {};
-      return { event, region: at, ...goes, encoding: name, ...codec, message: action.message };
+      const codec = action.throughCodec || undefined;
+      return { event, region: at, ...goes, encoding: name, codec, message: action.message };
     }
     case "deliver":
     case "again":
@@ -126,9 +126,9 @@ export function recordStep({ action, encodings }: World, event: EventKind): Reco
     case "heal":
       return { event, region: at, to };
     case "restart":
-      return { event, region: at, ...(action.lost === undefined ? {} : { without: action.lost }) };
+      return { event, region: at, without: action.lost };
     case "amnesia":
-      return { event, region: at, ...(action.sameId ? { sameId: true } : {}) };
+      return { event, region: at, sameId: action.sameId || undefined };
     default:
       return { event, region: at };
   }
@@ -141,13 +141,13 @@ function recordOperation({ kind, field, key, element, value, amount, index, pare
   return {
     kind,
     field,
-    ...(key === "" ? {} : { key }),
-    ...(kind === "add" || kind === "remove" ? { element } : {}),
-    ...(hasValue ? { value: storeValue(value) } : {}),
-    ...(hasAmount ? { amount } : {}),
-    ...(kind === "insert" || kind === "erase" || kind === "move" ? { index } : {}),
-    ...(parent === "" ? {} : { parent }),
-    ...(kind === "transfer" ? { to: REGION_IDS.find((id) => to.startsWith(id))! } : {}),
+    key: key || undefined,
+    element: kind === "add" || kind === "remove" ? element : undefined,
+    value: hasValue ? storeValue(value) : undefined,
+    amount: hasAmount ? amount : undefined,
+    index: kind === "insert" || kind === "erase" || kind === "move" ? index : undefined,
+    parent: parent || undefined,
+    to: kind === "transfer" ? REGION_IDS.find((id) => to.startsWith(id))! : undefined,
   };
 }
 

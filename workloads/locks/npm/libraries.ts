@@ -151,14 +151,18 @@ export interface NodeRedisClient {
 }
 
 interface NodeRedis {
-  createClient(options: {
-    socket: { host: string; port: number; tls?: boolean; servername?: string };
-    database: number;
-    username?: string;
-    password?: string;
-    commandOptions?: { timeout: number };
-  }): NodeRedisClient;
+  createClient(
+    options: ReturnType<typeof nodeRedisOptions> & { commandOptions?: { timeout: number } },
+  ): NodeRedisClient;
 }
+
+/** The options with which node-redis 4 and 5 reach a node. */
+export const nodeRedisOptions = ({ host, port, tls, tlsServerName, db, username, password }: LockNode) => ({
+  socket: { host, port, ...(tls ? { tls } : {}), ...(tlsServerName ? { servername: tlsServerName } : {}) },
+  database: db,
+  username,
+  password,
+});
 
 /** How long createLock waits for a server, ms. After that the client goes on trying by itself. */
 const CONNECT_LIMIT_MS = 2_000;
@@ -167,16 +171,10 @@ const CONNECT_LIMIT_MS = 2_000;
  * A client of node-redis 5 with its defaults. Its command timeout ends when the command is written. So the client waits
  * for ever for a server that does not answer.
  */
-export async function connectNodeRedis(
-  { host, port, tls, tlsServerName, db, username, password }: LockNode,
-  { commandTimeoutMs }: LockContext,
-): Promise<NodeRedisClient> {
+export async function connectNodeRedis(node: LockNode, { commandTimeoutMs }: LockContext): Promise<NodeRedisClient> {
   const { createClient } = loadPackage<NodeRedis>(npmPackages.nodeRedis5);
   const client = createClient({
-    socket: { host, port, ...(tls ? { tls } : {}), ...(tlsServerName ? { servername: tlsServerName } : {}) },
-    database: db,
-    ...(username === undefined ? {} : { username }),
-    ...(password === undefined ? {} : { password }),
+    ...nodeRedisOptions(node),
     ...(commandTimeoutMs === undefined ? {} : { commandOptions: { timeout: commandTimeoutMs } }),
   });
   client.on("error", () => {});

@@ -6,7 +6,7 @@ import type {
 } from "../../../harness/contracts/lock-adapter.ts";
 import { loadPackage } from "../../load-package.ts";
 import { acquireError, onlyNode, readRetries, updateError } from "../support.ts";
-import { atMost, createRoutine, endAll, endRoutine, type RoutineHold } from "./libraries.ts";
+import { atMost, createRoutine, endAll, endRoutine, nodeRedisOptions, type RoutineHold } from "./libraries.ts";
 import { npmPackages } from "./registry.ts";
 
 interface AsyncStorage {
@@ -52,17 +52,12 @@ const murlock: LockModule = {
   packages: [npmPackages.murlock],
   async createLock(context) {
     const maxAttempts = readRetries("murlock", context.options) + 1;
-    const { host, port, tls, tlsServerName, db, username, password } = onlyNode(context, "murlock");
+    const node = onlyNode(context, "murlock");
     const { service, storage } = makeService({
       maxAttempts,
       wait: 0,
       logLevel: "error",
-      redisOptions: {
-        socket: { host, port, ...(tls ? { tls } : {}), ...(tlsServerName ? { servername: tlsServerName } : {}) },
-        database: db,
-        ...(username === undefined ? {} : { username }),
-        ...(password === undefined ? {} : { password }),
-      },
+      redisOptions: nodeRedisOptions(node),
     });
     await atMost(CONNECT_LIMIT_MS, service.onModuleInit());
     const nameOf = (key: string) => `${context.keyPrefix}lock:${key}`;
@@ -102,7 +97,7 @@ const murlock: LockModule = {
           return why === "" ? { outcome: "not-owner" } : updateError(new Error(why));
         }
       },
-      redisKeys: (key) => [{ node: 1, db, key: nameOf(key) }],
+      redisKeys: (key) => [{ node: 1, db: node.db, key: nameOf(key) }],
       async close() {
         await endAll(holds);
         await atMost(CLOSE_LIMIT_MS, service.onApplicationShutdown());

@@ -73,8 +73,8 @@ export function clientOptions({ host, port, path, tls, tlsServerName, username, 
   return {
     ...(path === undefined ? { host, port } : { path }),
     ...(tls ? { tls: tlsServerName === undefined ? {} : { servername: tlsServerName } } : {}),
-    ...(username === undefined ? {} : { username }),
-    ...(password === undefined ? {} : { password }),
+    username,
+    password,
     db,
   };
 }

@@ -150,7 +150,7 @@ export class WriteQueue implements DelayedWriter {
 import TinyQueue from "tinyqueue";
 
 /** Something that has bytes to write at a later time. */
-export interface DelayedWriter {
+interface DelayedWriter {
   /** When the delay line will wake this writer. Infinity: no time is set. */
   wakeAtMs: number;
   writeDue(nowMs: number): void;
