@@ -1,11 +1,13 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { findWorkload } from "../../../../../harness/cli/workloads.ts";
 import { decidePlan } from "../../../../../harness/converge/options.ts";
+import { eventCount } from "../../../../../harness/converge/schedule/schedule.ts";
 import { FailureCounts } from "../../../../../harness/converge/search/best-failures.ts";
-import { Journal, ReplicaWorker } from "../../../../../harness/converge/threads/replica-worker.ts";
+import { ChunkRunner, Journal, ReplicaWorker } from "../../../../../harness/converge/threads/replica-worker.ts";
+import { loadAdapter } from "../../../workloads/crdts/fixture.ts";
 
 test("every schedule and every step is on disk before it runs", () => {
   const folder = mkdtempSync(join(tmpdir(), "holdfast-journal-"));
@@ -39,4 +41,18 @@ test("the first attempts to shrink are made however long ago the deadline was", 
   const { index, oracle } = found.best()[0]!;
   const stepsBy = (untilMs: number | undefined) => worker.shrinkIndex(index, oracle, untilMs, 400)?.recording?.steps;
   expect(stepsBy(0)).toHaveLength(stepsBy(undefined)!.length);
+});
+
+test("the limit of time for a long schedule ends with its run: its failure can be shrunk later", async () => {
+  const adapter = await loadAdapter("broken/merge-by-sum");
+  const chunks = new ChunkRunner(adapter, { seed: 1, regions: 3, ops: 60, mode: "fuzz" });
+  let first = 0;
+  while (eventCount(chunks.schedule(first)) < 1_000) first++;
+  const { found } = chunks.run({ first, stride: 1, count: 1, untilMs: Number.POSITIVE_INFINITY });
+  expect(found.counts).toEqual({ "DOUBLE-COUNT": 1 });
+  const now = vi.spyOn(performance, "now").mockReturnValue(performance.now() + 3_600_000);
+  onTestFinished(() => now.mockRestore());
+  const shrunk = chunks.shrinkAndDescribe(first, "DOUBLE-COUNT")!;
+  expect(shrunk.steps.length).toBeGreaterThan(0);
+  expect(shrunk.steps.length).toBeLessThan(10);
 });
