@@ -16,6 +16,8 @@ const defectSchema = z.object({
   /** The number of this schedule, and the time since the start of the search, in ms. */
   foundAfter: z.int(),
   foundAfterMs: z.number(),
+  /** The processor time that it took to remove what the mistake does not need. */
+  shrunkInMs: z.number().optional(),
   /** The file name of its plan in the run folder. */
   file: z.string(),
   /** The file name of a test that fails as long as the lock has this defect. */
@@ -23,6 +25,9 @@ const defectSchema = z.object({
   /** The command that runs it again. */
   replay: z.string(),
 });
+
+/** A command that looks wrong, but did no harm in any schedule. It does not fail the run. */
+const suspicionSchema = defectSchema.pick({ tag: true, steps: true, replay: true }).extend({ message: z.string() });
 
 /** How much of one fault the lock tolerates if nothing else goes wrong. */
 const marginSchema = z.object({
@@ -49,6 +54,7 @@ export const exploreResultSchema = z.object({
     lastNewOrder: z.int(),
   }),
   defects: z.array(defectSchema),
+  suspicions: z.array(suspicionSchema).optional(),
   /** Empty if the lock breaks without any fault. If the time ran out, some margins are missing. */
   margins: z.array(marginSchema),
   warnings: z.array(z.string()),

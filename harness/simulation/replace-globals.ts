@@ -57,7 +57,11 @@ function replaceMonotonicClocks(): void {
   Object.defineProperty(performance, "now", { configurable: true, value: () => now().nowMs });
   Object.defineProperty(performance, "timeOrigin", { configurable: true, value: EPOCH_MS });
   // Code takes no virtual time, so the event loop is always idle.
-  const utilization = (since?: { idle: number }) => ({ idle: now().nowMs - (since?.idle ?? 0), active: 0, utilization: 0 });
+  const utilization = (since?: { idle: number }) => ({
+    idle: now().nowMs - (since?.idle ?? 0),
+    active: 0,
+    utilization: 0,
+  });
   Object.defineProperty(performance, "eventLoopUtilization", { configurable: true, value: utilization });
   const hrtime = (since?: [number, number]): [number, number] => {
     const ns = now().nowNs - (since ? since[0] * 1e9 + since[1] : 0);

@@ -5,7 +5,7 @@ import { formatDuration, formatNumber, interruptedHeadline, plural, visible } fr
 
 /** The report of `harness explore`: each defect with its steps, and the faults that the lock tolerates. */
 export function exploreDocument(result: ExploreResult): ReportDocument {
-  const { lock, ttlMs, durationMs, defects, margins } = result;
+  const { lock, ttlMs, durationMs, defects, suspicions = [], margins } = result;
   const worst = worstDefect(result);
   const others = defects.filter((defect) => defect !== worst);
   return {
@@ -17,6 +17,18 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
         id: "defects",
         title: worst ? "What else was found" : "What was found",
         blocks: [{ causes: others.map((defect) => causeOfDefect(result, defect)) }],
+      },
+      {
+        id: "suspicions",
+        title: "What looks wrong",
+        lead: "No harm came of it in any schedule. So it does not fail the run.",
+        blocks: [
+          {
+            list: suspicions.map(({ steps, message, replay }) =>
+              visible([...steps, message, `Again: ${replay}`].join(" "), 2_000),
+            ),
+          },
+        ],
       },
       {
         id: "margins",
@@ -56,7 +68,7 @@ function triedSentence({ tried }: ExploreResult): string {
   );
 }
 
-const NOT_TRIED = "Not tried: several jobs at the same time in one worker, and jobs with different keys.";
+const NOT_TRIED = "Not tried: restarts, failovers and broken connections. `harness matrix` has scenarios for them.";
 
 /** The one cause that the findings of a defect have. */
 export function causeOfDefect({ findings }: ExploreResult, defect: ExploredDefect): ShownCause {

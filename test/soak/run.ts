@@ -3,8 +3,10 @@
 // npm run soak -- model [--commands N] [--seed N]
 // npm run soak -- virtual [--schedules N] [--seed N] [--twice]
 // npm run soak -- known-bugs [yjs@13.2.0 ...]
+// npm run soak -- defects [npm|broken|LOCK ...] [--seed N] [--real]
 // Long runs that look for what a test cannot: each file says what. All end with 1 when something is wrong.
 import { soakAccused } from "./accused.ts";
+import { soakDefects } from "./defects.ts";
 import { soakKnownBugs } from "./known-bugs.ts";
 import { soakModel } from "./model.ts";
 import { soakFaults } from "./random-faults.ts";
@@ -15,6 +17,7 @@ const soaks: Readonly<Record<string, (args: string[]) => Promise<number>>> = {
   accused: soakAccused,
   model: soakModel,
   virtual: soakVirtual,
+  defects: soakDefects,
   "known-bugs": soakKnownBugs,
 };
 

@@ -3,6 +3,7 @@ import { createRequire } from "node:module";
 import { join, relative, sep } from "node:path";
 import { causesOf } from "../../../reports/findings.ts";
 import { plural } from "../../../reports/format.ts";
+import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { type Resolved, shellQuote } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
 import { gravestFirst } from "../../lock/checks/registry.ts";
@@ -125,17 +126,24 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     ttlMs: TTL_MS,
     tried: { schedules: 0, takeOverOrders: 0, lastNewOrder: 0 },
     defects: [],
+    suspicions: [],
     margins: [],
     warnings: [],
   });
   run.begin(unfinished);
-  const { tried, defects, margins, isRenewalKnown, notAgain } = await explore(subject, {
+  let violations = 0;
+  const { tried, defects, suspicions, margins, isRenewalKnown, notAgain } = await explore(subject, {
     seed,
     timeMs,
     schedule,
     signal: io.signal,
     supervisor: await run.supervisor(),
-    onProgress: ({ played, defects: violations, elapsedMs }) =>
+    onDefect(defect) {
+      if (defect.inherent) return;
+      violations += 1;
+      io.progress.note(`Found: ${causesOf(defect.findings)[0]!.title}. ${stepsOf(defect.schedule).join(" ")}`.trim());
+    },
+    onProgress: ({ played, elapsedMs }) =>
       run.showAndSave({
         phase: `schedule ${played.toLocaleString("en-US")}`,
         elapsedMs,
@@ -156,6 +164,12 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     findings: findings.map((finding) => ({ ...finding, evidence: finding.evidence.map((event) => ({ ...event })) })),
     tried,
     defects: stored,
+    suspicions: suspicions.map(({ tag, findings, schedule }, index) => ({
+      tag,
+      message: findings[0]!.message,
+      steps: stepsOf(schedule),
+      replay: storePlan(`suspicion-${index + 1}.json`, planOf(schedule, subject), run, io.cwd),
+    })),
     margins,
     warnings: [
       ...(isRenewalKnown ? [] : [RENEWAL_NOT_KNOWN]),
@@ -193,7 +207,7 @@ export function gravestDefectsFirst(defects: readonly Defect[]): Defect[] {
 
 /** Writes the plan of the smallest schedule into the run's folder, and a test that plays it. */
 function store(
-  { tag, inherent, findings, schedule, faultsBefore, foundAfter, foundAfterMs }: Defect,
+  { tag, inherent, findings, schedule, faultsBefore, foundAfter, foundAfterMs, shrunkInMs }: Defect,
   {
     number,
     findings: all,
@@ -207,7 +221,6 @@ function store(
   const test = `defect-${number}.regression.mjs`;
   const title = `${subject.lock.name}: ${causesOf(findings)[0]!.title}`;
   run.storing(() => {
-    run.folder.writeFile(file, serializePlan({ ...planOf(schedule, subject) }));
     run.folder.writeFile(test, regressionTest({ runner: testRunner, lock: lockInTests, title, schedule }));
   });
   return {
@@ -216,12 +229,19 @@ function store(
     faultsBefore,
     foundAfter,
     foundAfterMs,
+    shrunkInMs,
     file,
     test,
     findings: findings.map((finding) => all.indexOf(finding)),
     steps: stepsOf(schedule),
-    replay: `npx harness replay ${shellQuote(relative(cwd, join(run.folder.path, file)))} --virtual`,
+    replay: storePlan(file, planOf(schedule, subject), run, cwd),
   };
+}
+
+/** Returns the command that plays the plan again. */
+function storePlan(file: string, plan: LockPlan, run: Run<"explore">, cwd: string): string {
+  run.storing(() => run.folder.writeFile(file, serializePlan(plan)));
+  return `npx harness replay ${shellQuote(relative(cwd, join(run.folder.path, file)))} --virtual`;
 }
 
 /** The test runners for which tests are written. */

@@ -113,7 +113,6 @@ async function exploreShortly(
     signal,
     supervisor: await run.supervisor(),
     isPartOfRun: true,
-    onProgress: () => {},
   });
   const mistakes = new Map<string, PlannedTrial>();
   for (const { inherent, tag, findings, schedule } of gravestDefectsFirst(defects)) {

@@ -8,6 +8,9 @@ await prepareThread();
 
 const { Channel, parentProcessPort } = await import("../../core/channel.ts");
 const { Explorer } = await import("./explorer.ts");
-const explorer = new Explorer(trueNowMs, (progress) => channel.notify("progress", progress));
+const explorer = new Explorer(trueNowMs, {
+  progress: (progress) => channel.notify("progress", progress),
+  found: (defect) => channel.notify("found", defect),
+});
 const channel = new Channel<ExplorerListener, typeof explorer>(parentProcessPort(), explorer);
 process.on("disconnect", () => trueExit());

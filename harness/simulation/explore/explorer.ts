@@ -6,18 +6,18 @@ import { tagOf } from "../../results/causes.ts";
 import { findMargins, longLease, type Margin } from "./margins.ts";
 import { createPlayer, type Subject } from "./play.ts";
 import { LONG_JOB, type Schedule } from "./schedule.ts";
-import { type Defect, type SearchOptions, search, type Tried } from "./search.ts";
+import { type Defect, type Example, type SearchOptions, search, type Tried } from "./search.ts";
 
 /** What the process of a search tells the one that started it. */
 export interface ExplorerListener {
   /** Comes several times a second: a process that falls silent is stuck in the lock's own code. */
   progress(progress: Progress): void;
+  found(defect: Defect): void;
 }
 
 export interface Progress {
   /** The schedules so far, counted as in the result. */
   played: number;
-  defects: number;
   elapsedMs: number;
 }
 
@@ -28,7 +28,7 @@ export interface WantedSearch extends Pick<SearchOptions, "seed" | "timeMs" | "s
 
 export interface Explored {
   tried: Tried;
-  defects: Defect[];
+  suspicions: Example[];
   /** Empty where only one schedule was asked for, and in `harness lock`. */
   margins: Margin[];
   /** False: no trial showed a key that is a string, so nobody knows whether the lock renews it. Then no job outlives the lease. */
@@ -45,13 +45,11 @@ const PATIENCE = 6;
 /** The functions of a process that searches in virtual time. */
 export class Explorer {
   private readonly trueNowMs: () => number;
-  private readonly tell: ExplorerListener["progress"];
-  /** The last call of `play`. The next one waits for it, because the process has only one virtual time. */
-  private last: Promise<unknown> = Promise.resolve();
+  private readonly listener: ExplorerListener;
 
-  constructor(trueNowMs: () => number, tell: ExplorerListener["progress"]) {
+  constructor(trueNowMs: () => number, listener: ExplorerListener) {
     this.trueNowMs = trueNowMs;
-    this.tell = tell;
+    this.listener = listener;
   }
 
   async explore(subject: Subject, wanted: WantedSearch): Promise<Explored> {
@@ -68,7 +66,7 @@ export class Explorer {
       usedMs = Math.max((user + system) / 1_000, wanted.isPartOfRun ? 0 : (trueMs - startedMs) / PATIENCE);
       return usedMs;
     };
-    const defects: Defect[] = [];
+    const suspicions: Example[] = [];
     const playOne = createPlayer(subject);
     // The longest TTL that the lock gave its key, if the lock chooses the TTL itself.
     let leaseMs = 0;
@@ -79,7 +77,7 @@ export class Explorer {
       const nowMs = elapsedMs();
       if (nowMs - toldMs > TOLD_EVERY_MS) {
         toldMs = nowMs;
-        this.tell({ played, defects: defects.length, elapsedMs: nowMs });
+        this.listener.progress({ played, elapsedMs: nowMs });
       }
       return outcome;
     };
@@ -91,23 +89,23 @@ export class Explorer {
       onTried(schedules) {
         played = schedules;
       },
-      onDefect: (defect) => defects.push(defect),
+      onDefect: this.listener.found,
+      ...(wanted.isPartOfRun ? {} : { onSuspicion: (suspicion) => suspicions.push(suspicion) }),
       play,
     });
-    this.tell({ played, defects: defects.length, elapsedMs: elapsedMs() });
-    if (wanted.schedule || wanted.isPartOfRun) return { tried, defects, margins: [], isRenewalKnown };
+    this.listener.progress({ played, elapsedMs: elapsedMs() });
+    if (wanted.schedule || wanted.isPartOfRun) return { tried, suspicions, margins: [], isRenewalKnown };
     const endsMs = elapsedMs() + MARGINS_SHARE * wanted.timeMs;
     const breaks = async (schedule: Schedule) => (await play(schedule))?.broke ?? false;
     const renewal = isRenewalKnown ? lock.capabilities.renewal : "unknown";
     const margins = await findMargins(renewal, breaks, () => elapsedMs() > endsMs);
-    return { tried, defects, margins: [...margins, ...longLease(leaseMs)], isRenewalKnown };
+    return { tried, suspicions, margins: [...margins, ...longLease(leaseMs)], isRenewalKnown };
   }
 
-  /** Plays one schedule after those that were asked for before, and gives what speaks against the lock in it, as `check: class`. */
-  play(subject: Subject, schedule: Schedule): Promise<string[]> {
-    const played = this.last.then(() => createPlayer(subject)(schedule));
-    this.last = played.catch(() => {});
-    return played.then((one) => (one?.findings ?? []).map(tagOf));
+  /** Plays one schedule, and gives what speaks against the lock in it, as `check: class`. */
+  async play(subject: Subject, schedule: Schedule): Promise<string[]> {
+    const played = await createPlayer(subject)(schedule);
+    return (played?.findings ?? []).map(tagOf);
   }
 }
 

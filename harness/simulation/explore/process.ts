@@ -26,37 +26,59 @@ const FOR_SHORT_RUNS = [
 export interface ExploreOptions extends WantedSearch {
   supervisor: Supervisor;
   signal: AbortSignal;
-  onProgress(progress: Progress): void;
+  onProgress?(progress: Progress): void;
+  /** Hears of each defect as soon as it has happened again. */
+  onDefect?(defect: Defect): void;
+}
+
+interface Confirmed {
+  defects: Defect[];
+  /** The tags of what did not happen again. */
+  notAgain: string[];
 }
 
 /**
- * Searches in a process of its own. Then it plays each defect again in a fresh process, and leaves out those that do
- * not happen there.
+ * Searches in a process of its own. A second process plays each defect again, with fresh copies of the lock. A defect that does
+ * not happen there is left out.
  * @throws HarnessError when the lock's code keeps the process busy for ever
  */
-export async function explore(subject: Subject, options: ExploreOptions): Promise<Explored & { notAgain: string[] }> {
-  const { seed, timeMs, schedule, isPartOfRun } = options;
-  const { tried, defects, margins, isRenewalKnown } = await inProcess(options, (explorer) =>
-    explorer.call("explore", subject, { seed, timeMs, schedule, isPartOfRun }),
-  );
-  if (defects.length === 0) return { tried, defects, margins, isRenewalKnown, notAgain: [] };
-  const again = await inProcess(options, (explorer) =>
-    Promise.all(defects.map(({ schedule }) => explorer.call("play", subject, schedule))),
-  );
-  const isSeenAgain = ({ tag }: Defect, index: number) => again[index]!.includes(tag);
-  return {
-    tried,
-    margins,
-    isRenewalKnown,
-    defects: defects.filter(isSeenAgain),
-    notAgain: defects.filter((defect, index) => !isSeenAgain(defect, index)).map(({ tag }) => tag),
+export async function explore(subject: Subject, options: ExploreOptions): Promise<Explored & Confirmed> {
+  const { seed, timeMs, schedule, isPartOfRun, signal, onProgress = () => {}, onDefect } = options;
+  signal.throwIfAborted();
+  const confirmed: Confirmed = { defects: [], notAgain: [] };
+  let second: ExplorerProcess | undefined;
+  let confirming = Promise.resolve();
+  const confirm = async (defect: Defect, { channel }: ExplorerProcess) => {
+    if ((await channel.call("play", subject, defect.schedule)).includes(defect.tag)) {
+      confirmed.defects.push(defect);
+      onDefect?.(defect);
+    } else confirmed.notAgain.push(defect.tag);
   };
+  const first = startExplorer(options, {
+    progress: onProgress,
+    found(defect) {
+      second ??= startExplorer(options, { progress() {}, found() {} });
+      // The calls wait for each other, because a process has only one virtual time.
+      confirming = confirming.then(() => confirm(defect, second!));
+      confirming.catch((error: Error) => first.channel.close(error));
+    },
+  });
+  try {
+    const explored = await first.channel.call("explore", subject, { seed, timeMs, schedule, isPartOfRun });
+    await confirming;
+    return { ...explored, ...confirmed };
+  } finally {
+    first.end();
+    second?.end();
+  }
 }
 
-async function inProcess<Value>(
-  { supervisor, signal, onProgress }: ExploreOptions,
-  ask: (explorer: Channel<Explorer, ExplorerListener>) => Promise<Value>,
-): Promise<Value> {
+interface ExplorerProcess {
+  channel: Channel<Explorer, ExplorerListener>;
+  end(): void;
+}
+
+function startExplorer({ supervisor, signal }: ExploreOptions, listener: ExplorerListener): ExplorerProcess {
   const entry = builtFile("harness/simulation/explore/entry.js");
   const child = spawnOwned(supervisor, process.execPath, [...FOR_SHORT_RUNS, entry], {
     stdio: ["ignore", "ignore", "inherit", "ipc"],
@@ -70,22 +92,24 @@ async function inProcess<Value>(
   let usedAtWordMs = 0;
   const watch = setInterval(async () => {
     usedMs = await processorTimeMs(child.pid!);
-    if (usedMs !== undefined && usedMs - usedAtWordMs > SILENT_MS) explorer.close(silent);
+    if (usedMs !== undefined && usedMs - usedAtWordMs > SILENT_MS) channel.close(silent);
   }, LOOK_EVERY_MS);
-  const explorer = new Channel<Explorer, ExplorerListener>(childProcessPort(child, "The process that searches"), {
+  const channel = new Channel<Explorer, ExplorerListener>(childProcessPort(child, "The process that searches"), {
     progress(progress) {
       usedAtWordMs = usedMs ?? 0;
-      onProgress(progress);
+      listener.progress(progress);
     },
+    found: listener.found,
   });
-  const abort = () => explorer.close(signal.reason as Error);
+  const abort = () => channel.close(signal.reason as Error);
   signal.addEventListener("abort", abort, { once: true });
-  try {
-    signal.throwIfAborted();
-    return await ask(explorer);
-  } finally {
-    clearInterval(watch);
-    signal.removeEventListener("abort", abort);
-    child.kill("SIGKILL");
-  }
+  return {
+    channel,
+    end() {
+      clearInterval(watch);
+      signal.removeEventListener("abort", abort);
+      child.removeAllListeners("message");
+      child.kill("SIGKILL");
+    },
+  };
 }

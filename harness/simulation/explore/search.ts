@@ -1,23 +1,14 @@
 import type { ArmRound, Finding } from "../../contracts/check.ts";
-import type { CommandDetail } from "../../contracts/history.ts";
+import type { HistoryEvent } from "../../contracts/history.ts";
 import type { ScenarioLock } from "../../contracts/scenario.ts";
 import { type RandomStream, randomStream } from "../../core/random-stream.ts";
+import { loadStartNs } from "../../lock/checks/fault-windows.ts";
 import { classOf, showHarm } from "../../lock/checks/registry.ts";
 import { indexRound } from "../../lock/checks/round-index.ts";
 import { senderOfCommand } from "../../lock/checks/trace-senders.ts";
 import { type Cause, groupByCause, tagOf } from "../../results/causes.ts";
-import {
-  drawSchedule,
-  type Holder,
-  type Moment,
-  provoke,
-  rivalry,
-  type Schedule,
-  smallerThan,
-  varySchedule,
-  withOneFault,
-  withOwnKeys,
-} from "./schedule.ts";
+import { type Schedule, smallerThan, withOwnKeys } from "./schedule.ts";
+import { aimedAt, drawSchedule, type Holder, type Moment, provoke, rivalry, varySchedule } from "./strategies.ts";
 
 /** What came of one schedule. */
 export interface Played {
@@ -40,7 +31,11 @@ export interface Defect {
   /** Number of that schedule. */
   foundAfter: number;
   foundAfterMs: number;
+  shrunkInMs: number;
 }
+
+/** Findings of one cause, and a schedule that has them. */
+export type Example = Pick<Defect, "tag" | "schedule" | "findings">;
 
 /** How much was tried by now. */
 export interface Tried {
@@ -62,6 +57,8 @@ export interface SearchOptions {
   onTried?(schedules: number): void;
   /** Called once for each defect. */
   onDefect(defect: Defect): void;
+  /** Called at the end, for each kind of command that looked wrong, but did no harm in any schedule. */
+  onSuspicion?(suspicion: Example): void;
   /** How long to search. To shrink what was found may take a quarter of this time more. */
   timeMs: number;
   elapsedMs(): number;
@@ -74,12 +71,10 @@ const MAX_PROVOCATIONS = 60;
 
 /** Plays one schedule after the other, and shrinks each that shows a defect of a new kind. */
 export async function search(options: SearchOptions): Promise<Tried> {
-  const { lock, seed, schedule: only, play, onTried, onDefect, timeMs, elapsedMs } = options;
-  const told = new Set<string>();
+  const { lock, seed, schedule: only, play, onTried, timeMs, elapsedMs } = options;
+  const found = new Findings(options);
   const orders = new Set<string>();
   const kept: Schedule[] = [];
-  const provocations: Schedule[] = [];
-  const provoked = new Map<string, number>();
   const commands = new Set<string>();
   const tried: Tried = { schedules: 0, takeOverOrders: 0, lastNewOrder: 0 };
   const nextSchedule = (draws: number, random: RandomStream): Schedule => {
@@ -87,68 +82,126 @@ export async function search(options: SearchOptions): Promise<Tried> {
     const names = [...commands];
     return goesOn ? varySchedule(random.pick(kept), random, lock, names) : drawSchedule(random, lock, names);
   };
-  const first = only ? undefined : await oneFaultEach(options);
+  const first = only ? [only] : await aimedSchedules(options);
   for (let draws = 0; draws === 0 || (!only && elapsedMs() < timeMs); draws++) {
     const random = randomStream(seed, "schedule", draws);
-    const provocation = draws % 2 === 1 ? provocations.pop() : undefined;
-    const next = only ?? provocation ?? first?.next().value ?? nextSchedule(draws, random);
+    const aimed = first.shift();
+    const provocation = !aimed && draws % 2 === 1 ? found.provocations.pop() : undefined;
+    const next = aimed ?? provocation ?? nextSchedule(draws, random);
     const schedule = lock.capabilities.oncePerKey ? withOwnKeys(next) : next;
     const played = await play(schedule);
     if (!played) continue;
     tried.schedules += 1;
     onTried?.(tried.schedules);
-    for (const name of commandsIn(played.round)) commands.add(name);
-    const order = takeOverOrder(played.round);
+    for (const event of played.round.events) if (isCommandOfLock(event)) commands.add(nameOfCommand(event));
+    await found.collect(schedule, played, tried.schedules);
     // A schedule that provokes harm has many more jobs. One that went on from it would have more still.
-    if (!provocation && !orders.has(order)) {
-      orders.add(order);
-      tried.takeOverOrders = orders.size;
-      tried.lastNewOrder = tried.schedules;
-      kept.push(schedule);
-      if (kept.length > MAX_KEPT) kept.shift();
-    }
-    for (const cause of groupByCause(played.findings, classOf)) {
-      const tag = tagOf(cause.root);
-      const isProven = isProvenBy(cause, played);
-      // Harm may still come of a suspicion, and of a limit that all locks have: if another worker had wanted the key, the lock might have let it in.
-      const mayDoHarm = cause.inherent || (!isProven && !told.has(tag));
-      const count = provoked.get(tag) ?? 0;
-      if (mayDoHarm && !provocation && count < MAX_PROVOCATIONS) {
-        const moments = momentsOf(findingsOf(cause, played), played.round);
-        const provoking = moments.flatMap((moment) => provoke(schedule, moment, random));
-        provoked.set(tag, count + provoking.length);
-        provocations.push(...provoking);
-      }
-      if (told.has(tag) || !isProven) continue;
-      told.add(tag);
-      const seen = { schedule, findings: findingsOf(cause, played) };
-      const found = { foundAfter: tried.schedules, foundAfterMs: elapsedMs(), faultsBefore: schedule.faults.length };
-      onDefect({
-        tag,
-        inherent: cause.inherent,
-        ...(only ? seen : await shrink(seen, tag, options)),
-        ...found,
-      });
-    }
+    if (provocation) continue;
+    found.planProvocations(schedule, played, random);
+    const order = takeOverOrder(played.round);
+    if (orders.has(order)) continue;
+    orders.add(order);
+    tried.takeOverOrders = orders.size;
+    tried.lastNewOrder = tried.schedules;
+    // Aimed schedules are long, and some of their faults are fair only if nothing else goes wrong.
+    if (!aimed) kept.push(schedule);
+    if (kept.length > MAX_KEPT) kept.shift();
   }
+  await found.reportSuspicions();
   return tried;
 }
 
-/** What is tried before anything is left to chance: each command of a worker goes wrong once while others want its key. */
-async function oneFaultEach({ lock, play }: SearchOptions): Promise<Iterator<Schedule, undefined> | undefined> {
+/** What a search has found so far. */
+class Findings {
+  /** Schedules that are still to show whether a suspicion leads to harm. */
+  readonly provocations: Schedule[] = [];
+  private readonly options: SearchOptions;
+  private readonly defects = new Set<string>();
+  /** The tags of all findings that belong to a defect. */
+  private readonly reported = new Set<string>();
+  private readonly suspicions = new Map<string, Example>();
+  /** How many provocations each tag has had. */
+  private readonly provoked = new Map<string, number>();
+
+  constructor(options: SearchOptions) {
+    this.options = options;
+  }
+
+  /** Reports the new defects of a schedule, and remembers its new suspicions. */
+  async collect(schedule: Schedule, played: Played, foundAfter: number): Promise<void> {
+    const { elapsedMs, onDefect } = this.options;
+    for (const cause of groupByCause(played.findings, classOf)) {
+      const { root, inherent } = cause;
+      const seen = { tag: tagOf(root), schedule, findings: findingsOf(cause, played) };
+      if (!isProvenBy(cause, played)) {
+        if (!this.suspicions.has(seen.tag)) this.suspicions.set(seen.tag, seen);
+        continue;
+      }
+      if (this.defects.has(kindOf(cause))) continue;
+      this.defects.add(kindOf(cause));
+      const foundAfterMs = elapsedMs();
+      const small = await shrink(seen, (one, of) => kindOf(one) === kindOf(cause) && isProvenBy(one, of), this.options);
+      if (!inherent) for (const finding of small.findings) this.reported.add(tagOf(finding));
+      const faultsBefore = schedule.faults.length;
+      onDefect({ ...small, inherent, faultsBefore, foundAfter, foundAfterMs, shrunkInMs: elapsedMs() - foundAfterMs });
+    }
+  }
+
+  /** Harm may still come of a suspicion, and of a limit that all locks have: if another worker had wanted the key, the lock might have let it in. */
+  planProvocations(schedule: Schedule, played: Played, random: RandomStream): void {
+    for (const cause of groupByCause(played.findings, classOf)) {
+      const tag = tagOf(cause.root);
+      const count = this.provoked.get(tag) ?? 0;
+      if (count >= MAX_PROVOCATIONS || (!cause.inherent && this.defects.has(kindOf(cause)))) continue;
+      const moments = momentsOf(findingsOf(cause, played), played.round);
+      const provoking = moments.flatMap((moment) => provoke(schedule, moment, random));
+      this.provoked.set(tag, count + provoking.length);
+      // The last ones are played first, and a suspicion leads to a defect more often than a limit does.
+      if (cause.inherent) this.provocations.unshift(...provoking);
+      else this.provocations.push(...provoking);
+    }
+  }
+
+  async reportSuspicions(): Promise<void> {
+    for (const [tag, seen] of this.suspicions) {
+      if (this.reported.has(tag)) continue;
+      this.options.onSuspicion?.(await shrink(seen, ({ root }) => tagOf(root) === tag, this.options));
+    }
+  }
+}
+
+/** The same finding is a limit of all locks under some faults, and a defect under others. The limit must not hide the defect. */
+const kindOf = ({ root, inherent }: Cause): string => `${tagOf(root)} ${inherent}`;
+
+/** What is tried before anything is left to chance. */
+async function aimedSchedules({ lock, play }: SearchOptions): Promise<Schedule[]> {
   const schedule = rivalry(lock);
   const played = await play(schedule);
   const holder = played && holderIn(played.round);
-  return holder && withOneFault(schedule, holder, lock.capabilities.nodes);
+  return holder ? [...aimedAt(holder, schedule, lock.capabilities.nodes)] : [];
 }
 
-/** The worker that had the lock first, and its commands. */
 function holderIn(round: ArmRound): Holder | undefined {
-  const { worker, key } = round.events.find(({ op, phase }) => op === "acquire" && phase === "ok") ?? {};
+  const {
+    worker,
+    key,
+    execution = "",
+  } = round.events.find(({ op, phase }) => op === "acquire" && phase === "ok") ?? {};
   if (worker === undefined) return undefined;
   const index = indexRound(round);
-  const own = index.trace.filter((event) => event.key === key && senderOfCommand(index, event) === worker);
-  return { worker, commands: commandsIn({ events: own }) };
+  const releasedNs = index.executions.get(execution)?.releases[0]?.end?.atNs ?? Number.POSITIVE_INFINITY;
+  const own = index.trace.filter(
+    (event) =>
+      isCommandOfLock(event) &&
+      event.key === key &&
+      event.atNs <= releasedNs &&
+      senderOfCommand(index, event) === worker,
+  );
+  const commands = own.map((event) => ({
+    name: nameOfCommand(event),
+    atMs: Math.floor((event.atNs - loadStartNs(index)) / 1e6),
+  }));
+  return { worker, commands };
 }
 
 /** A suspicion counts as a defect only if it led to harm. */
@@ -176,32 +229,34 @@ function momentsOf([finding]: readonly Finding[], { events }: ArmRound): Moment[
 const findingsOf = (cause: Cause, { findings }: Played) =>
   findings.filter((finding) => cause.findings.some((other) => other === finding));
 
-/** Leaves out whatever the defect does not need. */
+/** Leaves out whatever the findings do not need. A schedule that the user gave stays as it is. */
 async function shrink(
-  found: Pick<Defect, "schedule" | "findings">,
-  tag: string,
+  found: Example,
+  isSame: (cause: Cause, played: Played) => boolean,
   options: SearchOptions,
-): Promise<Pick<Defect, "schedule" | "findings">> {
+): Promise<Example> {
   const { play, timeMs, elapsedMs } = options;
+  if (options.schedule) return found;
   for (const schedule of smallerThan(found.schedule)) {
     if (elapsedMs() > 1.25 * timeMs) return found;
     const played = await play(schedule);
-    const same =
-      played &&
-      groupByCause(played.findings, classOf).find((cause) => tagOf(cause.root) === tag && isProvenBy(cause, played));
-    if (same) return await shrink({ schedule, findings: findingsOf(same, played) }, tag, options);
+    const same = played && groupByCause(played.findings, classOf).find((cause) => isSame(cause, played));
+    if (same) return await shrink({ tag: found.tag, schedule, findings: findingsOf(same, played) }, isSame, options);
   }
   return found;
 }
 
-/** The commands that the lock sent for its keys. `EVAL` stands for scripts sent by their hash, too. */
-const commandsIn = ({ events }: Pick<ArmRound, "events">): string[] =>
-  events.flatMap(({ op, key, detail }) => {
-    const { kind, client, command } = (detail ?? {}) as Partial<CommandDetail>;
-    const isOfLock =
-      op === "trace" && key !== undefined && kind === "command" && client !== "lua" && client !== "fault";
-    return isOfLock && command !== undefined ? [command === "EVALSHA" ? "EVAL" : command] : [];
-  });
+/** True for a command that the lock sent for one of its keys. */
+const isCommandOfLock = ({ op, key, detail }: HistoryEvent): boolean =>
+  op === "trace" &&
+  key !== undefined &&
+  detail?.kind === "command" &&
+  detail.client !== "lua" &&
+  detail.client !== "fault";
+
+/** `EVAL` stands for scripts sent by their hash, too. */
+const nameOfCommand = ({ detail }: HistoryEvent): string =>
+  detail?.command === "EVALSHA" ? "EVAL" : String(detail?.command);
 
 /** Who got the key after whom, and how each call ended, without the times. */
 const takeOverOrder = ({ events }: ArmRound): string =>

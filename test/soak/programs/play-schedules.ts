@@ -8,7 +8,7 @@ await prepareThread();
 const { findMatrixLocks } = await import("../../../harness/cli/workloads.ts");
 const { subjectOf } = await import("../../../harness/cli/commands/explore.ts");
 const { createPlayer } = await import("../../../harness/simulation/explore/play.ts");
-const { drawSchedule } = await import("../../../harness/simulation/explore/schedule.ts");
+const { drawSchedule } = await import("../../../harness/simulation/explore/strategies.ts");
 const { randomStream } = await import("../../../harness/core/random-stream.ts");
 const { tagOf } = await import("../../../harness/results/causes.ts");
 

@@ -1,0 +1,231 @@
+import type { ScenarioJob, ScenarioLock } from "../../contracts/scenario.ts";
+import type { RandomStream } from "../../core/random-stream.ts";
+import {
+  after,
+  clockStep,
+  commandFaults,
+  cutOff,
+  deathOf,
+  drawFault,
+  faultKindsOf,
+  ORDINALS,
+  redisPause,
+  refusedWrites,
+  silentServers,
+  slowReplies,
+  stopOf,
+} from "./faults.ts";
+import {
+  LATE_MS,
+  LONGEST_WITHIN_LEASE_MS,
+  MAX_WORKERS,
+  outlivesLease,
+  RENEW_EVERY_MS,
+  type Schedule,
+  type ScheduledFault,
+  secondsOfMs,
+  TTL_MS,
+} from "./schedule.ts";
+
+// The four ways in which a search comes to its next schedule: `aimedAt`, `drawSchedule`, `varySchedule` and `provoke`.
+
+/** One worker gets the key, and others ask for it again and again. */
+export function rivalry({ capabilities: { renewal } }: ScenarioLock): Schedule {
+  const holdMs = renewal === "none" ? 300 : 2.1 * TTL_MS;
+  return {
+    workers: MAX_WORKERS,
+    ...(renewal === "manual" ? { renewEveryMs: RENEW_EVERY_MS } : {}),
+    jobs: [jobAt(0, holdMs), ...[100, 700, 1_300, 1_700, 2_100, 2_400].map((atMs) => jobAt(atMs, 300))],
+    faults: [],
+    seed: 0,
+  };
+}
+
+const jobAt = (atMs: number, forMs: number, key = "k1"): ScenarioJob => ({ key, atMs, forMs });
+
+/** The worker that gets the key first in a `rivalry`, and the commands that it sends for this job. */
+export interface Holder {
+  worker: number;
+  commands: readonly { name: string; atMs: number }[];
+}
+
+/** Variants of a `rivalry` in which one thing goes wrong at the worst moment. Chance would need thousands of schedules for some of them. */
+export function* aimedAt(holder: Holder, schedule: Schedule, nodes: number): Generator<Schedule> {
+  for (const fault of faultsAtCommands(holder)) yield { ...schedule, faults: [fault] };
+  if (nodes > 1) yield* withFewerServers(holder, schedule, nodes);
+  if (schedule.jobs.some(outlivesLease)) yield* releasesDuringRenewal(holder, schedule, nodes);
+  const rival = (holder.worker % schedule.workers) + 1;
+  const others = [
+    clockStep(rival, "+60s", SOON),
+    clockStep(holder.worker, "-60s", SOON),
+    refusedWrites({ forMs: 2 * TTL_MS, when: after(0) }),
+  ];
+  for (const fault of others) yield { ...schedule, faults: [fault] };
+  // A command times out, but Redis carries it out.
+  yield { ...schedule, commandTimeoutMs: 300, faults: [redisPause({ forMs: 700, when: after(0) })] };
+  yield { ...schedule, workers: 1, concurrency: 3, jobs: schedule.jobs.slice(0, 2) };
+  yield {
+    ...schedule,
+    workers: 2,
+    concurrency: 3,
+    jobs: schedule.jobs.flatMap((job) => [job, jobAt(job.atMs + 10, 50, "k2"), jobAt(job.atMs + 20, 50, "k3")]),
+  };
+}
+
+/** Right after the grant. */
+const SOON = after(50);
+/** Of commands with the same name, only the first ones get a fault of their own. */
+const MAX_SAME_COMMANDS = 3;
+
+/** Each command goes wrong in each way. Between two commands, the holder stands still once, and dies once. */
+function* faultsAtCommands({ worker, commands }: Holder): Generator<ScheduledFault> {
+  const counted = commands.map(({ name }, index) => {
+    const nth = commands.slice(0, index + 1).filter((one) => one.name === name).length;
+    return { name, nth, told: `its ${ORDINALS[nth - 1]} ${name}` };
+  });
+  // The release comes first. Most simple locks fail at a late acquire, and that says less about this lock.
+  for (const [index, { name, nth, told }] of [...counted.entries()].reverse()) {
+    const before = counted[index - 1];
+    if (before && before.nth <= MAX_SAME_COMMANDS) {
+      const when = {
+        plan: `on=command(${before.name}), nth=${before.nth}`,
+        told: `Between ${before.told} and the next ${name}`,
+      };
+      yield stopOf({ worker, forMs: LATE_MS, when });
+      yield deathOf({ worker, when });
+    }
+    if (nth > MAX_SAME_COMMANDS) continue;
+    const command = { plan: `at=0ms, nth=${nth}, command='${name}'`, told };
+    for (const draw of commandFaults) yield draw({ worker, forMs: LATE_MS, command });
+  }
+}
+
+/** Longer than a call of a lock may take (`checks/hang.ts`). */
+const SILENCE_MS = 7_000;
+
+/** A lock has several servers so that it works while some of them do not answer. Without a majority, it must give up in time. */
+function* withFewerServers({ worker }: Holder, schedule: Schedule, nodes: number): Generator<Schedule> {
+  const size = Math.floor(nodes / 2) + 1;
+  const first = { from: 1, to: size };
+  const last = { from: nodes - size + 1, to: nodes };
+  yield { ...schedule, faults: [slowReplies({ worker, forMs: LATE_MS, when: after(0) })] };
+  for (const majority of [first, last])
+    yield { ...schedule, faults: [cutOff({ ...majority, worker, forMs: 2 * TTL_MS, when: SOON })] };
+  // A renewal may take the TTL away. This shows only if the holder dies after it.
+  yield { ...schedule, faults: [deathOf({ worker, when: after(LATE_MS) })] };
+  if (nodes < 3) return;
+  const silent = { ...schedule, roundMs: SILENCE_MS };
+  yield { ...silent, faults: [silentServers({ from: nodes, to: nodes }, SILENCE_MS)] };
+  yield { ...silent, jobs: [jobAt(0, 300)], faults: [silentServers(last, SILENCE_MS)] };
+}
+
+/** The job ends while the reply to its first renewal is on its way. */
+function* releasesDuringRenewal({ worker, commands }: Holder, schedule: Schedule, nodes: number): Generator<Schedule> {
+  const renewal = commands.find(({ atMs }) => atMs > 100);
+  if (!renewal) return;
+  const jobs = [jobAt(0, renewal.atMs + 30), jobAt(renewal.atMs + 400, 300)];
+  const slow = slowReplies({ worker, forMs: 100, when: after(renewal.atMs - 20) });
+  yield { ...schedule, jobs, faults: [slow] };
+  if (nodes < 3) return;
+  // A renewal may write the key to a server that does not have it.
+  const lost = {
+    plan: `redis-flush(${SOON.plan}, target=node:${nodes})`,
+    told: `${SOON.told}, server ${nodes} lost its keys.`,
+  };
+  yield { ...schedule, jobs, faults: [lost, slow] };
+}
+
+const MAX_FAULTS = 3;
+
+/** @param commands names of commands that the lock is known to send */
+export function drawSchedule(random: RandomStream, lock: ScenarioLock, commands: readonly string[] = []): Schedule {
+  const { renewal } = lock.capabilities;
+  const faultKinds = faultKindsOf(lock);
+  const workers = random.whole(2, MAX_WORKERS);
+  // A lock that leaves renewal to its user is renewed in most schedules, as a user would.
+  const isRenewedByUser = renewal === "manual" && random.float() < 0.7;
+  const draw = isRenewedByUser || renewal === "auto" ? drawRenewedJob : drawJob;
+  // Swarm testing: a schedule has some kinds of faults, and not the others.
+  const kinds = random.float() < 0.4 ? [random.pick(faultKinds)] : faultKinds.filter(() => random.float() < 0.4);
+  const faults = kinds.length === 0 ? 0 : random.whole(1, MAX_FAULTS);
+  // A worker with several jobs may mix up their holds, of one key or of two.
+  const isConcurrent = random.float() < 0.25;
+  const keys = isConcurrent && random.float() < 0.5 ? ["k1", "k2"] : ["k1"];
+  return {
+    workers,
+    ...(isConcurrent ? { concurrency: 3 } : {}),
+    ...(isRenewedByUser ? { renewEveryMs: RENEW_EVERY_MS } : {}),
+    ...(random.float() < 0.2 ? { commandTimeoutMs: random.pick([50, 300]) } : {}),
+    ...(lock.capabilities.fencing === "none" && random.float() < 0.1 ? { jobsThrow: true } : {}),
+    jobs: inOrder(Array.from({ length: random.whole(2, 6) }, () => ({ ...draw(random), key: random.pick(keys) }))),
+    faults: Array.from({ length: faults }, () => drawFault(random, { workers, kinds, commands })),
+    seed: random.whole(0, 0x7fff_ffff),
+  };
+}
+
+/** The same schedule with one thing changed: the search tries the neighbours of a schedule that showed something new. */
+export function varySchedule(
+  schedule: Schedule,
+  random: RandomStream,
+  lock: ScenarioLock,
+  commands: readonly string[] = [],
+): Schedule {
+  const seed = random.whole(0, 0x7fff_ffff);
+  const { faults, jobs, workers } = schedule;
+  const fault = drawFault(random, { workers, kinds: faultKindsOf(lock), commands });
+  const chance = random.float();
+  if (chance < 0.4 && faults.length > 0)
+    return { ...schedule, seed, faults: faults.with(random.whole(0, faults.length - 1), fault) };
+  if (chance < 0.7 && faults.length < MAX_FAULTS) return { ...schedule, seed, faults: [...faults, fault] };
+  const draw = jobs.some(outlivesLease) ? drawRenewedJob : drawJob;
+  return { ...schedule, seed, jobs: inOrder(jobs.with(random.whole(0, jobs.length - 1), draw(random))) };
+}
+
+/** When something looked wrong, ms since the start, and the jobs that had the lock: `j1` is the first of the schedule. */
+export interface Moment {
+  atMs: number;
+  holders: ReadonlySet<string | undefined>;
+  /** The command that looked wrong, if it is known who sent it. */
+  sent: { command: string; worker: number } | undefined;
+}
+
+/**
+ * Variants of a schedule in which a suspicious command would do harm. Other workers want the key right after the moment.
+ * In addition, the holder keeps the key for longer, or a worker dies, or the command arrives after the lease has ended.
+ */
+export function provoke(schedule: Schedule, { atMs, holders, sent }: Moment, random: RandomStream): Schedule[] {
+  const { jobs, faults } = schedule;
+  const death = deathOf({ worker: random.whole(1, schedule.workers), when: after(atMs + 1) });
+  const withRivals = (holdMs: number, ...more: ScheduledFault[]): Schedule => ({
+    ...schedule,
+    workers: random.pick([schedule.workers, MAX_WORKERS]),
+    jobs: inOrder([
+      ...jobs.map((job, index) =>
+        holders.has(`j${index + 1}`) ? { ...job, forMs: Math.max(job.forMs, holdMs) } : job,
+      ),
+      ...[5, 100, 600, LATE_MS - 100].map((afterMs) => jobAt(atMs + afterMs, 300)),
+    ]),
+    faults: [...faults, ...more],
+  });
+  const next = [withRivals(random.pick([600, LONGEST_WITHIN_LEASE_MS])), withRivals(600, death)];
+  if (!sent) return next;
+  const fromMs = Math.max(0, atMs - 1);
+  const late = {
+    plan: `delay-request(at=${fromMs}ms, nth=1, command='${sent.command}', target=client:${sent.worker}, delay=${LATE_MS}ms, for=3s)`,
+    told: `Worker ${sent.worker} sent its first ${sent.command} after ${secondsOfMs(fromMs)}, and it reached Redis ${secondsOfMs(LATE_MS)} late.`,
+  };
+  return [...next, withRivals(300, late)];
+}
+
+const inOrder = (jobs: readonly ScenarioJob[]) => jobs.toSorted((a, b) => a.atMs - b.atMs);
+
+/** The job ends well within its lease, so that a lock without renewal can hold. */
+const drawJob = (random: RandomStream): ScenarioJob => ({
+  key: "k1",
+  atMs: random.whole(0, 15) * 100,
+  forMs: random.float() < 0.03 ? LONGEST_WITHIN_LEASE_MS : random.pick([20, 50, 100, 200, 300]),
+});
+
+/** Some of these jobs last longer than the lease: the lock has to be renewed for them. */
+const drawRenewedJob = (random: RandomStream): ScenarioJob =>
+  random.float() < 0.25 ? { ...drawJob(random), forMs: random.pick([1_500, 3_000]) } : drawJob(random);

@@ -1,0 +1,85 @@
+import { join, resolve } from "node:path";
+import { parseArgs } from "node:util";
+import { execa } from "execa";
+import { tagOf } from "../../harness/results/causes.ts";
+import { type ExploredDefect, type ExploreResult, exploreResultSchema } from "../../harness/results/explore-schema.ts";
+import { lockRegistry } from "../../workloads/locks/registry.ts";
+
+const bin = resolve("dist/harness/cli/bin.js");
+const folder = resolve("harness-results/defects");
+
+/** The mistakes in "What to know about single libraries" of docs/matrix.md, as the start of the tag of their finding. */
+const KNOWN: Readonly<Record<string, readonly string[]>> = {
+  "redlock-5": ["validity: dead grant", "hang: acquire"],
+  "redlock-5-using": ["hygiene: lost after release"],
+  "redlock-universal": ["lost work"],
+  "redlock-universal-using": ["hygiene: too many commands"],
+  "redlock-universal-redlock": ["liveness: no grant", "orphan lock"],
+  "redis-semaphore": ["hygiene: unplanned exit"],
+  "redis-semaphore-redlock": ["hang: acquire", "hygiene: renewal after release"],
+  "simple-redis-mutex": ["ownership: extended"],
+};
+
+/**
+ * Searches each library and each lock that is broken on purpose for ten seconds, and says which known mistakes were found. With `--real`,
+ * each defect is also played on real processes.
+ */
+export async function soakDefects(args: string[]): Promise<number> {
+  const { values, positionals: only } = parseArgs({
+    args,
+    allowPositionals: true,
+    options: { seed: { type: "string", default: "1" }, real: { type: "boolean", default: false } },
+  });
+  const locks = lockRegistry
+    .filter(({ family, queue }) => (family === "npm" || family === "broken") && queue === undefined)
+    .filter(({ name, family }) => only.length === 0 || only.includes(name) || only.includes(family));
+  const tally = { known: 0, missed: 0, defects: 0, small: 0, real: 0 };
+  for (const { name, caughtBy } of locks) {
+    const { stdout, stderr } = await harness("explore", "--lock", name, "--seed", values.seed, "--json");
+    if (stdout === "") throw new Error(`${name} could not be searched: ${stderr}`);
+    const result = exploreResultSchema.parse(JSON.parse(stdout));
+    console.log(`${name}: ${result.tried.schedules} schedules`);
+    for (const defect of result.defects.filter(({ inherent }) => !inherent)) {
+      const { steps, file, shrunkInMs = 0 } = defect;
+      const isReal = values.real && (await happensOnRealRedis(join(folder, result.id, file)));
+      tally.defects += 1;
+      tally.small += Number(steps.length <= 3 && shrunkInMs < 2_000);
+      tally.real += Number(isReal);
+      const mark = values.real && !isReal ? " NOT ON A REAL REDIS" : "";
+      console.log(`  defect${mark}: ${tagsOf(defect, result).join(", ")}. ${steps.join(" ")}`);
+    }
+    for (const { tag, steps } of result.suspicions ?? []) console.log(`  suspicion: ${tag}. ${steps.join(" ")}`);
+    for (const known of caughtBy ? [caughtBy.check] : (KNOWN[name] ?? [])) {
+      const found = howFound(known, result, caughtBy !== undefined);
+      tally.known += 1;
+      tally.missed += Number(found === undefined);
+      console.log(`  known: ${known}: ${found ?? "MISSED"}`);
+    }
+  }
+  console.log(`${tally.known - tally.missed} of ${tally.known} known mistakes were found.`);
+  console.log(`${tally.small} of ${tally.defects} defects were shrunk to at most 3 steps within 2 s.`);
+  if (values.real) console.log(`${tally.real} of ${tally.defects} defects happened on a real Redis, too.`);
+  return tally.missed > 0 ? 1 : 0;
+}
+
+function howFound(known: string, result: ExploreResult, isBroken: boolean): string | undefined {
+  // Most broken locks are made from set-nx, and have its late grant. That is not the mistake that they were made for.
+  const isOwn = ({ tag }: ExploredDefect) => !isBroken || known === "validity" || tag !== "validity: dead grant";
+  const timesMs = result.defects
+    .filter(
+      (defect) => !defect.inherent && isOwn(defect) && tagsOf(defect, result).some((tag) => tag.startsWith(known)),
+    )
+    .map(({ foundAfterMs }) => foundAfterMs);
+  if (timesMs.length > 0) return `a defect after ${Math.round(Math.min(...timesMs))} ms`;
+  return result.suspicions?.some(({ tag }) => tag.startsWith(known)) ? "a suspicion" : undefined;
+}
+
+const tagsOf = (defect: ExploredDefect, { findings }: ExploreResult) =>
+  defect.findings.map((at) => tagOf(findings[at]!));
+
+async function happensOnRealRedis(plan: string): Promise<boolean> {
+  const { stderr } = await harness("replay", plan, "--real");
+  return stderr.includes("It happens on real processes");
+}
+
+const harness = (...args: string[]) => execa(process.execPath, [bin, ...args, "--out", folder], { reject: false });
