@@ -3,7 +3,7 @@ import type { LockPlan } from "../contracts/lock-plan.ts";
 import { UsageError } from "../core/errors.ts";
 import type { FaultDefinition } from "../lock/faults/fault.ts";
 import { faultNamed, type ServerFaultName } from "../lock/faults/registry.ts";
-import { commandHasFlag } from "./redis/commands/command.ts";
+import { commandHasFlag, READ_ONLY } from "./redis/commands/command.ts";
 import type { SimulatedServer } from "./servers.ts";
 
 /** Makes a fault on one server; gives what ends it, if it lasts. */
@@ -20,6 +20,7 @@ const injections: Readonly<Record<ServerFaultName, Inject | "as on a real server
   "redis-pause": "as on a real server",
   "redis-clock": "as on a real server",
   "redis-script-flush": "as on a real server",
+  "redis-failover": "as on a real server",
   "redis-kill": (server, fault) => {
     server.kill();
     return () => server.start(keysAfter(fault));
@@ -32,12 +33,6 @@ const injections: Readonly<Record<ServerFaultName, Inject | "as on a real server
     const syncedMs = server.process.wallMs();
     later(server, Number(fault.parameters.loses ?? 1_000), () => server.kill());
     return () => server.start(syncedMs);
-  },
-  // The replica that takes over has the keys that the primary had when the link between them was cut.
-  "redis-failover": (server, fault) => {
-    const cutMs = server.process.wallMs();
-    later(server, Number(fault.parameters.lag ?? 500), () => server.start(cutMs));
-    return () => {};
   },
   "redis-loading": refusing(() => "LOADING Redis is loading the dataset in memory"),
   "redis-busy": refusing(
@@ -57,9 +52,7 @@ const injections: Readonly<Record<ServerFaultName, Inject | "as on a real server
   },
   "redis-misconf": refusing((command) => (commandHasFlag(command, "write") ? MISCONF : undefined)),
   "redis-disk-full": refusing((command) => (commandHasFlag(command, "write") ? MISCONF : undefined)),
-  "redis-read-only": refusing((command) =>
-    commandHasFlag(command, "write") ? "READONLY You can't write against a read only replica." : undefined,
-  ),
+  "redis-read-only": refusing((command) => (commandHasFlag(command, "write") ? READ_ONLY : undefined)),
   "redis-maxclients": (server) => {
     server.takesConnections = false;
     return () => {
@@ -101,11 +94,11 @@ const MISCONF =
   "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that may modify " +
   "the data set are disabled.";
 
-function refusing(refusal: SimulatedServer["model"]["refusal"]): Inject {
-  return ({ model }) => {
-    model.refusal = refusal;
+function refusing(refusal: SimulatedServer["refusal"]): Inject {
+  return (server) => {
+    server.refusal = refusal;
     return () => {
-      model.refusal = () => undefined;
+      server.refusal = () => undefined;
     };
   };
 }
@@ -163,12 +156,13 @@ function canSimulate(name: string): boolean {
 const injectionOf = ({ name }: FaultDefinition) =>
   name in injections ? injections[name as ServerFaultName] : undefined;
 
-/** What of a plan cannot be simulated: `The topology sentinel`. Undefined: all of it can. */
+/** What of a plan cannot be simulated: `The fault worker-slow`. Undefined: all of it can. */
 export function notSimulated({ rounds, topology, load }: LockPlan): string | undefined {
   const fault = rounds.flatMap(({ faults }) => faults).find(({ name }) => !canSimulate(name));
   if (fault) return `The fault ${fault.name}`;
-  if (topology === "sentinel" || topology === "external") return `The topology ${topology}`;
-  return load.kind === "max" ? "The speed that --rate max measures" : undefined;
+  if (topology === "external") return `The topology ${topology}`;
+  // Code takes no virtual time. So a loop of acquire and release has a meaning only if the plan says how often it runs.
+  return load.kind === "max" && load.cycles === undefined ? "The speed that --rate max measures" : undefined;
 }
 
 /** What every result of a simulation says. */

@@ -8,6 +8,14 @@ import { ORCHESTRATOR, VirtualProcess, type VirtualTime } from "./virtual-time.t
 /** The version that the model answers like. */
 export const SIMULATED_VERSION = "7.0";
 
+interface ServerOptions {
+  port?: number;
+  /** True: it can come back with the keys of an earlier moment, which costs time. */
+  remembers?: boolean;
+  /** The address by which the fault proxy knows its connections to other servers. */
+  address?: string;
+}
+
 /** A Redis server of the simulation: a model in a process of its own, which can be stopped, killed and started again. */
 export class SimulatedServer implements Listener {
   readonly name: string;
@@ -18,23 +26,26 @@ export class SimulatedServer implements Listener {
   onCommand: NonNullable<RedisModelOptions["onCommand"]> = () => {};
   /** Called when keys may have gone without a command. */
   onKeysLost: () => void = () => {};
+  /** Called when it has started again. */
+  onStart: () => void = () => {};
+  /** What it refuses under a fault. */
+  refusal: RedisModel["refusal"] = () => undefined;
   /** False: new connections get an error. */
   takesConnections = true;
   private readonly time: VirtualTime;
   private readonly network: VirtualNetwork;
 
-  /** @param remembers true: it can come back with the keys of an earlier moment, which costs time */
   constructor(
     name: string,
     time: VirtualTime,
     network: VirtualNetwork,
-    { port, remembers }: { port: number; remembers: boolean },
+    { port = network.freePort(), remembers = false, address }: ServerOptions = {},
   ) {
     this.name = name;
     this.time = time;
     this.network = network;
     this.port = port;
-    this.process = new VirtualProcess(name, time);
+    this.process = new VirtualProcess(name, time, address);
     this.model = new RedisModel({
       nowMs: () => this.process.wallMs(),
       schedule: (atMs, run) => {
@@ -45,6 +56,7 @@ export class SimulatedServer implements Listener {
       onKeysLost: () => this.onKeysLost(),
       remembers,
     });
+    this.model.refusal = (command, isQueued) => this.refusal(command, isQueued);
     network.listeners.set(this.port, this);
   }
 
@@ -84,9 +96,25 @@ export class SimulatedServer implements Listener {
   /** Starts it again with the keys that it had at a time of its own clock; -Infinity: without any; absent: with all. */
   start(keysOfMs?: number): void {
     if (this.isAlive) this.kill();
-    this.process = new VirtualProcess(this.name, this.time);
+    this.process = new VirtualProcess(this.name, this.time, this.process.address);
     this.model.start(keysOfMs);
+    this.onStart();
   }
+}
+
+/** The part of a server's process that the run needs, and the faults that work as on a real server. */
+export function ownedServer(server: SimulatedServer): RedisServer {
+  const owned: Pick<RedisServer, "name" | "host" | "port" | "version" | "alive" | "kill"> = {
+    name: server.name,
+    port: server.port,
+    host: "127.0.0.1",
+    version: SIMULATED_VERSION,
+    get alive() {
+      return server.isAlive;
+    },
+    kill: async () => server.kill(),
+  };
+  return owned as RedisServer;
 }
 
 /**
@@ -98,15 +126,6 @@ export function nodeHandle(server: SimulatedServer, clientPort: number, connectA
   const { name, port } = server;
   const direct = { host: "127.0.0.1", port, db: 0 };
   let admin: Redis | undefined;
-  const owned: Pick<RedisServer, "name" | "host" | "port" | "version" | "alive"> = {
-    name,
-    port,
-    host: direct.host,
-    version: SIMULATED_VERSION,
-    get alive() {
-      return server.isAlive;
-    },
-  };
   return {
     name,
     owned: true,
@@ -117,7 +136,7 @@ export function nodeHandle(server: SimulatedServer, clientPort: number, connectA
       admin ??= connectAdmin();
       return admin;
     },
-    server: owned as RedisServer,
+    server: ownedServer(server),
     pause: async () => server.process.stop(),
     resume: async () => server.process.resume(),
   };

@@ -22,10 +22,13 @@ import type { RunningTopology } from "../lock/redis/topologies/topology.ts";
 import { runArmRound } from "../lock/run/arm-round.ts";
 import { startMutexServer } from "../lock/run/mutex-server.ts";
 import { type ConnectProducer, loadProducer, turnsOf } from "../lock/run/run.ts";
+import { sentinelAddress } from "../lock/run/run-servers.ts";
 import { createRoundWorkers } from "../lock/run/worker-process.ts";
 import type { Workloads } from "../lock/worker/lock-worker.ts";
 import { setSimulation } from "./current-simulation.ts";
 import { hasModel, SimulatedQueue } from "./queue.ts";
+import { ReplicatingNode } from "./replication.ts";
+import { startSentinels } from "./sentinels.ts";
 import { simulatedFault } from "./server-faults.ts";
 import { nodeHandle, SimulatedServer } from "./servers.ts";
 import { VirtualNetwork } from "./sockets.ts";
@@ -125,10 +128,7 @@ function endsAWorker(fault: PlannedFault): boolean {
 }
 
 /** True: after this fault, the server has the keys of an earlier moment. */
-function takesLastWrites(fault: PlannedFault): boolean {
-  const { takesKeys } = effectsOf(fault);
-  return takesKeys === "power loss" || takesKeys === "failover";
-}
+const takesLastWrites = (fault: PlannedFault): boolean => effectsOf(fault).takesKeys === "power loss";
 
 async function runInVirtualTime(options: RoundOfProcesses, onEvent: (event: HistoryEvent) => void): Promise<void> {
   const { round, arm, seed, startNs = 0 } = options;
@@ -161,14 +161,16 @@ async function buildWorldAndRun(
   { plan, round, arm, seed, processes, connectProducer }: RoundOfProcesses,
   { time, network, onEvent }: World,
 ) {
-  const { nodes: count = 1, clientNodes = 1 } = topologyNamed(plan.topology) ?? {};
+  const { nodes: count = 1, clientNodes = 1, sentinels = 0 } = topologyNamed(plan.topology) ?? {};
   const remembers = round.faults.some(takesLastWrites);
-  const servers = Array.from(
-    { length: count },
-    (_, index) => new SimulatedServer(`node:${index + 1}`, time, network, { port: network.freePort(), remembers }),
-  );
+  const startServers = (kind: string, length: number) =>
+    Array.from({ length }, (_, index) => {
+      const name = `${kind}:${index + 1}`;
+      return new SimulatedServer(name, time, network, { remembers, address: sourceAddress(name) });
+    });
+  const servers = startServers("node", count);
   const proxy = plan.proxied ? new SimulatedProxy(new VirtualProcess("proxy", time), seed) : undefined;
-  const topology = await topologyOf(servers, clientNodes, proxy);
+  const topology = await topologyOf(servers, startServers("sentinel", sentinels), clientNodes, proxy);
   const outside = new VirtualProcess("outside of all faults", time);
   const enforceFencing = plan.fencing === "on";
   const witness = new SimulatedWitness(outside, network, { enforceFencing });
@@ -177,7 +179,12 @@ async function buildWorldAndRun(
   const producer = connectProducer?.(ownQueueNode ?? topology.nodes[0]!.direct, KEY_PREFIX) ?? model.producer;
   const mutex = arm.lock.name === MUTEX_SERVER ? await startMutexServer() : undefined;
   const lock = mutex ? { ...arm.lock, options: { ...arm.lock.options, address: mutex.address } } : arm.lock;
-  const lockNodes = topology.clientNodes.map(({ address: { host, port, db } }) => ({ host, port, db }));
+  const lockNodes = topology.clientNodes.map(({ address: { host, port, db } }) => ({
+    host,
+    port,
+    db,
+    ...sentinelAddress(topology.sentinelGroup),
+  }));
   const { rounds: _, trials: __, ...settings } = plan;
   const assign = (worker: number, incarnation: number): WorkerAssignment => ({
     plan: settings,
@@ -219,9 +226,9 @@ async function buildWorldAndRun(
       arm,
       round,
       workers,
-      queue: producer,
+      queue: plan.load.kind === "open" ? producer : undefined,
       witness: witness.reader,
-      trace: plan.trace ? traceServers(servers, time.current) : undefined,
+      trace: plan.trace ? traceServers(servers.slice(0, clientNodes), time.current) : undefined,
       startNs: 0n,
       journal: journalOf(time.current, 0),
       system: { nodes: topology.nodes, topology, network: proxy },
@@ -237,7 +244,7 @@ async function buildWorldAndRun(
 
 /** A server that no fault reaches. */
 function startQueueServer(time: VirtualTime, network: VirtualNetwork): LockNode {
-  const { port } = new SimulatedServer("queue", time, network, { port: network.freePort(), remembers: false });
+  const { port } = new SimulatedServer("queue", time, network);
   return { host: "127.0.0.1", port, db: 0 };
 }
 
@@ -245,22 +252,38 @@ const addressOf = (worker: number) => sourceAddress(`client:${worker}`);
 
 async function topologyOf(
   servers: readonly SimulatedServer[],
+  sentinels: readonly SimulatedServer[],
   clientNodes: number,
   proxy: SimulatedProxy | undefined,
 ): Promise<RunningTopology> {
+  const portOf = async ({ name, port }: SimulatedServer) => (await proxy?.addNode(name, port))?.port ?? port;
   const nodes = await Promise.all(
     servers.map(async (server) => {
-      const { name, port } = server;
+      const { port } = server;
       const connectAdmin = () => {
         const client = new Redis({ port, maxRetriesPerRequest: null });
         client.on("error", () => {});
         return client;
       };
-      return nodeHandle(server, (await proxy?.addNode(name, port))?.port ?? port, connectAdmin);
+      return nodeHandle(server, await portOf(server), connectAdmin);
     }),
   );
   const unplannedExit = new Promise<never>(() => {});
-  return { nodes, clientNodes: nodes.slice(0, clientNodes), unplannedExit, async reset() {}, async stop() {} };
+  const topology = {
+    nodes,
+    clientNodes: nodes.slice(0, clientNodes),
+    unplannedExit,
+    async reset() {},
+    async stop() {},
+  };
+  if (clientNodes === nodes.length) return topology;
+  // The nodes that clients do not know are replicas of the first one.
+  const replicating: ReplicatingNode[] = [];
+  for (const [index, server] of servers.entries())
+    replicating.push(new ReplicatingNode(server, nodes[index]!.address.port, replicating[0]));
+  if (sentinels.length === 0) return topology;
+  const members = await Promise.all(sentinels.map(async (server) => ({ server, port: await portOf(server) })));
+  return { sentinelGroup: startSentinels(members, replicating), ...topology };
 }
 
 /** Events go into the history at once. A process that has ended records nothing. */

@@ -1,10 +1,16 @@
 import type { CreateLock, Lock } from "../contracts/lock-adapter.ts";
 import type { Journal } from "../lock/journal.ts";
-import { createTriggers, type TriggerLine, type Triggers, type WorkerExit } from "../lock/messages.ts";
+import {
+  type ArmedTrigger,
+  createTriggers,
+  type TriggerLine,
+  type Triggers,
+  type WorkerExit,
+} from "../lock/messages.ts";
 import type { WorkerProcess, WorkerProcessOptions } from "../lock/run/worker-process.ts";
 import { WorkerRefusal } from "../lock/run/worker-process.ts";
 import type { KeyTemplate } from "../lock/trace/key-templates.ts";
-import { type ConnectedWorker, connectWorker } from "../lock/worker/connected-worker.ts";
+import { type ConnectedWorker, connectWorker, runSaturation } from "../lock/worker/connected-worker.ts";
 import { factsOf, findKeyTemplates, tryLock, type Workloads } from "../lock/worker/lock-worker.ts";
 import { firstOf } from "./load-copies.ts";
 import type { SimulatedQueue } from "./queue.ts";
@@ -81,6 +87,11 @@ export function startSimulatedWorker(
     return assignment.plan.trace && worker === 1 ? await keysOnce(workloads, connected.lock, assignment) : null;
   }
 
+  function takeJobs(triggers: readonly ArmedTrigger[]): Promise<void> | void {
+    const { load } = assignment.plan;
+    return connected && (load.kind === "max" ? runSaturation(connected, load) : connected.takeJobs(triggers));
+  }
+
   async function close(): Promise<void> {
     await connected?.close();
     end({ code: 0 });
@@ -97,7 +108,7 @@ export function startSimulatedWorker(
       unlessEnded(network.ask(process, () => tryLock((connected as ConnectedWorker).lock, assignment))).catch(
         toRefusal,
       ),
-    takeJobs: (triggers) => unlessEnded(network.ask(process, () => connected?.takeJobs(triggers))).catch(() => {}),
+    takeJobs: (triggers) => unlessEnded(network.ask(process, () => takeJobs(triggers))).catch(() => {}),
     async stop() {
       process.stop();
     },

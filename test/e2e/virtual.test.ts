@@ -31,6 +31,8 @@ const ON_REAL_PROCESSES = {
   "set-nx delayed-delete": "held",
   "set-nx kill-holder": "held",
   "set-nx outage": "hung",
+  "set-nx minority-primary": "broke",
+  "set-nx failover-lost-write": "broke",
   "set-nx flush": "broke",
   "set-nx late-replies": "broke",
   "broken-get-then-del slow-job": "broke",
@@ -89,9 +91,9 @@ test("a run in parts ends at the first part that fails, and only this part has i
 });
 
 test("what cannot be simulated is refused before anything starts", async () => {
-  const { exitCode, stderr } = await startHarness(["lock", "--virtual", "--topology", "sentinel"], folderForTest());
+  const { exitCode, stderr } = await startHarness(["lock", "--virtual", "--rate", "max"], folderForTest());
   expect(exitCode).toBe(64);
-  expect(stderr).toContain("The topology sentinel cannot be simulated");
+  expect(stderr).toContain("--rate max measures cannot be simulated");
 });
 
 test("what a lock prints in virtual time stays out of the output of the command", async () => {

@@ -157,7 +157,7 @@ function lockNode({ path: _, ...address }: NodeAddress): LockNode {
   return address;
 }
 
-function sentinelAddress(group: SentinelGroup | undefined): Pick<LockNode, "sentinel"> {
+export function sentinelAddress(group: SentinelGroup | undefined): Pick<LockNode, "sentinel"> {
   if (!group) return {};
   const sentinels = group.sentinels.map(({ host, port }) => ({ host, port }));
   return { sentinel: { primaryName: group.primaryName, sentinels } };

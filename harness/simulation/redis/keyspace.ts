@@ -144,7 +144,7 @@ function isEmpty(value: Value): boolean {
   return (value instanceof Map || value instanceof Set || value instanceof SortedSet) && value.size === 0;
 }
 
-function cloneValue(value: Value): Value {
+export function cloneValue(value: Value): Value {
   if (typeof value === "string") return value;
   if (Array.isArray(value)) return [...value];
   if (value instanceof Map) return new Map(value);

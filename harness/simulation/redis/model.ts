@@ -9,7 +9,7 @@ import { DATABASES, NotSimulatedError, parseDatabase, type Server, serverCommand
 import { sortedSetCommands } from "./commands/sorted-sets.ts";
 import { streamCommands } from "./commands/streams.ts";
 import { stringCommands } from "./commands/strings.ts";
-import { Keyspace, type StoredEntry } from "./keyspace.ts";
+import { cloneValue, Keyspace, type StoredEntry } from "./keyspace.ts";
 import { ownerScript, runScript } from "./lua.ts";
 import { ErrorReply, OK, Push, type Reply, Status } from "./resp.ts";
 
@@ -26,11 +26,18 @@ export interface RedisModelOptions {
   remembers?: boolean;
 }
 
-interface CommandLine {
+export interface CommandLine {
   atMs: number;
   db: number;
   client: string;
   words: readonly string[];
+}
+
+/** What a key holds after a change. Undefined: it was deleted. */
+export interface KeyChange {
+  db: number;
+  key: string;
+  entry: StoredEntry | undefined;
 }
 
 /** One connection, as the server sees it. */
@@ -59,6 +66,9 @@ export class RedisModel {
    * transaction.
    */
   refusal: (command: string, isQueued?: boolean) => string | undefined = () => undefined;
+  /** Replicas, their primaries and sentinels have more of them. */
+  serverCommands = serverCommands;
+  onChange: ((change: KeyChange) => void) | undefined;
   readonly #past: { atMs: number; db: number; key: string; before: StoredEntry | undefined }[] = [];
   readonly #present = new Map<string, StoredEntry | undefined>();
 
@@ -99,12 +109,40 @@ export class RedisModel {
 
   /** The process ends, and every connection with it. */
   crash(): void {
-    for (const client of [...this.#clients]) this.#drop(client);
+    this.disconnectClients();
     this.#scripts.clear();
   }
 
+  disconnectClients(): void {
+    for (const client of [...this.#clients]) this.#drop(client);
+  }
+
+  /** Repeats the changes of another server. */
+  apply(changes: readonly KeyChange[]): void {
+    for (const { db, key, entry } of changes) {
+      if (entry) this.#databases[db]!.put(key, cloneValue(entry.value), entry.expiresAtMs);
+      else this.#databases[db]!.delete(key);
+    }
+  }
+
+  /** Publishes a message of the server itself. */
+  announce(channel: string, message: string): void {
+    this.#publish(channel, message);
+    for (const client of this.#clients) client.flush();
+  }
+
+  /** Answers the clients that wait for something other than a key, if it has happened. */
+  retryWaits(): void {
+    for (const client of [...this.#waiting]) {
+      const reply = client.wait?.keys.length === 0 ? client.wait.retry(this.#nowMs()) : undefined;
+      if (reply === undefined) continue;
+      this.#endWait(client, reply);
+      this.#serve(client);
+    }
+  }
+
   /**
-   * Starts again after a crash. A replica that takes over is the same with the keys that it had got by then.
+   * Starts again after a crash.
    * @param keysOfMs the keys are those of this time of the server's clock; -Infinity: none. Left out: nothing is lost.
    */
   start(keysOfMs = Number.POSITIVE_INFINITY): void {
@@ -146,6 +184,7 @@ export class RedisModel {
   #changed(db: number, key: string, isValue: boolean): void {
     if (isValue) for (const client of this.#clients) if (client.watched.has(`${db}:${key}`)) client.isDirty = true;
     if (this.#waiting.size > 0) this.#ready.push({ db, key });
+    this.onChange?.({ db, key, entry: this.read(db, key) });
     if (!this.#options.remembers) return;
     const name = `${db}:${key}`;
     this.#past.push({ atMs: this.#nowMs(), db, key, before: this.#present.get(name) });
@@ -200,7 +239,7 @@ export class RedisModel {
   /** @returns undefined: the command has sent its replies itself */
   #execute(client: Client, args: readonly string[]): Reply | Wait | undefined {
     const name = args[0]!.toLowerCase();
-    const serverCommand = serverCommands[name];
+    const serverCommand = this.serverCommands[name];
     const command = commands[name];
     if (!command && !serverCommand) {
       client.isAborted = true;

@@ -19,13 +19,14 @@ export interface Command {
 
 /** What a blocking command returns when there is nothing for it yet. */
 export class Wait {
+  /** Without keys, it waits for something else: see `retryWaits` of the model. */
   readonly keys: readonly string[];
   /** 0: for ever. */
   readonly timeoutMs: number;
   /** Asked each time that one of the keys has changed. Undefined: there is still nothing. */
   readonly retry: (nowMs: number) => Reply | undefined;
   /** The reply when the time is over. */
-  readonly otherwise: Reply;
+  otherwise: Reply;
 
   constructor(options: Pick<Wait, "keys" | "timeoutMs" | "retry" | "otherwise">) {
     this.keys = options.keys;
@@ -47,6 +48,8 @@ export function commandHasFlag(fullName: string, flag: "write" | "denyoom"): boo
   if (fullName.endsWith("subscribe")) return false;
   return hasFlag(fullName, flag);
 }
+
+export const READ_ONLY = "READONLY You can't write against a read only replica.";
 
 const GREATEST = 2n ** 63n - 1n;
 const LOWEST = -(2n ** 63n);

@@ -22,7 +22,7 @@ export interface Server {
 /** A command that concerns the connection or the server, and not the keys of one database. */
 export interface ServerCommand {
   arity: number;
-  run(call: { args: readonly string[]; client: Client; server: Server }): Reply | undefined;
+  run(call: { args: readonly string[]; client: Client; server: Server }): Reply | Wait | undefined;
 }
 
 export const DATABASES = 16;
@@ -36,14 +36,19 @@ export class NotSimulatedError extends UnavailableError {
   }
 }
 
-const INFO = [
-  ["Server", "redis_version:7.0.15", "redis_mode:standalone", "os:simulated"],
-  ["Memory", "maxmemory:0", "maxmemory_policy:noeviction"],
-  ["Persistence", "loading:0"],
-  ["Replication", "role:master", "connected_slaves:0"],
-]
-  .map(([title, ...lines]) => `# ${title}\r\n${lines.join("\r\n")}\r\n`)
-  .join("\r\n");
+export const infoOf = (role: "master" | "slave", replicas: number) =>
+  new Verbatim(
+    [
+      ["Server", "redis_version:7.0.15", "redis_mode:standalone", "os:simulated"],
+      ["Memory", "maxmemory:0", "maxmemory_policy:noeviction"],
+      ["Persistence", "loading:0"],
+      ["Replication", `role:${role}`, `connected_slaves:${replicas}`],
+    ]
+      .map(([title, ...lines]) => `# ${title}\r\n${lines.join("\r\n")}\r\n`)
+      .join("\r\n"),
+  );
+
+const INFO = infoOf("master", 0);
 
 export const serverCommands: Record<string, ServerCommand> = {
   ping: {
@@ -75,7 +80,7 @@ export const serverCommands: Record<string, ServerCommand> = {
       ),
   },
   client: { arity: -2, run: ({ args, client }) => manageClient(args, client) },
-  info: { arity: -1, run: () => new Verbatim(INFO) },
+  info: { arity: -1, run: () => INFO },
   role: { arity: 1, run: () => ["master", 0, []] },
   wait: { arity: 3, run: () => 0 },
   monitor: {
