@@ -18,7 +18,14 @@ export class MissingPackageError extends Error {
 }
 
 /** Virtual time makes thousands of locks, and each search for a package reads files. */
-const loaded = new Map<string, unknown>();
+const located = new Map<string, string>();
+
+let requireFile = (path: string): unknown => createRequire(path)(path);
+
+/** Virtual time has a `require` of its own, since its processes must not share modules. */
+export function replaceRequire(other: typeof requireFile): void {
+  requireFile = other;
+}
 
 /**
  * Loads a package when it is asked for: from beside holdfast, else from the working directory.
@@ -28,8 +35,8 @@ const loaded = new Map<string, unknown>();
 export function loadPackage<Exports>(wanted: WantedPackage, from?: readonly string[]): Exports {
   if (from) return requireFile(locatePackage(wanted, from)) as Exports;
   const key = JSON.stringify([wanted, process.cwd()]);
-  if (!loaded.has(key)) loaded.set(key, requireFile(locatePackage(wanted)));
-  return loaded.get(key) as Exports;
+  if (!located.has(key)) located.set(key, locatePackage(wanted));
+  return requireFile(located.get(key)!) as Exports;
 }
 
 /**
@@ -62,8 +69,6 @@ export function locatePackage(wanted: WantedPackage, from: readonly string[] = s
   }
   throw new MissingPackageError(message(wanted, other));
 }
-
-const requireFile = (path: string): unknown => createRequire(path)(path);
 
 const searchedFrom = () => [import.meta.url, pathToFileURL(join(process.cwd(), "package.json")).href];
 

@@ -8,6 +8,7 @@ import { exportedFunction, loadModule } from "../core/load-module.ts";
 import { randomStream } from "../core/random-stream.ts";
 import { createLockOf, jobOf, type Workloads } from "../lock/worker/lock-worker.ts";
 import { currentSimulation, setSimulation } from "./current-simulation.ts";
+import { CLIENTS, requireInProcess } from "./library-copies.ts";
 
 const BUILT = builtFile("") + sep;
 const isBuiltIn = (file: string): boolean => file.startsWith(BUILT);
@@ -55,19 +56,22 @@ toHook.unref();
 const isOfJiti = (module: NodeJS.Module | undefined): boolean =>
   module !== undefined && Object.hasOwn(module, "require");
 
-/** Clients of Redis take long to load, and have no state beside their connections. */
-const CLIENTS = /[/\\]node_modules[/\\](@?redis|@?ioredis)[/\\]/;
-
 /**
  * Loads the lock, the job and the queue for each worker, with everything that they import. Real processes share no
  * module state, so simulated ones must not share it, either. But each copy takes time to load and to optimize:
  *
- * - Built-in workloads keep no state of a worker in their modules. All workers share them, with the libraries that they load.
+ * - Built-in workloads keep no state of a worker in their modules. All workers share them, but not the libraries that they load.
  * - A package that the user's modules import is loaded once for each worker.
  * - The user's own modules are loaded anew for each process, because many keep their client in a variable. If that
  *   fails, a package keeps state, too, such as a list of metrics. Then all but the clients of Redis is loaded anew.
  */
 export async function loadCopies(options: Paths & { workers: number }): Promise<StartProcess[]> {
+  const loader = builtFile("workloads/load-package.js");
+  exportedFunction<(other: typeof requireInProcess) => void>(
+    await loadModule(loader),
+    "replaceRequire",
+    loader,
+  )(requireInProcess);
   const paths = [options.lock, options.job, options.queue ?? []].flat();
   if (paths.every(isBuiltIn)) {
     const shared = await load(options, "");

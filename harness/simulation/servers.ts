@@ -1,7 +1,7 @@
 import type { Redis } from "ioredis";
 import type { RedisNodeHandle } from "../lock/redis/node-handle.ts";
 import type { RedisServer } from "../lock/redis/server.ts";
-import { RedisModel, type RedisModelOptions } from "./redis/model.ts";
+import { type CommandLine, RedisModel, type RedisModelOptions } from "./redis/model.ts";
 import type { Listener, Side, VirtualNetwork, Way } from "./sockets.ts";
 import { ORCHESTRATOR, VirtualProcess, type VirtualTime } from "./virtual-time.ts";
 
@@ -14,6 +14,8 @@ interface ServerOptions {
   remembers?: boolean;
   /** The address by which the fault proxy knows its connections to other servers. */
   address?: string;
+  /** True: see `floodDelay`. */
+  slowsFloods?: boolean;
 }
 
 /** A Redis server of the simulation: a model in a process of its own, which can be stopped, killed and started again. */
@@ -32,6 +34,8 @@ export class SimulatedServer implements Listener {
   refusal: RedisModel["refusal"] = () => undefined;
   /** False: new connections get an error. */
   takesConnections = true;
+  /** No reply to the commands that it carries out now arrives before this time. */
+  private repliesFromNs = 0;
   private readonly time: VirtualTime;
   private readonly network: VirtualNetwork;
 
@@ -39,20 +43,24 @@ export class SimulatedServer implements Listener {
     name: string,
     time: VirtualTime,
     network: VirtualNetwork,
-    { port = network.freePort(), remembers = false, address }: ServerOptions = {},
+    { port = network.freePort(), remembers = false, address, slowsFloods }: ServerOptions = {},
   ) {
     this.name = name;
     this.time = time;
     this.network = network;
     this.port = port;
     this.process = new VirtualProcess(name, time, address);
+    const delayOf = slowsFloods ? floodDelay() : undefined;
     this.model = new RedisModel({
       nowMs: () => this.process.wallMs(),
       schedule: (atMs, run) => {
         const event = time.at(time.nowNs + Math.max(0, atMs - this.process.wallMs()) * 1e6, run, this.process);
         return () => time.cancel(event);
       },
-      onCommand: (line) => this.onCommand(line),
+      onCommand: (line) => {
+        if (delayOf) this.repliesFromNs = Math.max(this.repliesFromNs, time.nowNs + delayOf(line) * 1e6);
+        this.onCommand(line);
+      },
       onKeysLost: () => this.onKeysLost(),
       remembers,
     });
@@ -63,7 +71,11 @@ export class SimulatedServer implements Listener {
   accept(client: Side): Side {
     const { network, process } = this;
     const way: Way = { lastNs: 0 };
-    const send = (bytes: Buffer) => network.send(way, client.process, () => client.receive(bytes));
+    const send = (bytes: Buffer) => {
+      way.lastNs = Math.max(way.lastNs, this.repliesFromNs);
+      this.repliesFromNs = 0;
+      network.send(way, client.process, () => client.receive(bytes));
+    };
     const finish = () => network.send(way, client.process, () => client.finished());
     if (!this.takesConnections) {
       send(Buffer.from("-ERR max number of clients reached\r\n"));
@@ -100,6 +112,28 @@ export class SimulatedServer implements Listener {
     this.model.start(keysOfMs);
     this.onStart();
   }
+}
+
+/** A flood: a client sends the same command more often than this, and never makes a pause after the reply. */
+const FLOOD_REPEATS = 10;
+const PAUSE_MS = 15;
+const FLOOD_DELAY_MS = 20;
+
+/**
+ * Gives a function that says how long the reply to a command is delayed, ms. A lock that renews without a pause sends thousands of
+ * commands a second, which take long to simulate. With the delay it sends 50. The checks still find that these are too many.
+ */
+export function floodDelay(): (line: CommandLine) => number {
+  const last = new Map<string, { repliedMs: number; repeats: number }>();
+  return ({ atMs, client, words }) => {
+    if (client === "lua") return 0;
+    const command = `${client} ${words.join(" ")}`;
+    const before = last.get(command);
+    const repeats = before && atMs - before.repliedMs < PAUSE_MS ? before.repeats + 1 : 1;
+    const delayMs = repeats > FLOOD_REPEATS ? FLOOD_DELAY_MS : 0;
+    last.set(command, { repliedMs: atMs + delayMs, repeats });
+    return delayMs;
+  };
 }
 
 /** The part of a server's process that the run needs, and the faults that work as on a real server. */

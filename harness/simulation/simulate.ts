@@ -74,6 +74,8 @@ export interface RoundToSimulate {
   seed: number;
   /** When it begins, ns since the start of the run. */
   startNs?: number;
+  /** True: see `floodDelay`. It is not for runs that report the times of a lock. */
+  slowsFloods?: boolean;
   /** What a new process of the worker with this number has loaded: module state of its own. */
   startProcess(worker: number): Workloads | Promise<Workloads>;
 }
@@ -158,7 +160,7 @@ interface World {
 const KEY_PREFIX = "holdfast:simulation:";
 
 async function buildWorldAndRun(
-  { plan, round, arm, seed, processes, connectProducer }: RoundOfProcesses,
+  { plan, round, arm, seed, processes, connectProducer, slowsFloods = false }: RoundOfProcesses,
   { time, network, onEvent }: World,
 ) {
   const { nodes: count = 1, clientNodes = 1, sentinels = 0 } = topologyNamed(plan.topology) ?? {};
@@ -166,7 +168,7 @@ async function buildWorldAndRun(
   const startServers = (kind: string, length: number) =>
     Array.from({ length }, (_, index) => {
       const name = `${kind}:${index + 1}`;
-      return new SimulatedServer(name, time, network, { remembers, address: sourceAddress(name) });
+      return new SimulatedServer(name, time, network, { remembers, slowsFloods, address: sourceAddress(name) });
     });
   const servers = startServers("node", count);
   const proxy = plan.proxied ? new SimulatedProxy(new VirtualProcess("proxy", time), seed) : undefined;

@@ -1,16 +1,22 @@
-import { closeSync, openSync, writeSync } from "node:fs";
+import { appendFileSync, closeSync, openSync, writeFileSync, writeSync } from "node:fs";
+import { join } from "node:path";
 import { parentPort, workerData } from "node:worker_threads";
 import type { ArmRound } from "../contracts/check.ts";
 import type { HistoryEvent, HistoryHeader } from "../contracts/history.ts";
 import type { LockPlan, PlannedArm } from "../contracts/lock-plan.ts";
 import { Channel, threadPort } from "../core/channel.ts";
 import { styleOfFault } from "../lock/faults/registry.ts";
+import { HISTORY_FILE } from "../lock/history/stored.ts";
+import type { CellOutcome } from "../lock/matrix/cells.ts";
+import { judgeCell } from "../lock/matrix/judge-cell.ts";
+import type { JudgeOrder } from "../lock/matrix/judge-process.ts";
+import { scenarioNamed } from "../lock/matrix/judge-stored.ts";
 import type { LockRunMeta } from "../lock/result/assemble-result.ts";
 import { turnsOf } from "../lock/run/run.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import { loadCopies, type StartProcess } from "./load-copies.ts";
 import { hasModel } from "./queue.ts";
-import { streamRound } from "./simulate.ts";
+import { type RoundToSimulate, streamRound } from "./simulate.ts";
 import { showPulseIn } from "./virtual-time.ts";
 
 /** What this thread tells the one that started it. */
@@ -24,6 +30,9 @@ export interface JudgedPart {
   /** The events, as lines of a history. Only a part that failed has them. */
   lines?: string;
 }
+
+type CellOrder = Omit<JudgeOrder, "judge"> & Omit<NonNullable<JudgeOrder["judge"]>, "durationMs">;
+type Settings = Pick<RoundToSimulate, "slowsFloods">;
 
 /** Lets the thread that started this one call the functions of a `SimulationServer`. */
 export function serveSimulations(): void {
@@ -66,29 +75,54 @@ export class SimulationServer {
 
   /** Carries out a plan without trials, and judges it. */
   async judge(plan: LockPlan, meta: Omit<LockRunMeta, "styleOf">): Promise<JudgedPart> {
-    const armRounds: ArmRound[] = [];
-    const events: HistoryEvent[] = [];
-    await this.playRounds(
-      plan,
-      (event) => events.push(event),
-      (arm, round) => armRounds.push({ arm, round, events: events.splice(0).sort((a, b) => a.atNs - b.atNs) }),
-    );
+    const armRounds = await this.recordRounds(plan);
     const { resultOfRun } = await import("../lock/judge-run.ts");
     const result = resultOfRun({ plan, armRounds }, { ...meta, styleOf: styleOfFault }, { scenarios: [] });
     if (result.status !== "failed") return { result };
     return { result, lines: armRounds.flatMap((round) => round.events.map(lineOf)).join("") };
   }
 
+  /** Carries out the plan of a cell, writes its history, and judges it. The outcome has no duration: this thread has no true clock. */
+  async runCell(plan: LockPlan, { folder, header, scenario, scenarios, fenced }: CellOrder): Promise<CellOutcome> {
+    const armRounds = await this.recordRounds(plan, { slowsFloods: true });
+    const file = join(folder, HISTORY_FILE);
+    writeFileSync(file, lineOf(header));
+    for (const { events } of armRounds) {
+      for (let from = 0; from < events.length; from += LINES_A_PAGE)
+        appendFileSync(
+          file,
+          events
+            .slice(from, from + LINES_A_PAGE)
+            .map(lineOf)
+            .join(""),
+        );
+    }
+    return judgeCell({ plan, scenario: await scenarioNamed(scenario, scenarios), armRounds, fenced, durationMs: 0 });
+  }
+
+  private async recordRounds(plan: LockPlan, settings?: Settings): Promise<ArmRound[]> {
+    const armRounds: ArmRound[] = [];
+    const events: HistoryEvent[] = [];
+    await this.playRounds(
+      plan,
+      (event) => events.push(event),
+      (arm, round) => armRounds.push({ arm, round, events: events.splice(0).sort((a, b) => a.atNs - b.atNs) }),
+      settings,
+    );
+    return armRounds;
+  }
+
   private async playRounds(
     plan: LockPlan,
     onEvent: (event: HistoryEvent) => void,
     onRoundEnd: (arm: string, round: number) => void,
+    settings?: Settings,
   ): Promise<void> {
     let lastNs = 0;
     for (const [done, turn] of turnsOf(plan).entries()) {
       const copies = await this.copiesFor(turn.plan, turn.arm);
       const startProcess = (worker: number) => copies[worker - 1]!();
-      await streamRound({ ...turn, seed: plan.seed, startNs: lastNs, startProcess }, (event) => {
+      await streamRound({ ...turn, ...settings, seed: plan.seed, startNs: lastNs, startProcess }, (event) => {
         lastNs = Math.max(lastNs, event.atNs);
         onEvent(event);
       });

@@ -8,7 +8,7 @@ import type { SimulationListener, SimulationServer } from "./simulation-server.t
  * A thread in which lock plans are carried out in virtual time, one after the other. Its functions throw a `UsageError` when code under
  * test never gives the thread back.
  */
-export interface SimulationThread extends Pick<SimulationServer, "run" | "judge"> {
+export interface SimulationThread extends Pick<SimulationServer, "run" | "judge" | "runCell"> {
   close(): Promise<void>;
 }
 
@@ -62,6 +62,7 @@ export function startSimulationThread({
   return {
     run: (plan, file, header) => channel.call("run", plan, file, header).finally(watch()),
     judge: (plan, meta) => channel.call("judge", plan, meta).finally(watch()),
+    runCell: (plan, order) => channel.call("runCell", plan, order).finally(watch()),
     async close() {
       signal.removeEventListener("abort", abort);
       await thread.terminate();

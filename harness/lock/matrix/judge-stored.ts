@@ -78,7 +78,7 @@ export async function judgeRecordedCell({ folder, header, judge }: JudgeOrder): 
   };
 }
 
-async function scenarioNamed(name: string, path: string): Promise<Scenario> {
+export async function scenarioNamed(name: string, path: string): Promise<Scenario> {
   const { scenarioRegistry } = await loadModule(path);
   const found = (scenarioRegistry as readonly Scenario[] | undefined)?.find((scenario) => scenario.name === name);
   if (!found) throw new Error(`${path} has no scenario named ${name}`);
