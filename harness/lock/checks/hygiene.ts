@@ -397,7 +397,7 @@ function isHandedOn(index: RoundIndex, { key, execution }: Hold, releasedNs: num
 function renewalsAt(node: number, commands: readonly TracedCommand[]): number {
   const names = commands
     .filter((command) => command.node === node)
-    .map((command) => signatureOf(command).split(" ")[0]);
+    .map((command) => (command.event.detail as CommandDetail).command);
   return names.filter((name, position) => name !== "EVAL" || names[position - 1] !== "EVALSHA").length;
 }
 
@@ -433,10 +433,13 @@ function renewalAfterRelease(
   };
 }
 
-/** The name of the command, and the script of an EVAL. The renewals and the releases of a lock differ in it. */
+/** The name of the command, or its script. The renewals and the releases of a lock differ in it. */
 function signatureOf({ event }: TracedCommand): string {
   const { command, args } = event.detail as CommandDetail;
-  return command.startsWith("EVAL") ? `${command} ${args[0]}` : command;
+  if (!command.startsWith("EVAL")) return command;
+  // In the trace, the text of a long script ends with the beginning of its hash.
+  const [script = ""] = args;
+  return (command.startsWith("EVALSHA") ? /^(\w{8})/ : /#(\w{8})$/).exec(script)?.[1] ?? script;
 }
 
 function tooManyCommands(index: RoundIndex, hold: Hold, ttlMs: number): Case[] {

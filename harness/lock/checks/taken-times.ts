@@ -1,6 +1,6 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { groupBy, oncePerObject } from "./collections.ts";
+import { greatest, groupBy, oncePerObject } from "./collections.ts";
 import { endOfRoundNs, faultWindows, intersects, isInterruption } from "./fault-windows.ts";
 import { commandOf } from "./findings.ts";
 import { renewalOf } from "./hold-commands.ts";
@@ -316,12 +316,12 @@ export const takenWithoutGrant = oncePerObject((index: RoundIndex) => {
 /**
  * The refusal of the acquire that wrote a key whose token no worker was granted. Granted acquires are ruled out,
  * because they wrote their own tokens. Undefined: there is no such refusal, or an acquire with an error or an unknown
- * outcome may have written the key.
+ * outcome may have written the key. Of several refusals it is the latest: the key may have been in use until then.
  */
 export function refusedWriterOf(index: RoundIndex, stored: StoredKey): HistoryEvent | undefined {
   const others = ungrantedDuring(index, stored);
   const isRefusal = ({ end }: RecordedCall) => end?.phase === "fail" && end.outcome === "refused";
-  return others.every(isRefusal) ? others.at(-1)?.end : undefined;
+  return others.every(isRefusal) ? greatest([undefined, ...others], (call) => call?.end?.atNs ?? 0)?.end : undefined;
 }
 
 /** The acquires that were not granted, and during which this stored key was written. */

@@ -52,6 +52,10 @@ test("commands with the token of a hold after its release returned, other than t
     "renewal after release",
   ]);
   expect(classes([...hold, set, script(505, "release"), script(600, "release")])).toEqual([]);
+  // A slower server did not know the script of the release, and got it whole.
+  const whole = (digest: string) => [script(505, "e4612211c9f8"), command(600, `EVAL local#${digest} 1 k1 t1`)];
+  expect(classes([...hold, set, ...whole("e4612211")])).toEqual([]);
+  expect(classes([...hold, set, ...whole("aed6f382")])).toEqual(["renewal after release"]);
   // The next acquire of a worker that always has the same token.
   expect(classes([...hold, set, script(505, "release"), command(600, "SET k1 t1 NX PX 1000")])).toEqual([]);
 });

@@ -120,3 +120,15 @@ test("a lock on several servers whose refused acquires never delete their keys",
   expect(classes([quorum, ...winner, gone, ...refusals, deleted])).toEqual([]);
   expect(classes([quorum, ...winner, gone, ...refusals.slice(0, 8)])).toEqual([]);
 });
+
+test("the keys of an acquire that outlasts their TTL are not put down to another one that is refused meanwhile", () => {
+  const winner = [...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [50, 60] }), set];
+  const gone = command(55, "DEL k1", { by: "lua", scriptArgs: ["t1"] });
+  const refusals = ["r1", "r2", "r3"].flatMap((key) => [
+    ...attempt(1, [100, 1_800], { key, job: `slow-${key}` }),
+    ...attempt(2, [101, 400], { key, job: key }),
+    command(105, `SET ${key} x${key} NX PX 1000`, { key }),
+    polled(1_600, null, -2, { key }),
+  ]);
+  expect(classes([ready(0, 1, { nodes: 5 }), ...winner, gone, ...refusals])).toEqual([]);
+});
