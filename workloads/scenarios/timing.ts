@@ -7,8 +7,8 @@ export const quick = { visibilityMs: 100, claimIntervalMs: 30 } as const satisfi
  * A fault by which worker 1 gets the lock first: the requests of the other workers take 150 ms longer. The faults of a
  * scenario can then be aimed at worker 1 as the holder.
  */
-export const worker1First = (others: number, forTime = "600ms"): string =>
-  `latency(base=150ms, direction=requests, target=client:2${others > 1 ? `..${others + 1}` : ""}, for=${forTime})`;
+export const worker1First = (others: number, forTime = "600ms", at?: string): string =>
+  `latency(base=150ms, direction=requests, target=client:2${others > 1 ? `..${others + 1}` : ""}, for=${forTime}${at ? `, at=${at}` : ""})`;
 
 /**
  * The same for two workers and any lock. The proxy cannot delay a lock that does not use Redis. For such a lock worker 2 is

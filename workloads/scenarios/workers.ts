@@ -31,24 +31,28 @@ export const killBetween: Scenario = {
     workers: 2,
     ttlMs: 800,
     load: {
-      jobs: jobsOfOneKey([
-        { atMs: 200, forMs: 100 },
-        { atMs: 200, forMs: 100 },
-      ]),
+      jobs: [
+        // After this job the servers know the scripts of the lock. Otherwise the first command would take no key.
+        { key: "k0", atMs: 0, forMs: 10 },
+        ...jobsOfOneKey([
+          { atMs: 500, forMs: 100 },
+          { atMs: 500, forMs: 100 },
+        ]),
+      ],
     },
     faults: [
-      worker1First(1),
-      `pause-between(command='${ACQUIRE}', target=client:1, for=700ms)`,
-      "worker-kill(target=worker:1, at=500ms)",
+      worker1First(1, "600ms", "300ms"),
+      `pause-between(command='${ACQUIRE}', target=client:1, at=300ms, for=700ms)`,
+      "worker-kill(target=worker:1, at=800ms)",
     ].join(", "),
-    roundMs: 1_500,
+    roundMs: 1_800,
   }),
   reach: [
     {
       name: "a worker was killed while it waited for the answer to an acquire that took the key",
       reached(round) {
         const calls = callsOf(round, "acquire").filter(({ worker, outcome }) => worker === 1 && outcome === undefined);
-        const others = holdsOf(round).filter(({ worker }) => worker !== 1);
+        const others = holdsOf(round).filter(({ worker, key }) => worker !== 1 && key === "k1");
         return windowsOf(round, "worker-kill").some((kill) =>
           calls.some(({ startNs }) => startNs < kill.startNs && !others.some((hold) => hold.startNs < kill.startNs)),
         );
