@@ -7,6 +7,7 @@ import type {
   QueuedJob,
   QueueProducer,
 } from "../contracts/queue.ts";
+import { currentSimulation } from "./current-simulation.ts";
 import type { VirtualNetwork } from "./sockets.ts";
 import type { VirtualEvent, VirtualProcess, VirtualTime } from "./virtual-time.ts";
 
@@ -93,7 +94,8 @@ export class SimulatedQueue {
       process,
       free: context.concurrency,
       reads: true,
-      startedAtNs: this.time.nowNs,
+      // Workers that look in step would leave all overdue messages to the first of them.
+      startedAtNs: this.time.nowNs - Math.floor(currentSimulation().random() * looksEveryNs(context)),
       take: (message, attempt) => {
         if (!this.consumers.has(consumer)) return;
         if (!consumer.reads) {
@@ -197,5 +199,5 @@ export class SimulatedQueue {
   }
 }
 
-/** A timer fires about a millisecond late. So the workers look in an order that changes all the time. */
+/** A timer fires about a millisecond late. */
 const looksEveryNs = ({ claimIntervalMs }: QueueContext): number => (claimIntervalMs + 1) * 1e6;

@@ -107,6 +107,20 @@ test("a worker may be killed at the moment at which it goes on after a stop", as
   expect(armRounds[0]?.events.map(({ outcome }) => outcome)).toContain("killed");
 });
 
+test("jobs that are overdue do not all go to the same worker", async () => {
+  const plan = { ...planOf("set-nx", []), concurrency: 30, visibilityMs: 300 };
+  const arrivals = Array.from({ length: 30 }, (_, nth) => ({
+    job: `j${nth}`,
+    key: `k${nth}`,
+    atUs: nth * 5_000,
+    durationUs: 500_000,
+  }));
+  const rounds = plan.rounds.map((round) => ({ ...round, arrivals }));
+  const { armRounds } = await simulate({ plan: { ...plan, rounds }, startProcess: () => setNx });
+  const again = armRounds[0]!.events.filter(({ op, attempt }) => op === "deliver" && attempt === 2);
+  expect(new Set(again.map(({ worker }) => worker)).size).toBeGreaterThan(1);
+});
+
 test("the same seed gives the same bytes, and another one does not", async () => {
   const run = async (seed: number) =>
     JSON.stringify(await simulate({ plan: planOf("set-nx", []), seed, startProcess: () => setNx }));

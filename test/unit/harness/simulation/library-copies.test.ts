@@ -1,0 +1,17 @@
+import { createRequire } from "node:module";
+import { expect, test } from "vitest";
+import { setSimulation } from "../../../../harness/simulation/current-simulation.ts";
+import { requireInProcess } from "../../../../harness/simulation/library-copies.ts";
+import { VirtualNetwork } from "../../../../harness/simulation/sockets.ts";
+import { VirtualProcess, VirtualTime } from "../../../../harness/simulation/virtual-time.ts";
+
+test("each process has its own copy of a library, and all share the client of Redis", () => {
+  const time = new VirtualTime();
+  setSimulation({ time, network: new VirtualNetwork(time, () => 0), random: () => 0 });
+  const [first, restarted] = [new VirtualProcess("worker:1", time), new VirtualProcess("worker:1", time)];
+  const load = (process: VirtualProcess, name: string) =>
+    time.as(process, () => requireInProcess(createRequire(import.meta.url).resolve(name)) as Record<string, unknown>);
+  expect(load(first, "redis-semaphore")).toBe(load(first, "redis-semaphore"));
+  expect(load(first, "redis-semaphore").Mutex).not.toBe(load(restarted, "redis-semaphore").Mutex);
+  expect(load(first, "ioredis")).toBe(load(restarted, "ioredis"));
+});

@@ -1,0 +1,17 @@
+import { expect, test } from "vitest";
+import { floodDelay } from "../../../../harness/simulation/servers.ts";
+
+/** How many of 100 commands are delayed, if each one comes so long after the reply to the one before. */
+function delayed(pauseMs: number, keyOf: (nth: number) => string): number {
+  const delayOf = floodDelay();
+  let atMs = 0;
+  return Array.from({ length: 100 }, (_, nth) => {
+    const delayMs = delayOf({ atMs, db: 0, client: "client:1", words: ["PEXPIRE", keyOf(nth), "500"] });
+    atMs += delayMs + pauseMs;
+    return delayMs;
+  }).filter((delayMs) => delayMs > 0).length;
+}
+
+test("only a command that is repeated without a pause is delayed", () => {
+  expect([delayed(0, () => "k"), delayed(30, () => "k"), delayed(0, String)]).toEqual([90, 0, 0]);
+});
