@@ -31,7 +31,7 @@ const injections: Readonly<Record<ServerFaultName, Inject | "as on a real server
   },
   "redis-power-loss": (server, fault) => {
     const syncedMs = server.process.wallMs();
-    later(server, Number(fault.parameters.loses ?? 1_000), () => server.kill());
+    later(server, Number(fault.parameters.loses), () => server.kill());
     return () => server.start(syncedMs);
   },
   "redis-loading": refusing(() => "LOADING Redis is loading the dataset in memory"),
@@ -63,15 +63,15 @@ const injections: Readonly<Record<ServerFaultName, Inject | "as on a real server
     server.model.start(WITHOUT_KEYS);
     return undefined;
   },
-  "redis-faketime": (server, { parameters: { offset = 0, speed = 1 } }) => {
+  "redis-faketime": (server, { parameters: { offset, speed } }) => {
     server.process.changeClock({ offsetMs: Number(offset), speed: Number(speed) });
     return () => server.process.changeClock({ offsetMs: 0, speed: 1 });
   },
   "redis-sleep": stopping,
   "redis-client-pause": stopping,
   "redis-slow": (server, { parameters }) => {
-    const takesMs = Number(parameters.takes ?? 20);
-    const everyMs = Number(parameters.every ?? 20);
+    const takesMs = Number(parameters.takes);
+    const everyMs = Number(parameters.every);
     let over = false;
     const stop = () => {
       if (over) return;

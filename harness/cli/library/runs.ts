@@ -8,8 +8,7 @@ import { parseReplayFile, type ReplayFile } from "../../converge/replay-file.ts"
 import { type RunReplayOptions, runReplay } from "../../converge/run-converge.ts";
 import type { Counterexample } from "../../converge/search/counterexample.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
-import { fileKey, type OptionTable } from "../../core/config/option.ts";
-import { type Given, type Resolved, resolveOptions } from "../../core/config/resolve.ts";
+import { fileKey, type Given, type OptionTable, type Resolved, resolveOptions } from "../../core/config/option.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import type { lockOptions } from "../../lock/options.ts";
@@ -32,8 +31,7 @@ import { command as matrixCommand } from "../commands/matrix.ts";
 import type { compareOptions, exploreOptions, matrixOptions } from "../config/command-options.ts";
 import type { commonOptions } from "../config/common-options.ts";
 import { type ConfigFile, readConfigFile, type Section } from "../config/config-file.ts";
-import { presetOf } from "../config/presets.ts";
-import { reportRun } from "../run.ts";
+import { type RecordedRun, type RunRequest, reportRun } from "../run.ts";
 import { createProgress, usesColour } from "../terminal.ts";
 import { crdtOfCounterexample } from "../workloads.ts";
 
@@ -49,10 +47,7 @@ export async function runLock(given: LockRunOptions = {}): Promise<LockResult> {
   const { cwd } = givenOptions(given, "runLock");
   const { options, file } = await resolveCode(lockTable, given, { caller: "runLock", section: "lock", cwd });
   const request = await makeLockRequest(options, { cwd, argv: ["lock"], file });
-  const io = codeIo(given, { cwd, argv: request.argv });
-  const recorded = await recordLockRun(request, io);
-  await reportRun(recorded, { ...request, json: false }, io);
-  return storedIn(recorded.result, recorded.folder.path);
+  return await runFromCode(recordLockRun, request, codeIo(given, { cwd, argv: request.argv }));
 }
 
 /** The options of `harness converge`. */
@@ -67,10 +62,7 @@ export async function converge(given: ConvergeRunOptions = {}): Promise<Converge
   const { cwd } = givenOptions(given, "converge");
   const { options, file } = await resolveCode(convergeTable, given, { caller: "converge", section: "converge", cwd });
   const request = await makeConvergeRequest(options, { cwd, argv: ["converge"], file });
-  const io = codeIo(given, { cwd, argv: request.argv });
-  const recorded = await recordConvergeRun(request, io);
-  await reportRun(recorded, { ...request, json: false }, io);
-  return storedIn(recorded.result, recorded.folder.path);
+  return await runFromCode(recordConvergeRun, request, codeIo(given, { cwd, argv: request.argv }));
 }
 
 /** The options of `harness explore`. */
@@ -88,8 +80,16 @@ export async function explore(given: ExploreRunOptions = {}): Promise<ExploreRes
   const { schedule, ...rest } = given;
   const { options, file } = await resolveCode(exploreTable, rest, { caller: "explore", section: "explore", cwd });
   const request = await makeExploreRequest(options, { cwd, argv: ["explore"], file }, schedule);
-  const io = codeIo(rest, { cwd, argv: request.argv });
-  const recorded = await recordExploreRun(request, io);
+  return await runFromCode(recordExploreRun, request, codeIo(rest, { cwd, argv: request.argv }));
+}
+
+/** Records a run, makes its reports, and returns its result. */
+async function runFromCode<Request extends RunRequest, Made extends Result>(
+  record: (request: Request, io: CommandIo) => Promise<RecordedRun<Made>>,
+  request: Request,
+  io: CommandIo,
+): Promise<Made> {
+  const recorded = await record(request, io);
   await reportRun(recorded, { ...request, json: false }, io);
   return storedIn(recorded.result, recorded.folder.path);
 }
@@ -265,7 +265,7 @@ export async function resolveCode<Table extends OptionTable>(
   const file = config === undefined ? undefined : await readConfigFile({ named: config, cwd });
   const sources = file ? [code, file.given(section)] : [code];
   const reports: Given = { kind: "derived", nameOf: () => "used from code", texts: { reporter: ["html"] } };
-  return { options: resolveOptions(table, [...sources, ...presetOf(table, sources), reports]), file };
+  return { options: resolveOptions(table, [...sources, reports]), file };
 }
 
 /** Converts options from code to their command-line texts. */
