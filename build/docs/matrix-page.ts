@@ -47,6 +47,25 @@ export function measuredPart({ result, again, familyOf }: MatrixPage): string {
   return `${sections.join("\n\n")}\n`;
 }
 
+/** Reads the seed and the verdicts back from the page. */
+export function readMeasuredPart(page: string) {
+  const verdicts = new Map<string, string | undefined>();
+  for (const [text] of page.matchAll(/^\| scenario .*(\n\|.*)+/gm)) {
+    const [locks = [], ...rows] = text.split("\n").map((line) => line.split("|").map((cell) => cell.trim()));
+    for (const row of rows) {
+      for (const [column, cell] of row.entries())
+        verdicts.set(
+          `${locks[column]} ${row[1]}`,
+          Object.entries(SIGNS).find(([, sign]) => cell.startsWith(sign))?.[0],
+        );
+    }
+  }
+  return {
+    seed: /^Seed (\d+),/m.exec(page)![1]!,
+    verdictOf: ({ lock, scenario }: MatrixCell) => verdicts.get(`${lock} ${scenario}`),
+  };
+}
+
 /** A scenario about independent nodes applies to it. */
 function needsNodes({ cells }: MatrixResult, name: string): boolean {
   return cells.some(

@@ -63,6 +63,17 @@ test("harness matrix --virtual reaches the verdicts of real processes", async ()
   expect(verdicts, stderr).toMatchObject(ON_REAL_PROCESSES);
 });
 
+test("a virtual cell has the same events after a cell that has left state in its library", async () => {
+  const eventsAfter = async (...before: string[]) => {
+    const cwd = folderForTest();
+    const args = ["matrix", "--virtual", "--seed", "1", "--reporter", "terminal", "--lock", "simple-redis-mutex"];
+    await startHarness([...args, ...before, "--scenario", "slow-job"], cwd);
+    const file = join(latestRun(cwd), "cells/simple-redis-mutex~slow-job~1/history.ndjson");
+    return readFileSync(file, "utf8").split("\n").slice(1);
+  };
+  expect(await eventsAfter("--scenario", "kill-holder")).toEqual(await eventsAfter());
+});
+
 test("BullMQ runs in virtual time with its own scripts, and gives a stalled job to a second worker", async () => {
   const args = ["matrix", "--virtual", "--lock", "bullmq", "--scenario", "bullmq-stall", "--seed", "1", "--json"];
   const { stdout, stderr } = await startHarness(args, folderForTest());

@@ -2,10 +2,12 @@
 // npm run soak -- accused [--seeds N] [--seed N] [--minutes N] [--only lock|matrix] [--load N] [--at-once N]
 // npm run soak -- model [--commands N] [--seed N]
 // npm run soak -- virtual [--schedules N] [--seed N] [--twice]
+// npm run soak -- matrix [--lock NAME] [--scenario NAME]
 // npm run soak -- known-bugs [yjs@13.2.0 ...]
 // Long runs that look for what a test cannot: each file says what. All end with 1 when something is wrong.
 import { soakAccused } from "./accused.ts";
 import { soakKnownBugs } from "./known-bugs.ts";
+import { soakMatrix } from "./matrix.ts";
 import { soakModel } from "./model.ts";
 import { soakFaults } from "./random-faults.ts";
 import { soakVirtual } from "./virtual.ts";
@@ -15,6 +17,7 @@ const soaks: Readonly<Record<string, (args: string[]) => Promise<number>>> = {
   accused: soakAccused,
   model: soakModel,
   virtual: soakVirtual,
+  matrix: soakMatrix,
   "known-bugs": soakKnownBugs,
 };
 

@@ -118,7 +118,7 @@ test("jobs that are overdue do not all go to the same worker", async () => {
   const rounds = plan.rounds.map((round) => ({ ...round, arrivals }));
   const { armRounds } = await simulate({ plan: { ...plan, rounds }, startProcess: () => setNx });
   const again = armRounds[0]!.events.filter(({ op, attempt }) => op === "deliver" && attempt === 2);
-  expect(new Set(again.map(({ worker }) => worker)).size).toBeGreaterThan(1);
+  expect(new Set(again.map(({ worker }) => worker)).size).toBe(3);
 });
 
 test("the same seed gives the same bytes, and another one does not", async () => {
