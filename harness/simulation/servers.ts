@@ -1,12 +1,22 @@
 import type { Redis } from "ioredis";
 import type { RedisNodeHandle } from "../lock/redis/node-handle.ts";
 import type { RedisServer } from "../lock/redis/server.ts";
-import { RedisModel, type RedisModelOptions } from "./redis/model.ts";
+import { type CommandLine, RedisModel, type RedisModelOptions } from "./redis/model.ts";
 import type { Listener, Side, VirtualNetwork, Way } from "./sockets.ts";
 import { ORCHESTRATOR, VirtualProcess, type VirtualTime } from "./virtual-time.ts";
 
 /** The version that the model answers like. */
 export const SIMULATED_VERSION = "7.0";
+
+interface ServerOptions {
+  port?: number;
+  /** True: it can come back with the keys of an earlier moment, which costs time. */
+  remembers?: boolean;
+  /** The address by which the fault proxy knows its connections to other servers. */
+  address?: string;
+  /** True: see `floodDelay`. */
+  slowsFloods?: boolean;
+}
 
 /** A Redis server of the simulation: a model in a process of its own, which can be stopped, killed and started again. */
 export class SimulatedServer implements Listener {
@@ -18,40 +28,54 @@ export class SimulatedServer implements Listener {
   onCommand: NonNullable<RedisModelOptions["onCommand"]> = () => {};
   /** Called when keys may have gone without a command. */
   onKeysLost: () => void = () => {};
+  /** Called when it has started again. */
+  onStart: () => void = () => {};
+  /** What it refuses under a fault. */
+  refusal: RedisModel["refusal"] = () => undefined;
   /** False: new connections get an error. */
   takesConnections = true;
+  /** No reply to the commands that it carries out now arrives before this time. */
+  private repliesFromNs = 0;
   private readonly time: VirtualTime;
   private readonly network: VirtualNetwork;
 
-  /** @param remembers true: it can come back with the keys of an earlier moment, which costs time */
   constructor(
     name: string,
     time: VirtualTime,
     network: VirtualNetwork,
-    { port, remembers }: { port: number; remembers: boolean },
+    { port = network.freePort(), remembers = false, address, slowsFloods }: ServerOptions = {},
   ) {
     this.name = name;
     this.time = time;
     this.network = network;
     this.port = port;
-    this.process = new VirtualProcess(name, time);
+    this.process = new VirtualProcess(name, time, address);
+    const delayOf = slowsFloods ? floodDelay() : undefined;
     this.model = new RedisModel({
       nowMs: () => this.process.wallMs(),
       schedule: (atMs, run) => {
         const event = time.at(time.nowNs + Math.max(0, atMs - this.process.wallMs()) * 1e6, run, this.process);
         return () => time.cancel(event);
       },
-      onCommand: (line) => this.onCommand(line),
+      onCommand: (line) => {
+        if (delayOf) this.repliesFromNs = Math.max(this.repliesFromNs, time.nowNs + delayOf(line) * 1e6);
+        this.onCommand(line);
+      },
       onKeysLost: () => this.onKeysLost(),
       remembers,
     });
+    this.model.refusal = (command, isQueued) => this.refusal(command, isQueued);
     network.listeners.set(this.port, this);
   }
 
   accept(client: Side): Side {
     const { network, process } = this;
     const way: Way = { lastNs: 0 };
-    const send = (bytes: Buffer) => network.send(way, client.process, () => client.receive(bytes));
+    const send = (bytes: Buffer) => {
+      way.lastNs = Math.max(way.lastNs, this.repliesFromNs);
+      this.repliesFromNs = 0;
+      network.send(way, client.process, () => client.receive(bytes));
+    };
     const finish = () => network.send(way, client.process, () => client.finished());
     if (!this.takesConnections) {
       send(Buffer.from("-ERR max number of clients reached\r\n"));
@@ -84,9 +108,47 @@ export class SimulatedServer implements Listener {
   /** Starts it again with the keys that it had at a time of its own clock; -Infinity: without any; absent: with all. */
   start(keysOfMs?: number): void {
     if (this.isAlive) this.kill();
-    this.process = new VirtualProcess(this.name, this.time);
+    this.process = new VirtualProcess(this.name, this.time, this.process.address);
     this.model.start(keysOfMs);
+    this.onStart();
   }
+}
+
+/** A flood: a client sends the same command more often than this, and never makes a pause after the reply. */
+const FLOOD_REPEATS = 10;
+const PAUSE_MS = 15;
+const FLOOD_DELAY_MS = 20;
+
+/**
+ * Gives a function that says how long the reply to a command is delayed, ms. A lock that renews without a pause sends thousands of
+ * commands a second, which take long to simulate. With the delay it sends 50. The checks still find that these are too many.
+ */
+export function floodDelay(): (line: CommandLine) => number {
+  const last = new Map<string, { repliedMs: number; repeats: number }>();
+  return ({ atMs, client, words }) => {
+    if (client === "lua") return 0;
+    const command = `${client} ${words.join(" ")}`;
+    const before = last.get(command);
+    const repeats = before && atMs - before.repliedMs < PAUSE_MS ? before.repeats + 1 : 1;
+    const delayMs = repeats > FLOOD_REPEATS ? FLOOD_DELAY_MS : 0;
+    last.set(command, { repliedMs: atMs + delayMs, repeats });
+    return delayMs;
+  };
+}
+
+/** The part of a server's process that the run needs, and the faults that work as on a real server. */
+export function ownedServer(server: SimulatedServer): RedisServer {
+  const owned: Pick<RedisServer, "name" | "host" | "port" | "version" | "alive" | "kill"> = {
+    name: server.name,
+    port: server.port,
+    host: "127.0.0.1",
+    version: SIMULATED_VERSION,
+    get alive() {
+      return server.isAlive;
+    },
+    kill: async () => server.kill(),
+  };
+  return owned as RedisServer;
 }
 
 /**
@@ -98,15 +160,6 @@ export function nodeHandle(server: SimulatedServer, clientPort: number, connectA
   const { name, port } = server;
   const direct = { host: "127.0.0.1", port, db: 0 };
   let admin: Redis | undefined;
-  const owned: Pick<RedisServer, "name" | "host" | "port" | "version" | "alive"> = {
-    name,
-    port,
-    host: direct.host,
-    version: SIMULATED_VERSION,
-    get alive() {
-      return server.isAlive;
-    },
-  };
   return {
     name,
     owned: true,
@@ -117,7 +170,7 @@ export function nodeHandle(server: SimulatedServer, clientPort: number, connectA
       admin ??= connectAdmin();
       return admin;
     },
-    server: owned as RedisServer,
+    server: ownedServer(server),
     pause: async () => server.process.stop(),
     resume: async () => server.process.resume(),
   };

@@ -31,6 +31,8 @@ const ON_REAL_PROCESSES = {
   "set-nx delayed-delete": "held",
   "set-nx kill-holder": "held",
   "set-nx outage": "hung",
+  "set-nx minority-primary": "broke",
+  "set-nx failover-lost-write": "broke",
   "set-nx flush": "broke",
   "set-nx late-replies": "broke",
   "broken-get-then-del slow-job": "broke",
@@ -61,6 +63,17 @@ test("harness matrix --virtual reaches the verdicts of real processes", async ()
   expect(verdicts, stderr).toMatchObject(ON_REAL_PROCESSES);
 });
 
+test("a virtual cell has the same events after a cell that has left state in its library", async () => {
+  const eventsAfter = async (...before: string[]) => {
+    const cwd = folderForTest();
+    const args = ["matrix", "--virtual", "--seed", "1", "--reporter", "terminal", "--lock", "simple-redis-mutex"];
+    await startHarness([...args, ...before, "--scenario", "slow-job"], cwd);
+    const file = join(latestRun(cwd), "cells/simple-redis-mutex~slow-job~1/history.ndjson");
+    return readFileSync(file, "utf8").split("\n").slice(1);
+  };
+  expect(await eventsAfter("--scenario", "kill-holder")).toEqual(await eventsAfter());
+});
+
 test("BullMQ runs in virtual time with its own scripts, and gives a stalled job to a second worker", async () => {
   const args = ["matrix", "--virtual", "--lock", "bullmq", "--scenario", "bullmq-stall", "--seed", "1", "--json"];
   const { stdout, stderr } = await startHarness(args, folderForTest());
@@ -89,9 +102,9 @@ test("a run in parts ends at the first part that fails, and only this part has i
 });
 
 test("what cannot be simulated is refused before anything starts", async () => {
-  const { exitCode, stderr } = await startHarness(["lock", "--virtual", "--topology", "sentinel"], folderForTest());
+  const { exitCode, stderr } = await startHarness(["lock", "--virtual", "--rate", "max"], folderForTest());
   expect(exitCode).toBe(64);
-  expect(stderr).toContain("The topology sentinel cannot be simulated");
+  expect(stderr).toContain("--rate max measures cannot be simulated");
 });
 
 test("what a lock prints in virtual time stays out of the output of the command", async () => {
