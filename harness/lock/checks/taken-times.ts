@@ -308,7 +308,10 @@ export const takenWithoutGrant = oncePerObject((index: RoundIndex) => {
     if (!returned || !execution || (end.how === "deleted" && endNs > returned.atNs + DELETED_BY_NS)) continue;
     // A script may write a placeholder before the value.
     const startNs = Math.min(atNs(set), found.get(returned)?.startNs ?? Number.POSITIVE_INFINITY);
-    found.set(returned, { key, execution, startNs, endNs: Math.max(returned.atNs, endNs) });
+    const taken = { key, execution, startNs, endNs: Math.max(returned.atNs, endNs) };
+    // Its keys may never have been a majority. They explain one TTL, however long the acquire waited for other servers.
+    const isUncertain = capabilitiesOf(index).nodes > 1 && (end.how === "expired" || found.get(returned)?.isUncertain);
+    found.set(returned, isUncertain ? { isUncertain, ...taken } : taken);
   }
   return found;
 });

@@ -139,6 +139,10 @@ describe("no grant", () => {
     expect(classes([quorum, ...silent(5), ...refusedAt(200, 800, 1400, 2000)])).toEqual([]);
     expect(classes([quorum, ...silent(3, 4, 5), ...tries])).toEqual([]);
     expect(classes([...silent(1), ...tries])).toEqual([]);
+    // The acquire waits for the silent node until long after its keys on the others have expired.
+    const waits = [...attempt(2, [200, 5200]), command(210, "SET k1 t9 NX PX 1000"), keyspace(1211, "expired")];
+    expect(classes([quorum, ...silent(5), ...waits])).toEqual(["no grant"]);
+    expect(classes([quorum, ...silent(3, 4, 5), ...waits])).toEqual([]);
   });
 
   test("of a key that nobody had held, the time before the first asked for it does not count", () => {
