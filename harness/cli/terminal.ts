@@ -18,6 +18,8 @@ export interface Progress {
   update(state: ProgressState): void;
   /** Prints a message above the line. */
   note(text: string): void;
+  /** Prints news above the line, unless progress is switched off. */
+  announce(text: string): void;
   /** Removes the line. */
   end(): void;
 }
@@ -63,6 +65,9 @@ export function createProgress({ write, inPlace, quiet, width, now }: ProgressOp
     note(text) {
       clear();
       write(`${text}\n`);
+    },
+    announce(text) {
+      if (!quiet) this.note(wrap(text, width).join("\n"));
     },
     end: clear,
   };

@@ -121,6 +121,8 @@ const planWithoutTrials = z.object({
   rounds: z.array(plannedRound).readonly(),
   /** True: every node is reached through the fault proxy. */
   proxied: z.boolean(),
+  /** Only for virtual time. True: a client that repeats a command without a pause gets its replies later, which saves processor time. */
+  slowsFloods: z.boolean().optional(),
   /** True: the run records all commands of the lock's servers. This costs throughput. */
   trace: z.boolean().optional(),
   /** The name of the fault profile. Absent: the faults were given one by one. */

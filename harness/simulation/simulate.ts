@@ -160,7 +160,7 @@ interface World {
 const KEY_PREFIX = "holdfast:simulation:";
 
 async function buildWorldAndRun(
-  { plan, round, arm, seed, processes, connectProducer, slowsFloods = false }: RoundOfProcesses,
+  { plan, round, arm, seed, processes, connectProducer, slowsFloods = plan.slowsFloods === true }: RoundOfProcesses,
   { time, network, onEvent }: World,
 ) {
   const { nodes: count = 1, clientNodes = 1, sentinels = 0 } = topologyNamed(plan.topology) ?? {};

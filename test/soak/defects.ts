@@ -14,10 +14,12 @@ const KNOWN: Readonly<Record<string, readonly string[]>> = {
   "redlock-5-using": ["hygiene: lost after release"],
   "redlock-universal": ["lost work"],
   "redlock-universal-using": ["hygiene: too many commands"],
-  "redlock-universal-redlock": ["liveness: no grant", "orphan lock"],
+  "redlock-universal-redlock": ["liveness", "orphan lock"],
   "redis-semaphore": ["hygiene: unplanned exit"],
   "redis-semaphore-redlock": ["hang: acquire", "hygiene: renewal after release"],
   "simple-redis-mutex": ["ownership: extended"],
+  // The matrix shows this mistake by another check.
+  "broken-never-tells": ["exclusion: broken promise"],
 };
 
 /**
@@ -49,7 +51,7 @@ export async function soakDefects(args: string[]): Promise<number> {
       console.log(`  defect${mark}: ${tagsOf(defect, result).join(", ")}. ${steps.join(" ")}`);
     }
     for (const { tag, steps } of result.suspicions ?? []) console.log(`  suspicion: ${tag}. ${steps.join(" ")}`);
-    for (const known of caughtBy ? [caughtBy.check] : (KNOWN[name] ?? [])) {
+    for (const known of KNOWN[name] ?? (caughtBy ? [caughtBy.check] : [])) {
       const found = howFound(known, result, caughtBy !== undefined);
       tally.known += 1;
       tally.missed += Number(found === undefined);

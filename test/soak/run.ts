@@ -1,7 +1,7 @@
 // npm run soak -- faults [--runs N] [--seed N] [--at-once N]
 // npm run soak -- accused [--seeds N] [--seed N] [--minutes N] [--only lock|matrix] [--load N] [--at-once N]
 // npm run soak -- model [--commands N] [--seed N]
-// npm run soak -- virtual [--schedules N] [--seed N] [--twice]
+// npm run soak -- virtual [--lock NAME] [--schedules N] [--seed N] [--twice [--node PATH]]
 // npm run soak -- matrix [--lock NAME] [--scenario NAME]
 // npm run soak -- known-bugs [yjs@13.2.0 ...]
 // npm run soak -- defects [npm|broken|LOCK ...] [--seed N] [--real]

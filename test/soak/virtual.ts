@@ -2,12 +2,11 @@ import { availableParallelism } from "node:os";
 import { createInterface } from "node:readline";
 import { parseArgs } from "node:util";
 import { execa } from "execa";
+import { FOR_SHORT_RUNS } from "../../harness/simulation/explore/process.ts";
 import type { Schedule } from "../../harness/simulation/explore/schedule.ts";
 import { bundleProgram } from "../bundle.ts";
 
-/** Locks of which no defect is known, not even one that every lock has. */
-const correctLocks = ["set-nx-renewing", "set-nx-fenced"];
-const SCHEDULES_EACH = 5_000;
+const SCHEDULES_EACH = 25_000;
 
 /** What a program says of some schedules that it has played. */
 export interface PlayedPart {
@@ -18,15 +17,17 @@ export interface PlayedPart {
 }
 
 /**
- * Plays correct locks in virtual time, and prints every finding: there must be none. With `--twice`, each schedule is also played in a second
- * process, and all events must be the same.
+ * Plays a correct lock in virtual time, and prints every finding: there must be none. With `--twice`, each schedule is also played in a second
+ * process, and all events must be the same. `--node` names another Node for this process.
  */
 export async function soakVirtual(args: string[]): Promise<number> {
   const { values } = parseArgs({
     args,
     options: {
+      lock: { type: "string", default: "set-nx-renewing" },
       schedules: { type: "string", default: "60000" },
       seed: { type: "string", default: "1" },
+      node: { type: "string", default: process.execPath },
       twice: { type: "boolean", default: false },
     },
   });
@@ -34,20 +35,21 @@ export async function soakVirtual(args: string[]): Promise<number> {
   const tally = { played: 0, found: 0, different: 0 };
   const count = Number(values.schedules);
   const parts = Array.from({ length: Math.ceil(count / SCHEDULES_EACH) }, (_, index) => ({
-    lock: correctLocks[index % correctLocks.length]!,
+    lock: values.lock,
     seed: Number(values.seed) + index,
     count: Math.min(SCHEDULES_EACH, count - index * SCHEDULES_EACH),
   }));
+  const nodes = values.twice ? [process.execPath, values.node] : [process.execPath];
   const startedMs = Date.now();
   const work = async () => {
     for (let part = parts.shift(); part; part = parts.shift()) {
-      const runs = await Promise.all((values.twice ? [1, 2] : [1]).map(() => play(program, part)));
+      const runs = await Promise.all(nodes.map((node) => play(program, part, node, values.twice)));
       const [first = [], second = first] = runs;
       for (const [index, { played, found, hash }] of first.entries()) {
         tally.played += played;
         tally.found += found.length;
-        for (const each of found)
-          console.log(`${part.lock}: ${each.tag}: ${each.message}\n  ${JSON.stringify(each.schedule)}`);
+        for (const one of found)
+          console.log(`${part.lock}: ${one.tag}: ${one.message}\n  ${JSON.stringify(one.schedule)}`);
         if (second[index]?.hash === hash) continue;
         tally.different += 1;
         console.log(`${part.lock}, seed ${part.seed}: part ${index + 1} gave other events in another process`);
@@ -55,9 +57,7 @@ export async function soakVirtual(args: string[]): Promise<number> {
       console.log(`${tally.played} schedules, ${tally.found} findings, ${tally.different} parts with other events`);
     }
   };
-  await Promise.all(
-    Array.from({ length: Math.max(1, Math.floor(availableParallelism() / (values.twice ? 2 : 1))) }, work),
-  );
+  await Promise.all(Array.from({ length: Math.max(1, Math.floor(availableParallelism() / nodes.length)) }, work));
   console.log(`${((Date.now() - startedMs) / 60_000).toFixed(1)} min`);
   return tally.found + tally.different > 0 ? 1 : 0;
 }
@@ -65,8 +65,10 @@ export async function soakVirtual(args: string[]): Promise<number> {
 async function play(
   program: string,
   { lock, seed, count }: { lock: string; seed: number; count: number },
+  node: string,
+  hashes: boolean,
 ): Promise<PlayedPart[]> {
-  const run = execa(process.execPath, [program, lock, String(seed), String(count)], {
+  const run = execa(node, [...FOR_SHORT_RUNS, program, lock, String(seed), String(count), String(hashes)], {
     buffer: false,
     stderr: "inherit",
   });

@@ -141,7 +141,9 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     onDefect(defect) {
       if (defect.inherent) return;
       violations += 1;
-      io.progress.note(`Found: ${causesOf(defect.findings)[0]!.title}. ${stepsOf(defect.schedule).join(" ")}`.trim());
+      io.progress.announce(
+        `Found: ${causesOf(defect.findings)[0]!.title}. ${stepsOf(defect.schedule).join(" ")}`.trim(),
+      );
     },
     onProgress: ({ played, elapsedMs }) =>
       run.showAndSave({

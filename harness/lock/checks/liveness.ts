@@ -152,6 +152,9 @@ function longestDenial(
         longestNs: Math.max(stretch.longestNs, tookNs),
       };
     }
+    // An attempt that a fault made fail says nothing about the quiet time before it.
+    const span = { startNs: attempt.invoke.atNs, endNs: attempt.end.atNs + 1 };
+    if ((quorum || !isPlainRefusal(attempt)) && interruptedNs(index, span, attempt.execution.worker) > 0) continue;
     const isSaidToBeHeld = !quorum && taken !== undefined && isPlainRefusal(attempt);
     const denial = isSaidToBeHeld ? { ...stretch, startNs: freeNs } : stretch;
     const between = pending.filter(

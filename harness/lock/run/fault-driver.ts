@@ -61,6 +61,8 @@ const INITIAL_LIMIT_MS = 1_000;
 export function driveFaults(options: FaultDriverOptions): FaultDriver {
   const { faults, definitionOf, system, journal, startNs, roundMs, isControl = false, fulfilled, signal } = options;
   const inForce = new Map<PlannedFault, Injection>();
+  /** From the start of the injection to the end of the healing. */
+  const begun = new Set<PlannedFault>();
   const initial = new Map<PlannedFault, Promise<void>>();
   const running: Promise<void>[] = [];
   const waiting = new Map<string, Waiting>();
@@ -101,6 +103,10 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     const definition = definitionOf(fault.name);
     const calledNs = journal.now();
     try {
+      // A plan cannot know whether faults that wait for events overlap. The second one would be healed to the state of the first.
+      if (definition.group === "redis" && definition.lasts && [...begun].some((other) => mayClash(other, fault)))
+        throw new Error(`the server has another ${fault.name} already`);
+      begun.add(fault);
       const parameters = withDefaults(definition, fault.parameters);
       const injection = await definition.inject(system, { ...fault, parameters });
       inForce.set(fault, injection);
@@ -135,6 +141,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     const ends = early ? AbortSignal.any([signal, early]) : signal;
     if (definitionOf(fault.name).lasts) await sleepUnlessAborted(forMs, ends);
     await heal(fault);
+    begun.delete(fault);
   }
 
   const sinceLoadStartMs = () => (journal.now() - loadStart) / 1e6;
@@ -235,6 +242,12 @@ function armedTrigger(fault: PlannedFault, effects: FaultEffects, worker: number
   const stopHere = (effects.worker === "stopped" || effects.worker === "killed") && trigger.afterMs === 0;
   return { faultId: fault.id, event, nth: trigger.nth, stopHere };
 }
+
+/** True for the same fault on the same target, if one of the two waits for an event. */
+const mayClash = (one: PlannedFault, other: PlannedFault): boolean =>
+  one.name === other.name &&
+  (one.trigger.kind === "on" || other.trigger.kind === "on") &&
+  one.targets.some((target) => other.targets.includes(target));
 
 /** A running watch for a command. */
 interface CommandTrigger {

@@ -34,7 +34,7 @@ export function planOf(schedule: Schedule, { lock, queue, jobs }: Subject): Lock
   const cell = { id: "explored", repeat: 1, lock, scenario: scenarioOf(schedule), seed: schedule.seed };
   // Without the proxy a schedule is played in half the time.
   const proxied = schedule.faults.some(({ plan }) => plan.includes("client:") || plan.includes("on=command"));
-  return { ...planOfCell(cell, workloadsFrom(queue, jobs)), proxied };
+  return { ...planOfCell(cell, workloadsFrom(queue, jobs)), proxied, slowsFloods: true };
 }
 
 function planIfPossible(schedule: Schedule, subject: Subject): LockPlan | undefined {

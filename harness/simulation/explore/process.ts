@@ -16,7 +16,7 @@ const LOOK_EVERY_MS = 1_000;
  * less often, inlines fewer functions into others, and does both on one thread. Nothing outlives its schedule: V8 must not put
  * new objects among the old ones, where they would keep others alive.
  */
-const FOR_SHORT_RUNS = [
+export const FOR_SHORT_RUNS = [
   "--min-semi-space-size=16",
   "--max-inlined-bytecode-size-cumulative=300",
   "--single-threaded",

@@ -24,6 +24,8 @@ const scheduleSchema = z.strictObject({
   workers: z.int().min(1).max(MAX_WORKERS),
   /** How many jobs a worker does at the same time. Default: 1. */
   concurrency: z.int().min(2).optional(),
+  /** Default: `TTL_MS`. */
+  ttlMs: z.int().min(TTL_MS).optional(),
   renewEveryMs: z.number().positive().optional(),
   commandTimeoutMs: z.number().positive().optional(),
   /** Only a schedule whose faults do not fit into the usual round has it. */
@@ -76,7 +78,7 @@ export function* smallerThan(schedule: Schedule): Generator<Schedule> {
   if (jobs.length > 1) for (const index of jobs.keys()) yield { ...schedule, jobs: jobs.toSpliced(-1 - index, 1) };
   for (const index of faults.keys()) yield { ...schedule, faults: faults.toSpliced(index, 1) };
   if (workers > 2) yield { ...schedule, workers: workers - 1 };
-  for (const name of ["commandTimeoutMs", "renewEveryMs", "jobsThrow", "concurrency"] as const) {
+  for (const name of ["commandTimeoutMs", "renewEveryMs", "jobsThrow", "concurrency", "ttlMs"] as const) {
     const isNeeded = name === "renewEveryMs" && jobs.some(outlivesLease);
     if (schedule[name] !== undefined && !isNeeded) yield { ...schedule, [name]: undefined };
   }
@@ -87,7 +89,8 @@ export const secondsOfMs = (ms: number): string => `${ms / 1_000} s`;
 export const outlivesLease = ({ forMs }: ScenarioJob): boolean => forMs >= TTL_MS;
 
 /** What goes wrong in the schedule: each as a sentence. */
-export const stepsOf = ({ commandTimeoutMs, concurrency, jobsThrow, faults }: Schedule): string[] => [
+export const stepsOf = ({ ttlMs, commandTimeoutMs, concurrency, jobsThrow, faults }: Schedule): string[] => [
+  ...(ttlMs ? [`The lease was ${secondsOfMs(ttlMs)} long.`] : []),
   ...(commandTimeoutMs ? [`Each command had a time limit of ${secondsOfMs(commandTimeoutMs)}.`] : []),
   ...(concurrency ? [`Each worker did up to ${concurrency} jobs at the same time.`] : []),
   ...(jobsThrow ? ["Each job threw an error at its first try."] : []),
@@ -100,6 +103,7 @@ export const scenarioOf = ({
   faults,
   workers,
   concurrency = 1,
+  ttlMs = TTL_MS,
   renewEveryMs,
   commandTimeoutMs,
   jobsThrow,
@@ -112,7 +116,7 @@ export const scenarioOf = ({
   plan: () => ({
     workers,
     concurrency,
-    ttlMs: TTL_MS,
+    ttlMs,
     visibilityMs: Math.max(VISIBILITY_MS, ...jobs.map(({ forMs }) => forMs + 50)),
     claimIntervalMs: 50,
     roundMs,

@@ -117,7 +117,7 @@ class Findings {
   readonly provocations: Schedule[] = [];
   private readonly options: SearchOptions;
   private readonly defects = new Set<string>();
-  /** The tags of all findings that belong to a defect. */
+  /** The checks and tags of all findings that belong to a defect. */
   private readonly reported = new Set<string>();
   private readonly suspicions = new Map<string, Example>();
   /** How many provocations each tag has had. */
@@ -137,11 +137,11 @@ class Findings {
         if (!this.suspicions.has(seen.tag)) this.suspicions.set(seen.tag, seen);
         continue;
       }
-      if (this.defects.has(kindOf(cause))) continue;
+      if (this.defects.has(kindOf(cause)) || (!inherent && this.isExplained(root))) continue;
       this.defects.add(kindOf(cause));
       const foundAfterMs = elapsedMs();
       const small = await shrink(seen, (one, of) => kindOf(one) === kindOf(cause) && isProvenBy(one, of), this.options);
-      if (!inherent) for (const finding of small.findings) this.reported.add(tagOf(finding));
+      if (!inherent) for (const finding of small.findings) this.reported.add(finding.check).add(tagOf(finding));
       const faultsBefore = schedule.faults.length;
       onDefect({ ...small, inherent, faultsBefore, foundAfter, foundAfterMs, shrunkInMs: elapsedMs() - foundAfterMs });
     }
@@ -162,9 +162,16 @@ class Findings {
     }
   }
 
+  /** True for a consequence of a known defect. Two holders of one key are never left out: a lock can have several reasons for them. */
+  private isExplained(root: Cause["root"]): boolean {
+    const reasons = classOf(root)?.followsFrom ?? [];
+    return root.check !== "exclusion" && [tagOf(root), ...reasons].some((name) => this.reported.has(name));
+  }
+
   async reportSuspicions(): Promise<void> {
     for (const [tag, seen] of this.suspicions) {
-      if (this.reported.has(tag)) continue;
+      // A defect says more than a suspicion of the same check.
+      if (seen.findings.some(({ check }) => this.reported.has(check))) continue;
       this.options.onSuspicion?.(await shrink(seen, ({ root }) => tagOf(root) === tag, this.options));
     }
   }

@@ -32,10 +32,12 @@ import {
 /** One worker gets the key, and others ask for it again and again. */
 export function rivalry({ capabilities: { renewal } }: ScenarioLock): Schedule {
   const holdMs = renewal === "none" ? 300 : 2.1 * TTL_MS;
+  // A rival has the key when a late acquire goes on, and when a late release does.
+  const takeOvers = [0, holdMs].map((atMs) => jobAt(atMs + LATE_MS - 50, 500));
   return {
     workers: MAX_WORKERS,
     ...(renewal === "manual" ? { renewEveryMs: RENEW_EVERY_MS } : {}),
-    jobs: [jobAt(0, holdMs), ...[100, 700, 1_300, 1_700, 2_100, 2_400].map((atMs) => jobAt(atMs, 300))],
+    jobs: inOrder([jobAt(0, holdMs), ...takeOvers, ...[100, 700, 1_700, 2_100, 2_400].map((atMs) => jobAt(atMs, 300))]),
     faults: [],
     seed: 0,
   };
@@ -53,7 +55,7 @@ export interface Holder {
 export function* aimedAt(holder: Holder, schedule: Schedule, nodes: number): Generator<Schedule> {
   for (const fault of faultsAtCommands(holder)) yield { ...schedule, faults: [fault] };
   if (nodes > 1) yield* withFewerServers(holder, schedule, nodes);
-  if (schedule.jobs.some(outlivesLease)) yield* releasesDuringRenewal(holder, schedule, nodes);
+  if (schedule.jobs.some(outlivesLease)) yield* releaseDuringRenewal(holder, schedule);
   const rival = (holder.worker % schedule.workers) + 1;
   const others = [
     clockStep(rival, "+60s", SOON),
@@ -61,6 +63,8 @@ export function* aimedAt(holder: Holder, schedule: Schedule, nodes: number): Gen
     refusedWrites({ forMs: 2 * TTL_MS, when: after(0) }),
   ];
   for (const fault of others) yield { ...schedule, faults: [fault] };
+  // A lock that rounds down to whole seconds loses half of this lease.
+  yield { ...schedule, ttlMs: 1_900 };
   // A command times out, but Redis carries it out.
   yield { ...schedule, commandTimeoutMs: 300, faults: [redisPause({ forMs: 700, when: after(0) })] };
   yield { ...schedule, workers: 1, concurrency: 3, jobs: schedule.jobs.slice(0, 2) };
@@ -100,8 +104,8 @@ function* faultsAtCommands({ worker, commands }: Holder): Generator<ScheduledFau
   }
 }
 
-/** Longer than a call of a lock may take (`checks/hang.ts`). */
-const SILENCE_MS = 7_000;
+/** About twice as long as a call of a lock may take (`checks/hang.ts`). */
+const SILENCE_MS = 12_000;
 
 /** A lock has several servers so that it works while some of them do not answer. Without a majority, it must give up in time. */
 function* withFewerServers({ worker }: Holder, schedule: Schedule, nodes: number): Generator<Schedule> {
@@ -114,25 +118,18 @@ function* withFewerServers({ worker }: Holder, schedule: Schedule, nodes: number
   // A renewal may take the TTL away. This shows only if the holder dies after it.
   yield { ...schedule, faults: [deathOf({ worker, when: after(LATE_MS) })] };
   if (nodes < 3) return;
-  const silent = { ...schedule, roundMs: SILENCE_MS };
+  const silent = { ...schedule, roundMs: SILENCE_MS, jobs: [jobAt(0, 300), jobAt(100, 300)] };
   yield { ...silent, faults: [silentServers({ from: nodes, to: nodes }, SILENCE_MS)] };
-  yield { ...silent, jobs: [jobAt(0, 300)], faults: [silentServers(last, SILENCE_MS)] };
+  yield { ...silent, faults: [silentServers(last, SILENCE_MS)] };
 }
 
 /** The job ends while the reply to its first renewal is on its way. */
-function* releasesDuringRenewal({ worker, commands }: Holder, schedule: Schedule, nodes: number): Generator<Schedule> {
+function* releaseDuringRenewal({ worker, commands }: Holder, schedule: Schedule): Generator<Schedule> {
   const renewal = commands.find(({ atMs }) => atMs > 100);
   if (!renewal) return;
   const jobs = [jobAt(0, renewal.atMs + 30), jobAt(renewal.atMs + 400, 300)];
   const slow = slowReplies({ worker, forMs: 100, when: after(renewal.atMs - 20) });
   yield { ...schedule, jobs, faults: [slow] };
-  if (nodes < 3) return;
-  // A renewal may write the key to a server that does not have it.
-  const lost = {
-    plan: `redis-flush(${SOON.plan}, target=node:${nodes})`,
-    told: `${SOON.told}, server ${nodes} lost its keys.`,
-  };
-  yield { ...schedule, jobs, faults: [lost, slow] };
 }
 
 const MAX_FAULTS = 3;

@@ -1,5 +1,6 @@
 // Searches one lock after the other for mistakes, as `harness explore` does, but in one process: node search-locks.mjs SUBJECTS, as JSON. Prints a
 // line for each lock.
+import type { Defect } from "../../../harness/simulation/explore/search.ts";
 import { prepareThread } from "../../../harness/simulation/replace-globals.ts";
 
 const trueNowMs = performance.now.bind(performance);
@@ -7,9 +8,10 @@ const trueExit = process.exit.bind(process);
 await prepareThread();
 const { Explorer } = await import("../../../harness/simulation/explore/explorer.ts");
 
-const explorer = new Explorer(trueNowMs, () => {});
 for (const subject of JSON.parse(process.argv[2]!)) {
-  const { defects, tried, isRenewalKnown } = await explorer.explore(subject, {
+  const defects: Defect[] = [];
+  const explorer = new Explorer(trueNowMs, { progress() {}, found: (defect) => defects.push(defect) });
+  const { tried, isRenewalKnown } = await explorer.explore(subject, {
     seed: 1,
     timeMs: 1_500,
     schedule: undefined,

@@ -1,4 +1,4 @@
-// Plays the schedules of `harness explore` one after the other: node play-schedules.mjs LOCK SEED COUNT. Prints a line for each part:
+// Plays the schedules of `harness explore` one after the other: node play-schedules.mjs LOCK SEED COUNT HASHES. Prints a line for each part:
 // how many were played, what they found, and a hash of all events.
 import { createHash } from "node:crypto";
 import { prepareThread } from "../../../harness/simulation/replace-globals.ts";
@@ -13,23 +13,23 @@ const { randomStream } = await import("../../../harness/core/random-stream.ts");
 const { tagOf } = await import("../../../harness/results/causes.ts");
 
 const PART = 250;
-const [name = "", seed, count] = process.argv.slice(2);
+const [name = "", seed, count, hashes] = process.argv.slice(2);
 const [lock] = await findMatrixLocks([name], ".");
 const subject = await subjectOf(lock!);
 const play = createPlayer(subject);
 let part: PlayedPart = { played: 0, found: [], hash: "" };
 let hash = createHash("sha256");
-for (let draw = 1; draw <= Number(count); draw++) {
-  const schedule = drawSchedule(randomStream(Number(seed), "schedule", draw), subject.lock);
+for (let draw = 1, left = Number(count); left > 0; draw++) {
+  const schedule = drawSchedule(randomStream(Number(seed), "schedule", draw), subject.lock, ["SET", "EVAL"]);
   const played = await play(schedule);
-  if (played) {
-    part.played += 1;
-    hash.update(JSON.stringify(played.round.events));
-    for (const finding of played.findings) {
-      if (!finding.inherent) part.found.push({ tag: tagOf(finding), message: finding.message, schedule });
-    }
+  if (!played) continue;
+  left -= 1;
+  part.played += 1;
+  if (hashes === "true") hash.update(JSON.stringify(played.round.events));
+  for (const finding of played.findings) {
+    if (!finding.inherent) part.found.push({ tag: tagOf(finding), message: finding.message, schedule });
   }
-  if (draw % PART !== 0 && draw !== Number(count)) continue;
+  if (left % PART !== 0) continue;
   process.stdout.write(`${JSON.stringify({ ...part, hash: hash.digest("hex") })}\n`);
   part = { played: 0, found: [], hash: "" };
   hash = createHash("sha256");

@@ -30,7 +30,7 @@ function record(
     stdout: ignore,
     stderr: ignore,
     setRunFolder: ignore,
-    progress: { update: ignore, note: ignore, end: ignore },
+    progress: { update: ignore, announce: () => {}, note: ignore, end: ignore },
     environment: {},
     cwd: out,
     argv: [],

@@ -41,6 +41,17 @@ describe("no grant", () => {
     expect(hash(1_000_000, 6_000, 9_000)).toEqual(["no grant"]);
   });
 
+  test("two attempts that fail during two faults say nothing about the time between them", () => {
+    const failed = (atMs: number) => attempt(2, [atMs, atMs + 1], { outcome: "failed", attempt: atMs });
+    const refusing = (atMs: number) => {
+      const oom = { id: `f${atMs}`, name: "redis-oom", target: "node:1" };
+      return [fault(atMs - 100, "inject", oom), ...failed(atMs), fault(atMs + 100, "heal", oom)];
+    };
+    const before = [...held, command(5, "SET k1 t1 NX PX 1000"), command(105, "DEL k1"), ...refusing(700)];
+    expect(classes([...before, ...refusing(4_000)])).toEqual([]);
+    expect(classes([...before, ...failed(4_000)])).toEqual(["no grant"]);
+  });
+
   test("a released key is still refused after the claim interval and a second", () => {
     const [finding] = found([...held, ...refusedAt(700, 1300)]);
     expect(finding).toMatchObject({ class: "no grant", count: 1 });

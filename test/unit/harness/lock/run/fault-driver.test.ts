@@ -33,6 +33,7 @@ function driver(
     healFails?: Error;
     isControl?: boolean;
     network?: FaultNetwork;
+    group?: FaultDefinition["group"];
   } = {},
 ) {
   const log: string[] = [];
@@ -49,7 +50,7 @@ function driver(
   };
   const definition: FaultDefinition = {
     name: "test-fault",
-    group: "worker",
+    group: more.group ?? "worker",
     summary: "",
     parameters: { grace: { type: "duration", summary: "", default: "5s" } },
     targets: ["worker"],
@@ -169,6 +170,16 @@ test("aimed at a node, the events of all workers are counted together", async ()
   driven.triggered({ faultId: "f1", event: "grant", atNs: 2, stopsHere: false });
   await driven.allOver();
   expect(log).toEqual(["inject f1", "heal f1"]);
+});
+
+test("a server does not get the same fault twice at one time", async () => {
+  const trigger = { kind: "on", event: "grant", nth: 1, afterMs: 0 } as const;
+  const faults = ["f1", "f2"].map((id) => planned({ id, targets: ["node:1"], trigger, forMs: 1 }));
+  const { driven, log } = driver(faults, { group: "redis" });
+  driven.start(nowNs());
+  for (const { id } of faults) driven.triggered({ faultId: id, event: "grant", atNs: 1, stopsHere: false });
+  await driven.allOver();
+  expect(log.toSorted()).toEqual(["heal f1", "inject f1", "inject f2: the server has another test-fault already"]);
 });
 
 test("an event that never comes, a failed injection and a failed healing are all written down", async () => {

@@ -17,6 +17,7 @@ const finding = (check: string, kind: string): Finding => ({
 
 async function searched(findingsOf: (schedule: Schedule) => Finding[], timeMs = 300) {
   const defects: Defect[] = [];
+  const suspicions: string[] = [];
   const counts: number[] = [];
   let played = 0;
   const play = async (schedule: Schedule): Promise<Played> => {
@@ -26,10 +27,11 @@ async function searched(findingsOf: (schedule: Schedule) => Finding[], timeMs = 
   const tried = await search({
     // Each schedule takes a millisecond here.
     ...{ lock, seed: 1, play, elapsedMs: () => played, timeMs },
+    onSuspicion: ({ tag }) => suspicions.push(tag),
     onTried: (count) => counts.push(count),
     onDefect: (defect) => defects.push(defect),
   });
-  return { tried, defects, counts, played };
+  return { tried, defects, suspicions, counts, played };
 }
 
 const has = (name: string) => (schedule: Schedule) => schedule.faults.some(({ plan }) => plan.startsWith(`${name}(`));
@@ -84,6 +86,30 @@ test("what follows from a defect is no defect of its own", async () => {
     has("worker-kill")(schedule) ? [finding("exclusion", "broken promise"), finding("duplicates", "concurrent")] : [],
   );
   expect(defects.map(({ tag, findings }) => [tag, findings.length])).toEqual([["exclusion: broken promise", 2]]);
+});
+
+test("what follows from a known defect is no new defect, even if a schedule shows it alone", async () => {
+  let isFirst = true;
+  const { defects } = await searched(({ faults }) => {
+    if (faults.length === 0) return [];
+    const found = isFirst ? finding("liveness", "no grant") : finding("lost work", "never executed");
+    isFirst = false;
+    return [found];
+  });
+  expect(defects.map(({ tag }) => tag)).toEqual(["liveness: no grant"]);
+});
+
+test("a limit of all locks does not hide a defect with the same finding", async () => {
+  let played = 0;
+  const { defects } = await searched(() => [{ ...finding("exclusion", "expired hold"), inherent: ++played < 100 }]);
+  expect(defects.map(({ inherent }) => inherent)).toEqual([true, false]);
+});
+
+test("what looks wrong and does no harm is told once, as a suspicion", async () => {
+  expect(await searched(() => [finding("hygiene", "too many commands")])).toMatchObject({
+    defects: [],
+    suspicions: ["hygiene: too many commands"],
+  });
 });
 
 test("a command that looks wrong is no defect of its own: it counts once harm comes of it, which others provoke who want the key then", async () => {
@@ -163,13 +189,16 @@ test("before anything is left to chance, each command of a holder goes wrong onc
   ] as HistoryEvent[];
   const played: string[] = [];
   await search({
-    ...{ lock, seed: 1, timeMs: 8, elapsedMs: () => played.length, onDefect: () => {} },
+    ...{ lock, seed: 1, timeMs: 10, elapsedMs: () => played.length, onDefect: () => {} },
     play: async ({ faults }) => {
       played.push(faults.map(({ told }) => told).join(" "));
       return { findings: [], round: { arm: "my-lock", round: 1, events } };
     },
   });
   const ways = ["got the reply 1.3 s late.", "it reached Redis 1.3 s late.", "got an error in place of the reply."];
-  const each = ["SET", "DEL"].flatMap((name) => ways.map((way) => `Worker 2 sent its first ${name}, and ${way}`));
-  expect(played.slice(0, 7)).toEqual(["", ...each]);
+  const each = ["DEL", "SET"].flatMap((name) => ways.map((way) => `Worker 2 sent its first ${name}, and ${way}`));
+  const between = ["stood still for 1.3 s.", "died."].map(
+    (way) => `Between its first SET and the next DEL, worker 2 ${way}`,
+  );
+  expect(played.slice(0, 9)).toEqual(["", ...between, ...each]);
 });
