@@ -24,7 +24,8 @@ function isWhole({ locks, scenarios }: MatrixResult): boolean {
   return [...tested, ...scenarioRegistry].every(({ name }) => named.has(name));
 }
 
-const before = readFileSync(PAGE, "utf8").split(/^## Measured$/m)[0];
+// Corrections to the old tables go with them.
+const before = readFileSync(PAGE, "utf8").split(/^## (?:Since the tables were measured|Measured)$/m)[0];
 const measured = measuredPart({
   result: matrixIn(folder),
   ...(other === undefined ? {} : { again: matrixIn(other) }),
