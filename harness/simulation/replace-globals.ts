@@ -1,16 +1,13 @@
 import { AsyncLocalStorage } from "node:async_hooks";
-import childProcess from "node:child_process";
 import crypto from "node:crypto";
-import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import net from "node:net";
 import perfHooks from "node:perf_hooks";
 import timers from "node:timers";
 import timersPromises from "node:timers/promises";
 import { promisify } from "node:util";
-import workerThreads from "node:worker_threads";
-import { UnavailableError } from "../core/errors.ts";
 import { currentSimulation, setSimulation } from "./current-simulation.ts";
+import { closeEscapes } from "./escapes.ts";
 import { speedUpNodeRedis } from "./node-redis.ts";
 import { loadLua } from "./redis/lua.ts";
 import { VirtualNetwork, VirtualServer, VirtualSocket } from "./sockets.ts";
@@ -28,9 +25,8 @@ function replaceGlobals(): void {
   replaceTimers();
   replaceChance();
   replaceNetwork();
-  replaceThreadPool();
   replaceExit();
-  refuseOtherProcesses();
+  closeEscapes();
   endAsyncStorages();
   Object.assign(process, { getActiveResourcesInfo: openResources });
   Object.defineProperty(process, "pid", { configurable: true, get: () => now().current.pid });
@@ -82,33 +78,6 @@ function replaceExit(): void {
     // The code after it must not run.
     throw error;
   };
-}
-
-/** What a lock does in another thread or process has true clocks and a true network. So nothing can be said about such a lock. */
-function refuseOtherProcesses(): void {
-  const refused = (name: string, real: (...args: never[]) => unknown) => {
-    const refuse = () => {
-      if (now().current.name === ORCHESTRATOR) return;
-      const error = new UnavailableError(
-        `The lock calls ${name}, and what runs outside of its process cannot be simulated. Use a real Redis: harness lock`,
-      );
-      now().fail(error);
-      throw error;
-    };
-    return new Proxy(real, {
-      apply(target, self, args) {
-        refuse();
-        return Reflect.apply(target, self, args);
-      },
-      construct(target, args, newTarget) {
-        refuse();
-        return Reflect.construct(target, args, newTarget);
-      },
-    });
-  };
-  for (const name of ["spawn", "spawnSync", "exec", "execSync", "execFile", "execFileSync", "fork"] as const)
-    Object.assign(childProcess, { [name]: refused(`child_process.${name}`, childProcess[name]) });
-  Object.assign(workerThreads, { Worker: refused("new Worker", workerThreads.Worker as never) });
 }
 
 /** Each `AsyncLocalStorage` in use makes all promises slower. A real one ends with its process; these end with their simulation. */
@@ -352,10 +321,6 @@ function replaceChance(): void {
     randomInt,
     randomUUID,
     randomFillSync: fill,
-    randomFill: (view: Buffer, ...args: (number | Done<Buffer>)[]) => {
-      const done = args.pop() as Done<Buffer>;
-      answer(fill(view, ...(args as number[])), done);
-    },
   });
   const { webcrypto } = crypto;
   for (const [name, value] of Object.entries({ randomUUID, getRandomValues: fill })) {
@@ -374,31 +339,6 @@ function replaceNetwork(): void {
     createServer,
     Server: VirtualServer,
   });
-}
-
-/**
- * Reads files and computes digests synchronously. Some locks read their scripts from files while they connect. Node does both on other
- * threads, and virtual time does not wait for those: a time limit of the lock would be over before.
- */
-function replaceThreadPool(): void {
-  const readNow = async (...args: Parameters<typeof fs.readFileSync>) => fs.readFileSync(...args);
-  const readFile = (...args: unknown[]) => {
-    const done = args.pop() as (error: unknown, content?: unknown) => void;
-    readNow(...(args as Parameters<typeof readNow>)).then(
-      (content) => done(null, content),
-      (error: unknown) => done(error),
-    );
-  };
-  Object.assign(fs, { readFile });
-  Object.assign(fs.promises, { readFile: readNow });
-  const digest = async (algorithm: string | { name: string }, data: ArrayBuffer | ArrayBufferView) => {
-    const name = typeof algorithm === "string" ? algorithm : algorithm.name;
-    const bytes = ArrayBuffer.isView(data)
-      ? new Uint8Array(data.buffer, data.byteOffset, data.byteLength)
-      : new Uint8Array(data);
-    return new Uint8Array(crypto.createHash(name.replace("-", "")).update(bytes).digest()).buffer;
-  };
-  Object.defineProperty(crypto.webcrypto.subtle, "digest", { configurable: true, value: digest });
 }
 
 /** What the process has open: as Node tells it, for those who look for leaks. */

@@ -45,6 +45,8 @@ export class VirtualTime {
   private lastOrder = 0;
   private lastPid = 0;
   private failure: { error: unknown } | undefined;
+  /** Settles when the events may go on. */
+  private standstill: Promise<void> | undefined;
 
   constructor(startNs = 0) {
     this.nowNs = startNs;
@@ -93,8 +95,17 @@ export class VirtualTime {
     this.failure ??= { error };
   }
 
+  /** No further event happens until the returned function is called. So work in real time takes no virtual time, and stays in its process. */
+  standStill(): () => void {
+    let goOn = () => {};
+    this.standstill = new Promise((resolve) => {
+      goOn = resolve;
+    });
+    return goOn;
+  }
+
   /**
-   * Carries events out until `isOver` says so, or until none is left. A library may still load a module then, which takes real time. So if it is not
+   * Carries events out until `isOver` says so, or until none is left. A library may still compile WebAssembly then, which takes real time. So if it is not
    * over, this waits a little.
    * @throws whatever was given to `fail`
    */
@@ -104,8 +115,7 @@ export class VirtualTime {
     process.on("unhandledRejection", crash);
     try {
       for (let waits = 0; waits <= MOST_WAITS; waits += 1) {
-        const ends = isOver ?? (() => false);
-        await (drainQueues ? this.runAtOnce(ends, drainQueues) : this.runByImmediates(ends));
+        await this.runEvents(isOver);
         if (!isOver || this.failure || isOver()) break;
         await new Promise((resolve) => realSetTimeout(resolve, WAIT_MS));
       }
@@ -128,29 +138,26 @@ export class VirtualTime {
     }
   }
 
-  private runAtOnce(isOver: () => boolean, drain: () => void): Promise<void> {
+  private runEvents(isOver = () => false): Promise<void> {
     const orchestrator = this.current;
     return new Promise((resolve) => {
       // This needs an immediate of its own: the queues cannot be emptied from within a promise job.
-      realSetImmediate(() => {
-        while (!this.failure && !isOver() && this.step()) drain();
-        this.current = orchestrator;
-        resolve();
-      });
-    });
-  }
-
-  private runByImmediates(isOver: () => boolean): Promise<void> {
-    const orchestrator = this.current;
-    return new Promise((resolve) => {
-      const next = () => {
-        if (!this.failure && !isOver() && this.step()) realSetImmediate(next);
-        else {
-          this.current = orchestrator;
-          resolve();
+      const goOnSoon = () => void realSetImmediate(goOn);
+      const goOn = (): void => {
+        while (!this.standstill) {
+          if (this.failure || isOver() || !this.step()) {
+            this.current = orchestrator;
+            resolve();
+            return;
+          }
+          if (!drainQueues) break;
+          drainQueues();
         }
+        if (this.standstill) void this.standstill.then(goOnSoon);
+        else goOnSoon();
+        this.standstill = undefined;
       };
-      realSetImmediate(next);
+      goOnSoon();
     });
   }
 

@@ -1,0 +1,211 @@
+import crypto from "node:crypto";
+import dns from "node:dns";
+import fs from "node:fs";
+import { isIP } from "node:net";
+import { buffer } from "node:stream/consumers";
+import { fileURLToPath } from "node:url";
+import workerThreads from "node:worker_threads";
+import zlib from "node:zlib";
+import { UnavailableError } from "../core/errors.ts";
+import { currentSimulation } from "./current-simulation.ts";
+import { ORCHESTRATOR } from "./virtual-time.ts";
+
+type Call = (...args: unknown[]) => unknown;
+
+/**
+ * Virtual time does not wait for other threads, other processes or the real network: each time limit of a lock would be over before their answer.
+ * So each function of Node that uses them is done on this thread, or is refused.
+ */
+export function closeEscapes(): void {
+  for (const [path, pattern] of Object.entries(REFUSED)) refuse(path, pattern);
+  useSynchronousTwins();
+  useSynchronousFilePromises();
+  replace(crypto.webcrypto.subtle, "digest", (args) => (digest as Call)(...args));
+  lookUpLocalNames();
+  waitForImports();
+}
+
+const DNS_QUERIES = /^(lookup|resolve|reverse|Resolver)/;
+
+/** The functions that cannot be simulated, by their module. New keys and primes come from a source of chance that cannot be replaced. */
+const REFUSED: Readonly<Record<string, RegExp>> = {
+  globalThis: /^fetch$/,
+  child_process: /^(spawn|exec|fork)/,
+  worker_threads: /^Worker$/,
+  dgram: /^createSocket$/,
+  tls: /^(connect|createServer)$/,
+  http: /^(request|get|createServer)$/,
+  https: /^(request|get|createServer)$/,
+  http2: /^(connect|create.*Server)$/,
+  dns: DNS_QUERIES,
+  "dns.promises": DNS_QUERIES,
+  fs: /^(watch|watchFile|opendir|openAsBlob)$/,
+  "fs.promises": /^(watch|opendir|glob)$/,
+  zlib: /^create/,
+  crypto: /^generate/,
+  "crypto.subtle": /./,
+};
+
+const isRefused = (path: string, name: string): boolean => REFUSED[path]?.test(name) ?? false;
+
+function refuse(path: string, pattern: RegExp): void {
+  const [module = "", member] = path.split(".");
+  const whole = process.getBuiltinModule(module) ?? globalThis;
+  const owner: object = member === undefined ? whole : Reflect.get(whole, member);
+  for (const name in owner) {
+    if (!pattern.test(name)) continue;
+    replace(owner, name, (_, real) => {
+      const { time } = currentSimulation();
+      if (time.current.name === ORCHESTRATOR) return real();
+      const called = owner === globalThis ? name : `${path}.${name}`;
+      const error = new UnavailableError(
+        `${callerIn(new Error().stack ?? "")} calls ${called}, which cannot be simulated. Use a real Redis: harness lock`,
+      );
+      // The simulation ends even if the caller catches the error.
+      time.fail(error);
+      throw error;
+    });
+  }
+}
+
+/** The package or the file that has called the first file of a stack. Node's own modules are passed over. */
+export function callerIn(stack: string): string {
+  const frames = [...stack.matchAll(/^ +at (?:.*? \()?((?:file:|\/).*?)(?:\?.*)?:\d+:\d+\)?$/gm)];
+  const files = frames.map(([, place = ""]) => (place.startsWith("file:") ? fileURLToPath(place) : place));
+  const file = files.find((one) => one !== files[0]);
+  if (file === undefined) return "The lock";
+  const name = /.*\/node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(file)?.[1];
+  return name === undefined ? `The file ${file}` : `The package ${name}`;
+}
+
+/** Replaces a function or a class. It keeps its properties, which `promisify` needs. `real` makes the original call. */
+function replace(owner: object, name: string, instead: (args: unknown[], real: () => unknown) => unknown): void {
+  const value = new Proxy(Reflect.get(owner, name) as Call, {
+    apply: (target, self, args) => instead(args, () => Reflect.apply(target, self, args)),
+    construct: (target, args, newTarget) => instead(args, () => Reflect.construct(target, args, newTarget)) as object,
+  });
+  Object.defineProperty(owner, name, { configurable: true, writable: true, value });
+}
+
+/** Calls the callback at the end of `args` with the values of `work`. It is called in a promise job, so that its errors end the right process. */
+function callBack(args: unknown[], work: (given: unknown[]) => unknown[]): void {
+  const done = args.at(-1) as Call;
+  new Promise<unknown[]>((resolve) => resolve(work(args.slice(0, -1)))).then((values) => done(null, ...values), done);
+}
+
+const twinOf = (owner: object, name: string) => Reflect.get(owner, `${name}Sync`) as Call;
+const hasTwin = (owner: object, name: string) => twinOf(owner, name) !== undefined;
+
+/** These functions of `fs` give the number of bytes and the buffer. A file handle has these names for the two. */
+const TRANSFERS: Readonly<Record<string, readonly [string, string]>> = {
+  read: ["bytesRead", "buffer"],
+  readv: ["bytesRead", "buffers"],
+  write: ["bytesWritten", "buffer"],
+  writev: ["bytesWritten", "buffers"],
+};
+
+function transfer(name: string, [fd, data, ...rest]: unknown[]): unknown[] {
+  if (name !== "read" || ArrayBuffer.isView(data)) return [twinOf(fs, name)(fd, data, ...rest), data];
+  // Only the asynchronous `read` may get its buffer among the options, or none.
+  const options = { buffer: Buffer.alloc(16_384), ...(data as object) };
+  return transfer(name, [fd, options.buffer, options]);
+}
+
+/** `fs.stat` is done by `fs.statSync`, and so on. File streams use these functions, too. */
+function useSynchronousTwins(): void {
+  const use = (owner: object, name: string, twin: Call) => {
+    const work = (given: unknown[]) => (name in TRANSFERS ? transfer(name, given) : [twin(...given)]);
+    replace(owner, name, (args, real) => (typeof args.at(-1) === "function" ? callBack(args, work) : real()));
+  };
+  for (const [path, owner] of Object.entries({ fs, zlib, crypto })) {
+    for (const name of Object.keys(owner)) {
+      // The callback of `exists` has no parameter for an error. Node answers it with `fs.access`.
+      if (hasTwin(owner, name) && name !== "exists" && !isRefused(path, name)) use(owner, name, twinOf(owner, name));
+    }
+  }
+  use(fs.realpath, "native", fs.realpathSync.native as Call);
+  for (const name of ["sign", "verify"] as const) use(crypto, name, crypto[name] as Call);
+}
+
+function useSynchronousFilePromises(): void {
+  for (const name of Object.keys(fs.promises)) {
+    if (!hasTwin(fs, name) || isRefused("fs.promises", name)) continue;
+    replace(fs.promises, name, (args) => onFile(name, args));
+  }
+}
+
+/** Does what the function of `fs.promises` with this name does. */
+async function onFile(name: string, [file, ...rest]: unknown[]): Promise<unknown> {
+  const [data] = rest;
+  const isStream =
+    data instanceof Object && !ArrayBuffer.isView(data) && (Symbol.asyncIterator in data || Symbol.iterator in data);
+  if (isStream) rest[0] = await buffer(data as AsyncIterable<Buffer>);
+  const value = twinOf(fs, name)(file instanceof Object && "fd" in file ? file.fd : file, ...rest);
+  return name === "open" ? fileHandle(value as number) : value;
+}
+
+/** Takes the place of Node's `FileHandle`, whose methods use the thread pool directly. */
+function fileHandle(fd: number): object {
+  const close = async () => {
+    if (handle.fd === fd) fs.closeSync(fd);
+    handle.fd = -1;
+  };
+  // A stream closes its file through the handle. A second close of the number could hit another file.
+  const ofStream = { fd, fs: { ...fs, close: (_: number, done: Call) => close().then(done, done) } };
+  const handle: Record<PropertyKey, unknown> = {
+    fd,
+    close,
+    [Symbol.asyncDispose]: close,
+    createReadStream: (options?: object) => fs.createReadStream("", { ...options, ...ofStream }),
+    createWriteStream: (options?: object) => fs.createWriteStream("", { ...options, ...ofStream }),
+    readLines: (options?: object) =>
+      process.getBuiltinModule("readline").createInterface(fs.createReadStream("", { ...options, ...ofStream })),
+  };
+  for (const name of "appendFile readFile writeFile fchmod fchown fdatasync fstat fsync ftruncate futimes".split(" "))
+    handle[name.replace(/^f/, "")] = (...args: unknown[]) => onFile(name, [handle, ...args]);
+  for (const [name, [countName, dataName]] of Object.entries(TRANSFERS)) {
+    handle[name] = async (...args: unknown[]) => {
+      const [count, data] = transfer(name, [handle.fd, ...args]);
+      return { [countName]: count, [dataName]: data };
+    };
+  }
+  return handle;
+}
+
+async function digest(algorithm: string | { name: string }, data: ArrayBuffer | NodeJS.ArrayBufferView) {
+  const name = typeof algorithm === "string" ? algorithm : algorithm.name;
+  const bytes = ArrayBuffer.isView(data) ? data : new Uint8Array(data);
+  return new Uint8Array(crypto.createHash(name.replace("-", "")).update(bytes).digest()).buffer;
+}
+
+/** `localhost` and addresses need no name server. Other names stay refused. */
+function lookUpLocalNames(): void {
+  const lookUp = ([host, options]: unknown[]) => {
+    const address = host === "localhost" ? "127.0.0.1" : String(host);
+    const found = { address, family: isIP(address) };
+    if (found.family === 0) return undefined;
+    return (options as dns.LookupOptions | undefined)?.all ? [found] : found;
+  };
+  replace(dns.promises, "lookup", async (args, refused) => lookUp(args) ?? refused());
+  replace(dns, "lookup", (args, refused) => {
+    const found = lookUp(args);
+    return found ? callBack(args, () => (Array.isArray(found) ? [found] : [found.address, found.family])) : refused();
+  });
+}
+
+/**
+ * Virtual time stands still during an `import()`, which asks the thread of the module hooks (see `load-copies.ts`). Node has no event for this.
+ * But it calls `ref` of that thread when it begins to wait for answers, and `unref` when it has them all.
+ */
+function waitForImports(): void {
+  let answered = () => {};
+  replace(workerThreads.Worker.prototype, "ref", (_, real) => {
+    const { time } = currentSimulation();
+    if (time.current.name !== ORCHESTRATOR) answered = time.standStill();
+    return real();
+  });
+  replace(workerThreads.Worker.prototype, "unref", (_, real) => {
+    answered();
+    return real();
+  });
+}

@@ -1,0 +1,120 @@
+import childProcess from "node:child_process";
+import crypto from "node:crypto";
+import dgram from "node:dgram";
+import dns from "node:dns";
+import fs from "node:fs";
+import https from "node:https";
+import { createRequire, register } from "node:module";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import { finished } from "node:stream/promises";
+import { promisify } from "node:util";
+import workerThreads from "node:worker_threads";
+import zlib from "node:zlib";
+import { afterAll, expect, test } from "vitest";
+import { setSimulation } from "../../../../harness/simulation/current-simulation.ts";
+import { callerIn } from "../../../../harness/simulation/escapes.ts";
+import { prepareThread } from "../../../../harness/simulation/replace-globals.ts";
+import { VirtualNetwork } from "../../../../harness/simulation/sockets.ts";
+import { useImmediates, VirtualProcess, VirtualTime } from "../../../../harness/simulation/virtual-time.ts";
+
+// Every test file runs in a process of its own, so that this harms no other.
+await prepareThread();
+const { Redis } = await import("ioredis");
+
+const folder = fs.mkdtempSync(join(tmpdir(), "holdfast-escapes-"));
+afterAll(() => fs.rmSync(folder, { recursive: true }));
+
+/** What the function gives in a simulated worker, before the next event of another process. */
+async function inWorker(act: () => unknown): Promise<unknown> {
+  const time = new VirtualTime();
+  setSimulation({ time, network: new VirtualNetwork(time, () => 0), random: () => 0.5 });
+  const worker = new VirtualProcess("worker:1", time);
+  let result: unknown = "too late";
+  const run = async () => {
+    const value = await act();
+    if (time.current === worker) result = value;
+  };
+  time.at(0, run, worker);
+  time.at(1, () => {});
+  await time.run();
+  return result;
+}
+
+test("a logger appends to a file in each way, and no virtual time passes", async () => {
+  const log = join(folder, "logs/log");
+  const written = inWorker(async () => {
+    await fs.promises.mkdir(join(folder, "logs"));
+    await fs.promises.writeFile(log, ["a", "b"]);
+    await promisify(fs.appendFile)(log, "c");
+    const stream = fs.createWriteStream(log, { flags: "a" });
+    stream.write("d");
+    await finished(stream.end("e"));
+    const handle = await fs.promises.open(log, "a+");
+    await handle.appendFile("f");
+    await handle.write("g");
+    await handle.sync();
+    const { bytesRead } = await handle.read({ position: 0 });
+    await finished(handle.createWriteStream().end(String(bytesRead)));
+    await handle.close();
+    return await text(fs.createReadStream(log));
+  });
+  expect(await written).toBe("abcdefg7");
+});
+
+test.each<[string, () => unknown, unknown]>([
+  ["fs.stat of no file", () => promisify(fs.stat)(join(folder, "none")).catch(({ code }) => code), "ENOENT"],
+  ["fs.exists", () => promisify(fs.exists)(folder), true],
+  ["zlib.gzip", () => promisify(zlib.gzip)("a"), zlib.gzipSync("a")],
+  ["crypto.pbkdf2", () => promisify(crypto.pbkdf2)("a", "b", 1, 8, "sha1"), crypto.pbkdf2Sync("a", "b", 1, 8, "sha1")],
+  ["crypto.randomFill", () => promisify(crypto.randomFill)(Buffer.alloc(1)), Buffer.of(128)],
+  ["crypto.subtle.digest", async () => (await crypto.subtle.digest("SHA-1", Buffer.of(1))).byteLength, 20],
+  ["dns.lookup", () => promisify(dns.lookup)("localhost"), { address: "127.0.0.1", family: 4 }],
+  ["dns.promises.lookup", () => dns.promises.lookup("::1", { all: true }), [{ address: "::1", family: 6 }]],
+])("%s answers at once", async (_, act, expected) => {
+  expect(await inWorker(act)).toEqual(expected);
+});
+
+test.each<[string, () => unknown]>([
+  ["fetch", () => fetch("http://example.invalid")],
+  ["https.get", () => https.get("https://example.invalid")],
+  ["dgram.createSocket", () => dgram.createSocket("udp4")],
+  ["dns.lookup", () => promisify(dns.lookup)("example.invalid")],
+  ["dns.promises.resolve4", () => dns.promises.resolve4("example.invalid")],
+  ["crypto.subtle.importKey", () => crypto.subtle.importKey("raw", Buffer.alloc(16), "AES-GCM", false, ["encrypt"])],
+  ["zlib.createGzip", () => zlib.createGzip()],
+  ["child_process.execFile", () => promisify(childProcess.exec)("true")],
+  ["worker_threads.Worker", () => new workerThreads.Worker("", { eval: true })],
+])("%s ends the simulation, even if the caller catches the error", async (name, act) => {
+  const caught = () => Promise.allSettled([Promise.resolve().then(act)]);
+  await expect(inWorker(caught)).rejects.toThrow(`The file ${import.meta.filename} calls ${name}, which cannot`);
+});
+
+test("the error names the package that makes the call", async () => {
+  const connect = () => new Redis({ tls: {} }).on("error", () => {});
+  await expect(inWorker(connect)).rejects.toThrow("The package ioredis calls tls.connect");
+});
+
+test.each([
+  ["send (/app/node_modules/a/node_modules/@b/c/index.js:1:2)", "The package @b/c"],
+  ["file:///my%20app/lock.mjs?copy=1&start=2:3:4", "The file /my app/lock.mjs"],
+  ["node:internal/util:1:2", "The lock"],
+])("the caller at %s", (frame, caller) => {
+  expect(callerIn(`Error\n    at /escapes.js:1:1\n    at ${frame}`)).toBe(caller);
+});
+
+test.each([
+  { hooks: false, immediates: false },
+  { hooks: true, immediates: false },
+  { hooks: true, immediates: true },
+])("import() takes no virtual time: %o", async ({ hooks, immediates }) => {
+  const own = fs.mkdtempSync(join(folder, "modules-"));
+  // Vitest would replace an `import()` in this file.
+  fs.writeFileSync(join(own, "lock.cjs"), 'module.exports = async () => (await import("./a.mjs")).value;');
+  fs.writeFileSync(join(own, "a.mjs"), 'export { value } from "./b.cjs";');
+  fs.writeFileSync(join(own, "b.cjs"), "exports.value = 7;");
+  if (hooks) register("data:text/javascript,");
+  useImmediates(immediates);
+  expect(await inWorker(createRequire(import.meta.url)(join(own, "lock.cjs")))).toBe(7);
+});
