@@ -22,7 +22,11 @@ interface LuaEngine {
   evalWithArgs(script: Buffer, keys: Buffer[], args: Buffer[]): LuaValue;
 }
 interface LuaPackage {
+  LuaEngine: new (exports: unknown) => LuaEngine;
   load(options: { profile: string }): Promise<{
+    /** The package does not document these two. So package.json names its exact version. */
+    exports: unknown;
+    handlers: { props(...args: unknown[]): unknown };
     create(host: Record<"redisCall" | "redisPcall", (args: Buffer[]) => LuaValue> & { log(): void }): LuaEngine;
   }>;
 }
@@ -52,7 +56,7 @@ let failure: { error: unknown } | undefined;
  */
 export async function loadLua(): Promise<void> {
   if (engine) return;
-  const { load } = (await import(luaPackage())) as LuaPackage;
+  const { load, LuaEngine } = (await import(luaPackage())) as LuaPackage;
   const module = await load({ profile: "redis-7.0" });
   const call = (args: Buffer[]): LuaValue => {
     try {
@@ -62,7 +66,34 @@ export async function loadLua(): Promise<void> {
       return { err: bytesOf("ERR the simulation ends here") };
     }
   };
+  // The interpreter calls `props` while it starts. After that, all its tables are read-only.
+  const { props } = module.handlers;
+  module.handlers.props = (...args) => {
+    new LuaEngine(module.exports).evalWithArgs(bytesOf(MAKE_CACHE), [], []);
+    return props(...args);
+  };
   engine = module.create({ redisCall: call, redisPcall: call, log: () => {} });
+}
+
+/**
+ * The package hashes and compiles a script at each call, which takes longer than to run it. So compiled scripts are kept in a table. It stays
+ * writable because only a function refers to it, and scripts see no new global variable.
+ */
+const CACHE = 'getmetatable("").compiled';
+const MAKE_CACHE = `local scripts = {} ${CACHE} = function() return scripts end`;
+/** A lock that writes its token into its script has a new script for each call. */
+const MOST_COMPILED = 200;
+const compiled = new Map<string, Buffer>();
+
+/** A short script that calls the compiled one. A script with a syntax error stays as it is, so that the interpreter reports the error. */
+function compile(lua: LuaEngine, script: string): Buffer {
+  if (compiled.size === MOST_COMPILED) compiled.clear();
+  const source = bytesOf(script.includes("string.format") ? `${LONG_INTEGERS} ${script}` : script);
+  const place = `${CACHE}()[${compiled.size}]`;
+  const store = bytesOf(`${place} = loadstring(ARGV[1], "@user_script") return ${place} and 1`);
+  const short = lua.evalWithArgs(store, [], [source]) === 1 ? bytesOf(`return ${place}()`) : source;
+  compiled.set(script, short);
+  return short;
 }
 
 /**
@@ -94,12 +125,12 @@ export function runScript(script: string, keys: string[], argv: string[], call: 
   if (!engine) throw new Error("Scripts need the Lua interpreter: await loadLua() before the model gets commands.");
   callFromScript = call;
   failure = undefined;
-  const source = script.includes("string.format") ? `${LONG_INTEGERS} ${script}` : script;
-  const value = engine.evalWithArgs(bytesOf(source), keys.map(bytesOf), argv.map(bytesOf));
+  const source = compiled.get(script) ?? compile(engine, script);
+  const value = engine.evalWithArgs(source, keys.map(bytesOf), argv.map(bytesOf));
   const failed = failure as { error: unknown } | undefined;
   if (failed) throw failed.error;
   // An error names the script by its hash.
-  if (source !== script && value instanceof Object && "meta" in value && value.meta)
+  if (value instanceof Object && "meta" in value && value.meta)
     value.meta.sha = createHash("sha1").update(bytesOf(script)).digest("hex");
   return fromLua(value);
 }

@@ -122,6 +122,14 @@ test("a script can write a time in ms, which has more than 32 bits, as an intege
   expect(send(`EVAL "return string.format('%d', nil)" 0`)).toContain(sha);
 });
 
+test("each script gives its own reply, also if there are more scripts than stay compiled", () => {
+  const { send } = start().connect();
+  for (let number = 0; number < 450; number += 1) {
+    expect(send(`EVAL "return ${number}" 0`)).toBe(`:${number}`);
+    expect(send(`EVAL "return ARGV[1] + 1" 0 ${number}`)).toBe(`:${number + 1}`);
+  }
+});
+
 test("the clock that a client asks for is the server's own", () => {
   const { connect, pass } = start();
   pass(234);
