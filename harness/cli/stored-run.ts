@@ -79,7 +79,6 @@ export function findResult(named: string, { cwd, out }: { cwd: string; out: stri
   const path = placeOf(named, { cwd, out });
   const result = readResult(path);
   if (result.kind === "compare") throw impossible(`${named} is a comparison already; compare its runs, not itself.`);
-  if (result.kind === "explore") throw impossible(`${named} is a search for defects, which has no figures to compare.`);
   return { result, label: labelOf(named, path) };
 }
 

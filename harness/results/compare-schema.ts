@@ -62,12 +62,12 @@ const comparedMetricSchema = z.object({
   looksWorse: z.boolean().optional(),
 });
 
-/** Something that broke in one of the results, such as a finding, a lost job or a divergence. It needs no statistics. */
+/** Something that broke in one of the results, such as a finding, a lost job or a divergence, or a margin that changed. It needs no statistics. */
 const correctnessSchema = z.object({
-  change: z.enum(["appeared", "vanished", "remained"]),
+  change: z.enum(["appeared", "vanished", "remained", "worsened", "improved"]),
   group: z.string(),
   what: z.string(),
-  /** How it is in each result: a count, or a verdict. */
+  /** How it is in each result: a count, a verdict, or a time. */
   base: z.string(),
   head: z.string(),
   /** True: the comparison fails because of it. */
@@ -78,7 +78,7 @@ export const compareResultSchema = z.object({
   ...envelopeShape,
   kind: z.literal("compare"),
   /** The kind of the two results. */
-  of: z.enum(["app", "lock", "converge", "matrix", "bench"]),
+  of: z.enum(["app", "lock", "converge", "matrix", "bench", "explore"]),
   base: comparedSideSchema,
   head: comparedSideSchema,
   comparable: z.boolean(),

@@ -24,8 +24,8 @@ export type Result = z.infer<typeof resultSchema>;
 
 export type ResultOf<Kind extends Result["kind"]> = Extract<Result, { kind: Kind }>;
 
-/** The results that can be compared. What `harness explore` finds depends on chance, so it cannot be compared. */
-export type RunResult = Exclude<Result, { kind: "compare" | "explore" }>;
+/** The results that can be compared. */
+export type RunResult = Exclude<Result, { kind: "compare" }>;
 
 /**
  * Reads a result of this version or an older one.

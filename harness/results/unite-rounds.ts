@@ -11,7 +11,7 @@ import type { RunResult } from "./result-schema.ts";
 
 /**
  * Makes one result from several runs of one configuration, with one round for each run. One side of `harness compare --run` is such a result.
- * The results of `matrix` and `app` have no rounds. For them, this is the first run.
+ * The results of `matrix`, `explore` and `app` have no rounds. For them, this is the first run.
  */
 export function uniteRounds(runs: readonly [RunResult, ...RunResult[]]): RunResult {
   const [first] = runs;
@@ -29,6 +29,7 @@ function unite(runs: readonly [RunResult, ...RunResult[]]): RunResult {
     case "bench":
       return uniteBench(runs as never);
     case "app":
+    case "explore":
     case "matrix":
       return first;
   }

@@ -7,13 +7,16 @@ import type {
   Difference,
 } from "../../harness/results/compare-schema.ts";
 import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
+import type { ExploreResult } from "../../harness/results/explore-schema.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { MatrixCell, MatrixResult } from "../../harness/results/matrix-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
+import { causeOfDefect } from "../documents/explore.ts";
 import { textOfFinding } from "../findings.ts";
 import { formatNumber, plural, visible } from "../format.ts";
 import { crdtVerdict, oracleTitle } from "../summary/converge.ts";
 import { type CompareOptions, judgeMetrics, type MetricPair, type SameOption } from "./judge.ts";
+import { compareMargins, searchWarnings } from "./searches.ts";
 import { comparedArms, seriesOf } from "./series.ts";
 import { conclude } from "./verdict.ts";
 
@@ -61,7 +64,13 @@ export function compareResults(
     metrics: metrics.toSorted(byWeight),
     correctness,
     spectra: base.kind === "lock" && head.kind === "lock" ? spectraOf(base, head) : [],
-    warnings: [...warnings, ...notRunWarning(brokenAndNotRun(base, head)), ...machineWarnings(differences)],
+    warnings: [
+      ...warnings,
+      ...notRunWarning(brokenAndNotRun(base, head)),
+      ...(base.kind === "explore" && head.kind === "explore"
+        ? searchWarnings(base, head)
+        : machineWarnings(differences)),
+    ],
   };
 }
 
@@ -110,6 +119,11 @@ function spectraOf(base: LockResult, head: LockResult): CompareResult["spectra"]
 }
 
 function appearedFindings(base: RunResult, head: RunResult): CompareResult["findings"] {
+  if (base.kind === "explore" && head.kind === "explore") {
+    const known = exploreFailures(base);
+    const places = head.defects.flatMap(({ tag, inherent, findings }) => (inherent || known.has(tag) ? [] : findings));
+    return head.findings.filter((_, place) => places.includes(place)).slice(0, maxFindings);
+  }
   // For a data type, the oracle identifies the finding. How it was found makes no difference.
   const key = ({ arm, check, class: kind }: RunResult["findings"][number]) =>
     head.kind === "converge" ? `${arm}\n${check}` : `${arm}\n${check}\n${kind}`;
@@ -226,6 +240,8 @@ function compareCorrectness(base: RunResult, head: RunResult): Correctness[] {
   if (base.kind === "converge" && head.kind === "converge")
     return compareFailures(convergeFailures(base), convergeFailures(head));
   if (base.kind === "matrix" && head.kind === "matrix") return compareCells(base, head);
+  if (base.kind === "explore" && head.kind === "explore")
+    return [...compareFailures(exploreFailures(base), exploreFailures(head)), ...compareMargins(base, head)];
   return [];
 }
 
@@ -297,6 +313,16 @@ function appFailures({ findings }: AppResult): Map<string, Failure> {
     findings.map(({ check, class: kind, count }) => [
       `${check}\n${kind}`,
       { group: "app", what: `${check}: ${kind}`, shown: `${formatNumber(count)} ×` },
+    ]),
+  );
+}
+
+function exploreFailures(result: ExploreResult): Map<string, Failure> {
+  const defects = result.defects.filter(({ inherent }) => !inherent);
+  return new Map(
+    defects.map((defect) => [
+      defect.tag,
+      { group: result.lock, what: causeOfDefect(result, defect).title, shown: "found" },
     ]),
   );
 }

@@ -32,6 +32,7 @@ export function seriesOf(result: RunResult): MetricSeries[] {
     case "bench":
       return benchSeries(result);
     case "app":
+    case "explore":
     case "matrix":
       return [];
   }

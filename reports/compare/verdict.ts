@@ -17,7 +17,8 @@ type Conclusion = Pick<CompareResult, "verdict" | "status" | "statusReason">;
 
 /** Judges correctness first, then the gated metrics. An inconclusive comparison passes, unless `strict` is set. */
 export function conclude({ metrics, correctness, rounds, head }: Compared, options: CompareOptions): Conclusion {
-  const broken = correctness.filter(({ fails }) => fails);
+  const having = (wanted: Correctness["change"]) => correctness.filter(({ change }) => change === wanted);
+  const [broken, worseMargins, betterMargins] = [having("appeared"), having("worsened"), having("improved")];
   const gated = metrics.filter((metric) => metric.gated);
   const regressed = gated.filter(({ verdict }) => verdict === "regressed");
   const inconclusive = gated.filter(({ verdict }) => verdict === "inconclusive");
@@ -28,6 +29,8 @@ export function conclude({ metrics, correctness, rounds, head }: Compared, optio
       "failed",
       `The head shows ${plural(broken.length, "failure")} that the base did not have. A new correctness failure always fails the comparison.`,
     );
+  if (worseMargins.length > 0)
+    return outcome("regressed", "failed", `${plural(worseMargins.length, "margin")} became worse.`);
   if (regressed.length > 0)
     return outcome(
       "regressed",
@@ -35,6 +38,12 @@ export function conclude({ metrics, correctness, rounds, head }: Compared, optio
       `${plural(regressed.length, "metric")} of ${gated.length} became worse by more than the threshold, and not by chance.`,
     );
   if (head.status === "interrupted") return outcome("inconclusive", "unknown", "The head was interrupted.");
+  if (betterMargins.length > 0)
+    return outcome(
+      "improved",
+      "passed",
+      `There is no new failure, and ${plural(betterMargins.length, "margin")} became better.`,
+    );
   const worse = metrics.some(({ looksWorse }) => looksWorse);
   if (!worse && gated.some(({ verdict }) => verdict === "improved"))
     return outcome(

@@ -28,8 +28,10 @@ export function compareHeadline(result: CompareResult, withWord = true): string 
     case "broke":
       return `New failures: ${enumerate(shorten(brokenByGroup(result)))}.`;
     case "regressed":
+      if (result.of === "explore") return `Worse: ${margins(result, "worsened")}.`;
       return `${of("regressed").every(({ unit }) => unit === "ms") ? "Slower" : "Worse"}: ${inBrief(of("regressed"))}.`;
     case "improved":
+      if (result.of === "explore") return `Better: ${margins(result, "improved")}.`;
       return `Better: ${inBrief(of("improved"))}.`;
     case "unchanged":
       return of("unchanged").length > 0
@@ -46,10 +48,15 @@ export function compareHeadline(result: CompareResult, withWord = true): string 
 /** What broke, each lock or data type once: `set-nx (exclusion, duplicates)`. */
 function brokenByGroup({ correctness }: CompareResult): string[] {
   const groups = new Map<string, string[]>();
-  for (const { group, what, fails } of correctness) {
-    if (fails) groups.set(group, [...(groups.get(group) ?? []), visible(what, 80)]);
+  for (const { group, what, change, fails } of correctness) {
+    if (fails && change !== "worsened") groups.set(group, [...(groups.get(group) ?? []), visible(what, 80)]);
   }
   return [...groups].map(([group, whats]) => `${visible(group, 60)} (${enumerate(shorten(whats))})`);
+}
+
+function margins({ correctness }: CompareResult, wanted: "worsened" | "improved"): string {
+  const changed = correctness.filter(({ change }) => change === wanted);
+  return enumerate(shorten(changed.map(({ what, base, head }) => visible(`${what} ${base} → ${head}`, 120))));
 }
 
 function begin(word: string, sentence: string, withWord: boolean): string {
@@ -147,7 +154,13 @@ interface ChangeRow {
 }
 
 const metricWords = { regressed: "Worse", improved: "Better", unchanged: "Same", inconclusive: "Unclear" } as const;
-const failureWords = { appeared: "New failure", vanished: "Mended", remained: "In both" } as const;
+const failureWords = {
+  appeared: "New failure",
+  vanished: "Mended",
+  remained: "In both",
+  worsened: "Worse",
+  improved: "Better",
+} as const;
 const order = ["New failure", "Worse", "Looks worse", "In both", "Mended", "Better", "Unclear", "Same"];
 
 /** Failures and metrics in one list, worst first. Metrics that were not judged are in it only if they look worse. */
@@ -157,7 +170,7 @@ export function changeRows(result: CompareResult): ChangeRow[] {
   const failures = result.correctness.map(
     ({ change, group, what, base, head, fails }): ChangeRow => ({
       word: failureWords[change],
-      tone: fails ? "bad" : change === "vanished" ? "good" : "plain",
+      tone: fails ? "bad" : change === "remained" ? "plain" : "good",
       what: `${visible(group, 60)}: ${visible(what, 120)}`,
       values: `${visible(base, 40)} → ${visible(head, 40)}`,
       change: "",

@@ -13,7 +13,7 @@ import { lockOptions } from "../../lock/options.ts";
 import type { RunResult } from "../../results/result-schema.ts";
 import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
-import { benchOptions, compareOptions, matrixOptions } from "../config/command-options.ts";
+import { benchOptions, compareOptions, exploreOptions, matrixOptions } from "../config/command-options.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
 import { parseWorkloadText } from "../workloads.ts";
@@ -182,6 +182,7 @@ const optionsOf: Readonly<Record<RunResult["kind"], OptionTable>> = {
   converge: convergeOptions,
   matrix: matrixOptions,
   bench: benchOptions,
+  explore: exploreOptions,
 };
 
 /** Whether an option has the same value on both sides. 1200 and 1200/min are the same rate, and a missing option has its default. */

@@ -1,0 +1,62 @@
+import type { Correctness } from "../../harness/results/compare-schema.ts";
+import type { ExploreResult } from "../../harness/results/explore-schema.ts";
+import { enumerate, formatNumber, plural } from "../format.ts";
+
+/** A margin, as it is compared. */
+interface Margin {
+  what: string;
+  shown: string;
+  /** Greater is better, ms. */
+  rankMs: number;
+}
+
+/** The margins that both searches have, and that differ. They do not depend on the seed or the machine, so they need no statistics. */
+export function compareMargins(base: ExploreResult, head: ExploreResult): Correctness[] {
+  const ofBase = marginsOf(base);
+  return [...marginsOf(head)].flatMap(([fault, { what, shown, rankMs }]) => {
+    const before = ofBase.get(fault);
+    if (before === undefined || before.rankMs === rankMs) return [];
+    const fails = rankMs < before.rankMs;
+    return { change: fails ? "worsened" : "improved", group: head.lock, what, base: before.shown, head: shown, fails };
+  });
+}
+
+/** The margin of this fault says how long the key of a dead worker stays. So less is better. */
+const KILL = "worker-kill";
+
+const seconds = (ms: number): string => `${formatNumber(ms / 1e3, 2)} s`;
+
+function marginsOf({ margins, ttlMs }: ExploreResult): Map<string, Margin> {
+  const all = new Map<string, Margin>();
+  if (margins.length === 0) return all;
+  for (const { fault, standsMs, breaksMs } of margins) {
+    const shown = `${seconds(standsMs)}${breaksMs === null ? " or more" : ""}`;
+    all.set(fault, { what: `margin for ${fault}`, shown, rankMs: standsMs });
+  }
+  // This margin never lacks for want of time. A search leaves it out if the lock keeps to the lease that it was asked for.
+  const leaseMs = all.get(KILL)?.rankMs;
+  const shown = leaseMs === undefined ? `about ${seconds(ttlMs)}` : seconds(leaseMs);
+  return all.set(KILL, { what: `wait after ${KILL}`, shown, rankMs: -(leaseMs ?? ttlMs) });
+}
+
+/** Says what only one of the two searches has looked at. */
+export function searchWarnings(base: ExploreResult, head: ExploreResult): string[] {
+  return [...lacks("base", base, head), ...lacks("head", head, base)];
+}
+
+function lacks(side: string, own: ExploreResult, other: ExploreResult): string[] {
+  const measured = marginsOf(own);
+  const faults = other.margins.map(({ fault }) => fault).filter((fault) => !measured.has(fault));
+  const { schedules } = own.tried;
+  const late = other.defects.filter(
+    ({ tag, inherent, foundAfter }) =>
+      !inherent && foundAfter > schedules && !own.defects.some((one) => one.tag === tag),
+  );
+  return [
+    ...(faults.length === 0 ? [] : [`Not compared: the ${side} has no margin for ${enumerate(faults)}.`]),
+    ...late.map(
+      ({ tag, foundAfter }) =>
+        `The ${side} may have "${tag}", too. It played ${plural(schedules, "schedule")}, and the other side needed ${formatNumber(foundAfter)} to find it.`,
+    ),
+  ];
+}

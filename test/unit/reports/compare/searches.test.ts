@@ -1,0 +1,53 @@
+import { expect, test } from "vitest";
+import type { ExploreResult } from "../../../../harness/results/explore-schema.ts";
+import { compareHeadline } from "../../../../reports/summary/compare.ts";
+import { compared } from "../../../fixtures/results/compare-result.ts";
+import { exploreResult } from "../../../fixtures/results/explore-result.ts";
+
+/** A search without defects, with these margins in ms. */
+const search = (margins: Record<string, number>): ExploreResult => ({
+  ...exploreResult(),
+  findings: [],
+  defects: [],
+  margins: Object.entries(margins).map(([fault, standsMs]) => ({ fault, told: "", standsMs, breaksMs: standsMs + 50 })),
+});
+
+const compare = (base: ExploreResult, head: ExploreResult) => compared(base, head, { paired: false });
+const stop = { "worker-stop": 900 };
+
+test.each([
+  [stop, stop, "passed", "No new failure."],
+  [stop, { "worker-stop": 850 }, "failed", "Worse: margin for worker-stop 0.9 s → 0.85 s."],
+  [{ "worker-stop": 0 }, stop, "passed", "Better: margin for worker-stop 0 s → 0.9 s."],
+  [{ "worker-kill": 9_000 }, { "worker-kill": 5_000 }, "passed", "Better: wait after worker-kill 9 s → 5 s."],
+  [stop, { ...stop, "worker-kill": 5_000 }, "failed", "Worse: wait after worker-kill about 1 s → 5 s."],
+])("margins %o against %o", (base, head, status, headline) => {
+  const result = compare(search(base), search(head));
+  expect([result.status, compareHeadline(result)]).toEqual([status, headline]);
+});
+
+test("a margin that one side lacks is named, and does not fail", () => {
+  expect(compare(search({ ...stop, "redis-pause": 900 }), search(stop))).toMatchObject({
+    status: "passed",
+    warnings: ["Not compared: the head has no margin for redis-pause."],
+  });
+});
+
+test("a new defect fails, but not one that no lock can prevent", () => {
+  const head = exploreResult();
+  expect(compare(search(stop), head)).toMatchObject({ verdict: "broke", status: "failed", warnings: [] });
+  const defects = head.defects.filter(({ inherent }) => inherent);
+  expect(compare(search(stop), { ...head, defects })).toMatchObject({ status: "passed", findings: [] });
+});
+
+test("a defect is the same under another name of the lock", () => {
+  const base = exploreResult();
+  const head = { ...base, lock: "new", findings: base.findings.map((finding) => ({ ...finding, arm: "new" })) };
+  expect(compare(base, head)).toMatchObject({ status: "passed", findings: [] });
+});
+
+test("a search that ended before the other one found a defect may have it, too", () => {
+  const short = search(stop);
+  short.tried.schedules = 50;
+  expect(compare(short, exploreResult()).warnings[0]).toContain('The base may have "exclusion: expired hold", too');
+});
