@@ -11,7 +11,6 @@ import type { ExploreResult } from "../../harness/results/explore-schema.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { MatrixCell, MatrixResult } from "../../harness/results/matrix-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
-import { causeOfDefect } from "../documents/explore.ts";
 import { textOfFinding } from "../findings.ts";
 import { formatNumber, plural, visible } from "../format.ts";
 import { crdtVerdict, oracleTitle } from "../summary/converge.ts";
@@ -317,14 +316,9 @@ function appFailures({ findings }: AppResult): Map<string, Failure> {
   );
 }
 
-function exploreFailures(result: ExploreResult): Map<string, Failure> {
-  const defects = result.defects.filter(({ inherent }) => !inherent);
-  return new Map(
-    defects.map((defect) => [
-      defect.tag,
-      { group: result.lock, what: causeOfDefect(result, defect).title, shown: "found" },
-    ]),
-  );
+function exploreFailures({ lock, defects }: ExploreResult): Map<string, Failure> {
+  const own = defects.filter(({ inherent }) => !inherent);
+  return new Map(own.map(({ tag }) => [tag, { group: lock, what: tag, shown: "found" }]));
 }
 
 function convergeFailures({ crdts }: ConvergeResult): Map<string, Failure> {

@@ -10,12 +10,15 @@ interface Margin {
   rankMs: number;
 }
 
-/** The margins that both searches have, and that differ. They do not depend on the seed or the machine, so they need no statistics. */
+/** The search measures margins in steps of this size. The random times of packets can move a margin by one step. */
+const NOISE_MS = 50;
+
+/** The margins that both searches have, and that differ. They do not depend on the machine, so they need no statistics. */
 export function compareMargins(base: ExploreResult, head: ExploreResult): Correctness[] {
   const ofBase = marginsOf(base);
   return [...marginsOf(head)].flatMap(([fault, { what, shown, rankMs }]) => {
     const before = ofBase.get(fault);
-    if (before === undefined || before.rankMs === rankMs) return [];
+    if (before === undefined || Math.abs(rankMs - before.rankMs) <= NOISE_MS) return [];
     const fails = rankMs < before.rankMs;
     return { change: fails ? "worsened" : "improved", group: head.lock, what, base: before.shown, head: shown, fails };
   });

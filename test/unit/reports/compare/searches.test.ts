@@ -16,8 +16,8 @@ const compare = (base: ExploreResult, head: ExploreResult) => compared(base, hea
 const stop = { "worker-stop": 900 };
 
 test.each([
-  [stop, stop, "passed", "No new failure."],
-  [stop, { "worker-stop": 850 }, "failed", "Worse: margin for worker-stop 0.9 s → 0.85 s."],
+  [stop, { "worker-stop": 850 }, "passed", "No new failure."],
+  [stop, { "worker-stop": 800 }, "failed", "Worse: margin for worker-stop 0.9 s → 0.8 s."],
   [{ "worker-stop": 0 }, stop, "passed", "Better: margin for worker-stop 0 s → 0.9 s."],
   [{ "worker-kill": 9_000 }, { "worker-kill": 5_000 }, "passed", "Better: wait after worker-kill 9 s → 5 s."],
   [stop, { ...stop, "worker-kill": 5_000 }, "failed", "Worse: wait after worker-kill about 1 s → 5 s."],
