@@ -70,7 +70,7 @@ async function simulateCell(
 ): Promise<CellOutcome> {
   const startedMs = performance.now();
   const folder = cellFolder(matrixFolder, cell);
-  const plan = planOfCell(cell, workloads);
+  const plan = { ...planOfCell(cell, workloads), slowsFloods: true };
   writing(folder, () => makeFolders(folder));
   writeAtomically(join(folder, PLAN_FILE), serializePlan(plan));
   const cannot = notSimulated(plan);

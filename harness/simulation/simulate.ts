@@ -74,8 +74,6 @@ export interface RoundToSimulate {
   seed: number;
   /** When it begins, ns since the start of the run. */
   startNs?: number;
-  /** True: see `floodDelay`. It is not for runs that report the times of a lock. */
-  slowsFloods?: boolean;
   /** What a new process of the worker with this number has loaded: module state of its own. */
   startProcess(worker: number): Workloads | Promise<Workloads>;
 }
@@ -160,10 +158,11 @@ interface World {
 const KEY_PREFIX = "holdfast:simulation:";
 
 async function buildWorldAndRun(
-  { plan, round, arm, seed, processes, connectProducer, slowsFloods = plan.slowsFloods === true }: RoundOfProcesses,
+  { plan, round, arm, seed, processes, connectProducer }: RoundOfProcesses,
   { time, network, onEvent }: World,
 ) {
   const { nodes: count = 1, clientNodes = 1, sentinels = 0 } = topologyNamed(plan.topology) ?? {};
+  const { slowsFloods = false } = plan;
   const remembers = round.faults.some(takesLastWrites);
   const startServers = (kind: string, length: number) =>
     Array.from({ length }, (_, index) => {

@@ -16,7 +16,7 @@ import { turnsOf } from "../lock/run/run.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import { loadCopies, type StartProcess } from "./load-copies.ts";
 import { hasModel } from "./queue.ts";
-import { type RoundToSimulate, streamRound } from "./simulate.ts";
+import { streamRound } from "./simulate.ts";
 import { showPulseIn } from "./virtual-time.ts";
 
 /** What this thread tells the one that started it. */
@@ -32,7 +32,6 @@ export interface JudgedPart {
 }
 
 type CellOrder = Omit<JudgeOrder, "judge"> & Omit<NonNullable<JudgeOrder["judge"]>, "durationMs">;
-type Settings = Pick<RoundToSimulate, "slowsFloods">;
 
 /** Lets the thread that started this one call the functions of a `SimulationServer`. */
 export function serveSimulations(): void {
@@ -84,7 +83,7 @@ export class SimulationServer {
 
   /** Carries out the plan of a cell, writes its history, and judges it. The outcome has no duration: this thread has no true clock. */
   async runCell(plan: LockPlan, { folder, header, scenario, scenarios, fenced }: CellOrder): Promise<CellOutcome> {
-    const armRounds = await this.recordRounds(plan, { slowsFloods: true });
+    const armRounds = await this.recordRounds(plan);
     const file = join(folder, HISTORY_FILE);
     writeFileSync(file, lineOf(header));
     for (const { events } of armRounds) {
@@ -100,14 +99,13 @@ export class SimulationServer {
     return judgeCell({ plan, scenario: await scenarioNamed(scenario, scenarios), armRounds, fenced, durationMs: 0 });
   }
 
-  private async recordRounds(plan: LockPlan, settings?: Settings): Promise<ArmRound[]> {
+  private async recordRounds(plan: LockPlan): Promise<ArmRound[]> {
     const armRounds: ArmRound[] = [];
     const events: HistoryEvent[] = [];
     await this.playRounds(
       plan,
       (event) => events.push(event),
       (arm, round) => armRounds.push({ arm, round, events: events.splice(0).sort((a, b) => a.atNs - b.atNs) }),
-      settings,
     );
     return armRounds;
   }
@@ -116,13 +114,12 @@ export class SimulationServer {
     plan: LockPlan,
     onEvent: (event: HistoryEvent) => void,
     onRoundEnd: (arm: string, round: number) => void,
-    settings?: Settings,
   ): Promise<void> {
     let lastNs = 0;
     for (const [done, turn] of turnsOf(plan).entries()) {
       const copies = await this.copiesFor(turn.plan, turn.arm);
       const startProcess = (worker: number) => copies[worker - 1]!();
-      await streamRound({ ...turn, ...settings, seed: plan.seed, startNs: lastNs, startProcess }, (event) => {
+      await streamRound({ ...turn, seed: plan.seed, startNs: lastNs, startProcess }, (event) => {
         lastNs = Math.max(lastNs, event.atNs);
         onEvent(event);
       });
