@@ -221,9 +221,9 @@ const AWAKE_NS = 100e6;
  */
 const STEPS_TO_LEARN = 4;
 
-/** The pause in which the worker is at this moment, or that has just ended. */
+/** The pause in which the worker is at this moment, or that has just ended. Of several pauses, it is the one that began last. */
 export function workerPauseAt(index: RoundIndex, workerNumber: number, atNs: number): FaultWindow | undefined {
-  return workerPauses(index, workerNumber).find(
+  return workerPauses(index, workerNumber).findLast(
     ({ startNs, endNs }) =>
       startNs <= atNs && atNs <= endNs + AWAKE_NS + STEPS_TO_LEARN * machineWaitNs(index, { startNs: endNs, endNs }),
   );

@@ -156,7 +156,10 @@ function longestDenial(
     const span = { startNs: attempt.invoke.atNs, endNs: attempt.end.atNs + 1 };
     if ((quorum || !isPlainRefusal(attempt)) && interruptedNs(index, span, attempt.execution.worker) > 0) continue;
     const isSaidToBeHeld = !quorum && taken !== undefined && isPlainRefusal(attempt);
-    const denial = isSaidToBeHeld ? { ...stretch, startNs: freeNs } : stretch;
+    // The key may also be that of a pending acquire. Then it was not there all the time.
+    const pendingEndsNs = pending.filter(({ startNs }) => startNs < attempt.end.atNs).map(({ endNs }) => endNs);
+    const heldFromNs = Math.min(stretch.startNs, Math.max(freeNs, ...pendingEndsNs));
+    const denial = isSaidToBeHeld ? { ...stretch, startNs: heldFromNs } : stretch;
     const between = pending.filter(
       ({ execution, startNs, endNs }) =>
         execution !== attempt.execution && startNs < denial.endNs && endNs > denial.startNs,

@@ -291,6 +291,10 @@ describe("expired hold", () => {
     expect(finding).toMatchObject({ class: "expired hold" });
     expect(finding?.message).toContain("worker 1 had stopped 1.2 s earlier, and could not renew its lease");
     expect(classes([ready, ...first, ...second(1300), ...still("worker:2", 100)])).toEqual(["broken promise"]);
+    // The end of a third stop let it go on, so that it got the lock during an earlier stop.
+    const earlier = { id: "f0", name: "worker-stop", target: "worker:1" };
+    const overlapping = [fault(1, "inject", earlier), fault(2400, "heal", earlier), ...still("worker:1", 100)];
+    expect(classes([ready, ...first, ...second(1300), ...overlapping])).toEqual(["expired hold"]);
     // It had been awake for long, and had not been told.
     expect(classes([ready, ...first, ...second(2700), ...still("worker:1", 100)])).toEqual(["broken promise"]);
   });

@@ -52,6 +52,15 @@ describe("no grant", () => {
     expect(classes([...before, ...failed(4_000)])).toEqual(["no grant"]);
   });
 
+  test("an acquire without an answer may take the key long after the last release", () => {
+    const pause = { name: "redis-pause", target: "node:1" };
+    const unanswered = attempt(3, [6_100, 6_150], { outcome: "indeterminate", job: "b" });
+    const before = [...held, fault(6_000, "inject", pause), ...unanswered, fault(8_400, "heal", pause)];
+    expect(classes([...before, ...refusedAt(9_000)])).toEqual([]);
+    expect(classes([...before, ...refusedAt(9_900)])).toEqual([]);
+    expect(classes([...before, ...refusedAt(12_000)])).toEqual(["no grant"]);
+  });
+
   test("a released key is still refused after the claim interval and a second", () => {
     const [finding] = found([...held, ...refusedAt(700, 1300)]);
     expect(finding).toMatchObject({ class: "no grant", count: 1 });
