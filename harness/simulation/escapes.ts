@@ -68,7 +68,7 @@ function refuse(path: string, pattern: RegExp): void {
   }
 }
 
-/** The package or the file that has called the first file of a stack. Node's own modules are passed over. */
+/** Names the first caller outside this file, by its package or its path. Node's own modules are passed over. */
 export function callerIn(stack: string): string {
   const frames = [...stack.matchAll(/^ +at (?:.*? \()?((?:file:|\/).*?)(?:\?.*)?:\d+:\d+\)?$/gm)];
   const files = frames.map(([, place = ""]) => (place.startsWith("file:") ? fileURLToPath(place) : place));

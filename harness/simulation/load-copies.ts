@@ -52,7 +52,7 @@ let starts = 0;
 const { port1: toHook, port2: ofHook } = new MessageChannel();
 toHook.unref();
 
-/** jiti puts modules in TypeScript there, too. Node cannot load them, and jiti loads them again by itself. It gives each a `require` of its own. */
+/** True for the modules in TypeScript that jiti put into `require.cache`. Node cannot load them, and jiti loads them again by itself. It gives each a `require` of its own. */
 const isOfJiti = (module: NodeJS.Module | undefined): boolean =>
   module !== undefined && Object.hasOwn(module, "require");
 

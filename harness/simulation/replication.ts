@@ -66,6 +66,7 @@ export class ReplicatingNode {
   }
 
   private async copyFrom(primary: ReplicatingNode): Promise<void> {
+    if (this.primary !== primary) return;
     const link = connectServers(primary.port, RETRY_MS);
     const { name, model } = this.server;
     this.link = link;
@@ -95,7 +96,7 @@ export class ReplicatingNode {
           ? ["slave", "127.0.0.1", this.primary.port, "connected", this.offset]
           : ["master", this.log.changes.length, []],
     },
-    // Other than in Redis, it has the name of the replica, and one reply: the length of the log, as soon as there is more.
+    // Unlike Redis, this takes the replica's name and offset, waits for new writes, and returns the length of the log.
     psync: {
       arity: 3,
       run: ({ args: [, name, from] }) => {

@@ -134,7 +134,7 @@ class Sentinel implements Member {
     const { epoch, primary } = this.configuration;
     const agrees = (other: Sentinel) => other.configuration.epoch === epoch && other.isDown(primary);
     const voters = [this, ...this.others.filter((other) => !this.isDown(other) && agrees(other))];
-    const replicas = this.group.nodes.filter((each) => each.primary && !this.isDown(each));
+    const replicas = this.group.nodes.filter((each) => each.primary === primary && !this.isDown(each));
     const [best] = replicas.sort((a, b) => b.offset - a.offset);
     if (voters.length < QUORUM || node !== best) return;
     changeRole(node, undefined);

@@ -48,6 +48,17 @@ test("a release without a check of the owner is found; its plan shows it again, 
   expect(mended.exitCode, mended.stdout).toBe(0);
 });
 
+test("a defect is told while the search goes on, and an interrupted search keeps it", async () => {
+  const args = ["explore", "--lock", "broken-get-then-del", "--time", "10m", "--json"];
+  const run = startHarness(args, folderForTest());
+  run.stderr.on("data", (text: Buffer) => {
+    if (text.includes("Found: A worker deleted a lock")) run.kill("SIGINT");
+  });
+  const { status, defects } = exploreResultSchema.parse(JSON.parse((await run).stdout));
+  expect(status).toBe("interrupted");
+  expect(defects[0]?.steps).toEqual(["Between its first GET and the next DEL, worker 1 stood still for 1.3 s."]);
+});
+
 test("only a defect of a search can be compared with a real run", async () => {
   const cwd = folderForTest();
   writeFileSync(join(cwd, "plan.json"), "{}");

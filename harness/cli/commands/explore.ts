@@ -112,6 +112,8 @@ export async function recordExploreRun(request: ExploreRequest, io: CommandIo): 
 
 async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io: CommandIo): Promise<ExploreResult> {
   const { subject, seed, timeMs, schedule } = request;
+  const defects: Defect[] = [];
+  let stored = storeDefects(defects, request, run, io.cwd);
   const unfinished = (statusReason: string): ExploreResult => ({
     schema: "harness.result/1",
     kind: "explore",
@@ -121,26 +123,26 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     seed,
     config: request.config,
     replay: request.replay,
-    findings: [],
+    ...stored,
     lock: subject.lock.name,
     ttlMs: TTL_MS,
     tried: { schedules: 0, takeOverOrders: 0, lastNewOrder: 0 },
-    defects: [],
     suspicions: [],
     margins: [],
     warnings: [],
   });
   run.begin(unfinished);
-  let violations = 0;
-  const { tried, defects, suspicions, margins, isRenewalKnown, notAgain } = await explore(subject, {
+  const { tried, suspicions, margins, isRenewalKnown, notAgain } = await explore(subject, {
     seed,
     timeMs,
     schedule,
     signal: io.signal,
     supervisor: await run.supervisor(),
     onDefect(defect) {
+      defects.push(defect);
+      // An interrupted search keeps what it has found.
+      stored = storeDefects(defects, request, run, io.cwd);
       if (defect.inherent) return;
-      violations += 1;
       io.progress.announce(
         `Found: ${causesOf(defect.findings)[0]!.title}. ${stepsOf(defect.schedule).join(" ")}`.trim(),
       );
@@ -150,22 +152,15 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
         phase: `schedule ${played.toLocaleString("en-US")}`,
         elapsedMs,
         totalMs: timeMs,
-        violations,
+        violations: defects.filter(({ inherent }) => !inherent).length,
       }),
   });
-  const inOrder = gravestDefectsFirst(defects);
-  const findings = inOrder.flatMap((defect) => defect.findings);
-  const stored = inOrder.map((defect, index) =>
-    store(defect, { number: index + 1, findings, request, run, cwd: io.cwd }),
-  );
-  const { status, statusReason } = statusOf(stored, tried, schedule);
+  const { status, statusReason } = statusOf(stored.defects, tried, schedule);
   return {
     ...unfinished(statusReason),
     status,
-    replay: (schedule && stored[0]?.replay) ?? request.replay,
-    findings: findings.map((finding) => ({ ...finding, evidence: finding.evidence.map((event) => ({ ...event })) })),
+    replay: (schedule && stored.defects[0]?.replay) ?? request.replay,
     tried,
-    defects: stored,
     suspicions: suspicions.map(({ tag, findings, schedule }, index) => ({
       tag,
       message: findings[0]!.message,
@@ -205,6 +200,21 @@ export function gravestDefectsFirst(defects: readonly Defect[]): Defect[] {
   const ranked = gravestFirst(defects.map(({ findings }) => findings[0]!));
   const rank = ({ inherent, findings }: Defect) => ranked.indexOf(findings[0]!) + (inherent ? ranked.length : 0);
   return defects.toSorted((a, b) => rank(a) - rank(b));
+}
+
+/** Writes the files of all defects. The gravest one has the number 1. */
+function storeDefects(
+  defects: readonly Defect[],
+  request: ExploreRequest,
+  run: Run<"explore">,
+  cwd: string,
+): Pick<ExploreResult, "defects" | "findings"> {
+  const inOrder = gravestDefectsFirst(defects);
+  const findings = inOrder.flatMap((defect) => defect.findings);
+  return {
+    defects: inOrder.map((defect, index) => store(defect, { number: index + 1, findings, request, run, cwd })),
+    findings: findings.map((finding) => ({ ...finding, evidence: finding.evidence.map((event) => ({ ...event })) })),
+  };
 }
 
 /** Writes the plan of the smallest schedule into the run's folder, and a test that plays it. */
@@ -265,6 +275,7 @@ export function regressionTest({ runner, lock, title, schedule }: RegressionTest
   const [begin, judge] = runner === "vitest" ? VITEST : NODE_TEST;
   const call = `await explore({ lock: ${JSON.stringify(lock)}, schedule })`;
   return `${begin}
+// This plays one schedule, whose faults may wait for certain commands. If the lock gets other commands, run harness explore again.
 test(${JSON.stringify(title)}, { timeout: 120_000 }, async () => {
   const schedule = {
 ${given.map(([name, value]) => `    ${name}: ${value},`).join("\n")}

@@ -94,7 +94,7 @@ export const command = defineCommand({
     const request = {
       ...output,
       plan,
-      replay: values.virtual ? `${replay} --virtual` : replay,
+      replay: values.virtual ? `${replay} --virtual` : values.real ? `${replay} --real` : replay,
       config: { plan: path, seed: String(plan.seed) },
       virtual: values.virtual,
       ownLocks: [],

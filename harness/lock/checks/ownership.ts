@@ -20,6 +20,7 @@ export const ownership: Check = {
       fix: "Compare the token and delete the key in one Lua script.",
     },
     extended: {
+      suspicion: true,
       title: "A worker extended a lock that may belong to another worker",
       why: "The check of the owner and the extension must be one step. If the check is missing, or is a separate command, the key can belong to another worker by then.",
       fix: "Compare the token and extend the key in one Lua script.",

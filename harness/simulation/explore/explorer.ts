@@ -102,8 +102,9 @@ export class Explorer {
     return { tried, suspicions, margins: [...margins, ...longLease(leaseMs)], isRenewalKnown };
   }
 
-  /** Plays one schedule, and gives what speaks against the lock in it, as `check: class`. */
+  /** Plays one schedule, and gives its findings, as `check: class`. */
   async play(subject: Subject, schedule: Schedule): Promise<string[]> {
+    this.listener.progress({ played: 0, elapsedMs: 0 });
     const played = await createPlayer(subject)(schedule);
     return (played?.findings ?? []).map(tagOf);
   }

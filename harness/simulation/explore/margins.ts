@@ -50,7 +50,7 @@ const KINDS: readonly Kind[] = [
     fault: "delay-reply",
     plan: (worker, ms) =>
       `delay-reply(at=0ms, nth=1, command='SET|SETNX|EVAL', target=client:${worker}, base=${ms}ms, for=4s)`,
-    told: (howMuch) => `The reply to an acquire may come ${howMuch} late.`,
+    told: (howMuch) => `The first reply of an acquire may come ${howMuch} late.`,
   },
   {
     fault: "worker-clock forward",
@@ -84,8 +84,8 @@ const SHORT_JOB_MS = 100;
 const RENEWED_JOB_MS = 2_500;
 
 /**
- * Looks for the shortest length of each fault with which something breaks, also what no lock can prevent. Nothing is given for a lock
- * with which something breaks by itself.
+ * Looks for the shortest length of each fault with which something breaks, also what no lock can prevent. A lock that
+ * fails without any fault has no margins.
  * @param renewal who renews the lock while a job runs
  * @param breaks plays a schedule, and tells whether anything went wrong in it
  * @param isTimeOver faults whose length is not found by then are left out
@@ -146,7 +146,7 @@ export function longLease(leaseMs: number): Margin[] {
   return [
     {
       fault: "worker-kill",
-      told: `If a worker dies, nobody gets its lock ${length}: so long is the lease that the lock gave Redis, and not ${secondsOfMs(TTL_MS)}.`,
+      told: `If a worker dies, nobody gets its lock ${length}: the lock set this TTL instead of ${secondsOfMs(TTL_MS)}.`,
       standsMs: leaseMs,
       breaksMs: null,
     },

@@ -52,7 +52,7 @@ const workloadsFrom = (queue: ModuleRef, jobs: Subject["jobs"]): MatrixWorkloads
   scenarios: "",
 });
 
-/** In a few situations one check would look at so many orders that a hundred other situations could be played meanwhile. */
+/** Limits the search for a linearization. In a few schedules it would take as long as a hundred other schedules. */
 const MAX_COURSES = 1_000;
 const checks: readonly Check[] = checkRegistry.map((check) =>
   check === linearizability ? linearizabilityWithin(MAX_COURSES) : check,

@@ -85,7 +85,7 @@ function startExplorer({ supervisor, signal }: ExploreOptions, listener: Explore
     serialization: "advanced",
   });
   const silent = new HarnessError(
-    `The lock kept its process busy for ${SILENT_MS / 1_000} s without a pause. Look for a loop that never awaits, or a promise that never resolves.`,
+    `The lock kept its process busy for ${SILENT_MS / 1_000} s without a pause. Look for a loop that never awaits.`,
     { code: "LOCK_NEVER_YIELDS", exitCode: 2 },
   );
   let usedMs: number | undefined = 0;

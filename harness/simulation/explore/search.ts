@@ -99,7 +99,7 @@ export async function search(options: SearchOptions): Promise<Tried> {
     if (provocation) continue;
     found.planProvocations(schedule, played, random);
     const order = takeOverOrder(played.round);
-    if (orders.has(order)) continue;
+    if (orders.has(order) || !order.includes("granted")) continue;
     orders.add(order);
     tried.takeOverOrders = orders.size;
     tried.lastNewOrder = tried.schedules;

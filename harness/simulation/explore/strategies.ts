@@ -51,11 +51,11 @@ export interface Holder {
   commands: readonly { name: string; atMs: number }[];
 }
 
-/** Variants of a `rivalry` in which one thing goes wrong at the worst moment. Chance would need thousands of schedules for some of them. */
+/** Variants of a `rivalry` in which one or two things go wrong at the worst moment. Chance would need thousands of schedules for some of them. */
 export function* aimedAt(holder: Holder, schedule: Schedule, nodes: number): Generator<Schedule> {
   for (const fault of faultsAtCommands(holder)) yield { ...schedule, faults: [fault] };
   if (nodes > 1) yield* withFewerServers(holder, schedule, nodes);
-  if (schedule.jobs.some(outlivesLease)) yield* releaseDuringRenewal(holder, schedule);
+  if (schedule.jobs.some(outlivesLease)) yield* withRenewals(holder, schedule, nodes);
   const rival = (holder.worker % schedule.workers) + 1;
   const others = [
     clockStep(rival, "+60s", SOON),
@@ -123,13 +123,22 @@ function* withFewerServers({ worker }: Holder, schedule: Schedule, nodes: number
   yield { ...silent, faults: [silentServers(last, SILENCE_MS)] };
 }
 
-/** The job ends while the reply to its first renewal is on its way. */
-function* releaseDuringRenewal({ worker, commands }: Holder, schedule: Schedule): Generator<Schedule> {
-  const renewal = commands.find(({ atMs }) => atMs > 100);
-  if (!renewal) return;
-  const jobs = [jobAt(0, renewal.atMs + 30), jobAt(renewal.atMs + 400, 300)];
-  const slow = slowReplies({ worker, forMs: 100, when: after(renewal.atMs - 20) });
-  yield { ...schedule, jobs, faults: [slow] };
+/** Schedules for a lock that is renewed. */
+function* withRenewals({ worker, commands }: Holder, schedule: Schedule, nodes: number): Generator<Schedule> {
+  const renewalMs = commands.find(({ atMs }) => atMs > 100)?.atMs;
+  if (renewalMs === undefined) return;
+  const slow = (forMs: number) => slowReplies({ worker, forMs, when: after(renewalMs - 20) });
+  // The job ends while the reply to its first renewal is on its way.
+  yield { ...schedule, jobs: [jobAt(0, renewalMs + 30), jobAt(renewalMs + 400, 300)], faults: [slow(100)] };
+  // No further renewal arrives. The holder must learn of its loss in time: also after a late reply, after a step of its clock, and beside other jobs.
+  const cut = (afterMs: number) =>
+    cutOff({ worker, from: 1, to: nodes, forMs: 2 * TTL_MS, when: after(renewalMs + afterMs) });
+  const rivals = [40, 50].map((afterMs) => jobAt(renewalMs + TTL_MS + afterMs, 300));
+  const jobs = [jobAt(0, 2.1 * TTL_MS), ...rivals];
+  yield { ...schedule, jobs, faults: [slow(250), cut(260)] };
+  yield { ...schedule, jobs, faults: [clockStep(worker, "-60s", after(renewalMs + 10)), cut(20)] };
+  const others = ["k2", "k3", "k4"].map((key, index) => jobAt(20 * (index + 1), 100, key));
+  yield { ...schedule, concurrency: 3, jobs: inOrder([...jobs, ...others]), faults: [cut(20)] };
 }
 
 const MAX_FAULTS = 3;
