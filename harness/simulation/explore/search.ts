@@ -103,7 +103,7 @@ export async function search(options: SearchOptions): Promise<Tried> {
     orders.add(order);
     tried.takeOverOrders = orders.size;
     tried.lastNewOrder = tried.schedules;
-    // Aimed schedules are long, and some of their faults are fair only if nothing else goes wrong.
+    // Aimed schedules take long to play, and so would their variants.
     if (!aimed) kept.push(schedule);
     if (kept.length > MAX_KEPT) kept.shift();
   }

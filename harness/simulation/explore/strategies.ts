@@ -51,7 +51,7 @@ export interface Holder {
   commands: readonly { name: string; atMs: number }[];
 }
 
-/** Variants of a `rivalry` in which one or two things go wrong at the worst moment. Chance would need thousands of schedules for some of them. */
+/** Variants of a `rivalry` in which one or two things go wrong at the worst moment. */
 export function* aimedAt(holder: Holder, schedule: Schedule, nodes: number): Generator<Schedule> {
   for (const fault of faultsAtCommands(holder)) yield { ...schedule, faults: [fault] };
   if (nodes > 1) yield* withFewerServers(holder, schedule, nodes);
