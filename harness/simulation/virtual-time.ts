@@ -43,7 +43,7 @@ export class VirtualTime {
   private readonly soon = new TinyQueue<VirtualEvent>([], inOrder);
   private readonly later = new TinyQueue<VirtualEvent>([], inOrder);
   private lastOrder = 0;
-  /** The checks take a very short text for no token. So a token that has a process id must be as long as a real one. */
+  /** Some locks use the process id in their token, and the checks ignore very short tokens. So ids have six digits. */
   private lastPid = 100_000;
   private failure: { error: unknown } | undefined;
   /** Settles when the events may go on. */

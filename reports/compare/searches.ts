@@ -36,7 +36,7 @@ function marginsOf({ margins, ttlMs }: ExploreResult): Map<string, Margin> {
     const shown = `${seconds(standsMs)}${breaksMs === null ? " or more" : ""}`;
     all.set(fault, { what: `margin for ${fault}`, shown, rankMs: standsMs });
   }
-  // This margin never lacks for want of time. A search leaves it out if the lock keeps to the lease that it was asked for.
+  // This margin is missing only if the lock uses about the requested lease.
   const leaseMs = all.get(KILL)?.rankMs;
   const shown = leaseMs === undefined ? `about ${seconds(ttlMs)}` : seconds(leaseMs);
   return all.set(KILL, { what: `wait after ${KILL}`, shown, rankMs: -(leaseMs ?? ttlMs) });

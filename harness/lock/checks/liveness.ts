@@ -152,7 +152,7 @@ function longestDenial(
         longestNs: Math.max(stretch.longestNs, tookNs),
       };
     }
-    // An attempt that a fault made fail says nothing about the quiet time before it.
+    // If an attempt failed during a fault, the lock may still have worked before that fault.
     const span = { startNs: attempt.invoke.atNs, endNs: attempt.end.atNs + 1 };
     if ((quorum || !isPlainRefusal(attempt)) && interruptedNs(index, span, attempt.execution.worker) > 0) continue;
     const isSaidToBeHeld = !quorum && taken !== undefined && isPlainRefusal(attempt);

@@ -103,7 +103,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     const definition = definitionOf(fault.name);
     const calledNs = journal.now();
     try {
-      // A plan cannot know whether faults that wait for events overlap. The second one would be healed to the state of the first.
+      // A plan cannot know whether faults that wait for events overlap. Healing the second one would restore the settings of the first, which would then never end.
       if (definition.group === "redis" && definition.lasts && [...begun].some((other) => mayClash(other, fault)))
         throw new Error(`the server has another ${fault.name} already`);
       begun.add(fault);

@@ -104,6 +104,7 @@ export class Explorer {
 
   /** Plays one schedule, and gives its findings, as `check: class`. */
   async play(subject: Subject, schedule: Schedule): Promise<string[]> {
+    // This resets the time limit by which the parent finds a stuck process.
     this.listener.progress({ played: 0, elapsedMs: 0 });
     const played = await createPlayer(subject)(schedule);
     return (played?.findings ?? []).map(tagOf);
