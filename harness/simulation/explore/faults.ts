@@ -102,6 +102,12 @@ const command =
     told: `Worker ${worker} sent ${command.told}, and ${told(forMs)}.`,
   });
 
+export const lateRequest = command(
+  "delay-request",
+  (forMs) => `it reached Redis ${secondsOfMs(forMs)} late`,
+  (forMs) => `, delay=${forMs}ms`,
+);
+
 /** What can go wrong with one command. */
 export const commandFaults: readonly DrawCommandFault[] = [
   command(
@@ -109,11 +115,7 @@ export const commandFaults: readonly DrawCommandFault[] = [
     (forMs) => `got the reply ${secondsOfMs(forMs)} late`,
     (forMs) => `, base=${forMs}ms`,
   ),
-  command(
-    "delay-request",
-    (forMs) => `it reached Redis ${secondsOfMs(forMs)} late`,
-    (forMs) => `, delay=${forMs}ms`,
-  ),
+  lateRequest,
   command(
     "error-reply",
     () => "got an error in place of the reply",

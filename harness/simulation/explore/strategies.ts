@@ -8,6 +8,7 @@ import {
   deathOf,
   drawFault,
   faultKindsOf,
+  lateRequest,
   ORDINALS,
   redisPause,
   refusedWrites,
@@ -216,10 +217,11 @@ export function provoke(schedule: Schedule, { atMs, holders, sent }: Moment, ran
   const next = [withRivals(random.pick([600, LONGEST_WITHIN_LEASE_MS])), withRivals(600, death)];
   if (!sent) return next;
   const fromMs = Math.max(0, atMs - 1);
-  const late = {
-    plan: `delay-request(at=${fromMs}ms, nth=1, command='${sent.command}', target=client:${sent.worker}, delay=${LATE_MS}ms, for=3s)`,
-    told: `Worker ${sent.worker} sent its first ${sent.command} after ${secondsOfMs(fromMs)}, and it reached Redis ${secondsOfMs(LATE_MS)} late.`,
+  const command = {
+    plan: `at=${fromMs}ms, nth=1, command='${sent.command}'`,
+    told: `its first ${sent.command} after ${secondsOfMs(fromMs)}`,
   };
+  const late = lateRequest({ worker: sent.worker, forMs: LATE_MS, command });
   return [...next, withRivals(300, late)];
 }
 
