@@ -2,7 +2,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import type { Check } from "../../../../../harness/contracts/check.ts";
-import { checkRegistry, runChecks } from "../../../../../harness/lock/checks/registry.ts";
+import { checkRegistry, runChecks, showHarm } from "../../../../../harness/lock/checks/registry.ts";
 import { faultRegistry } from "../../../../../harness/lock/faults/registry.ts";
 import { command, execution, runOf } from "./hand-written.ts";
 
@@ -18,6 +18,16 @@ test("every check judges a plain history; those that need a command trace wait f
     doubts: [],
   });
   expect(runChecks(runOf([...events, command(5, "SET k1 t1 NX PX 1000")])).judged).toEqual(names);
+});
+
+test("an extension is harm only if it hit the key of another worker", () => {
+  const extendedBy = (worker: number) => {
+    const extension = { ...command(15, "PEXPIRE k1 1000"), detail: { worker } };
+    const evidence = [...events, extension];
+    return [{ check: "ownership", class: "extended", arm: "lock", count: 1, message: "", evidence }];
+  };
+  expect(showHarm(extendedBy(1))).toBe(false);
+  expect(showHarm(extendedBy(2))).toBe(true);
 });
 
 test("a check that throws is named, and spoils nothing else", () => {
