@@ -11,8 +11,11 @@ import type {
 } from "../../harness/contracts/queue.ts";
 
 const GROUP = "workers";
-/** How long one blocking read waits on the server before it asks again, ms. */
-const BLOCK_MS = 1000;
+/**
+ * How long one blocking read waits on the server, ms. Redis serves the oldest read first. So a short time would change
+ * by chance which worker gets the next job.
+ */
+const BLOCK_MS = 30_000;
 /** The warm-up of a producer: how many batches it sends, and how many jobs a batch has. */
 const WARM_UP_TURNS = 20;
 const WARM_UP_JOBS = 10;
@@ -32,6 +35,11 @@ for _, message in ipairs(claimed[2]) do
 end
 return messages`;
 
+/** Undoes a delivery, unless another worker has claimed the message since. The next worker that looks for overdue messages gets it. */
+const GIVE_BACK = `
+local pending = redis.call("XPENDING", KEYS[1], ARGV[1], ARGV[4], ARGV[4], 1, ARGV[2])[1]
+if pending then redis.call("XCLAIM", KEYS[1], ARGV[1], ARGV[2], 0, ARGV[4], "IDLE", ARGV[3], "RETRYCOUNT", pending[4] - 1) end`;
+
 /** Acknowledged messages leave the stream, so that its length is what is waiting or pending. */
 const ACKNOWLEDGE = `
 redis.call("XACK", KEYS[1], ARGV[1], ARGV[2])
@@ -42,6 +50,7 @@ type PendingEntry = [id: string, consumer: string, idleMs: number, deliveries: n
 
 interface QueueClient extends Redis {
   claim(stream: string, group: string, consumer: string, visibilityMs: number, count: number): Promise<Message[]>;
+  giveBack(stream: string, group: string, consumer: string, visibilityMs: number, id: string): Promise<null>;
   acknowledge(stream: string, group: string, id: string): Promise<number>;
 }
 
@@ -61,6 +70,12 @@ function createConsumer(context: QueueContext): QueueConsumer {
   let loop: Promise<void> = Promise.resolve();
 
   function begin(handler: DeliveryHandler, [id, fields, deliveries = 1]: Message): void {
+    // A read and a claim can both ask for the last free slot.
+    if (running >= context.concurrency) {
+      // After an error, the message comes again when its visibility timeout has passed.
+      client.giveBack(stream, GROUP, context.consumer, context.visibilityMs, id).catch(() => {});
+      return;
+    }
     running += 1;
     void handler(delivery(id, parseFields(fields), deliveries)).finally(() => {
       running -= 1;
@@ -190,6 +205,7 @@ function connect(node: LockNode): QueueClient {
     maxRetriesPerRequest: null,
     scripts: {
       claim: { lua: CLAIM, numberOfKeys: 1 },
+      giveBack: { lua: GIVE_BACK, numberOfKeys: 1 },
       acknowledge: { lua: ACKNOWLEDGE, numberOfKeys: 1 },
     },
   }) as QueueClient;

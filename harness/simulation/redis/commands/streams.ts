@@ -420,17 +420,15 @@ function claim({ db, args, nowMs }: Call): Reply {
   const minIdleMs = parseInteger(idle);
   const firstOption = args.findIndex((text, place) => place > 4 && !/^\d+(-\d+)?$/.test(text));
   const ids = args.slice(5, firstOption < 0 ? undefined : firstOption).map((text) => parseId(text));
-  const options = firstOption < 0 ? [] : args.slice(firstOption);
-  const unknown = options.find((option) => option.toUpperCase() !== "JUSTID");
-  if (unknown !== undefined) throw new ErrorReply(`ERR Unrecognized XCLAIM option '${unknown}'`);
-  const { claimed } = claimEntries(db.stream(key)!, group, {
-    ids,
-    consumer,
-    minIdleMs,
-    nowMs,
-    justId: options.length > 0,
-  });
-  return claimed;
+  const wanted: Claim = { ids, consumer, minIdleMs, nowMs, justId: false };
+  for (let at = 5 + ids.length; at < args.length; at++) {
+    const option = args[at]!.toUpperCase();
+    if (option === "JUSTID") wanted.justId = true;
+    else if (option === "IDLE" && at + 1 < args.length) wanted.idleMs = Math.max(0, parseInteger(args[++at]));
+    else if (option === "RETRYCOUNT" && at + 1 < args.length) wanted.retryCount = parseInteger(args[++at]);
+    else throw new ErrorReply(`ERR Unrecognized XCLAIM option '${args[at]}'`);
+  }
+  return claimEntries(db.stream(key)!, group, wanted).claimed;
 }
 
 function claimIdle({ db, args, nowMs }: Call): Reply {
@@ -470,13 +468,16 @@ interface Claim {
   minIdleMs: number;
   nowMs: number;
   justId: boolean;
+  idleMs?: number;
+  /** Redis ignores a negative count. */
+  retryCount?: number;
 }
 
 /** Gives entries that were delivered long enough ago to another consumer; those that are deleted leave the group. */
 function claimEntries(
   stream: Stream,
   group: ConsumerGroup,
-  { ids, consumer, minIdleMs, nowMs, justId }: Claim,
+  { ids, consumer, minIdleMs, nowMs, justId, idleMs = 0, retryCount = -1 }: Claim,
 ): { claimed: Reply[]; deleted: StreamId[] } {
   const claimed: Reply[] = [];
   const deleted: StreamId[] = [];
@@ -492,7 +493,8 @@ function claimEntries(
     }
     if (nowMs - pending.deliveredAtMs < minIdleMs) continue;
     group.consumers.set(consumer, nowMs);
-    group.pending[place] = { id, consumer, deliveredAtMs: nowMs, deliveries: pending.deliveries + (justId ? 0 : 1) };
+    const deliveries = retryCount >= 0 ? retryCount : pending.deliveries + (justId ? 0 : 1);
+    group.pending[place] = { id, consumer, deliveredAtMs: nowMs - idleMs, deliveries };
     claimed.push(justId ? formatId(id) : entryReply(entry));
   }
   return { claimed, deleted };

@@ -56,3 +56,30 @@ test("what the producer warms up with is gone when it is set up, and was never i
   expect(await redis.client.keys("*")).toEqual(["test:queue"]);
   expect(await producer.depth()).toEqual({ waiting: 0, pending: 0 });
 });
+
+test("a worker that a claim has made full leaves a new job to another worker", async () => {
+  const producer = streams.createProducer(context("0"));
+  closing.push(producer);
+  await producer.setup();
+  await producer.add({ job: "old", key: "k", durationUs: 0 });
+  await redis.client.xreadgroup("GROUP", "workers", "dead", "STREAMS", "test:queue", ">");
+  const [[id]] = (await redis.client.xpending("test:queue", "workers", "-", "+", 1)) as [[string]];
+  await redis.client.xclaim("test:queue", "workers", "dead", 0, id, "IDLE", 3_600_000, "JUSTID");
+  const deliveries: string[] = [];
+  const delivered = (wanted: number) =>
+    until(
+      () => deliveries.length,
+      (count) => count >= wanted,
+    );
+  const start = (by: string) => {
+    const consumer = streams.createConsumer({ ...context(by), concurrency: 1, visibilityMs: 3_600_000 });
+    closing.push(consumer);
+    return consumer.start(({ job, attempt }) => new Promise(() => deliveries.push(`${by}: ${job}, try ${attempt}`)));
+  };
+  await start("1.1");
+  await delivered(1);
+  await producer.add({ job: "new", key: "k", durationUs: 0 });
+  await start("2.1");
+  await delivered(2);
+  expect(deliveries).toEqual(["1.1: old, try 2", "2.1: new, try 1"]);
+});
