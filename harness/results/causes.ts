@@ -32,7 +32,7 @@ export const tagOf = ({ check, class: kind }: Pick<Finding, "check" | "class">):
 export const HARM: readonly string[] = ["duplicates: concurrent", "lost work: lost update"];
 
 /** The titles of these findings also say why two workers held one lock. */
-const WITH_REASON = ["exclusion: released early", "exclusion: same holder", "exclusion: worker's clock"];
+const WITH_REASON = ["exclusion: same holder", "exclusion: released early", "exclusion: worker's clock"];
 
 /** If a cause has one of these findings, the title describes the first of them, because it says best what happened. */
 const titleOrder = [...WITH_REASON, ...HARM, "exclusion"];

@@ -18,9 +18,11 @@ const defectSchema = z.object({
   foundAfterMs: z.number(),
   /** The processor time that it took to remove what the mistake does not need. */
   shrunkInMs: z.number().optional(),
+  /** True: with slightly other timing, the mistake did not always happen. So a real run may miss it. */
+  needsExactTiming: z.boolean().optional(),
   /** The file name of its plan in the run folder. */
   file: z.string(),
-  /** The file name of a test that fails as long as the lock has this defect. */
+  /** The file name of a test that plays its schedule. */
   test: z.string(),
   /** The command that runs it again. */
   replay: z.string(),

@@ -28,6 +28,8 @@ interface Consumer {
    */
   reads: boolean;
   startedAtNs: number;
+  /** How often it looks for overdue messages. */
+  looksEveryNs: number;
   take(message: Message, attempt: number): void;
 }
 
@@ -89,13 +91,16 @@ export class SimulatedQueue {
   }
 
   private join(context: QueueContext, process: VirtualProcess, handler: DeliveryHandler): Consumer {
+    const { random } = currentSimulation();
+    // Real timers fire up to about 2 ms late. If all workers looked in step, a refused job would always go to the same worker.
+    const looksEveryNs = Math.round((context.claimIntervalMs + 2 * random()) * 1e6);
     const consumer: Consumer = {
       context,
       process,
       free: context.concurrency,
       reads: true,
-      // Workers that look in step would leave all overdue messages to the first of them.
-      startedAtNs: this.time.nowNs - Math.floor(currentSimulation().random() * looksEveryNs(context)),
+      looksEveryNs,
+      startedAtNs: this.time.nowNs - Math.floor(random() * looksEveryNs),
       take: (message, attempt) => {
         if (!this.consumers.has(consumer)) return;
         if (!consumer.reads) {
@@ -161,15 +166,15 @@ export class SimulatedQueue {
     if (overdue.length > 0) {
       // Each worker looks at times of its own.
       const next = [...this.consumers]
-        .map(({ context, startedAtNs }) => {
-          const everyNs = looksEveryNs(context);
-          return startedAtNs + Math.ceil((nowNs - startedAtNs) / everyNs) * everyNs;
-        })
+        .map(
+          ({ startedAtNs, looksEveryNs }) =>
+            startedAtNs + Math.ceil((nowNs - startedAtNs) / looksEveryNs) * looksEveryNs,
+        )
         .filter((atNs) => atNs > nowNs);
       const lookAtNs = Math.min(...next, nowNs + 1e9);
       for (const consumer of this.consumers) {
-        const { context, startedAtNs, process } = consumer;
-        const isLooking = (nowNs - startedAtNs) % looksEveryNs(context) < 1 && process.state === "running";
+        const { startedAtNs, looksEveryNs, process } = consumer;
+        const isLooking = (nowNs - startedAtNs) % looksEveryNs < 1 && process.state === "running";
         while (isLooking && consumer.free > 0 && overdue.length > 0) this.deliver(overdue.shift() as Message, consumer);
       }
       this.nextLook = this.time.at(lookAtNs, () => this.look(), this.process);
@@ -198,6 +203,3 @@ export class SimulatedQueue {
     };
   }
 }
-
-/** A timer fires about a millisecond late. */
-const looksEveryNs = ({ claimIntervalMs }: QueueContext): number => (claimIntervalMs + 1) * 1e6;

@@ -11,6 +11,7 @@ import type { ExploreResult } from "../../harness/results/explore-schema.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { MatrixCell, MatrixResult } from "../../harness/results/matrix-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
+import { causeOfDefect } from "../documents/explore.ts";
 import { textOfFinding } from "../findings.ts";
 import { formatNumber, plural, visible } from "../format.ts";
 import { crdtVerdict, oracleTitle } from "../summary/converge.ts";
@@ -316,9 +317,18 @@ function appFailures({ findings }: AppResult): Map<string, Failure> {
   );
 }
 
-function exploreFailures({ lock, defects }: ExploreResult): Map<string, Failure> {
-  const own = defects.filter(({ inherent }) => !inherent);
-  return new Map(own.map(({ tag }) => [tag, { group: lock, what: tag, shown: "found" }]));
+function exploreFailures(result: ExploreResult): Map<string, Failure> {
+  const own = result.defects.filter(({ inherent }) => !inherent);
+  return new Map(
+    own.map((defect) => [
+      defect.tag,
+      {
+        group: result.lock,
+        what: textOfFinding(causeOfDefect(result, defect).root)?.title ?? defect.tag,
+        shown: "found",
+      },
+    ]),
+  );
 }
 
 function convergeFailures({ crdts }: ConvergeResult): Map<string, Failure> {

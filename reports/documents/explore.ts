@@ -15,7 +15,7 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
     sections: [
       {
         id: "defects",
-        title: worst ? "What else was found" : "What was found",
+        title: worst ? "Other findings" : "What was found",
         blocks: [{ causes: others.map((defect) => causeOfDefect(result, defect)) }],
       },
       {
@@ -78,9 +78,10 @@ export function causeOfDefect({ findings }: ExploreResult, defect: ExploredDefec
 }
 
 /** Says how many faults the defect needs, and how long the search took. */
-function foundSentence({ steps, faultsBefore, foundAfter, foundAfterMs }: ExploredDefect): string {
+function foundSentence({ steps, faultsBefore, foundAfter, foundAfterMs, needsExactTiming }: ExploredDefect): string {
   const needed = neededFaults(steps.length, faultsBefore);
-  return `${needed} Found after ${plural(foundAfter, "schedule")} (${formatDuration(foundAfterMs)}), and again in a fresh process.`;
+  const timing = needsExactTiming ? " It needs exact timing, so a run on a real Redis may miss it." : "";
+  return `${needed} Found after ${plural(foundAfter, "schedule")} (${formatDuration(foundAfterMs)}), and again in a fresh process.${timing}`;
 }
 
 function neededFaults(needed: number, injected: number): string {

@@ -183,7 +183,7 @@ function renderCause(cause: ShownCause, paint: Paint, width: number, { verdictTe
     ...(verdictText === undefined ? [`${why}${limit}`] : []),
     ...(says(verdictText ?? why, message) ? [] : [message]),
     ...(verdictText !== undefined || fix === undefined ? [] : [`Fix: ${fix}`]),
-    ...(test === undefined ? [] : [`A test that fails until this is mended: ${test}, beside the report.`]),
+    ...(test === undefined ? [] : [`A regression test with these steps: ${test}, beside the report.`]),
   ];
   return [
     title,

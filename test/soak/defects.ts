@@ -48,7 +48,8 @@ export async function soakDefects(args: string[]): Promise<number> {
       tally.small += Number(steps.length <= 3 && shrunkInMs < 2_000);
       tally.real += Number(isReal);
       const mark = values.real && !isReal ? " NOT ON A REAL REDIS" : "";
-      console.log(`  defect${mark}: ${tagsOf(defect, result).join(", ")}. ${steps.join(" ")}`);
+      const timing = defect.needsExactTiming ? " (needs exact timing)" : "";
+      console.log(`  defect${mark}${timing}: ${tagsOf(defect, result).join(", ")}. ${steps.join(" ")}`);
     }
     for (const { tag, steps } of result.suspicions ?? []) console.log(`  suspicion: ${tag}. ${steps.join(" ")}`);
     for (const known of KNOWN[name] ?? (caughtBy ? [caughtBy.check] : [])) {

@@ -219,7 +219,7 @@ function storeDefects(
 
 /** Writes the plan of the smallest schedule into the run's folder, and a test that plays it. */
 function store(
-  { tag, inherent, findings, schedule, faultsBefore, foundAfter, foundAfterMs, shrunkInMs }: Defect,
+  { findings, schedule, ...defect }: Defect,
   {
     number,
     findings: all,
@@ -236,12 +236,7 @@ function store(
     run.folder.writeFile(test, regressionTest({ runner: testRunner, lock: lockInTests, title, schedule }));
   });
   return {
-    tag,
-    inherent,
-    faultsBefore,
-    foundAfter,
-    foundAfterMs,
-    shrunkInMs,
+    ...defect,
     file,
     test,
     findings: findings.map((finding) => all.indexOf(finding)),

@@ -38,6 +38,7 @@ const CLASSES = {
     title: "A release succeeded although the worker did not hold the lock",
     why: "No order of the calls explains this answer: the lease was over, or the key belonged to somebody else.",
     fix: "Compare the token and delete the key in one Lua script. If the script deleted nothing, answer that the worker is not the owner.",
+    followsFrom: ["ownership: deleted", "exclusion: same holder"],
   },
   "extended without holding": {
     title: "A renewal succeeded although the worker did not hold the lock",
@@ -48,7 +49,7 @@ const CLASSES = {
     title: "A worker was told that it does not hold the lock, although it did",
     why: "No order of the calls explains this answer: the key was its own, and its lease could not have ended yet.",
     fix: "Check how the lock compares its token with the value in Redis, and what it answers when a command is sent a second time.",
-    followsFrom: ["ownership: deleted", "ownership: replaced", "exclusion: worker's clock"],
+    followsFrom: ["ownership: deleted", "ownership: replaced", "exclusion: worker's clock", "exclusion: same holder"],
   },
   "refused while free": {
     title: "The lock was refused although nobody held it",

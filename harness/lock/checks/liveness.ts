@@ -39,7 +39,7 @@ export const liveness: Check = {
       title: "Nobody got the lock, although it was free",
       why: "The last lease was over and workers kept asking, but none of them got the lock in time.",
       fix: "Find out what keeps the others out: a key of a worker that has died, a place in a queue that nobody gives up, a message that never comes. On several servers, wait for a random time between two tries, so that workers do not block each other.",
-      followsFrom: ["orphan lock: no TTL"],
+      followsFrom: ["orphan lock: no TTL", "hang: acquire"],
     },
     "left by a release": {
       title: "The lock was released, but its key stayed in Redis",

@@ -5,6 +5,7 @@ import type { ExplorerListener } from "./explorer.ts";
 const trueNowMs = performance.now.bind(performance);
 const trueExit = process.exit.bind(process);
 await prepareThread();
+limitErrorOutput();
 
 const { Channel, parentProcessPort } = await import("../../core/channel.ts");
 const { Explorer } = await import("./explorer.ts");
@@ -14,3 +15,17 @@ const explorer = new Explorer(trueNowMs, {
 });
 const channel = new Channel<ExplorerListener, typeof explorer>(parentProcessPort(), explorer);
 process.on("disconnect", () => trueExit());
+
+/** A lock that logs its errors would repeat them in hundreds of schedules. Only the first messages are shown. */
+function limitErrorOutput(): void {
+  const write = process.stderr.write.bind(process.stderr);
+  let left = 3;
+  process.stderr.write = (text: string | Uint8Array, ...rest: unknown[]) => {
+    if (left > 0) write(text);
+    if (left === 0) write("Further error output of the lock is not shown.\n");
+    left -= 1;
+    const done = rest.at(-1);
+    if (typeof done === "function") process.nextTick(done);
+    return true;
+  };
+}

@@ -152,7 +152,8 @@ interface ToDraw {
 
 export function drawFault(random: RandomStream, { workers, kinds, commands }: ToDraw): ScheduledFault {
   const nth = random.whole(1, ORDINALS.length);
-  const atMs = random.whole(0, 15) * 100;
+  // Jobs come at multiples of 100 ms. If a fault began at the same moment, chance would decide on real processes which comes first.
+  const atMs = Math.max(0, random.whole(0, 15) * 100 - 30);
   const isKnown = commands.length > 0 && random.float() < 0.5;
   const names = isKnown ? random.pick(commands) : random.pick(USUAL_COMMANDS);
   const ordinal = ORDINALS[nth - 1]!;

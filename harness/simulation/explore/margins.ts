@@ -142,11 +142,10 @@ async function firstBroken(
 /** Says how long the key of a dead worker stays, if the lock chooses a much longer lease than it was asked for. */
 export function longLease(leaseMs: number): Margin[] {
   if (leaseMs < 2 * TTL_MS) return [];
-  const length = leaseMs === Number.POSITIVE_INFINITY ? "for ever" : `for up to ${secondsOfMs(leaseMs)}`;
   return [
     {
       fault: "worker-kill",
-      told: `If a worker dies, nobody gets its lock ${length}: the lock set this TTL instead of ${secondsOfMs(TTL_MS)}.`,
+      told: `If a worker dies, nobody gets its lock for up to ${secondsOfMs(leaseMs)}: the lock set this TTL instead of ${secondsOfMs(TTL_MS)}.`,
       standsMs: leaseMs,
       breaksMs: null,
     },

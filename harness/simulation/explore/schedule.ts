@@ -1,6 +1,7 @@
 import { z } from "zod";
 import type { Scenario, ScenarioJob } from "../../contracts/scenario.ts";
 import { UsageError } from "../../core/errors.ts";
+import { randomStream } from "../../core/random-stream.ts";
 
 /** One situation that a lock is put into: some jobs that want the same key, and what goes wrong meanwhile. */
 export type Schedule = Readonly<z.infer<typeof scheduleSchema>>;
@@ -14,7 +15,7 @@ export const LONGEST_WITHIN_LEASE_MS = 1_100;
 const VISIBILITY_MS = 350;
 /** Long enough for the last job to come again after the last fault. */
 const ROUND_MS = 5_000;
-/** How often a user renews a lock that leaves this to him, ms. */
+/** How often a user renews a lock that does not renew itself, ms. */
 export const RENEW_EVERY_MS = 300;
 export const MAX_WORKERS = 3;
 /** A command that is so late comes after the lease of its sender, ms. */
@@ -77,11 +78,19 @@ export function* smallerThan(schedule: Schedule): Generator<Schedule> {
   if (jobs.length > 3) yield { ...schedule, jobs: jobs.slice(0, Math.ceil(jobs.length / 2)) };
   if (jobs.length > 1) for (const index of jobs.keys()) yield { ...schedule, jobs: jobs.toSpliced(-1 - index, 1) };
   for (const index of faults.keys()) yield { ...schedule, faults: faults.toSpliced(index, 1) };
-  if (workers > 2) yield { ...schedule, workers: workers - 1 };
+  if (workers > 1) yield { ...schedule, workers: workers - 1 };
   for (const name of ["commandTimeoutMs", "renewEveryMs", "jobsThrow", "concurrency", "ttlMs"] as const) {
     const isNeeded = name === "renewEveryMs" && jobs.some(outlivesLease);
     if (schedule[name] !== undefined && !isNeeded) yield { ...schedule, [name]: undefined };
   }
+}
+
+/** The same schedule with other delays of packets, and with each job up to 5 ms late. Real runs differ from each other in this way. */
+export function withOtherTiming(schedule: Schedule, variant: number): Schedule {
+  const random = randomStream(schedule.seed, "timing", variant);
+  const lateMs = random.whole(0, 5);
+  const jobs = schedule.jobs.map((job) => ({ ...job, atMs: job.atMs + lateMs }));
+  return { ...schedule, jobs, seed: random.whole(0, 0x7fff_ffff) };
 }
 
 export const secondsOfMs = (ms: number): string => `${ms / 1_000} s`;

@@ -7,7 +7,7 @@ import { classOf, showHarm } from "../../lock/checks/registry.ts";
 import { indexRound } from "../../lock/checks/round-index.ts";
 import { senderOfCommand } from "../../lock/checks/trace-senders.ts";
 import { type Cause, groupByCause, tagOf } from "../../results/causes.ts";
-import { type Schedule, smallerThan, withOwnKeys } from "./schedule.ts";
+import { type Schedule, smallerThan, withOtherTiming, withOwnKeys } from "./schedule.ts";
 import { aimedAt, drawSchedule, type Holder, type Moment, provoke, rivalry, varySchedule } from "./strategies.ts";
 
 /** What came of one schedule. */
@@ -32,6 +32,8 @@ export interface Defect {
   foundAfter: number;
   foundAfterMs: number;
   shrunkInMs: number;
+  /** True: with slightly other timing, the schedule did not always show the defect. So a real run may miss it. */
+  needsExactTiming: boolean;
 }
 
 /** Findings of one cause, and a schedule that has them. */
@@ -68,6 +70,8 @@ export interface SearchOptions {
 const MAX_KEPT = 200;
 /** At most this many schedules test whether one suspicion leads to harm. */
 const MAX_PROVOCATIONS = 60;
+/** A schedule is reliable if it shows its defect with this many other timings, too. */
+const OTHER_TIMINGS = 4;
 
 /** Plays one schedule after the other, and shrinks each that shows a defect of a new kind. */
 export async function search(options: SearchOptions): Promise<Tried> {
@@ -140,7 +144,8 @@ class Findings {
       if (this.defects.has(kindOf(cause)) || (!inherent && this.isExplained(root))) continue;
       this.defects.add(kindOf(cause));
       const foundAfterMs = elapsedMs();
-      const small = await shrink(seen, (one, of) => kindOf(one) === kindOf(cause) && isProvenBy(one, of), this.options);
+      const findAgain = this.finderOf((one, of) => kindOf(one) === kindOf(cause) && isProvenBy(one, of));
+      const small = await this.shrinkForReplay(seen, findAgain);
       if (!inherent) for (const finding of small.findings) this.reported.add(finding.check).add(tagOf(finding));
       const faultsBefore = schedule.faults.length;
       onDefect({ ...small, inherent, faultsBefore, foundAfter, foundAfterMs, shrunkInMs: elapsedMs() - foundAfterMs });
@@ -172,9 +177,55 @@ class Findings {
     for (const [tag, seen] of this.suspicions) {
       // A defect says more than a suspicion of the same check.
       if (seen.findings.some(({ check }) => this.reported.has(check))) continue;
-      this.options.onSuspicion?.(await shrink(seen, ({ root }) => tagOf(root) === tag, this.options));
+      const findAgain = this.finderOf(({ root }) => tagOf(root) === tag);
+      this.options.onSuspicion?.(await this.shrink(seen, findAgain));
     }
   }
+
+  private finderOf(isSame: (cause: Cause, played: Played) => boolean): FindAgain {
+    return async (schedule) => {
+      const played = await this.options.play(schedule);
+      const same = played && groupByCause(played.findings, classOf).find((cause) => isSame(cause, played));
+      return same && { tag: tagOf(same.root), schedule, findings: findingsOf(same, played) };
+    };
+  }
+
+  /** Leaves out whatever the findings do not need. A schedule that the user gave stays as it is. */
+  private async shrink(found: Example, findAgain: FindAgain): Promise<Example> {
+    const { schedule: given, timeMs, elapsedMs } = this.options;
+    if (given) return found;
+    for (const schedule of smallerThan(found.schedule)) {
+      if (elapsedMs() > 1.25 * timeMs) return found;
+      const smaller = await findAgain(schedule);
+      if (smaller) return await this.shrink(smaller, findAgain);
+    }
+    return found;
+  }
+
+  /** The smallest schedule may show a defect only by luck. Then a larger one that shows it reliably is better for a real run. */
+  private async shrinkForReplay(
+    found: Example,
+    findAgain: FindAgain,
+  ): Promise<Example & Pick<Defect, "needsExactTiming">> {
+    const smallest = await this.shrink(found, findAgain);
+    if (this.options.schedule || (await isReliable(smallest, findAgain)))
+      return { ...smallest, needsExactTiming: false };
+    if (!(await isReliable(found, findAgain))) return { ...smallest, needsExactTiming: true };
+    const reliable = await this.shrink(found, async (schedule) => {
+      const smaller = await findAgain(schedule);
+      return smaller && (await isReliable(smaller, findAgain)) ? smaller : undefined;
+    });
+    return { ...reliable, needsExactTiming: false };
+  }
+}
+
+/** Plays a schedule, and looks for one known cause in it. Undefined: the schedule does not show this cause. */
+type FindAgain = (schedule: Schedule) => Promise<Example | undefined>;
+
+async function isReliable({ schedule }: Example, findAgain: FindAgain): Promise<boolean> {
+  for (let variant = 1; variant <= OTHER_TIMINGS; variant++)
+    if (!(await findAgain(withOtherTiming(schedule, variant)))) return false;
+  return true;
 }
 
 /** The same finding is a limit of all locks under some faults, and a defect under others. The limit must not hide the defect. */
@@ -235,23 +286,6 @@ function momentsOf([finding]: readonly Finding[], { events }: ArmRound): Moment[
 
 const findingsOf = (cause: Cause, { findings }: Played) =>
   findings.filter((finding) => cause.findings.some((other) => other === finding));
-
-/** Leaves out whatever the findings do not need. A schedule that the user gave stays as it is. */
-async function shrink(
-  found: Example,
-  isSame: (cause: Cause, played: Played) => boolean,
-  options: SearchOptions,
-): Promise<Example> {
-  const { play, timeMs, elapsedMs } = options;
-  if (options.schedule) return found;
-  for (const schedule of smallerThan(found.schedule)) {
-    if (elapsedMs() > 1.25 * timeMs) return found;
-    const played = await play(schedule);
-    const same = played && groupByCause(played.findings, classOf).find((cause) => isSame(cause, played));
-    if (same) return await shrink({ tag: found.tag, schedule, findings: findingsOf(same, played) }, isSame, options);
-  }
-  return found;
-}
 
 /** True for a command that the lock sent for one of its keys. */
 const isCommandOfLock = ({ op, key, detail }: HistoryEvent): boolean =>

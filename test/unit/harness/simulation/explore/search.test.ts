@@ -43,8 +43,24 @@ test("a defect is told once, with nothing in its schedule that it does not need"
   expect(defects.map(({ tag }) => tag)).toEqual(["exclusion: broken promise"]);
   const [{ schedule } = { schedule: undefined }] = defects;
   expect(schedule?.faults.map(({ plan }) => plan.split("(")[0])).toEqual(["worker-stop"]);
-  expect(schedule).toMatchObject({ workers: 2, jobs: [{ key: "k1" }, { key: "k1" }] });
+  expect(schedule).toMatchObject({ workers: 1, jobs: [{ key: "k1" }, { key: "k1" }] });
   expect(schedule).not.toHaveProperty("commandTimeoutMs");
+});
+
+const isOnTime = ({ jobs }: Schedule) => jobs.every(({ atMs }) => atMs % 100 === 0);
+
+test("a defect that other timing does not show is marked", async () => {
+  const { defects } = await searched((schedule) =>
+    isOnTime(schedule) ? [finding("exclusion", "broken promise")] : [],
+  );
+  expect(defects).toMatchObject([{ needsExactTiming: true, schedule: { jobs: { length: 1 } } }]);
+});
+
+test("shrinking keeps a job without which the defect would need exact timing", async () => {
+  const { defects } = await searched((schedule) =>
+    schedule.jobs.length >= 2 || isOnTime(schedule) ? [finding("exclusion", "broken promise")] : [],
+  );
+  expect(defects).toMatchObject([{ needsExactTiming: false, schedule: { jobs: { length: 2 } } }]);
 });
 
 test("the progress ends at the count of the result, which leaves out the shrinking", async () => {
