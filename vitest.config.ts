@@ -1,8 +1,11 @@
 import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 
-/** Unit tests that need a Redis server: its clients are under test. */
-const onRedis = ["workloads/locks", "workloads/queues", "harness/simulation/redis"].map(
+/**
+ * Unit tests that get a process for each file: they need a Redis server, or replace modules or the clock. All other unit tests share
+ * their processes, because loading the sources takes longer than the tests.
+ */
+const isolated = ["workloads/locks", "workloads/queues", "harness/simulation", "harness/cli/commands"].map(
   (folder) => `test/unit/${folder}/**/*.test.ts`,
 );
 
@@ -61,7 +64,8 @@ export default defineConfig({
         test: {
           name: "unit",
           include: ["test/unit/**/*.test.ts"],
-          exclude: onRedis,
+          exclude: isolated,
+          isolate: false,
           testTimeout: 120_000,
           hookTimeout: 120_000,
           maxWorkers,
@@ -70,8 +74,8 @@ export default defineConfig({
       {
         test: {
           ...onServers,
-          name: "unit-on-redis",
-          include: onRedis,
+          name: "unit-isolated",
+          include: isolated,
           globalSetup: ["test/redis-once.ts"],
         },
       },
