@@ -2,7 +2,6 @@ import { endsOf } from "../harness/contracts/fault.ts";
 import type { ReporterContext } from "../harness/contracts/reporter.ts";
 
 /** Shown in place of a missing figure. */
-
 export const nothing = "–";
 
 export const interruptedHeadline = "The run was interrupted. The report shows what was recorded until then.";
@@ -154,7 +153,7 @@ export function escapeXml(text: string): string {
   return escapeHtml(text.replace(invisible, (c) => (/[\n\t]/.test(c) ? c : visible(c))));
 }
 
-/** A sentence in which a number stays on one line with its unit or what it counts: "39.3 %", "4 cells", "worker 1". */
+/** Prevents a line break between a number and its unit or noun: "39.3 %", "4 cells", "worker 1". */
 export function unbroken(text: string): string {
   return text
     .replace(/\b(worker|job|round|node) (?=\d)/gi, "$1\u00a0")

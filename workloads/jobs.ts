@@ -19,7 +19,7 @@ const jobs = {
     },
   },
 
-  /** Does not look whether another job wrote in between. Jobs share a key with `--keys N`. */
+  /** This job does not check whether another job wrote in between. Jobs share a key with `--keys N`. */
   "read-modify-write": {
     summary: "Reads a counter shared by its key, works, writes it back: two at once lose an update",
     async perform({ key, durationMs, signal, work, witness }) {
@@ -40,8 +40,8 @@ const jobs = {
   },
 
   /**
-   * The witness refuses the number once a later holder has written. The job has failed then, and is tried again. The control
-   * has no lock that mints a token, and writes without one.
+   * The witness refuses the number once a later holder has written. The job has failed then, and is tried again. The
+   * control has no lock, and writes without a fencing token.
    */
   invoice: {
     summary: "Writes the next invoice number of its account with a fencing token, which old holders are refused by",

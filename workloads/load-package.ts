@@ -40,7 +40,8 @@ export function loadPackage<Exports>(wanted: WantedPackage, from?: readonly stri
 }
 
 /**
- * Loads the ES module that a package offers to bundlers, for those whose other build is slower; else what `require` gives.
+ * Imports the ES module of a package (`module` in its package.json), which may be faster than its CommonJS build. If
+ * there is none, imports the main file.
  * @throws MissingPackageError
  */
 export async function importPackage<Exports>(wanted: NeededPackage, source?: PackageSource): Promise<Exports> {
@@ -84,7 +85,10 @@ function tryResolve(require: NodeJS.Require, specifier: string): string | undefi
   }
 }
 
-/** Some packages export sources that they do not ship, under the condition `development`: then their `main` serves. */
+/**
+ * The `main` file of a package. It is needed for packages whose export condition `development` names sources that they
+ * do not ship.
+ */
 function mainFile(require: NodeJS.Require, specifier: string): string | undefined {
   const manifest = tryResolve(require, `${specifier}/package.json`);
   if (!manifest) return undefined;
@@ -101,7 +105,7 @@ interface Manifest {
 
 const versionOf = (name: string, file: string) => manifestAbove(name, file)?.manifest.version?.replace(/^v/, "");
 
-/** The package.json above the file that bears the package's own name. */
+/** The nearest package.json above the file that has this package name. */
 function manifestAbove(name: string, file: string): { folder: string; manifest: Manifest } | undefined {
   for (let folder = dirname(file); folder !== dirname(folder); folder = dirname(folder)) {
     const path = join(folder, "package.json");

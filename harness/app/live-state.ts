@@ -128,7 +128,7 @@ interface MomentOptions {
   workInHand(worker: number): Promise<WorkInHand>;
 }
 
-/** What a copy would leave undone if it ended now: a job, a job whose effect has come already, or nothing. */
+/** The work that a copy has now: a job before its effect, a job after its effect, or none. */
 type WorkInHand = "job" | "done job" | "none";
 
 /** The events for which faults wait, such as the third job of the second copy. */

@@ -134,7 +134,7 @@ export function explainByLock(
   };
 }
 
-/** A finding for locks that were deleted by copies that had lost them, although no job was done twice for it in this run. */
+/** A finding for copies that deleted a lock after they had lost it, if this caused no duplicate in this run. */
 export function stolenFinding(holds: readonly SeenHold[], explained: readonly (Explained | string)[]): Finding[] {
   const stolen = holds.filter(({ isStolen }) => isStolen);
   const [one] = stolen;

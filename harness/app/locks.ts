@@ -81,7 +81,7 @@ export function seenLocks(events: readonly HistoryEvent[]): SeenLock[] {
     if (op === "acquire") lock[phase === "ok" ? "granted" : "refused"] += 1;
     else lock[op === "extend" ? "extended" : "released"] += 1;
     if (phase === "ok") lock.heldUntilNs.set(worker, op === "release" ? atNs : Number.POSITIVE_INFINITY);
-    // A lock without a lease never runs out, so it can only be the copy's own.
+    // A lock without a lease never expires. So a copy that deletes it unchecked still deletes its own lock.
     if (op === "release" && worker > 0 && lock.leaseMs !== null && detail?.checked === false) lock.unguarded = true;
     const leaseMs = detail?.leaseMs;
     if (typeof leaseMs === "number") lock.leaseMs = Math.max(lock.leaseMs ?? 0, leaseMs);

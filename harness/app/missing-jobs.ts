@@ -27,7 +27,7 @@ export interface Missing {
   which: string;
   /** True: copies finished the missing jobs, but no effect was seen. A killed copy may not have reported the effect. */
   mayBeDone: boolean;
-  /** The jobs that may be done in this way, if other jobs were certainly lost. */
+  /** The jobs whose effect a killed copy may not have reported, if other jobs were certainly lost. */
   doubtful: readonly string[];
   /** Why jobs were lost, as far as the commands of the copies show. The sum of the counts is at most `lost`. */
   causes: readonly LostCause[];
@@ -63,7 +63,7 @@ export function missingJobs({ plan, calm, judged, holds, allHolds }: Rounds): Mi
   const open = openJobs(judged.events);
   const { expected, surplus = 0, ...all } = expectedJobs(plan, calm, judged);
   const end = endOfWork(judged.events);
-  // If the queue itself still has work, its own jobs are looked at below.
+  // If the queue still has work, its open jobs are handled below.
   const later = end?.outcome === "drained" ? all.names.filter((job) => open.has(job)) : [];
   const names = all.names.filter((job) => !later.includes(job));
   const missing = all.missing - later.length;

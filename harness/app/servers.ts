@@ -279,7 +279,7 @@ async function workIn(admin: Redis, usualSets?: ReadonlySet<string>): Promise<Ma
   return work;
 }
 
-/** More entries than this are not looked at. */
+/** The greatest number of entries that are read. */
 const MAX_ENTRIES = 100_000;
 
 async function entriesIn(admin: Redis): Promise<Entry[]> {

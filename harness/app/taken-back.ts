@@ -8,7 +8,10 @@ export interface JobCommand {
   args: readonly string[];
   /** Its keys, in their order. */
   keys: readonly string[];
-  /** `reads`: it only looked. `removes`: it only took the job away from somewhere. `nothing`: it should have changed something, but did not. */
+  /**
+   * `reads`: the command only read the job. `removes`: it only removed the job from a key. `nothing`: it is a write
+   * that changed nothing.
+   */
   does: "reads" | "moves" | "removes" | "nothing";
   /** True: the reply contained the job. */
   gets: boolean;

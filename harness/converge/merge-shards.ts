@@ -24,7 +24,7 @@ interface MergedCampaign {
   /** The number of schedules for each data type, in all shards together. */
   schedules?: number | undefined;
   timeMs?: number | undefined;
-  /** Parts are missing, since the run was broken off. */
+  /** True: shards are missing, because the run was interrupted. */
   missing?: boolean;
 }
 

@@ -26,7 +26,7 @@ const replaySchema = z.object({
   ...recordingSchema.shape,
 });
 
-/** A counterexample as a file: everything that it takes to run it again. */
+/** The content of a counterexample file. It has everything that a replay needs. */
 export type ReplayFile = z.infer<typeof replaySchema>;
 export type ReplayContent = Omit<ReplayFile, "schema">;
 
@@ -90,7 +90,7 @@ function unsentMessage({ steps, regions }: ReplayFile): number | undefined {
   return undefined;
 }
 
-/** A place in a list that cannot be there, because fewer items were inserted before. An undo can bring an item back a second time. */
+/** Finds a list index that is greater than the earlier inserts allow. An undo can bring an item back a second time. */
 function impossibleIndex({ steps }: ReplayFile): string | undefined {
   let items = 0;
   for (const [at, step] of steps.entries()) {
@@ -198,7 +198,7 @@ function literalOf(counterexample: ReplayContent, module: string | undefined): s
     .replace(`"${MODULE_PLACE}"`, () => place);
 }
 
-/** Values may hold any character, and a comment ends with its line. */
+/** A value may contain a line break, which would end the generated comment. */
 const oneLine = (text: string): string => text.replaceAll(/[\r\n\u2028\u2029]/g, " ");
 
 const indent = (text: string): string => text.replaceAll("\n", "\n  ");

@@ -168,7 +168,7 @@ function warningsOf({ name, path }: CrdtRef, { broken, interrupted, readsClock }
  */
 async function runZoo(context: RunContext): Promise<CrdtRun[]> {
   const { plan, startThread, onProgress } = context;
-  // Where one worker fails, the others end too.
+  // If one worker fails, the others end too.
   const failure = new AbortController();
   const signal = context.signal === undefined ? failure.signal : AbortSignal.any([context.signal, failure.signal]);
   const runs: CrdtRun[] = new Array(plan.crdts.length);
@@ -228,7 +228,7 @@ async function runMutant(ref: CrdtRef, plan: DecidedPlan, thread: ReusedThread, 
   return run;
 }
 
-/** One thread for several campaigns in turn. A campaign may close it, and it stays open for the next one. */
+/** A thread that several campaigns use in turn. It stays open when a campaign calls `close`. */
 class ReusedThread {
   private readonly startThread: StartThread;
   private thread: ReplicaThread | undefined;

@@ -22,7 +22,7 @@ import { REGION_IDS } from "./world/region.ts";
 /** A search that would take longer is refused, unless it has a limit of time. */
 const LONGEST_S = 7 * 24 * 3_600;
 
-/** Runs one CRDT through every schedule up to a depth, or as far as its time goes. */
+/** Runs one CRDT through every schedule up to a depth, or until the time limit. */
 export async function runExhaustive(ref: CrdtRef, number: number, context: RunContext): Promise<CrdtRun> {
   const { plan, startThread, signal } = context;
   const { timeMs } = plan;
@@ -286,5 +286,3 @@ async function searchAll(
     broken: broken.toSorted((a, b) => a.index - b.index),
   };
 }
-
-/** The sum of a number over all parts. */

@@ -224,7 +224,7 @@ export function valueNumber(field: Field, number: number): unknown {
 
 type Json = z.core.util.JSONType;
 
-/** Marks what JSON has no form for: `{ "$": "NaN" }`, `{ "$": "Date", "of": 0 }`. */
+/** The key that marks a value which JSON cannot represent: `{ "$": "NaN" }`, `{ "$": "Date", "of": 0 }`. */
 const MARK = "$";
 
 const SINGLE = new Map<string, unknown>([
@@ -239,7 +239,7 @@ const SINGLE = new Map<string, unknown>([
 export class UnstorableValue extends Error {}
 
 /**
- * A value as JSON that `readValue` turns into the same again.
+ * Converts a value to JSON. `readValue` converts it back.
  * @throws UnstorableValue
  */
 export function storeValue(value: unknown): Json {

@@ -28,7 +28,7 @@ interface JudgeOptions {
   scenarios: readonly Scenario[];
   styleOf: StyleOf;
   checks?: readonly Check[] | undefined;
-  /** What was found of the user's own locks in virtual time. */
+  /** The results of the searches in virtual time for the user's own locks. */
   explored?: readonly ExploredLock[] | undefined;
 }
 
@@ -77,8 +77,9 @@ export function judgeRun(
 }
 
 /**
- * Findings of commands that look wrong, and of which no harm came. A lock that the user wrote may work in another way than the checks expect. They count
- * only if the search in virtual time found mistakes of this lock, too.
+ * The findings that do not count: a command of a user's lock looks wrong, but did no harm. Such a lock may work in
+ * another way than the checks expect. These findings do count if the search in virtual time found mistakes of this
+ * lock.
  */
 function suspicionsIn(
   findings: readonly Finding[],
@@ -96,7 +97,7 @@ function suspicionsIn(
     .flat();
 }
 
-/** Without a search in virtual time, nobody knows whether harm can come of it. */
+/** A doubt for each suspicion of a lock that was not searched in virtual time. It is not known whether the command can do harm. */
 const doubtsAbout = (suspicions: readonly Finding[], explored: readonly ExploredLock[]): string[] =>
   suspicions
     .filter(({ arm }) => !explored.some((one) => one.arm === arm))
@@ -107,8 +108,8 @@ const doubtsAbout = (suspicions: readonly Finding[], explored: readonly Explored
     );
 
 /**
- * Some locks choose their TTL themselves. If it is shorter than a fault, a lock that renews itself loses its holds then, as in the trial with a short
- * lease. No lock can prevent that.
+ * Whether the finding follows from a short TTL that the lock chose itself. If a fault lasts longer than this TTL, even
+ * a lock that renews itself loses its holds. No lock can prevent that.
  */
 function isOfOwnLease(finding: Finding, all: readonly Finding[], compared: readonly ArmRound[]): boolean {
   const own = all.filter(({ arm }) => arm === finding.arm);
@@ -118,7 +119,7 @@ function isOfOwnLease(finding: Finding, all: readonly Finding[], compared: reado
   );
 }
 
-/** What the trial of a defect needs and excuses: nothing. Its faults decide what every lock may do there. */
+/** The trial of a defect has no reach conditions and no premises. Its faults alone decide which findings are excused. */
 const SEARCHED = { reach: [], premises: [] };
 
 /** "When a finding counts" in checks/README.md explains the steps. */
@@ -137,7 +138,7 @@ function judgeTrial(
     finding.inherent === true ||
     excused(finding, scenario, fenced) ||
     ((defect !== undefined || nobodyRenews(planned, index)) && isLimit(finding, avoidable, index)) ||
-    // The job is longer than the lease. A lock that ends it then has done right.
+    // The job is longer than the lease, so the lock is right to abort it.
     (nobodyRenews(planned, index) && tagOf(finding) === "lost work: never executed");
   // On a machine that was too busy, findings that depend on times do not count.
   const late = whyTooLate([round], plan);
@@ -181,7 +182,7 @@ function judgeTrial(
   };
 }
 
-/** A fault that did not come about, as a sentence. */
+/** A sentence about a planned fault that did not happen. */
 function missingFault(faults: readonly FaultRecord[]): string | undefined {
   const missing = faults.find(({ injectedAtMs, error }) => injectedAtMs === null || error !== undefined);
   return missing && `The fault ${missing.name} did not come about.`;

@@ -1,7 +1,7 @@
 import type { VirtualNetwork } from "./sockets.ts";
 import type { VirtualTime } from "./virtual-time.ts";
 
-/** What takes the place of clocks, network and chance of a thread. */
+/** The replacements for the clocks, the network and the random numbers of a thread. */
 export interface Simulation {
   time: VirtualTime;
   network: VirtualNetwork;

@@ -13,8 +13,8 @@ import { ORCHESTRATOR } from "./virtual-time.ts";
 type Call = (...args: unknown[]) => unknown;
 
 /**
- * Virtual time does not wait for other threads, other processes or the real network: each time limit of a lock would be over before their answer.
- * So each function of Node that uses them is done on this thread, or is refused.
+ * Makes each function of Node that uses another thread, another process or the real network run on this thread, or
+ * throw. Virtual time does not wait for them, so every time limit of a lock would end before their answer.
  */
 export function closeEscapes(): void {
   for (const [path, pattern] of Object.entries(REFUSED)) refuse(path, pattern);
@@ -27,7 +27,10 @@ export function closeEscapes(): void {
 
 const DNS_QUERIES = /^(lookup|resolve|reverse|Resolver)/;
 
-/** The functions that cannot be simulated, by their module. New keys and primes come from a source of chance that cannot be replaced. */
+/**
+ * The functions that cannot be simulated, by their module. New keys and primes come from a source of randomness that
+ * cannot be replaced.
+ */
 const REFUSED: Readonly<Record<string, RegExp>> = {
   globalThis: /^fetch$/,
   child_process: /^(spawn|exec|fork)/,
@@ -96,7 +99,10 @@ function callBack(args: unknown[], work: (given: unknown[]) => unknown[]): void 
 const twinOf = (owner: object, name: string) => Reflect.get(owner, `${name}Sync`) as Call;
 const hasTwin = (owner: object, name: string) => twinOf(owner, name) !== undefined;
 
-/** These functions of `fs` give the number of bytes and the buffer. A file handle has these names for the two. */
+/**
+ * The functions of `fs` that return a number of bytes and a buffer, with the names of these two values in the result of
+ * a file handle.
+ */
 const TRANSFERS: Readonly<Record<string, readonly [string, string]>> = {
   read: ["bytesRead", "buffer"],
   readv: ["bytesRead", "buffers"],
@@ -111,7 +117,7 @@ function transfer(name: string, [fd, data, ...rest]: unknown[]): unknown[] {
   return transfer(name, [fd, options.buffer, options]);
 }
 
-/** `fs.stat` is done by `fs.statSync`, and so on. File streams use these functions, too. */
+/** Replaces asynchronous functions by their synchronous forms, such as `fs.stat` by `fs.statSync`. File streams use them, too. */
 function useSynchronousTwins(): void {
   const use = (owner: object, name: string, twin: Call) => {
     const work = (given: unknown[]) => (name in TRANSFERS ? transfer(name, given) : [twin(...given)]);
@@ -150,7 +156,7 @@ function fileHandle(fd: number): object {
     if (handle.fd === fd) fs.closeSync(fd);
     handle.fd = -1;
   };
-  // A stream closes its file through the handle. A second close of the number could hit another file.
+  // A stream closes its file through the handle. Closing the descriptor twice could close another file.
   const ofStream = { fd, fs: { ...fs, close: (_: number, done: Call) => close().then(done, done) } };
   const handle: Record<PropertyKey, unknown> = {
     fd,

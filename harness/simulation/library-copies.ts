@@ -7,7 +7,7 @@ import type { VirtualProcess } from "./virtual-time.ts";
 
 /** Clients of Redis take long to load, and have no state beside their connections. */
 export const CLIENTS = /[/\\]node_modules[/\\](@?redis3?|@?ioredis)[/\\]/;
-/** These take long, too, and keep nothing of a lock: the decorators of murlock, and the encoding of BullMQ. */
+/** These packages are slow to load, too, and keep no state of a lock: the decorators of murlock, and the encoding of BullMQ. */
 const HELPERS = /[/\\]node_modules[/\\](@nestjs|reflect-metadata|msgpackr)[/\\]/;
 
 interface Module {

@@ -21,11 +21,9 @@ interface Message extends QueuedJob {
 interface Consumer {
   context: QueueContext;
   process: VirtualProcess;
-  /** How many more messages it can take. */
+  /** How many more messages the consumer can take. */
   free: number;
-  /**
-   * Is a read for new messages under way? A stopped worker has only the last one, and asks for more when it goes on.
-   */
+  /** True: a read for new messages is pending. A stopped worker sends no further read until it is resumed. */
   reads: boolean;
   startedAtNs: number;
   /** How often it looks for overdue messages. */
@@ -52,7 +50,7 @@ export class SimulatedQueue {
   private lastId = 0;
   private nextLook: VirtualEvent | undefined;
 
-  /** @param process the server that it lives on */
+  /** @param process the server process in which the queue runs */
   constructor(process: VirtualProcess, network: VirtualNetwork, visibilityMs: number) {
     this.process = process;
     this.time = process.time;
@@ -152,7 +150,7 @@ export class SimulatedQueue {
     this.lookLater();
   }
 
-  /** Has the workers look for overdue messages when there may be one, and not all the time. */
+  /** Schedules the next poll for the time at which the oldest message becomes overdue. Earlier polls would find nothing. */
   private lookLater(): void {
     const [oldest] = this.pending.values();
     if (this.nextLook?.run || !oldest) return;
@@ -164,7 +162,7 @@ export class SimulatedQueue {
     const { nowNs } = this.time;
     const overdue = [...this.pending.values()].filter((each) => each.deliveredAtNs + this.visibilityNs < nowNs);
     if (overdue.length > 0) {
-      // Each worker looks at times of its own.
+      // Each worker has its own polling times.
       const next = [...this.consumers]
         .map(
           ({ startedAtNs, looksEveryNs }) =>

@@ -30,7 +30,7 @@ function replaceGlobals(): void {
   endAsyncStorages();
   Object.assign(process, { getActiveResourcesInfo: openResources });
   Object.defineProperty(process, "pid", { configurable: true, get: () => now().current.pid });
-  // Without this, `import { randomBytes } from "node:crypto"` would still give the true one.
+  // Without this, `import { randomBytes } from "node:crypto"` would still give the original function.
   syncBuiltinESMExports();
 }
 
@@ -67,7 +67,7 @@ function replaceMonotonicClocks(): void {
   Object.assign(process, { hrtime, uptime: () => now().nowMs / 1e3 });
 }
 
-/** `process.exit` of a lock ends its simulated process, and not the thread of all of them. */
+/** Makes `process.exit` in a lock end only its simulated process, and not the whole thread. */
 function replaceExit(): void {
   const realExit = process.exit.bind(process);
   process.exit = (code) => {
@@ -75,12 +75,15 @@ function replaceExit(): void {
     if (current.name === ORCHESTRATOR) return realExit(code);
     const error = new Error(`process.exit(${code ?? ""}) was called`);
     current.crash(error);
-    // The code after it must not run.
+    // The code after `process.exit` must not run.
     throw error;
   };
 }
 
-/** Each `AsyncLocalStorage` in use makes all promises slower. A real one ends with its process; these end with their simulation. */
+/**
+ * Each `AsyncLocalStorage` in use makes all promises slower. So the storages of simulated processes are disabled when
+ * the simulation ends.
+ */
 function endAsyncStorages(): void {
   for (const name of ["run", "enterWith"] as const) {
     const real = AsyncLocalStorage.prototype[name];
@@ -95,7 +98,7 @@ function endAsyncStorages(): void {
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
 let lastTimerId = 0;
 
-/** Timers of Node fire about so late. A lock that renews its key exactly when the lease ends comes too late. */
+/** The usual delay of a Node timer, ns. So a lock that renews its key exactly when the lease ends is too late. */
 const LATE_NS = 1e6;
 
 /** A timer, with the methods of Node's. */
@@ -227,7 +230,7 @@ function replaceTimers(): void {
     return value;
   };
   async function* ticks(delayMs?: number, value?: unknown, { signal, ref = true }: TimerOptions = {}) {
-    // Ticks go on while nobody waits for the next one, and come at once then.
+    // Counts the ticks that happen while the caller is not waiting. The caller gets them at once later.
     let missed = 0;
     let wake = () => {};
     const timer = new VirtualTimer(
@@ -341,7 +344,7 @@ function replaceNetwork(): void {
   });
 }
 
-/** What the process has open: as Node tells it, for those who look for leaks. */
+/** The open timers and sockets of the simulated process, as `process.getActiveResourcesInfo` lists them. */
 function openResources(): string[] {
   const { open } = now().current;
   return Object.entries(open).flatMap(([kind, count]) => new Array<string>(Math.max(0, count)).fill(kind));

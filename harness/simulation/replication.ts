@@ -24,10 +24,10 @@ export class ReplicatingNode {
   readonly server: SimulatedServer;
   /** Where clients and other servers find it. */
   readonly port: number;
-  /** Undefined: it is a primary itself. */
+  /** Undefined: this node is a primary. */
   primary: ReplicatingNode | undefined;
   private log: Log = { changes: [], confirmed: new Map() };
-  /** How far it has copied the log of a primary. */
+  /** How much of a primary's log this node has copied. */
   private copied: { log: Log; count: number } | undefined;
   private link: Redis | undefined;
   private readOnly = "yes";
@@ -55,7 +55,7 @@ export class ReplicatingNode {
     return this.copied?.count ?? 0;
   }
 
-  /** Makes it a replica of this primary. Undefined: makes it a primary. */
+  /** Makes this node a replica of `primary`. With undefined, the node becomes a primary. */
   follow(primary: ReplicatingNode | undefined): void {
     this.link?.disconnect();
     this.link = undefined;

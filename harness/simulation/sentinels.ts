@@ -22,7 +22,10 @@ interface Configuration {
 interface Group {
   nodes: readonly ReplicatingNode[];
   sentinels: Sentinel[];
-  /** What each member has heard last. Nodes hand it on, too: real sentinels publish it on their channels. */
+  /**
+   * The latest configuration that each member knows. Nodes pass it on, too, because real sentinels publish it on the
+   * nodes' channels.
+   */
   known: Map<Member, Configuration>;
   onPromotion(primary: ReplicatingNode, former: ReplicatingNode): void;
 }
@@ -31,7 +34,7 @@ const HOST = "127.0.0.1";
 const PING_EVERY_MS = 500;
 const RECONNECT_MS = 100;
 const DOWN_AFTER_MS = PING_EVERY_MS + Number(SETTINGS["down-after-milliseconds"]);
-/** Real sentinels watch a former primary for so long before they make it a replica. */
+/** Real sentinels watch a former primary for this time before they make it a replica. */
 const DEMOTE_AFTER_MS = 8_000;
 
 /** Lets these servers watch the nodes. The first node is the primary. */
@@ -72,7 +75,7 @@ class Sentinel implements Member {
   readonly server: SimulatedServer;
   readonly port: number;
   private readonly group: Group;
-  /** When each member answered last, and since when it has not been down. */
+  /** For each member: the time of its last answer, and since when it has been up. */
   private readonly answers = new Map<Member, { lastMs: number; sinceMs: number }>();
 
   constructor({ server, port }: Member, group: Group) {

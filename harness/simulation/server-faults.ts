@@ -6,15 +6,15 @@ import { faultNamed, type ServerFaultName } from "../lock/faults/registry.ts";
 import { commandHasFlag, READ_ONLY } from "./redis/commands/command.ts";
 import type { SimulatedServer } from "./servers.ts";
 
-/** Makes a fault on one server; gives what ends it, if it lasts. */
+/** Injects a fault into one server. For a lasting fault, it returns the function that heals it. */
 type Inject = (server: SimulatedServer, fault: PlannedFault) => (() => void) | undefined;
 
 const WITHOUT_KEYS = Number.NEGATIVE_INFINITY;
 const keysAfter = ({ parameters }: PlannedFault) => (parameters.emptied === "no" ? undefined : WITHOUT_KEYS);
 
 /**
- * How a simulated server has each fault. `as on a real server`: the fault needs nothing but commands and signals, which the simulation has, too.
- * Faults of workers and of the network are the same in both.
+ * How each server fault is simulated. `as on a real server`: the fault needs nothing but commands and signals, which
+ * the simulation has, too. Faults of workers and of the network are the same in both.
  */
 const injections: Readonly<Record<ServerFaultName, Inject | "as on a real server" | "not simulated">> = {
   "redis-pause": "as on a real server",
@@ -41,7 +41,7 @@ const injections: Readonly<Record<ServerFaultName, Inject | "as on a real server
   "redis-oom": refusing((command, isQueued) =>
     isQueued || commandHasFlag(command, "denyoom") ? OUT_OF_MEMORY : undefined,
   ),
-  // Before a write, the server evicts what it may. The memory is too small all the same.
+  // Before each write, the server evicts all keys with a TTL. It then still refuses the write for lack of memory.
   "redis-eviction": (server, fault) => {
     server.model.evict();
     return refusing((command, isQueued) => {
@@ -146,17 +146,17 @@ export function simulatedFault(name: string, servers: readonly SimulatedServer[]
   };
 }
 
-/** Has the fault a meaning where there are neither real processes nor real servers? */
+/** Whether this fault can be simulated. */
 function canSimulate(name: string): boolean {
   const fault = faultNamed(name);
   return fault !== undefined && fault.name !== "worker-slow" && injectionOf(fault) !== "not simulated";
 }
 
-/** Undefined: it is no fault of a server. */
+/** Undefined: this is not a server fault. */
 const injectionOf = ({ name }: FaultDefinition) =>
   name in injections ? injections[name as ServerFaultName] : undefined;
 
-/** What of a plan cannot be simulated: `The fault worker-slow`. Undefined: all of it can. */
+/** Names a part of the plan that cannot be simulated: `The fault worker-slow`. Undefined: there is none. */
 export function notSimulated({ rounds, topology, load }: LockPlan): string | undefined {
   const fault = rounds.flatMap(({ faults }) => faults).find(({ name }) => !canSimulate(name));
   if (fault) return `The fault ${fault.name}`;
@@ -165,7 +165,7 @@ export function notSimulated({ rounds, topology, load }: LockPlan): string | und
   return load.kind === "max" && load.cycles === undefined ? "The speed that --rate max measures" : undefined;
 }
 
-/** What every result of a simulation says. */
+/** The note that every result of a simulation has. */
 export const SIMULATED =
   "This run was simulated in virtual time: the lock's own code ran, with a model of Redis and of the network, and the figures are " +
   "those of the model.";

@@ -5,12 +5,12 @@ import { type CommandLine, RedisModel, type RedisModelOptions } from "./redis/mo
 import type { Listener, Side, VirtualNetwork, Way } from "./sockets.ts";
 import { ORCHESTRATOR, VirtualProcess, type VirtualTime } from "./virtual-time.ts";
 
-/** The version that the model answers like. */
+/** The version of Redis that the model imitates. */
 export const SIMULATED_VERSION = "7.0";
 
 interface ServerOptions {
   port?: number;
-  /** True: it can come back with the keys of an earlier moment, which costs time. */
+  /** True: the server can restart with the keys of an earlier moment. This costs processor time. */
   remembers?: boolean;
   /** The address by which the fault proxy knows its connections to other servers. */
   address?: string;
@@ -24,17 +24,17 @@ export class SimulatedServer implements Listener {
   readonly port: number;
   readonly model: RedisModel;
   process: VirtualProcess;
-  /** Hears of every command. */
+  /** Called for every command. */
   onCommand: NonNullable<RedisModelOptions["onCommand"]> = () => {};
   /** Called when keys may have gone without a command. */
   onKeysLost: () => void = () => {};
-  /** Called when it has started again. */
+  /** Called after a restart of the server. */
   onStart: () => void = () => {};
-  /** What it refuses under a fault. */
+  /** Decides which commands the server refuses during a fault. */
   refusal: RedisModel["refusal"] = () => undefined;
   /** False: new connections get an error. */
   takesConnections = true;
-  /** No reply to the commands that it carries out now arrives before this time. */
+  /** The earliest arrival of the replies to the current commands, ns. */
   private repliesFromNs = 0;
   private readonly time: VirtualTime;
   private readonly network: VirtualNetwork;
@@ -82,7 +82,8 @@ export class SimulatedServer implements Listener {
       finish();
       return { process, receive() {}, finished() {}, lost() {} };
     }
-    // The trace tells the commands of the run by this name. Each other connection has one of its own, as on a real server.
+    // The trace recognises the orchestrator's commands by this name. Each other connection gets a unique name, as on a
+    // real server.
     const name = client.process.name === ORCHESTRATOR ? ORCHESTRATOR : undefined;
     const connection = this.model.connect(send, finish, name);
     return {
@@ -105,7 +106,7 @@ export class SimulatedServer implements Listener {
     this.model.crash();
   }
 
-  /** Starts it again with the keys that it had at a time of its own clock; -Infinity: without any; absent: with all. */
+  /** Restarts the server with the keys that it had at `keysOfMs`, by its own clock. -Infinity: no keys. Absent: all keys. */
   start(keysOfMs?: number): void {
     if (this.isAlive) this.kill();
     this.process = new VirtualProcess(this.name, this.time, this.process.address);
@@ -136,7 +137,7 @@ export function floodDelay(): (line: CommandLine) => number {
   };
 }
 
-/** The part of a server's process that the run needs, and the faults that work as on a real server. */
+/** Wraps a simulated server as a `RedisServer`. It has only the members that the run and the unchanged server faults use. */
 export function ownedServer(server: SimulatedServer): RedisServer {
   const owned: Pick<RedisServer, "name" | "host" | "port" | "version" | "alive" | "kill"> = {
     name: server.name,
@@ -153,8 +154,8 @@ export function ownedServer(server: SimulatedServer): RedisServer {
 
 /**
  * The server, as faults and the run see it.
- * @param clientPort where clients find it: that of the proxy, if there is one
- * @param connectAdmin makes the client by which the run gives it orders
+ * @param clientPort the port for clients: the proxy's port, if there is a proxy
+ * @param connectAdmin makes the client with which the run controls the server
  */
 export function nodeHandle(server: SimulatedServer, clientPort: number, connectAdmin: () => Redis): RedisNodeHandle {
   const { name, port } = server;

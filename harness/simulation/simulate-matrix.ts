@@ -44,7 +44,7 @@ async function simulateOnOneThread(share: Iterable<Cell>, options: SimulatedMatr
     onCell({ done: outcomes.size, of: cells.length, running, ended });
   const runCell: SimulationThread["runCell"] = (...order) =>
     thread.runCell(...order).catch(async (error: unknown) => {
-      // What is left of this cell in the thread would otherwise go on beside the next cell.
+      // Otherwise the remaining code of this cell would keep running during the next cell.
       await thread.close();
       thread = startSimulationThread({ signal });
       return unknown(`It could not be simulated: ${messageOf(error)}`);

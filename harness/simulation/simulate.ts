@@ -46,7 +46,7 @@ export interface ToSimulate {
   checks?: readonly Check[];
 }
 
-/** A plan carried out in virtual time, and what the checks say of it. */
+/** A run in virtual time, with the findings of the checks. */
 export interface Simulated extends CheckOutcome {
   armRounds: ArmRound[];
 }
@@ -70,11 +70,11 @@ export interface RoundToSimulate {
   plan: LockPlan;
   round: PlannedRound;
   arm: PlannedArm;
-  /** Decides every chance that the plan leaves open, such as tokens and the usual time of a packet. */
+  /** Decides the random choices that the plan leaves open, such as tokens and the delays of packets. */
   seed: number;
-  /** When it begins, ns since the start of the run. */
+  /** The start of the round, ns since the start of the run. */
   startNs?: number;
-  /** What a new process of the worker with this number has loaded: module state of its own. */
+  /** Returns the modules for a new process of this worker. Each process has its own module state. */
   startProcess(worker: number): Workloads | Promise<Workloads>;
 }
 
@@ -96,7 +96,7 @@ export async function streamRound(options: RoundToSimulate, onEvent: (event: His
 }
 
 interface RoundOfProcesses extends Omit<RoundToSimulate, "startProcess"> {
-  /** By worker, one after the other: the second takes the place of the first when a fault has ended it. */
+  /** For each worker: the modules of its processes. When a fault ends a process, the next one in the list is used. */
   processes: readonly (readonly Workloads[])[];
   /** Undefined: the model of a queue is used. */
   connectProducer: ConnectProducer | undefined;
@@ -345,7 +345,7 @@ class SimulatedProxy implements FaultNetwork {
     const tell = (id: string) => {
       this.time.at(this.time.nowNs, () => this.watches.get(id)?.(), orchestrator);
     };
-    // The simulated sockets call when there is data. The proxy does not have to look again and again.
+    // Simulated sockets call back when data arrive, so the proxy needs no polling.
     const busyPoll = new BusyPoll({ now: () => this.time.nowMs, nextTurn() {} });
     const delayLine = new DelayLine((onTime) => exactTimer(process, onTime));
     const events = { watchedCommand: tell, connected: () => {}, replied: () => {} };

@@ -19,9 +19,9 @@ import { hasModel } from "./queue.ts";
 import { streamRound } from "./simulate.ts";
 import { showPulseIn } from "./virtual-time.ts";
 
-/** What this thread tells the one that started it. */
+/** The functions that this thread calls in its parent. */
 export interface SimulationListener {
-  /** So many rounds of arms are over. */
+  /** Reports how many rounds of arms are complete. */
   progress(done: number): void;
 }
 
@@ -53,8 +53,8 @@ export class SimulationServer {
   /** Carries out a plan with its trials, and writes the history into a file, one round after the other. */
   async run(plan: LockPlan, file: string, header: HistoryHeader): Promise<void> {
     const descriptor = openSync(file, "w");
-    // As text, since millions of objects keep the garbage collector busy. A round that is broken off is not written:
-    // half of one would accuse the lock.
+    // Events are kept as text, because millions of objects keep the garbage collector busy. An interrupted round is not
+    // written, because an incomplete history would cause false findings.
     const pages: string[] = [];
     const lines: string[] = [];
     const endPage = () => pages.push(lines.splice(0).join(""));

@@ -5,20 +5,20 @@ import { builtFile } from "../core/folders.ts";
 import type { SimulationListener, SimulationServer } from "./simulation-server.ts";
 
 /**
- * A thread in which lock plans are carried out in virtual time, one after the other. Its functions throw a `UsageError` when code under
- * test never gives the thread back.
+ * A thread in which lock plans are carried out in virtual time, one after the other. Its functions throw a `UsageError`
+ * if the code under test blocks the thread for ever.
  */
 export interface SimulationThread extends Pick<SimulationServer, "run" | "judge" | "runCell"> {
   close(): Promise<void>;
 }
 
-/** Code that computes for so long without an event in between does not come back, s of processor time. */
+/** Code counts as stuck if it uses this much processor time without an event, in s. */
 const LONGEST_S = 20;
 const LOOK_EVERY_MS = 1_000;
 
 /**
- * @param options.signal ends the thread; what it runs is rejected with the signal's reason
- * @param options.onProgress hears how many rounds of the present plan are over
+ * @param options.signal ends the thread. A running call rejects with the signal's reason
+ * @param options.onProgress gets the number of complete rounds of the current plan
  */
 export function startSimulationThread({
   signal,
@@ -45,7 +45,7 @@ export function startSimulationThread({
   if (signal.aborted) abort();
   signal.addEventListener("abort", abort, { once: true });
 
-  /** Looks whether events happen while a plan is carried out. Returns the function that ends this. */
+  /** Checks that events still happen while a plan runs. Returns the function that ends the checking. */
   function watch(): () => void {
     let seen = pulse[0];
     let since = process.cpuUsage();

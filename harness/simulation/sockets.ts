@@ -4,7 +4,7 @@ import { Duplex } from "node:stream";
 import { currentSimulation } from "./current-simulation.ts";
 import type { VirtualProcess, VirtualTime } from "./virtual-time.ts";
 
-/** One end of a connection, as the other end reaches it. */
+/** One end of a connection. The other end calls these functions. */
 export interface Side {
   readonly process: VirtualProcess;
   receive(bytes: Buffer): void;
@@ -17,11 +17,11 @@ export interface Side {
 /** What listens on a port. */
 export interface Listener {
   readonly process: VirtualProcess;
-  /** Somebody connects: gives the server's end. */
+  /** Accepts a connection, and returns the server's end. */
   accept(client: Side): Side;
 }
 
-/** The network of a simulation. Each packet takes a time of its own, and those of one direction keep their order. */
+/** The network of a simulation. Each packet has a random delay. Packets in one direction keep their order. */
 export class VirtualNetwork {
   readonly listeners = new Map<number, Listener>();
   private lastPort = 20_000;
@@ -71,7 +71,7 @@ export interface Way {
   lastNs: number;
 }
 
-/** From one process of a machine to another, through the loopback interface and two event loops. */
+/** The shortest delay of a packet between two processes of a machine: through the loopback interface and two event loops. */
 const MIN_DELAY_NS = 30_000;
 const VARIED_DELAY_NS = 70_000;
 
@@ -116,12 +116,12 @@ export class VirtualSocket extends Duplex implements Side {
     this.onread = options.onread;
     if (options.allowHalfOpen) this.allowHalfOpen = true;
     this.hold();
-    // A new connection needs a way there and back.
+    // A new connection takes one round trip.
     this.network.send(this.way, this.process, () => this.network.send(this.way, this.process, () => this.reach()));
     return this;
   }
 
-  /** The other end of a connection that a server took. */
+  /** Makes this socket the server's end of an accepted connection. */
   join(peer: Side): this {
     this.peer = peer;
     this.remoteAddress = peer.process.address;
@@ -165,7 +165,7 @@ export class VirtualSocket extends Duplex implements Side {
   private send(arrive: (peer: Side) => void): void {
     const { peer, process } = this;
     if (!peer) return;
-    // A stopped process sends nothing before it goes on.
+    // A stopped process sends nothing until it is resumed.
     if (process.state === "stopped") process.time.at(process.time.nowNs, () => this.send(arrive), process);
     else this.network.send(this.way, peer.process, () => arrive(peer));
   }
@@ -229,7 +229,7 @@ export class VirtualSocket extends Duplex implements Side {
     this.send((peer) => peer.lost());
   };
 
-  /** Tells by the event `timeout` that the connection was not used for so long. */
+  /** Emits `timeout` when the connection has been idle for this time. */
   setTimeout(ms: number, listener?: () => void): this {
     clearTimeout(this.idle);
     // As in Node, this timer keeps no process alive.
@@ -259,7 +259,7 @@ export class VirtualSocket extends Duplex implements Side {
   }
 }
 
-/** Node can read into memory of the caller, in place of new memory for each packet. */
+/** Implements Node's option `onread`: data go into a buffer of the caller, instead of a new buffer for each packet. */
 function readInto({ buffer: given, callback }: OnReadOpts, bytes: Buffer): void {
   for (let from = 0; from < bytes.length; ) {
     const memory = typeof given === "function" ? given() : given;

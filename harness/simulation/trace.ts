@@ -6,7 +6,7 @@ import { type KeyTemplate, keyReader } from "../lock/trace/key-templates.ts";
 import type { SimulatedServer } from "./servers.ts";
 import type { VirtualProcess } from "./virtual-time.ts";
 
-/** The command trace of a round. It sees everything: what a key holds is read after each command, and when it expires. */
+/** The command trace of a round. It has no gaps. The value of a key is read after each command, and when the key expires. */
 export function traceServers(servers: readonly SimulatedServer[], harness: VirtualProcess): ArmRoundTrace {
   return {
     async start(templates, journal) {
@@ -40,9 +40,9 @@ function traceServer(
   const whose = (client: string) => (client === harness.name ? "fault" : "client");
   const interpret = createInterpreter({ node, readKey, whose });
   const toRead = new Set<string>();
-  /** What has to be read again after keys were lost. */
+  /** The keys that must be read again after the server has lost keys. */
   const seen = new Map<string, () => void>();
-  /** When each key expires, by what was read last. */
+  /** The expiry of each key at its last reading. */
   const lastExpiry = new Map<string, number>();
 
   function readState(db: number, physicalKey: string, key: string): void {

@@ -21,7 +21,7 @@ const SOON_NS = 1e6;
 
 const inOrder = (a: VirtualEvent, b: VirtualEvent) => a.atNs - b.atNs || a.order - b.order;
 
-/** Changes with every event, so that another thread sees whether this one goes on. 0: no simulation runs. */
+/** Changes with every event, so that another thread can detect that this thread is stuck. 0: no simulation runs. */
 let pulse = new Int32Array(1);
 
 export function showPulseIn(shared: Int32Array<SharedArrayBuffer>): void {
@@ -39,7 +39,10 @@ export class VirtualTime {
   current: VirtualProcess;
   /** The storages that simulated code has used. They are disabled when `run` ends. */
   readonly asyncStorages = new Set<AsyncLocalStorage<unknown>>();
-  /** Nearly all events come soon, and a small heap is quick. Those that come later are mostly timers, which seldom fire. */
+  /**
+   * There are two heaps, because a small heap is fast. Nearly all events are due soon. Later events are mostly timers,
+   * which seldom fire.
+   */
   private readonly soon = new TinyQueue<VirtualEvent>([], inOrder);
   private readonly later = new TinyQueue<VirtualEvent>([], inOrder);
   private lastOrder = 0;
@@ -87,7 +90,7 @@ export class VirtualTime {
   }
 
   cancel(event: VirtualEvent): void {
-    // The event stays in the heap until its time has come. To look for it would take longer.
+    // The cancelled event stays in the heap until it is due, because searching for it would take longer.
     event.run = undefined;
   }
 
@@ -106,9 +109,9 @@ export class VirtualTime {
   }
 
   /**
-   * Carries events out until `isOver` says so, or until none is left. A library may still compile WebAssembly then, which takes real time. So if it is not
-   * over, this waits a little.
-   * @throws whatever was given to `fail`
+   * Runs events until `isOver` returns true, or until no event is left. In the second case it waits for some real time,
+   * because a library may still be compiling WebAssembly.
+   * @throws the error that was given to `fail`
    */
   async run(isOver?: () => boolean): Promise<void> {
     // Node reports an unhandled rejection when the queues are empty, so before the next event.
@@ -195,7 +198,7 @@ export class VirtualTime {
 let drainQueues = (process as { _tickCallback?: () => void })._tickCallback;
 const realSetImmediate = setImmediate;
 const realSetTimeout = setTimeout;
-/** How often, and how long each time, a simulation without events waits for what happens in real time, ms. */
+/** A simulation without events waits for real work at most `MOST_WAITS` times, for `WAIT_MS` each. */
 const MOST_WAITS = 400;
 const WAIT_MS = 5;
 
@@ -204,21 +207,21 @@ export function useImmediates(wanted: boolean): void {
   drainQueues = wanted ? undefined : (process as { _tickCallback?: () => void })._tickCallback;
 }
 
-/** A process of the simulation: with its own wall clock, it can be stopped, go on, and end. */
+/** A simulated process. It has its own wall clock, and can be stopped, resumed and ended. */
 export class VirtualProcess {
   readonly name: string;
   readonly pid: number;
-  /** Where its connections come from. */
+  /** The source address of its connections. */
   readonly address: string;
   readonly time: VirtualTime;
   state: "running" | "stopped" | "ended" = "running";
-  /** What was to happen while it was stopped. */
+  /** The events that became due while the process was stopped. */
   heldBack: VirtualEvent[] = [];
   /** Timers and connections that are open now, by the kind that `process.getActiveResourcesInfo` gives. */
   readonly open = { Timeout: 0, TCPSocketWrap: 0 };
-  /** Called once when it ends, however it does. */
+  /** Called once when the process ends, for any reason. */
   readonly onEnd = new Set<() => void>();
-  /** Called when its code throws what nobody catches. */
+  /** Called for an uncaught error in the process. */
   onCrash: (error: unknown) => void;
   private readonly whenResumed: (() => void)[] = [];
   private offsetMs = 0;
@@ -244,7 +247,7 @@ export class VirtualProcess {
     this.sinceMs = this.time.nowMs;
   }
 
-  /** Nothing in it runs until `resume`. */
+  /** No code of the process runs until `resume`. */
   stop(): void {
     if (this.state === "running") this.state = "stopped";
   }
@@ -258,7 +261,7 @@ export class VirtualProcess {
     for (const event of heldBack) this.time.catchUp(event);
   }
 
-  /** Resolves when it is not stopped any more. */
+  /** Resolves when the process is no longer stopped. */
   resumed(): Promise<void> {
     return new Promise((resolve) => {
       if (this.state === "stopped") this.whenResumed.push(resolve);

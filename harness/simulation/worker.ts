@@ -25,14 +25,17 @@ export interface WorkerWorld {
   /** Undefined: workers use the queue that they have loaded. */
   queue: SimulatedQueue | undefined;
   witness: SimulatedWitness;
-  /** What a process of this worker has loaded: module state of its own. */
+  /** The modules of one process of this worker. Each process has its own module state. */
   workloadsOf(worker: number, incarnation: number): Workloads;
   journalOf(process: VirtualProcess, worker: number, incarnation: number): Journal;
   /** The address by which the fault proxy knows the worker's connections. */
   addressOf(worker: number): string;
 }
 
-/** A real worker blocks its event loop only when it has got the message for it. Its job has begun by then. */
+/**
+ * A real worker blocks its event loop only after the orchestrator's message has arrived, which takes this long. Its job
+ * has begun by then.
+ */
 const MESSAGE_NS = 1e6;
 
 /** A worker of the simulation: the same code as in a worker's own process, in a process of virtual time. */

@@ -140,9 +140,9 @@ export function confirmComparison(first: CompareResult, second: CompareResult, o
 }
 
 /**
- * How small a change this machine can show, measured by comparing a configuration with itself. The noise of a metric
- * is how far its interval reaches although nothing has changed. The threshold is the default, or twice the noise if
- * that is more, in whole per cent.
+ * How small a change this machine can show, measured by comparing a configuration with itself. The noise of a metric is
+ * the greatest change within its interval. The threshold is the default, or twice the noise if that is more, in whole
+ * per cent.
  */
 export function calibrationOf({ metrics }: CompareResult, own?: Thresholds): Calibration[] {
   return metrics

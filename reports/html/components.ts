@@ -116,7 +116,7 @@ function eventList(evidence: readonly Evidence[], open: boolean): Markup {
   return html`<details${open && html` open`}><summary>Evidence, ${plural(evidence.length, "event")}</summary>${intro}<ol class="events">${items}</ol>${left > 0 && html`<p class="small quiet">${formatNumber(left)} more events are in result.json.</p>`}</details>`;
 }
 
-/** A region that scrolls sideways by itself, so that the page never does; the keyboard reaches it. */
+/** A region that scrolls sideways, so that the whole page does not. It can get the keyboard focus. */
 export function scrolling(label: string, content: Fragment): Markup {
   return html`<div class="scroll" tabindex="0" role="region" aria-label="${label}">${content}</div>`;
 }

@@ -22,7 +22,7 @@ export function html(parts: TemplateStringsArray, ...values: readonly Fragment[]
   return new Markup(text);
 }
 
-/** For the project's own style and script alone. */
+/** Markup without escaping. Use it only for the project's own style and script. */
 export function trusted(text: string): Markup {
   return new Markup(text);
 }

@@ -199,7 +199,7 @@ export function renderBundleHtml(results: readonly Result[]): string {
   const [first] = results;
   const status = gravest(results.map((result) => result.status));
   const worst = results.find((result) => result.status === status && status !== "passed");
-  // Only one report is open at first. Below several open ones, a reader would not see the others.
+  // At most one report is open at first. Several open reports would push the others off the screen.
   const only = results.filter((result) => result.status === "failed").length === 1;
   return renderPage({
     title: `${status}: ${plural(results.length, "report")}`,

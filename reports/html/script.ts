@@ -60,7 +60,8 @@ function readout(figure){
 
 /** Zoom, keyboard navigation and tooltips for a timeline. */
 const timeline = `
-// A timeline gives every place as a part of its width. Zooming shows the parts from "from" to "to" over the whole of it.
+// Each position in a timeline is a fraction of its width. Zooming stretches the range between "from" and "to" to the
+// full width.
 function timeline(box){
   var svg=box.querySelector("svg"),end=+box.dataset.end,from=0,to=100,chosen=0;
   var events=all("[data-ms]",box.parentElement),round=+box.dataset.round||1e99,ticks=svg.querySelector(".ticks"),places=[];

@@ -94,7 +94,7 @@ function calibrationHeadline({ calibration = [] }: CompareResult): string {
   return `noise reaches ±${formatShare(worst.noise)} (${visible(worst.name, 80)}); ${consequence}.`;
 }
 
-/** The widest threshold of each metric, as options to paste; nothing where the defaults hold. */
+/** The `--threshold` options with the widest threshold of each metric. Metrics whose default is enough are left out. */
 export function thresholdFlags({ calibration = [] }: CompareResult): string[] {
   const widest = new Map<string, number>();
   for (const { metric, threshold } of calibration) widest.set(metric, Math.max(threshold, widest.get(metric) ?? 0));

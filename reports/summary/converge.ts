@@ -101,11 +101,11 @@ export function exampleSentence({
   return `When ${visible(step.text, 200)}${changed || ", the result is wrong"}. Expected: ${visible(expected, 200)}.${shown}`;
 }
 
-/** When a failure showed that belongs to no step. The merge laws and the versions are checked before the final exchange. */
+/** Says when a failure happened that belongs to no step. The merge laws and the versions are checked before the final exchange. */
 export const endText = (steps: readonly ConvergeStep[]): string =>
   steps.some(({ kind }) => kind === "exchange") ? "After all replicas had exchanged everything" : "After the last step";
 
-/** What a step changed in the replica where it happened, against what that replica showed before. */
+/** The differences between the values of a replica before and after one of its steps. */
 export function changesOfStep({ steps }: Pick<ConvergeFailure, "steps">, index: number): Change[] {
   const step = steps[index];
   if (step?.value === undefined) return [];
@@ -299,7 +299,7 @@ export function clockLabel({ clock, kind }: ConvergeStep): string {
   return `(${formatNumber(clock.l)}, ${clock.c ?? 0})`;
 }
 
-/** The regions of a counterexample: it may have fewer than others of its data type. */
+/** The regions of a counterexample. Other schedules of the same data type may have more regions. */
 export const regionIdsOf = ({ regionIds }: ConvergeCrdt, { values }: ConvergeFailure): readonly string[] =>
   regionIds.slice(0, values?.length);
 
@@ -330,7 +330,7 @@ function entriesOf(text: string): Map<string, string> {
   return rest?.trim() === "" ? entries : new Map([["", text]]);
 }
 
-/** Reads one value and gives what follows it; undefined where the text has another form. */
+/** Reads one value, and returns the rest of the text. Undefined: the text has another form. */
 function readValue(text: string, path: readonly string[], entries: Map<string, string>): string | undefined {
   const opening = /^(?:Map\s*)?\{\s*/.exec(text)?.[0];
   if (opening === undefined) {

@@ -12,7 +12,7 @@ import {
   visible,
 } from "../format.ts";
 
-/** The result in one line: what was found, for whom, against what. */
+/** The result in one line. */
 export function headline(result: LockResult): string {
   const control = mainControl(result);
   const locks = lockArms(result);
@@ -373,7 +373,7 @@ function recoverySentences({ arms, faults }: Pick<LockResult, "arms" | "faults">
   });
 }
 
-/** The control that differs from a lock arm by acquire and release alone; absent in a saturation run. */
+/** The control whose only difference from a lock arm is that it does not acquire and release. Undefined with `--rate max`. */
 export function mainControl(result: LockResult): ArmResult | undefined {
   const controls = result.arms.filter((arm) => arm.role === "control");
   return controls.find((arm) => !isLiteral(arm)) ?? controls[0];

@@ -15,7 +15,7 @@ export interface SpokenVerdict {
   /** Replaces the status where the status would mislead. */
   word: string | undefined;
   headline: string;
-  /** Why; absent where the headline says it already. */
+  /** The reason of the verdict. Undefined if the headline already has it. */
   reason: string | undefined;
   /** What helps against what was found. */
   fix?: string | undefined;
@@ -88,10 +88,7 @@ export function spokenVerdict(result: Result): SpokenVerdict {
 /** Readers might take exit code 0 to mean that all locks held. */
 const exitCodeSentence = "This does not fail the command. With `--fail-on`, it can.";
 
-/**
- * Does the reason say more than the headline? If replicas failed, or broken ones were tested on purpose, it says the
- * same.
- */
+/** Whether the reason adds anything to the headline. It does not if replicas failed, or if the zoo has a verdict. */
 function saysMore({ status, crdts }: Extract<Result, { kind: "converge" }>): boolean {
   if (status === "failed") return crdts.every(({ failures, mutant }) => failures.length === 0 && mutant === undefined);
   return status !== "passed" || crdts.every(({ mutant }) => mutant === undefined);

@@ -55,7 +55,7 @@ function renderBlock(block: Block, paint: Paint, width: number, verdictText?: st
   return "picture" in block && block.instead ? renderBlock(block.instead, paint, width, verdictText) : "";
 }
 
-/** The word, what happened, and why. */
+/** Prints the status, the headline and the reason. */
 function renderVerdict({ status }: Result, { word, headline, reason }: SpokenVerdict, paint: Paint, width: number) {
   const badge = word === undefined ? paint.status(status) : paint.strong(word.toUpperCase());
   const indent = " ".repeat(columns(badge) + 2);

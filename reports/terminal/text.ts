@@ -25,7 +25,7 @@ export function wrap(text: string, width: number): string[] {
   return lines.map((line) => line.replaceAll("\u00a0", " "));
 }
 
-/** Wrapped, each line after `indent`, the first after `lead`. */
+/** Wraps a text. The first line begins with `lead`, and the other lines with `indent`. */
 export function paragraph(text: string, width: number, indent = "", lead = indent): string {
   const lines = wrap(text, width - columns(indent));
   return lines.map((line, index) => (index === 0 ? lead : indent) + line).join("\n");

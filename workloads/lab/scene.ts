@@ -60,9 +60,9 @@ export interface Scene<State = unknown> {
 export interface RegionSnapshot {
   readonly wallMs: number;
   readonly lines: readonly Line[];
-  /** Labels of lines that are not what they were a step before. */
+  /** The labels of the lines that changed in this step. */
   readonly changed: readonly string[];
-  /** The wall clock is not what it was a step before. */
+  /** True: the wall clock changed in this step. */
   readonly clockMoved: boolean;
   readonly answer?: Answer | undefined;
 }

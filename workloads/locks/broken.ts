@@ -88,7 +88,7 @@ export default {
    */
   "broken-wall-clock": broken({
     scripts: {
-      /** Replaces the value that was found to be over, if it is still there. ARGV: found, mine. */
+      /** Replaces an expired value, if the key still has it. ARGV: old value, new value. */
       takeOver: {
         lua: `if redis.call("get", KEYS[1]) == ARGV[1] then redis.call("set", KEYS[1], ARGV[2]) return 1 else return 0 end`,
         numberOfKeys: 1,
@@ -379,7 +379,7 @@ function thirdOf(ttlMs: number): number {
   return Math.max(1, Math.floor(ttlMs / 3));
 }
 
-/** Counts the majority, and ignores how long the majority took to come together. */
+/** A Redlock that counts the majority, but does not subtract the time of the acquire from the lease. */
 function redlockWithoutValidity(): LockModule {
   const capabilities: LockCapabilities = { renewal: "none", fencing: "none", nodes: 5, client: "ioredis 6" };
   /** Longer than any lease: the lock waits for every node that may still answer. */

@@ -13,7 +13,7 @@ const noneCapabilities: LockCapabilities = {
   decides: false,
 };
 
-/** The control: grants at once, asks nobody. */
+/** The control. It grants every acquire at once, without a server. */
 const none: LockModule = {
   capabilities: noneCapabilities,
   createLock() {

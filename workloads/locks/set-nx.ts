@@ -26,7 +26,7 @@ const setNx: LockModule = {
 
 type OwnerScripts = "extendIfOwner" | "releaseIfOwner";
 
-/** A lock, and what it is made of. Other locks of one server replace some of its functions. */
+/** The lock `set-nx` with its client and helpers. Other locks of one server replace some of its functions. */
 export interface SetNx<Names extends string = never> {
   client: WithScripts<Names | OwnerScripts>;
   /** The key in Redis that stands for a key of the lock. */

@@ -154,7 +154,7 @@ export function readOptions<Shape extends z.ZodRawShape>(
   throw Object.assign(new Error(message), { code: "BAD_OPTIONS" });
 }
 
-/** The library's own attempts after the first: none, unless the option `retries` asks for them. */
+/** How often the library retries an acquire: never, unless the option `retries` is set. */
 export function readRetries(lock: string, options: Readonly<Record<string, unknown>>): number {
   const { retries = 0 } = readOptions(lock, { retries: z.coerce.number().int().nonnegative().optional() }, options);
   return retries;

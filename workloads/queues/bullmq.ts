@@ -19,7 +19,7 @@ import { connectNode } from "../locks/support.ts";
 
 export const bullmqPackage: NeededPackage = { name: "bullmq", version: "6.7.0" };
 
-/** What travels as a BullMQ job's data. */
+/** The data of a BullMQ job. */
 interface BullmqData {
   job: string;
   key: string;

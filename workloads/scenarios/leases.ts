@@ -114,7 +114,7 @@ export const overrunRelease: Scenario = {
         { key: "k1", atMs: 0, forMs: 1_500 },
         { key: "k1", atMs: 1_150, forMs: 900 },
         { key: "k1", atMs: 1_750, forMs: 100 },
-        // One of these comes to the worker whose release was too late. It must get the lock again.
+        // One of these jobs goes to the worker whose release was too late. This worker must get the lock again.
         ...Array.from({ length: 8 }, (_, index) => ({ key: "k1", atMs: 2_150 + index * 70, forMs: 10 })),
       ],
     },
@@ -206,7 +206,8 @@ export const shortLease: Scenario = {
     ...quick,
     workers: 4,
     ttlMs: 1_000,
-    // A job of 300 ms is over before that. The stopped worker renews when it goes on, and must not renew the lock of another.
+    // A job of 300 ms ends before the first renewal. The stopped worker renews when it is resumed, and must not renew
+    // another worker's lock.
     renewEveryMs: 400,
     load: { jobs: shortLeaseJobs },
     faults: [

@@ -52,7 +52,7 @@ export const needsQueue =
   ({ queue }) =>
     queue === name ? undefined : `it is about the lock inside the queue ${name}`;
 
-/** The first reason, if there is one. */
+/** Combines needs. The result gives the reason of the first need that is not met. */
 export const firstOf =
   (...needs: readonly Need[]): Need =>
   (lock) => {

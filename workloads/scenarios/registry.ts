@@ -61,5 +61,5 @@ export const scenarioRegistry: readonly Scenario[] = [
   rollingDeploy,
 ];
 
-/** What harness lock puts every lock through, beside its comparison. */
+/** The scenarios that `harness lock` runs as trials of every lock. */
 export const trialScenarios: readonly Scenario[] = [contention, shortLease, jobThrows, slowNetwork];

@@ -90,7 +90,7 @@ export const releaseRacesRenewal: Scenario = {
     workers: 2,
     ttlMs: 1_000,
     visibilityMs: 1_000,
-    // Every library renews a lock at least once within the TTL, so at least once within this time.
+    // A hold lasts up to one TTL, and every library renews at least once within a TTL.
     load: { ...(capabilities.nodes > 1 ? onSeveral : onOneServer), holdMs: 1_000 },
     faults: "jitter(base=0.2ms, p99=20ms)",
     roundMs: 7_000,

@@ -18,8 +18,8 @@ import { jobsOfOneKey, quick, steadyJobs, worker1First } from "./timing.ts";
 const LAG_MS = 600;
 
 /**
- * A lock that only knows its first server never asks the new primary, so the scenario says nothing about it. A lock that
- * does not use Redis is always asked in the right place. Where the commands do not show the key, a grant proves it.
+ * A lock that only knows its first server never asks the new primary, so the scenario says nothing about it. A lock
+ * that does not use Redis always meets this condition. If the trace does not show the key, a grant is enough.
  */
 const promotedWasAsked: ReachCondition = {
   name: "a lock was asked for at the primary that the sentinels promoted",

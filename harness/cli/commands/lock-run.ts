@@ -224,7 +224,7 @@ async function runAndStoreHistory(
   return { error: brokeOff, hadServers };
 }
 
-/** Was anything recorded before the run broke off? If a worker refused at once, the command was used wrongly, and there is no run. */
+/** Whether the run began before this error ended it. It did not if a usage error came before the first event. */
 async function hasBegun(folder: string, brokeOff: HarnessError): Promise<boolean> {
   return !(brokeOff instanceof UsageError) || (await readStoredHistory(folder)).events > 0;
 }

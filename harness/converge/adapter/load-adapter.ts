@@ -106,7 +106,7 @@ function failure(ref: CrdtRef, error: unknown, what: string): HarnessError {
   });
 }
 
-/** The name in "Cannot find package 'yjs' imported from ...", wherever in the chain of causes it stands. */
+/** The name in "Cannot find package 'yjs' imported from ...", from the error or from one of its causes. */
 function missingPackage(error: unknown): string | undefined {
   for (let at: unknown = error; at instanceof Error; at = at.cause) {
     const code = (at as NodeJS.ErrnoException).code;

@@ -76,7 +76,7 @@ interface Declaration {
   can: ReadonlySet<(typeof abilities)[number]>;
 }
 
-/** Values that JSON keeps; a process may declare others of its own. */
+/** The default values of fields. JSON keeps them unchanged. A process may declare other values. */
 const JSON_VALUES: readonly unknown[] = [null, "", [], {}];
 
 /** Reads the answer to `hello`. `checkAdapter` checks the fields and the other properties later. */

@@ -8,7 +8,7 @@ export const shardOrderSchema = z.object({
   schema: z.literal("harness.shard/1"),
   /** Id of the campaign's result. */
   campaign: z.string(),
-  /** The whole plan, with `shard`. Paths in it are those of the machine that asks. */
+  /** The whole plan, with `shard`. Paths in it are those of the machine that started the campaign. */
   plan: convergePlanSchema.required({ shard: true }),
   /** The SHA-256 of each user's module, by its name on the command line. */
   modules: z.record(z.string(), z.string()),

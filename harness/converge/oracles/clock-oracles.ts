@@ -18,7 +18,7 @@ const facts: { -readonly [Key in keyof ClockFacts]: ClockFacts[Key] } = {
 };
 const before = { l: 0, c: 0 };
 
-/** Asks the clock oracles about what a region's hybrid logical clock just did. Returns false on a failure. */
+/** Runs the clock oracles on the last change of a region's hybrid logical clock. Returns false on a failure. */
 export function checkClock(
   world: World,
   region: Region,

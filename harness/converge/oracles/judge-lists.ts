@@ -58,7 +58,7 @@ function hasDoubles(inserts: readonly number[], written: readonly unknown[]): bo
 const isSameItem = (one: unknown, other: unknown): boolean =>
   Object.is(one, other) || (typeof one === "object" && same(one, other));
 
-/** Items may change places, but each shows once, however many replicas moved it. */
+/** Checks a list with moves. Items may change places, but each item must show once, even if several replicas moved it. */
 function judgeMovable(
   world: World,
   region: number,
@@ -101,7 +101,7 @@ function isErasedMeanwhile(
   );
 }
 
-/** ORDER: an item stands where the region itself has just put it. */
+/** ORDER: after a region has placed an item, it must show the item at that index. */
 export function judgePlace(world: World, region: Region, cell: Cell, { kind, index, value }: Operation): boolean {
   const shown = readView(region.view, cell.group);
   if (typeof shown === "string" && shown[index] === value) return true;
@@ -180,7 +180,7 @@ function judgeCell(world: World, cell: Cell, alsoBackwards: boolean): boolean {
   const byItem = new Map(typed.map((each) => [each.item, each]));
   const behind = counts(typed.map(({ left }) => left));
   const before = counts(typed.map(({ right }) => right));
-  // What was erased and came back by an undo can stand somewhere else.
+  // An item that was erased and then restored by an undo may have another position.
   const standsStill = ({ item, insert }: Typed) => places.has(item) && !world.truth.isEverDominated(insert);
   for (const own of typed) {
     if (!own.isSure || !standsStill(own)) continue;

@@ -8,10 +8,7 @@ import { judgeList, liveOperations } from "./judge-lists.ts";
 import { mismatch } from "./value-oracles.ts";
 import { asItems, asPairs, NOTHING, pathUp, readGroup, readView, unexpectedKey } from "./views.ts";
 
-/**
- * Looks at what a touched replica shows and compares it with what follows from the operations that it knows. Returns
- * false when the world has a failure.
- */
+/** Compares the value of a replica with the value that follows from its known operations. Returns false on a failure. */
 export function judge(world: World, region: Region): boolean {
   const { truth } = world;
   const { index } = region;
@@ -102,8 +99,9 @@ function isRight(world: World, region: number, group: Group, shown: unknown): bo
 }
 
 /**
- * An undo can bring back what others have replaced or removed in the meantime, and a later undo of theirs can do the same. So several values
- * are right where several replicas did something. The replicas must still agree in the end.
+ * Whether undos allow several values. An undo can restore what other replicas have replaced or removed, and their undos
+ * can do the same. So the value is not checked if several replicas changed the cell. The replicas must still agree in
+ * the end.
  */
 const isOpenAfterUndo = ({ truth }: World, { field, cells }: Group): boolean =>
   field.undo === true && field.type !== "counter" && cells.some(({ index }) => truth.hasSeveralAuthors(index));
@@ -112,15 +110,15 @@ const isOpenAfterUndo = ({ truth }: World, { field, cells }: Group): boolean =>
 const MAX_OPEN = 8;
 
 /**
- * A message may have more than its receiver lacks. If it reaches a region that lacks what came before, it is open which earlier operations
- * the region knows now. So a value is right if it follows from what the region surely knows, together with any of these operations. The
- * same applies to the effects that are open then.
+ * Whether the value is right if the region knows more than is certain. A message may have more operations than its
+ * receiver lacks, so some operations and effects are open (see `Truth`). The value is right if it follows from the
+ * known operations and any subset of the open ones.
  */
 function followsFromMore(world: World, region: number, group: Group, shown: unknown): boolean {
   const { truth } = world;
   const known = truth.openOperations(region, group.cells);
   if (known.length > MAX_OPEN) return true;
-  // An increment counts, whoever saw it, unless there are resets.
+  // Without resets, no operation removes the effect of an increment.
   const isSum = group.field.type === "counter" && group.field.resets !== true;
   const effects = isSum ? [] : truth.openEffects(region, group.cells);
   const count = known.length + effects.length;

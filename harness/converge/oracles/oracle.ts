@@ -12,16 +12,16 @@ type Tier = "step" | "end" | "deep";
 
 export interface Oracle {
   name: OracleName;
-  /** What broke, in a few plain words that are true of all its failures. In titles, they follow the name of the data type. */
+  /** What broke, in a few words that fit all failures of this oracle. In titles, they follow the name of the data type. */
   title: string;
-  /** What to do about it. If several mistakes can cause the failure, it does not claim one of them. */
+  /** Advice for a failure. If several mistakes can cause the failure, the advice must not assume one of them. */
   fix: string;
-  /** What to do about it in a field of this type, instead of `fix`. */
+  /** Advice for fields of one type. It replaces `fix`. */
   fixes?: Partial<Record<Field["type"], string>>;
   /** Advice that depends on the counterexample. It replaces `fix` and `fixes`. */
   fixOf?: (failure: ConvergeFailure) => string | undefined;
   tier: Tier;
-  /** What it looks for, in one sentence without a full stop. */
+  /** What the oracle looks for, in one sentence without a full stop. */
   summary: string;
 }
 
@@ -43,7 +43,7 @@ export interface ValueOracle extends Oracle {
   explains(mismatch: Mismatch): boolean;
 }
 
-/** Judges one act of a hybrid logical clock. */
+/** Judges one update of a hybrid logical clock. */
 export interface ClockOracle extends Oracle {
   judge(facts: ClockFacts): Violation | undefined;
 }
@@ -90,7 +90,7 @@ export interface ClockFacts {
   after: Stamp;
   /** The stamp that came with the message, if any. */
   remote: Stamp | undefined;
-  /** Code of the refusal; undefined when the act was done. */
+  /** The code of the refusal. Undefined: the operation or the message was accepted. */
   refusal: string | undefined;
   maxDriftMs: number;
 }

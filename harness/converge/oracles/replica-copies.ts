@@ -68,7 +68,7 @@ export class ReplicaCopies {
     return !buffered || truth.covers(region, truth.received, region * truth.words);
   }
 
-  /** Whether what this region saves holds all that it knows. */
+  /** Whether the saved state of this region has all operations that the region has received. */
   savesAll(region: number): boolean {
     return this.world.adapter.persistsPending !== false || this.isSettled(region);
   }
@@ -91,9 +91,7 @@ export class ReplicaCopies {
     return replica.receive(message) === undefined ? replica : undefined;
   }
 
-  /**
-   * Gives a copy back, so that it can serve again. It must be unchanged, or have taken this one message and nothing else.
-   */
+  /** Returns a copy for reuse. The copy must be unchanged, or must have received only this message. */
   giveBack(region: number, replica: Replica, message?: unknown): void {
     // With `fork`, new copies are cheap, so none is reused.
     if (this.world.regions[region]!.replica.fork !== undefined) return;

@@ -23,7 +23,7 @@ function checkRightsOf(world: World, touched: Region, group: Group): boolean {
   for (let number = 0; number < truth.count; number++) {
     if (truth.cell[number] !== cell) continue;
     const { kind, to, amount } = operations[number]!;
-    // What is only perhaps known counts in favour of the replicas.
+    // If it is open whether a region knows an operation, the check decides in favour of the replicas.
     const isKnown = kind === "increment" ? truth.mayHave : truth.knows;
     if (!regions.some(({ index }) => isKnown.call(truth, index, number))) continue;
     value += truth.amount[number]!;

@@ -6,8 +6,8 @@ import { fixWithoutMerge } from "./hints.ts";
 import type { KnownOperation, Mismatch, ValueOracle } from "./oracle.ts";
 
 /**
- * Gives a wrong value the name of the oracle that explains it, and makes it the world's failure.
- * @param expected what would be right: any of these
+ * Records a wrong value as the failure of the schedule, with the name of the oracle that explains it.
+ * @param expected the allowed values
  * @param repeated whether a list or a set shows something twice
  */
 export function mismatch(
@@ -82,7 +82,7 @@ function countsTooMuch({ shown, expected, known }: Mismatch): boolean {
   // One increment that counts twice is more likely than two that are lost.
   if (twice !== lost) return twice < lost;
   if (twice < Number.POSITIVE_INFINITY) return isGreater;
-  // Numbers of 32 bits are cut off: then an amount is lost.
+  // A difference of a multiple of 2^32 comes from an overflow of 32 bits. It counts as a lost amount.
   return difference % 2 ** 32 !== 0 && isGreater;
 }
 
@@ -175,5 +175,5 @@ function fewestWithSum(difference: number, deltas: readonly number[]): number {
   return fewest.get(difference) ?? Number.POSITIVE_INFINITY;
 }
 
-/** In the order in which they are asked: the first that explains a wrong value names it. */
+/** The value oracles, in the order in which they run. The first oracle that explains a wrong value names the failure. */
 export const VALUE_ORACLES: readonly ValueOracle[] = [doubleCount, resurrected, addLost, causality, lostUpdate];

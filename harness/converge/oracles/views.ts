@@ -1,7 +1,7 @@
 import { ABSENT } from "../../contracts/crdt-adapter.ts";
 import type { Group } from "../schedule/pool.ts";
 
-/** What a view shows for a field, or a key of it: ABSENT when there is nothing. */
+/** The value of a field, or of one of its keys, in a view. ABSENT: it has no value. */
 export function readView(view: unknown, group: Group): unknown {
   if (typeof view !== "object" || view === null) return ABSENT;
   return readGroup(view, (view as Record<string, unknown>)[group.field.name], group);
@@ -22,7 +22,7 @@ export function readGroup(view: object, field: unknown, group: Group): unknown {
   return Object.hasOwn(field, group.key) ? value : ABSENT;
 }
 
-/** A key that a keyed field shows and none of these groups has; undefined when there is none. */
+/** A key of a keyed field that belongs to none of these groups. Undefined: there is none. */
 export function unexpectedKey(shown: unknown, groups: readonly Group[]): unknown {
   if (typeof shown !== "object" || shown === null) return undefined;
   if (shown instanceof Map) {

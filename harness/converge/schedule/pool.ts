@@ -16,7 +16,7 @@ export interface Cell {
   readonly element: string;
 }
 
-/** One field, or one key of a keyed field: what is read at once. */
+/** The cells that are read together: one field, or one key of a keyed field. */
 export interface Group {
   readonly field: Field;
   readonly keyed: boolean;
@@ -41,7 +41,7 @@ export interface FieldGroups {
   readonly groups: readonly Group[];
 }
 
-/** The keys and elements of one schedule: few, since collisions find bugs. */
+/** The keys and elements of one schedule. There are only a few, because most bugs need two operations on the same key. */
 export interface Pool {
   readonly groups: readonly Group[];
   readonly cells: readonly Cell[];
@@ -170,7 +170,8 @@ function chooseKeys(field: Field, number: number, random: Random): readonly stri
 function chooseElements(field: Field, number: number, random: Random): readonly string[] {
   if (field.type !== "set") return [""];
   const elements = elementsOf(field);
-  // Here only a lost add can be wrong, and another add of the same element would hide it.
+  // A grow-only set gets all elements. Its only possible mistake is a lost add, and a second add of the same element
+  // would hide it.
   if (field.removable === false) return elements;
   return number === 0 ? elements.slice(0, 1) : choose(elements, 1 + random.below(2), number, random);
 }

@@ -107,7 +107,7 @@ export interface GeneratorOptions {
 const TABLES = 32;
 const FACTORS: readonly number[] = [0, 0, 0.3, 1, 1, 3];
 const EARLY_SCHEDULES = 2_000;
-/** Without these nothing happens. */
+/** The kinds of events that every schedule needs. */
 const NEEDED: ReadonlySet<EventKind> = new Set(["operation", "send", "deliver"]);
 
 /** Makes schedules by index. The same options and index always give the same integers. */

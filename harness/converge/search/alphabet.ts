@@ -48,7 +48,7 @@ export interface Alphabet {
   coordinates: boolean;
 }
 
-/** The events that need no message and no broken link: the same at every node. */
+/** The events that need no message and no broken link. They are possible at every node of the search tree. */
 export function ownEvents(
   adapter: CrdtAdapter,
   pool: Pool,
@@ -114,7 +114,7 @@ function* operations(pool: Pool, region: number, regions: number, full: boolean)
   }
 }
 
-/** The events that deliver, repeat, forward or lose one of the messages that there are, and those that heal a link. */
+/** The events that deliver, repeat, forward or lose an existing message, and the events that heal a link. */
 export function laterEvents(snapshot: Snapshot, { size, regions, can }: Alphabet): Candidate[] {
   const candidates: Candidate[] = [];
   const put = (event: Candidate["event"], message: number, region: number, mentions = -1, isGlobal = false) =>

@@ -14,18 +14,18 @@ import { type IsOver, shrink } from "./shrink.ts";
 
 /** A failing schedule for the report: shrunk, with a text for each step. */
 export type Counterexample = Omit<ConvergeFailure, "seed" | "index" | "replay" | "file"> & {
-  /** The schedule itself, for the replay file. Absent where its steps cannot be written down. */
+  /** The schedule itself, for the replay file. Absent if its steps cannot be stored. */
   recording?: Recording | undefined;
 };
 
-/** A schedule that no seed can make again, and how to run it. */
+/** A schedule that cannot be generated from a seed, and the options for running it. */
 export interface ScheduleRequest {
   regions: number;
   /** `unit`: increments are +1 and values fresh, as in an exhaustive search. */
   arguments: "any" | "unit";
-  /** Whether the deep oracles are asked. */
+  /** Whether the deep oracles run. */
   deep: boolean;
-  /** Every oracle after every step. */
+  /** True: every oracle runs after every step. */
   allOracles: boolean;
   schedule: readonly number[];
 }
@@ -141,7 +141,7 @@ function recordingOf({ world, allOracles }: Runner, { ending }: Described): Omit
   };
 }
 
-/** The function that threw, ready to stand before `threw ...`. */
+/** The name of the adapter's function that threw, such as `apply() `. The message continues with `threw ...`. */
 function throwerOf(runner: Runner, run: Run): string {
   const { adapter, thrower } = watchThrower(runner.world.adapter);
   run(runner.withAdapter(adapter), {});
@@ -324,7 +324,10 @@ function withStep(recorded: RecordedStep[] | undefined, world: World, kind: Even
   }
 }
 
-/** A refusal belongs to the step in which its region takes everything. Other failures at the end belong to no step. */
+/**
+ * The index of the step for a failure in the final exchange. A refusal belongs to the `exchange` step of its region.
+ * Other failures belong to no step.
+ */
 function placeAtEnd(steps: readonly ConvergeStep[], failure: Failure | undefined): number {
   const isRefusal = ({ kind, region }: ConvergeStep) => kind === "exchange" && region === failure?.region;
   const place = failure?.oracle === REFUSED ? steps.findIndex(isRefusal) : -1;

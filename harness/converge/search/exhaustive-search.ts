@@ -33,7 +33,7 @@ export interface ExhaustiveReport {
   rootEvents: number;
   /** Schedules that ran: those in normal form. */
   schedules: number;
-  /** Branches left out, because another order of independent events or another naming of regions stands for them. */
+  /** How many branches were skipped because an equivalent branch runs, with another order of events or other names of regions. */
   prunedOrders: number;
   prunedNames: number;
   coverage: CoverageNumbers;
@@ -50,7 +50,7 @@ interface FailedSchedule extends Pick<Failure, "oracle" | "about"> {
 /** The branches at this depth are distributed among the parts. */
 const SHARED_DEPTH = 2;
 
-/** Runs one share of all schedules up to a depth, the shorter ones included. */
+/** Runs one part of all schedules up to a depth, including the shorter schedules. */
 export function searchPart(adapter: CrdtAdapter, part: ExhaustivePart, heartbeat?: Int32Array): ExhaustiveReport {
   const search = new Search(adapter, part, heartbeat);
   search.advance();
@@ -154,12 +154,12 @@ export class Search {
     way.push({ past, messagesBefore: snapshot.count, branches: this.next(snapshot, past, named) });
   }
 
-  /** Deals the branches at the shared depth to the parts. */
+  /** Whether the next branch at `SHARED_DEPTH` belongs to this part. The parts get these branches in turn. */
   private isMine(): boolean {
     return this.ordinal++ % this.part.parts === this.part.part;
   }
 
-  /** The events that may come next, each with how many regions have a name then. */
+  /** The events that may come next. Each comes with the number of regions that have appeared by then. */
   private *next(
     snapshot: Snapshot,
     past: readonly Past[],
@@ -358,7 +358,7 @@ export function nameRegions(named: number, { region, mentions }: Candidate): num
 
 /** With more named regions than this, `isLeast` tries no renamings. Some equivalent schedules then run more than once. */
 const MAX_NAMED = 4;
-/** As many as a mask of 32 bits holds. */
+/** The limit comes from the 32-bit masks of events. */
 const MAX_EVENTS = 31;
 
 /**
@@ -377,7 +377,7 @@ export function isLeast(past: readonly Past[], named: number): boolean {
 /** An event, in a form that does not depend on the order of independent events. */
 interface Letter {
   readonly candidate: Candidate;
-  /** Place of the event that made the message which this one works on, -1 if none. */
+  /** The index of the event that sent this event's message. -1: it uses no message. */
   readonly maker: number;
   /** Number among the events of its region. */
   readonly number: number;
@@ -387,7 +387,7 @@ function lettersOf(past: readonly Past[]): Letter[] {
   const numbers: number[] = [];
   return past.map(({ candidate }) => {
     const number = numbers[candidate.region] ?? 0;
-    // A link belongs to both ends.
+    // The event of a link belongs to two regions, so it is not counted for one of them.
     if (!isLink(candidate)) numbers[candidate.region] = number + 1;
     return { candidate, number, maker: candidate.message < 0 ? -1 : makerOf(past, candidate.message) };
   });

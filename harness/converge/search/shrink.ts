@@ -109,7 +109,7 @@ function withSteps(recording: Recording, steps: readonly RecordedStep[]): Record
 function removeChunks(recording: Recording, attempts: Attempts): Recording {
   let current = recording;
   for (let size = Math.ceil(current.steps.length / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
-    // From the end, since later steps depend on earlier ones.
+    // Removes steps from the end first, because later steps depend on earlier ones.
     for (let end = current.steps.length; end > 0; ) {
       const start = Math.max(0, end - size);
       const candidate = withSteps(current, current.steps.toSpliced(start, end - start));
@@ -205,7 +205,10 @@ function freshValue(fields: readonly Field[], name: string, number: number) {
   return storeValue(field === undefined ? number : valueNumber(field, number));
 }
 
-/** The recording with these steps if it still fails; the same object where nothing changes. */
+/**
+ * Returns the recording with these steps if it still fails. Otherwise, or if the steps are unchanged, returns
+ * `recording` itself.
+ */
 function changed(recording: Recording, steps: RecordedStep[], attempts: Attempts): Recording {
   if (JSON.stringify(steps) === JSON.stringify(recording.steps)) return recording;
   return attempts.first(recording, [{ ...recording, steps }]);

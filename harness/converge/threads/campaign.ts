@@ -65,8 +65,8 @@ const EXTENSION_MS = 3_000;
 const LONGEST_MS = 300_000;
 
 /**
- * Spreads a campaign's schedules over threads until a limit is reached. Which thread runs which schedule changes nothing: the
- * schedules that ran decide what is found.
+ * Spreads a campaign's schedules over threads until a limit is reached. The findings do not depend on which thread runs
+ * which schedule.
  * @throws HarnessError when the adapter cannot be used
  */
 export class Campaign {
@@ -221,7 +221,7 @@ export class Campaign {
   /** The results of the chunk were lost with the thread. So the chunk runs again, without the schedule that broke the thread. */
   private noteBroken({ first, stride, count }: Chunk, { index, event, message }: BrokenThread): void {
     this.brokenSchedules.push({ index, event, reason: message });
-    // A type that keeps too much memory would do so again, and filling the memory takes seconds each time.
+    // A type that ran out of memory would do so again, and filling the memory takes seconds each time.
     if (this.brokenSchedules.length >= MAX_BROKEN || message === OUT_OF_MEMORY) this.stopped = true;
     const ran = (index - first) / stride;
     if (!Number.isInteger(ran) || ran < 0 || ran >= count) {

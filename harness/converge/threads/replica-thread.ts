@@ -32,14 +32,14 @@ export const patientDeadlineMs = (stepDeadlineMs: number): number => Math.max(2 
 /** What a thread did when it was last seen. */
 type RanLast = Pick<BrokenThread, "index" | "event" | "schedule">;
 
-/** A thread did not survive a call. Another one must be started. */
+/** A thread hung or ended during a call. Another thread must be started. */
 export class BrokenThread extends Error {
   /** Index of the schedule that ran, and the event in it. */
   readonly index: number;
   readonly event: number;
   /** The schedule itself, in an exhaustive search. */
   readonly schedule: readonly number[];
-  /** It did not stop when it was told to. This is no failure of the schedule. */
+  /** True: the thread was terminated because it did not react to `stop`. This is not a failure of the schedule. */
   readonly wasStopped: boolean;
 
   /** @param reason completes the sentence "it ...", such as `did not return within 5000 ms` */
@@ -56,7 +56,7 @@ export class BrokenThread extends Error {
 /** The deadline for loading a module, which may take longer than a step. `createAdapter` has the same limit. */
 const LOAD_DEADLINE_MS = 20_000;
 const HEAP_LIMIT_MB = 512;
-/** The reason of a `BrokenThread` whose replicas needed more than that. */
+/** The reason of a `BrokenThread` whose replicas needed more than `HEAP_LIMIT_MB`. */
 export const OUT_OF_MEMORY = `ran out of memory (${HEAP_LIMIT_MB} MB of heap)`;
 /** After `stop`, a thread has this long to return from its call. Then it is terminated. */
 const STOP_GRACE_MS = 1_500;
@@ -132,7 +132,7 @@ export async function startInCallersThread(): Promise<ReplicaThread> {
   const heartbeat = new Int32Array(HEARTBEAT.length);
   const worker = new ReplicaWorker(heartbeat);
   const call = async (name: keyof ReplicaWorker, ...args: never[]) => {
-    // Between two calls signals and timers have their turn.
+    // Lets the event loop handle signals and timers between two calls.
     await setImmediate();
     heartbeat[HEARTBEAT.stop] = 0;
     return await (worker[name] as (...args: never[]) => unknown).call(worker, ...args);
@@ -239,11 +239,11 @@ function endChild(heartbeat: Int32Array): void {
   try {
     process.kill(pid, "SIGKILL");
   } catch {
-    // It is gone already.
+    // The process has already ended.
   }
 }
 
-/** A thread of a pool. When a call breaks it, the next call goes to a new one in its place. */
+/** A thread of a pool. If a call breaks the thread, a new thread gets the next call. */
 export interface PooledThread {
   /**
    * @throws BrokenThread when the call broke the thread
@@ -274,7 +274,7 @@ export class ThreadPool {
 
   /**
    * @param prepare gives a new thread its adapter
-   * @param signal aborted: what runs ends soon, and a pool that is starting is closed
+   * @param signal ends the running calls early, and closes a pool that is still starting
    */
   constructor(startThread: StartThread, prepare: (thread: ReplicaThread) => Promise<void>, signal?: AbortSignal) {
     this.startThread = startThread;
@@ -316,7 +316,10 @@ export class ThreadPool {
     for (const thread of this.running) thread.stop();
   };
 
-  /** The adapter could be used before. If it cannot be loaded again, this is a failure of the type, and what was found is kept. */
+  /**
+   * Starts a further thread. The adapter was loaded before, so an error now counts as a failure of the type. Earlier
+   * findings are kept.
+   */
   private async startAgain(isPatient = false): Promise<ReplicaThread> {
     try {
       return await this.startOne(isPatient);

@@ -42,7 +42,7 @@ export interface AdapterFacts {
   /** The situations that can occur with this adapter. */
   sometimes: readonly SometimesKey[];
   broken: { wrongThought: string; caughtBy: readonly string[] } | undefined;
-  /** Whom a write waits for; undefined: nobody. */
+  /** The regions that a write waits for. Undefined: writes do not wait. */
   writesWaitFor: string | undefined;
   /** The declarations because of which something is not tested, such as `survivesOldBackups: false`. */
   untested: readonly string[];
@@ -337,8 +337,8 @@ export class ChunkRunner {
   }
 
   /**
-   * In a run with a limit of time, long schedules take a third of the time at most. Otherwise a type whose time grows with the square of its
-   * operations would get no others.
+   * In a run with a limit of time, long schedules take a third of the time at most. Otherwise a type whose time grows
+   * with the square of its operations would have no time left for short schedules.
    */
   private longTimeLeftMs(elapsedMs: number): number {
     return Math.max(MIN_LONG_MS, (this.elapsedMs + elapsedMs) / 3 - this.longMs);

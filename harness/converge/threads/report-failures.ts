@@ -190,8 +190,8 @@ const notRepeated = (failure: FoundFailure, { oracle }: Counterexample): Counter
   notRepeatable(failure, oracle === "" ? "it passed" : `it failed by ${oracle}`);
 
 /**
- * Describes a failure whose schedule broke the thread when it ran again. Rethrows any other error.
- * @throws the error, unless it is that of a thread that broke
+ * Describes a failure whose schedule broke the thread when it ran again.
+ * @throws the error, unless it is a `BrokenThread`
  */
 function brokeAgain(failure: FoundFailure, error: unknown): Counterexample {
   if (!(error instanceof BrokenThread)) throw error;

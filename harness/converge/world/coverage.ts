@@ -105,7 +105,7 @@ export class Coverage {
   }
 }
 
-/** After fewer refusals, an operation may have had no chance yet. */
+/** With fewer refusals than this, all operations of a kind may have been refused by chance. */
 const ENOUGH_REFUSALS = 20;
 
 export interface CoverageNumbers {

@@ -121,7 +121,7 @@ function placeInFlight({ mail }: World, message: number): number {
   return -1;
 }
 
-/** Whether the link is up and the network's promises allow it. */
+/** Whether a message can arrive now: its link must be up, and the declared order of the network must allow it. */
 export function canArrive(world: World, message: number): boolean {
   const { mail, truth } = world;
   const to = mail.to[message]!;
@@ -159,7 +159,7 @@ function choosePast({ mail, action }: World, a: number): boolean {
 function deliverAgain(world: World): boolean {
   const { mail, truth, action } = world;
   const { message } = action;
-  // In a shrunk schedule it may not have arrived before.
+  // In a shrunk schedule, this may be the first arrival of the message.
   if (placeInFlight(world, message) >= 0) return deliver(world);
   const to = mail.to[message]!;
   if (!world.reaches(mail.via[message]!, to)) return false;
@@ -358,7 +358,7 @@ function canRestore(world: World, region: Region): boolean {
   return ownCount <= backup.ownCount || (sent <= backup.sent && !world.isCoordinated);
 }
 
-/** Clients can send again what their server has forgotten, unless its author has lost everything. */
+/** Whether the server can go back to this backup. The author of each forgotten operation must still have it, to send it again. */
 function canServerForget({ truth, regions }: World, { known }: Knowledge): boolean {
   for (let operation = 0; operation < truth.count; operation++) {
     const isKept = (known[operation >>> 5]! & (1 << (operation & 31))) !== 0;
@@ -401,7 +401,7 @@ function chooseAmnesia({ regions, action, adapter, mail }: World, a: number, b: 
   return true;
 }
 
-/** A server never loses everything. A client can, if its server has what it sent. */
+/** A server never loses everything. A client may, if it has sent nothing or the server has all its operations. */
 function canLoseEverything({ hasServer, truth }: World, { index, own, ownCount, sent }: Region): boolean {
   if (!hasServer) return true;
   return index > 0 && (sent === 0 || own.subarray(0, ownCount).every((operation) => truth.knows(0, operation)));

@@ -15,8 +15,9 @@ import { SERVER_ROUNDS, type World } from "./world.ts";
 type OnMoment = (moment: EndFacts["moment"]) => void;
 
 /**
- * Besides the deep schedules, those with finish bits below this number have a second round: one random schedule in 16, and all of the
- * exhaustive search. It takes a fifth of the time of a schedule, and what it finds is mostly found before.
+ * Besides the deep schedules, those with finish bits below this number have a second round: one random schedule in 16,
+ * and all of the exhaustive search. The second round takes a fifth of the time of a schedule, and seldom finds anything
+ * new.
  */
 const SECOND_ROUND_BELOW = 2 ** 12;
 
@@ -358,7 +359,7 @@ function broadcastRest(world: World, region: Region, round: 1 | 2): void {
   region.broadcast = region.ownCount;
 }
 
-/** Delivers until nothing is in flight any more: the network keeps its promises. */
+/** Delivers messages until none is in flight. */
 function deliverAllInFlight(world: World): void {
   const { mail } = world;
   deliverWhatCanArrive(world);

@@ -116,7 +116,7 @@ function put(
   return message;
 }
 
-/** A message through the codec and back. */
+/** Encodes a message and decodes it again. */
 export function recoded(adapter: CrdtAdapter, message: unknown): unknown {
   const encoded = refusePromise(adapter.codec!.encode(message), "codec.encode", adapter);
   return refusePromise(adapter.codec!.decode(encoded), "codec.decode", adapter);
@@ -161,7 +161,7 @@ export function receiveMessage(world: World, region: Region, message: number): v
   }
 }
 
-/** INPUT-MUTATED: whether a message is what it was when it was sent. False when the world has a failure. */
+/** INPUT-MUTATED: checks that a message has not changed since it was sent. Returns false on a failure. */
 export function isUnchanged(world: World, message: number, region: number): boolean {
   const { mail } = world;
   const payload = mail.payload[message];
@@ -335,7 +335,7 @@ export class Mailbox {
     return message;
   }
 
-  /** A copy of a message, put on the way to another region by one that received it. */
+  /** Adds a copy of a message, which its receiver forwards to another region. */
   copy(original: number, via: number, to: number, payload: unknown): number {
     const { words } = this;
     const message = this.post(
@@ -357,7 +357,7 @@ export class Mailbox {
     return message;
   }
 
-  /** The message at this place among those in flight arrives or is lost. */
+  /** Removes the message at this index of `inFlight`, because it has arrived or is lost. */
   takeOut(place: number): void {
     const message = this.inFlight[place]!;
     this.inFlightCount--;

@@ -180,7 +180,7 @@ function makeOperation(
     case "decrement":
       return operation(world, kind, field.name, key, undefined, element, 1 + (choice % 3), 0, "");
     case "transfer": {
-      // Sometimes to itself, which must change nothing.
+      // A region sometimes transfers rights to itself. This must change nothing.
       const to = (region.index + 1 + ((choice >>> 2) % world.regions.length)) % world.regions.length;
       return operation(world, kind, field.name, key, undefined, element, 1 + (choice % 3), 0, world.regions[to]!.id);
     }
@@ -237,7 +237,7 @@ function operationOnTree(
 ): Operation | undefined {
   const { field, key } = cell.group;
   const parents = shownParents(region, cell);
-  // Most moves are between the same few nodes, since circles come from moves that meet.
+  // Most moves use the same few nodes, because a cycle needs concurrent moves of related nodes.
   const nodes = [...parents.keys()].slice(0, kind === "move" && choice < 192 ? 3 : undefined);
   if (kind !== "insert" && nodes.length === 0) return undefined;
   const node = kind === "insert" ? freshValue(world, cell) : nodes[choice % nodes.length];

@@ -61,7 +61,7 @@ function canonical({ adapter }: World, value: unknown): unknown {
 
 const NONE: readonly number[] = [];
 
-/** The operations that put an item or a node where it stands, and lose their effect when it is erased or moved. */
+/** The operations that placed an item or a node. They lose their effect when it is erased or moved. */
 export function replacedBy(
   world: World,
   region: Region,

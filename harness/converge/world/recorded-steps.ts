@@ -15,7 +15,7 @@ const message = z.int().nonnegative();
 const step = <Event extends EventKind, Shape extends z.core.$ZodLooseShape>(event: Event, shape: Shape) =>
   z.strictObject({ event: z.literal(event), ...shape });
 
-/** The properties without which an operation of a kind means nothing. */
+/** The required properties of each kind of operation. */
 const NEEDED: ReadonlyMap<string, readonly ("value" | "element" | "amount" | "index" | "to")[]> = new Map([
   ["set", ["value"]],
   ["add", ["element"]],
@@ -30,8 +30,8 @@ const NEEDED: ReadonlyMap<string, readonly ("value" | "element" | "amount" | "in
 ]);
 
 /**
- * One step of a counterexample as a file keeps it: by the names of fields, keys and regions, so that it means the same when
- * the adapter has changed. Messages are numbered in the order in which they were sent.
+ * One step in a counterexample file. It uses the names of fields, keys and regions, so it keeps its meaning when the
+ * adapter changes. Messages are numbered in the order in which they were sent.
  */
 export const recordedStepSchema = z.discriminatedUnion("event", [
   step("operation", {
@@ -77,12 +77,12 @@ export const recordedStepSchema = z.discriminatedUnion("event", [
 
 export type RecordedStep = z.infer<typeof recordedStepSchema>;
 
-/** A schedule as it ran, by names: what a file keeps of a counterexample. */
+/** The recorded schedule in a counterexample file. It uses names instead of the integers of a generated schedule. */
 export const recordingSchema = z.object({
   regions: z.int().min(2).max(REGION_IDS.length),
-  /** Whether the deep oracles are asked. */
+  /** Whether the deep oracles run. */
   deep: z.boolean(),
-  /** Every oracle after every step. */
+  /** True: every oracle runs after every step. */
   all: z.boolean(),
   /** The keys and elements that it uses: field, key, element. */
   cells: z.array(z.tuple([z.string(), z.string(), z.string()])),
@@ -151,7 +151,7 @@ function recordOperation({ kind, field, key, element, value, amount, index, pare
   };
 }
 
-/** A step that cannot be done any more, since the adapter has changed: whether the fault is still there is not known. */
+/** A step is no longer possible, because the adapter has changed. So the replay cannot show whether the bug is fixed. */
 export class StaleStep extends UsageError {
   constructor(number: number, why: string) {
     super(

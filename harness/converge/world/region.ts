@@ -79,7 +79,7 @@ interface Backup {
   readonly knowledge: Knowledge;
   readonly ownCount: number;
   readonly sent: number;
-  /** `World.collections` then. */
+  /** `World.collections` at the time of the backup. */
   readonly collections: number;
   readonly stampL: number;
   readonly stampC: number;

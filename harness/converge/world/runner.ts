@@ -26,7 +26,7 @@ export interface Watcher {
 }
 
 interface RunnerOptions extends WorldOptions {
-  /** Every oracle after every step. */
+  /** True: every oracle runs after every step. */
   allOracles?: boolean;
   /** Check only the steps. Benchmarks use this. */
   stepTierOnly?: boolean;

@@ -48,14 +48,14 @@ export class Truth {
   private readonly returned: Int32Array;
   /** For each region: operations that may have come with a message, or may not. */
   readonly possible: Int32Array;
-  /** Operations of regions that lacked causes, or may have known more than is sure. */
+  /** The unsure operations: their region lacked causes, or may have known further operations. */
   readonly unsure: Int32Array;
   /** For each operation in `unsure`: what it may have seen besides `deps`. */
   private readonly maySee: Int32Array;
   /** By region, and by region and field: grows whenever something is learnt. */
   readonly learnt: Int32Array;
   readonly learntOf: Int32Array;
-  /** By region: `learnt` when it last had the causes of everything. */
+  /** For each region: the value of `learnt` when the region was last found to be closed. */
   private readonly closedAt: Int32Array;
   readonly fields: number;
   private cellFields: Int32Array = new Int32Array(0);
@@ -174,7 +174,7 @@ export class Truth {
     if (wasClosed && this.region[operation] === region) this.closedAt[region] = this.learnt[region]!;
   }
 
-  /** The region now knows what the mask at `masks[offset]` holds. */
+  /** Adds the operations of the mask at `masks[offset]` to those that the region knows. */
   learn(region: number, masks: Int32Array, offset: number): void {
     const { words } = this;
     for (let word = 0; word < words; word++) {
@@ -398,13 +398,13 @@ export class Truth {
     else this.keepOnly(client, sure);
   }
 
-  /** Whether an operation took away or replaced what another one had done. */
+  /** Whether this operation removed the effect of any other operation. */
   dominatesAny(operation: number): boolean {
     for (let word = 0; word < this.words; word++) if (this.dominates[operation * this.words + word] !== 0) return true;
     return false;
   }
 
-  /** One word of the mask: what its server has, as far as a client can know from messages. */
+  /** One word of the mask: the operations that the server has, as far as this client knows from messages. */
   returnedWord(client: number, word: number): number {
     return this.returned[client * this.words + word]!;
   }
@@ -440,7 +440,7 @@ export class Truth {
     return this.known[at]! | this.possible[at]!;
   }
 
-  /** Whether it is sure what the region knows, and it has all causes. */
+  /** Whether the region knows all its possible operations, and their causes. */
   isCertain(region: number): boolean {
     return this.covers(region, this.possible, region * this.words) && this.isClosed(region);
   }
@@ -477,7 +477,7 @@ export class Truth {
     return false;
   }
 
-  /** Whether several replicas did something on this cell, whoever knows it. */
+  /** Whether several replicas made operations on this cell. It does not matter which regions know them. */
   hasSeveralAuthors(cell: number): boolean {
     let first = -1;
     for (let operation = 0; operation < this.count; operation++) {

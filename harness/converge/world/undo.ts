@@ -9,7 +9,7 @@ import { recordOperation, replacedBy } from "./record-operation.ts";
 import { type Region, refusePromise } from "./region.ts";
 import type { World } from "./world.ts";
 
-/** What one operation changed in what a region shows of a field, or of one key of it. */
+/** The change that one operation made to a region's value of a field, or of one key of a field. */
 export interface Change {
   readonly group: Group;
   /** The value, item or element that was removed (`gone`) or added (`came`). ABSENT: none. */
@@ -23,7 +23,7 @@ export interface Change {
   readonly isRemembered: boolean;
 }
 
-/** Notes what the region's own operation has just changed: an undo is to take it back. */
+/** Records the change by the region's last operation, so that a later undo can be checked. */
 export function noteUndoable(region: Region, { group, element }: Cell, { kind }: Operation, before: unknown): void {
   if (!group.field.undo) return;
   const after = readView(region.view, group);
@@ -77,8 +77,8 @@ function without(items: readonly unknown[], others: readonly unknown[]): unknown
 }
 
 /**
- * A region undoes what it did last. UNDO: what changes must be the newest of its own operations that can still be taken back.
- * In the truth the undo counts as the operation that makes the same change, such as an erase for an insert.
+ * Undoes the last operation of a region. UNDO: the undo must revert the region's newest operation that can still be
+ * undone. The ground truth records an undo as the operation with the same effect, such as an erase for an insert.
  */
 export function performUndo(world: World, region: Region, operation: Operation): true {
   const { truth, adapter, action } = world;
@@ -117,7 +117,7 @@ export function performUndo(world: World, region: Region, operation: Operation):
   return true;
 }
 
-/** Takes an undone operation off the list of the region. Returns what would have been right when the undo was wrong. */
+/** Removes an undone operation from `region.undoable`. If the undo was wrong, returns what was expected. */
 function takeBack(world: World, region: Region, changes: readonly Change[]): string | undefined {
   const { undoable } = region;
   const newest = undoable.findLast((own) => mustBeTakenBack(world, region, own));
@@ -183,7 +183,7 @@ function takesFromOthers(world: World, region: Region, { group, gone, came }: Ch
   return others.length > 0 && !truth.mayKnow(region.index, cells[0]!.index, isRight);
 }
 
-/** The writes in force of other replicas, except those that their own replica may have taken back since. */
+/** The live writes of other replicas. Writes that their author may have undone are left out. */
 function writesOfOthers(world: World, region: Region, cell: Cell): number[] {
   const { truth, operations } = world;
   const isUndo = (operation: number) => operations[operation]!.kind === "undo";
@@ -200,17 +200,20 @@ function writesOfOthers(world: World, region: Region, cell: Cell): number[] {
 
 function isInverse(world: World, region: Region, own: Change, change: Change): boolean {
   if (own.group !== change.group) return false;
-  // A moved item can go with its move, if somebody has undone its insert in the meantime.
+  // Undoing a move can remove the item, if another replica has undone its insert in the meantime.
   const isMove = own.gone === ABSENT && own.came === ABSENT && own.group.field.type === "list";
   if (isMove) return !isAlone(world, region, own.group);
   if (!same(own.came, change.gone) || own.amount !== -change.amount) return false;
   if (same(own.gone, change.came)) return true;
   const { type } = own.group.field;
-  // What shows instead of the own value may be somebody else's.
+  // After the undo, a register may show the write of another replica.
   return (type === "register" || type === "map") && !isAlone(world, region, own.group);
 }
 
-/** Whether an own operation still shows, and nobody else has done anything that could have taken it back or away. */
+/**
+ * Whether an undo must revert this change. It must if the replica remembers it, and no other replica can have removed
+ * or replaced it.
+ */
 function mustBeTakenBack(world: World, region: Region, { group, gone, came, isRemembered }: Change): boolean {
   if (!isRemembered || (world.partial && !world.truth.isCertain(region.index))) return false;
   if (group.field.type === "list") return isUntouched(world, region, group, gone === ABSENT ? came : gone);

@@ -54,8 +54,8 @@ export interface ScheduleSetup {
 }
 
 /**
- * Everything that a schedule runs in: the replicas, the truth, the messages, the links. Made once and used again by every
- * schedule; events.ts runs in it, and finish.ts judges it.
+ * The state of a running schedule: replicas, ground truth, messages and links. All schedules reuse one world. events.ts
+ * changes it, and finish.ts judges it.
  */
 export class World implements ScheduleEnvironment {
   readonly adapter: CrdtAdapter;
@@ -142,7 +142,7 @@ export class World implements ScheduleEnvironment {
   magnitude = 0;
   /** In some schedule, a replica has read the state of another replica, or a shared state, without a message. */
   wasEverCoordinated = false;
-  /** The same in this schedule. */
+  /** Like `wasEverCoordinated`, but only for this schedule. */
   isCoordinated = false;
   private replicaNumber = 0;
   private service: Map<string, unknown> | undefined;

@@ -95,7 +95,7 @@ function releasedNs(index: RoundIndex, { steps }: ExecutionEffect): number {
   return release ? release.atNs - clockErrorNs(index, steps!) : 0;
 }
 
-/** The event after which the job runs again under any lock: nobody knows whether its execution had ended. */
+/** The event that makes a second execution unavoidable under any lock: a planned kill, or an unknown or refused acknowledgement. */
 function excuse(index: RoundIndex, { steps }: ExecutionEffect): HistoryEvent | undefined {
   if (!steps || steps.acks.some(({ end }) => end?.phase === "ok")) return undefined;
   const unknown = steps.acks.find(({ end }) => end?.phase === "info" && end.outcome === "unknown");

@@ -163,7 +163,7 @@ export interface Span {
   endNs: number;
 }
 
-/** For how long, ns, at least one of the other stretches covers the first one. Where they overlap, time counts once. */
+/** For how long the span is covered by at least one of the other spans, ns. Overlaps count once. */
 export function coveredNs({ startNs, endNs }: Span, others: readonly Span[]): number {
   const within = others
     .map((span) => ({ startNs: Math.max(span.startNs, startNs), endNs: Math.min(span.endNs, endNs) }))

@@ -57,7 +57,7 @@ function hangsIn(index: RoundIndex, { plan }: CheckedRun): Case[] {
         if (!pending || pending.endNs - pending.startNs <= budgetNs) continue;
         takenTimes ??= takenTimesOf(index, plan);
         const others = (takenTimes.get(execution.key ?? "") ?? []).filter((taken) => taken.execution !== execution);
-        // It is no hang to wait while another worker holds the key, or while a fault stops the process.
+        // A call does not hang while another worker holds the key, or while a fault stops the process.
         const held = name === "acquire" ? others : [];
         const excused = [...held.filter(({ isUncertain }) => !isUncertain), ...workerPauses(index, execution.worker)];
         const possible = mayHaveHeld(index, held, { budgetNs, ttlNs: plan.ttlMs * 1e6 });
@@ -99,7 +99,7 @@ function mayHaveHeld(
     .map(({ startNs, endNs }) => ({ startNs: Math.max(startNs, first.startNs), endNs }));
 }
 
-/** For how long such acquires may have held the key, ns: each of them for one TTL at the most. */
+/** How long acquires that never returned may have held the key, ns. Each counts for at most one TTL. */
 function possibleNs(pending: Span, leases: readonly Span[], ttlNs: number): number {
   const oneByOne = leases.reduce((sum, lease) => sum + Math.min(ttlNs, coveredNs(pending, [lease])), 0);
   return Math.min(oneByOne, coveredNs(pending, leases));

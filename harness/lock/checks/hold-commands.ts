@@ -64,8 +64,8 @@ export const storedKeysOfToken = oncePerObject((index: RoundIndex) => {
 });
 
 /**
- * The stored keys of a hold: on each node the key that was written for it. Where several stored keys have one token, it is
- * the newest of them that was there when acquire returned.
+ * The stored keys of a hold: on each node the key that was written for it. If several stored keys have its token, the
+ * last one that was written before acquire returned counts.
  */
 export const storedKeysOf = oncePerObject((index: RoundIndex): ((hold: Hold) => readonly StoredKey[]) => {
   const atNs = carriedOutNs(index);

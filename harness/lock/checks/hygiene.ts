@@ -272,7 +272,7 @@ function traceCases(index: RoundIndex, { plan }: CheckedRun): Case[] {
     const token = hold.acquire.end.token ?? "";
     // If several holds have one token, it is not known which of them sent a command.
     if (holdsOfToken.get(token)!.length > 1) return withoutToken(hold);
-    // Where a worker always has the same token, a try belongs to its next acquire.
+    // A worker may always use the same token. A later SET NX with this token belongs to its next acquire.
     const own = (commands.get(token) ?? []).filter(({ event }) => !isTry(event));
     const late = renewedAfterRelease(index, hold, own);
     return [...(late.length > 0 ? late : withoutToken(hold)), ...tooManyCommands(index, hold, plan.ttlMs)];
@@ -433,7 +433,7 @@ function renewalAfterRelease(
   };
 }
 
-/** The name of the command, or its script. The renewals and the releases of a lock differ in it. */
+/** The name of the command, or its script. This distinguishes the renewals of a lock from its releases. */
 function signatureOf({ event }: TracedCommand): string {
   const { command, args } = event.detail as CommandDetail;
   if (!command.startsWith("EVAL")) return command;

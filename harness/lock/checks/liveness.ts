@@ -156,7 +156,7 @@ function longestDenial(
     const span = { startNs: attempt.invoke.atNs, endNs: attempt.end.atNs + 1 };
     if ((quorum || !isPlainRefusal(attempt)) && interruptedNs(index, span, attempt.execution.worker) > 0) continue;
     const isSaidToBeHeld = !quorum && taken !== undefined && isPlainRefusal(attempt);
-    // The key may also be that of a pending acquire. Then it was not there all the time.
+    // A pending acquire may have written the key. Then the key was not on the server all the time.
     const pendingEndsNs = pending.filter(({ startNs }) => startNs < attempt.end.atNs).map(({ endNs }) => endNs);
     const heldFromNs = Math.min(stretch.startNs, Math.max(freeNs, ...pendingEndsNs));
     const denial = isSaidToBeHeld ? { ...stretch, startNs: heldFromNs } : stretch;

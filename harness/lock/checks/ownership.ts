@@ -73,7 +73,7 @@ function casesIn(index: RoundIndex, { plan: { ttlMs }, askedTtlMs = ttlMs }: Che
  */
 function wasStillHeld(index: RoundIndex, { stored, event, sender }: Interference, ttlMs: number): boolean {
   const atNs = carriedOutNs(index);
-  // The owner's own release may seem to come a little after its return.
+  // The times of the trace are not exact, so the owner's own deletion may seem to come after its release returned.
   const changedNs = atNs(event) - (sender === "owner" ? COMMAND_TIME_ERROR_NS : 0);
   const renewedNs = atNs(stored.extensions.findLast((one) => one !== event) ?? stored.set);
   if (changedNs > renewedNs + ttlMs * 1e6) return false;

@@ -241,7 +241,8 @@ function ranOut(index: RoundIndex, hold: Hold, storedKeys: readonly StoredKey[])
   if (!isLost && hold.endNs - untilNs <= CLOSE_MS * 1e6) return [];
   const renewals = renewalCommandsOf(index)(hold).filter(({ event }) => event.atNs > from.atNs);
   const isNever = !isLost && renewals.length === 0 && hold.endNs - untilNs > (ttlMs * 1e6) / 2;
-  // Trouble before the last renewal may make the next one late. It is no reason to send none any more.
+  // A disturbance before the last renewal can excuse a late renewal. It does not excuse that no further renewal was
+  // sent.
   const span = {
     startNs: isNever ? atNs(from) : atNs(from) - ttlMs * 1e6,
     endNs: Math.max(untilNs, isLost ? hold.endNs : untilNs),

@@ -309,7 +309,8 @@ export const takenWithoutGrant = oncePerObject((index: RoundIndex) => {
     // A script may write a placeholder before the value.
     const startNs = Math.min(atNs(set), found.get(returned)?.startNs ?? Number.POSITIVE_INFINITY);
     const taken = { key, execution, startNs, endNs: Math.max(returned.atNs, endNs) };
-    // Its keys may never have been a majority. They explain one TTL, however long the acquire waited for other servers.
+    // On several servers, this acquire may never have had a majority. Its keys explain refusals for only one TTL, even
+    // if it waited longer for other servers.
     const isUncertain = capabilitiesOf(index).nodes > 1 && (end.how === "expired" || found.get(returned)?.isUncertain);
     found.set(returned, isUncertain ? { isUncertain, ...taken } : taken);
   }

@@ -283,7 +283,7 @@ async function* orderedLines(file: string, torn: TornLine[]): AsyncGenerator<Tim
     if (!ordered) held.sort((a, b) => a.atNs - b.atNs);
     ordered = true;
     const ready = held.findIndex(({ atNs }) => atNs > latestNs - HELD_BACK_NS);
-    // This is done only for many lines, since the rest is copied each time.
+    // Lines are passed on only in large batches, because the remaining lines are copied each time.
     if (ready > held.length / 4) {
       yield held.slice(0, ready);
       held = held.slice(ready);

@@ -172,8 +172,8 @@ function whyNoVerdict(cells: readonly MatrixCell[]): string | undefined {
 
 interface SelfTestCase extends Expectation {
   /**
-   * `missed`: the checks did not find what is wrong with a broken lock. `false alarm`: they found something in a sound one.
-   * `not reached`: the scenario did not come about, so that nothing is known.
+   * `missed`: the checks did not find what is wrong with a broken lock. `false alarm`: they found something in a sound
+   * one. `not reached`: something that the scenario needs did not happen.
    */
   verdict: "as expected" | "missed" | "false alarm" | "not reached";
   /** What the checks found, or why nothing can be said. One sentence. */
@@ -187,8 +187,8 @@ interface SelfTestOutcome {
 }
 
 /**
- * Compares the outcomes of the cells with the expected ones. The self-test passes only if the checks found every broken lock. A
- * sound lock for which a scenario did not come about does not matter.
+ * Compares the outcomes of the cells with the expected ones. The self-test passes only if the checks found every broken
+ * lock. An unknown verdict for a sound lock does not matter.
  * @param outcomeOf undefined: the cell did not run
  */
 export function judgeSelfTest(

@@ -70,7 +70,7 @@ export interface MatrixLock extends ScenarioLock {
   missing?: string;
 }
 
-/** Where the workloads are that scenarios name, and what can be done with them. */
+/** The workloads that scenarios can name: their modules and their properties. */
 export interface MatrixWorkloads {
   queue(name: string): { module: ConfiguredModule; ack: readonly ("inside" | "after")[] };
   job(name: string): ModuleRef & { needsFencing: boolean };

@@ -3,7 +3,10 @@ import { Channel, parentProcessPort } from "../../core/channel.ts";
 import type { JudgeFunctions, JudgeOrder } from "./judge-process.ts";
 import { judgeRecordedCell } from "./judge-stored.ts";
 
-/** The process that judges recorded cells. It gives way to the cells that run, because only their times are measured. */
+/**
+ * The process that judges recorded cells. It has a lower priority than the running cells, because only their times are
+ * measured.
+ */
 const NICENESS = 2;
 
 setPriority(NICENESS);

@@ -20,8 +20,8 @@ interface CellRecord {
 }
 
 /**
- * Judges a lock by the history of one cell. A finding counts in any case. Without a finding, the lock held only if the scenario
- * really came about; otherwise the verdict is unknown.
+ * Judges a lock by the history of one cell. A finding counts in any case. Without a finding, the lock held only if
+ * everything that the scenario needs has happened; otherwise the verdict is unknown.
  */
 export function judgeCell({ plan, scenario, armRounds, fenced, durationMs }: CellRecord): CellOutcome {
   const { findings, notJudged, doubts } = runChecks({ plan, armRounds });
@@ -45,7 +45,7 @@ export function judgeCell({ plan, scenario, armRounds, fenced, durationMs }: Cel
   return outcome("held", "The scenario came about, and no check found anything.");
 }
 
-/** A finding does not count if the scenario brings it about on purpose, or if fencing makes it harmless. */
+/** A finding does not count if the scenario causes it on purpose, or if fencing makes it harmless. */
 export function excused(finding: Finding, { premises = [] }: Pick<Scenario, "premises">, fenced: boolean): boolean {
   if (fenced && classOf(finding)?.harmlessWhenFenced) return true;
   return premises.some((premise) => tagOf(premise) === tagOf(finding));
@@ -60,8 +60,8 @@ export function isLimit(finding: Finding, all: readonly Finding[], index: RoundI
 }
 
 /**
- * The lease was over before the worker got the lock. A lock can notice that, and refuse. A lock that returns a
- * `validUntil` in the past has reported it.
+ * Whether the finding follows from a grant whose lease had already ended. A lock can notice that, and refuse. False if
+ * the lock reported it by a `validUntil` in the past.
  */
 function followsFromLateGrant({ evidence }: Finding, all: readonly Finding[]): boolean {
   const late = all.find((finding) => tagOf(finding) === "validity: dead grant")?.evidence.at(-1);

@@ -72,7 +72,7 @@ export interface JudgeOrder {
   /** The cell's own folder, with its plan and its journals. */
   folder: string;
   header: HistoryHeader;
-  /** Absent: the cell broke off, and its history is merged but not judged. */
+  /** Absent: an error ended the cell, and its history is merged but not judged. */
   judge?: {
     /** Module that exports `scenarioRegistry`. */
     scenarios: string;

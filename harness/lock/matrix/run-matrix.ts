@@ -151,7 +151,7 @@ export async function runMatrix(options: MatrixRunOptions): Promise<void> {
 
 /** While the machine is too busy, no cell begins. The load is checked at this interval, ms. */
 const LOOK_AGAIN_MS = 100;
-/** If the machine was too busy for a cell this many times, its outcome counts without all that depends on time. */
+/** If the machine was too busy for a cell this many times, its outcome counts, but without the findings that depend on times. */
 const MAX_TRIES = 3;
 
 interface RunCellOptions {
@@ -210,7 +210,7 @@ async function runCell(cell: Cell, options: RunCellOptions): Promise<CellRun> {
   }
 }
 
-/** Carries out the plan. If the run breaks off, the journals are merged all the same. */
+/** Runs the plan. The journals are merged even if an error ends the run. */
 async function record(
   cell: Cell,
   {
@@ -245,7 +245,7 @@ async function record(
     });
     signal.throwIfAborted();
   } catch (error) {
-    // The error of the run is thrown, and not one of the merge, unless nothing can be written any more.
+    // The error of the run is more useful than an error of the merge, unless that is a storage error.
     await judge.judge({ folder, header }).catch((failure: unknown) => {
       if (failure instanceof StorageError) throw failure;
     });

@@ -212,7 +212,7 @@ interface TimerWatch {
 }
 
 const TICK_EVERY_MS = 20;
-/** A cell counts for nothing if something in it is 150 ms late. So this limit is much lower. */
+/** A cell has no verdict if a job or a fault is 150 ms late. So this limit is much lower. */
 const LATE_MS = 60;
 /** The machine counts as too busy until this long after the last late timer, ms. */
 const LATE_FOR_MS = 400;

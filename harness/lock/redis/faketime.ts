@@ -93,7 +93,7 @@ async function privateCopy({
     }
     await apt.unpack(join(fresh, "packages", file), join(fresh, "root"));
     for (const used of ["apt", "packages"]) rmSync(join(fresh, used), { recursive: true, force: true });
-    // Another harness may have been first: its copy is as good.
+    // Another run may have made the copy in the meantime. Then that copy is used.
     if (libraryIn(folder) === undefined) renameSync(fresh, folder);
   } finally {
     rmSync(fresh, { recursive: true, force: true });

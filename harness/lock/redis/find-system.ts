@@ -159,7 +159,7 @@ export function parseVersionOutput(output: string): ServerVersion | undefined {
   return { flavour: name.toLowerCase() === "valkey" ? "valkey" : "redis", version };
 }
 
-/** The server's version in that of a Debian package: `5:7.0.15-1~deb12u7` gives `7.0.15`. */
+/** Reads the server's version from the version of a Debian package: `5:7.0.15-1~deb12u7` gives `7.0.15`. */
 export function versionOfPackage(packageVersion: string): string | undefined {
   return /^(?:\d+:)?(\d+\.\d+(?:\.\d+)?)/.exec(packageVersion)?.[1];
 }

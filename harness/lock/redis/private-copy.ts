@@ -270,7 +270,7 @@ const DOWNLOAD_TIMEOUT_MS = 180_000;
 
 /** Debian's package tools, used without root and without changing the system. */
 export interface Apt {
-  // Each call reads all package lists anew, which takes a good part of a second: hence many names in one call.
+  // Each call reads all package lists, which takes up to a second. So each function takes many names at once.
   /** Versions that would be downloaded, by package; a package that the lists do not know is left out. */
   candidates(names: readonly string[]): Promise<Map<string, string>>;
   /** Names of the packages that the given ones depend on, alternatives included. */
@@ -291,7 +291,8 @@ export function hasApt(system: FindSystem): boolean {
 export function createApt(system: FindSystem, stateFolder: string): Apt {
   const env = { ...system.env, LC_ALL: "C", DEBIAN_FRONTEND: "noninteractive" };
   const network = ["-o", "Acquire::Retries=1", "-o", "Acquire::http::Timeout=30", "-o", "Acquire::https::Timeout=30"];
-  // As root, apt downloads as the user _apt, who cannot write here; it would do so all the same, with a warning.
+  // As root, apt downloads as the user _apt, who cannot write here. apt would then download as root, but print a
+  // warning.
   const sandbox = system.uid === 0 ? ["-o", "APT::Sandbox::User=root"] : [];
   let state: string[] = [];
   const apt = (program: string, args: readonly string[], options: { cwd?: string; timeoutMs?: number } = {}) =>

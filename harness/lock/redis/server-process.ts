@@ -195,7 +195,7 @@ function serving({ version, persistence, password }: ServerConfigOptions): Direc
     appendonly: persistence === "aof" ? "yes" : "no",
     appendfsync: "everysec",
     ...(atLeast(version, "7.0.0") ? { "enable-debug-command": "local" } : {}),
-    // A replica need not wait five seconds for others to come.
+    // By default, a primary waits five seconds for further replicas before it sends its data.
     "repl-diskless-sync-delay": "0",
   };
 }

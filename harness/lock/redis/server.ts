@@ -230,7 +230,7 @@ async function startAgain(
   admin: Redis,
   changes: RestartChanges,
 ): Promise<ServerProcess> {
-  // The file stays as the server, or a sentinel, may have rewritten it.
+  // The configuration file is not written anew, because the server or a sentinel may have changed it.
   changeConfig(folder, changes.config);
   for (let attempt = 1; ; attempt++) {
     rmSync(join(folder, "log"), { force: true });

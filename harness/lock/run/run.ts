@@ -92,7 +92,7 @@ export async function startServersAndRun(options: LockRunOptions): Promise<void>
     return startRunServers({ ...options, temporaryFolder, keyPrefix: keyPrefixOf(options.runId) });
   });
   const opened = await unlessAborted(options.signal, Promise.all(opening)).catch((error: unknown) => {
-    // Nobody uses these servers any more, neither those that run already nor those that still start.
+    // Closes all servers, including those that are still starting.
     for (const one of opening) void one.then((late) => late.close()).catch(() => {});
     throw error;
   });

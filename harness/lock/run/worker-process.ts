@@ -51,9 +51,9 @@ export interface WorkerProcessOptions {
   onTrigger(trigger: TriggerLine): void;
   /** The lock gave an answer that its contract does not allow. */
   onBreach(breach: WorkerRefusal): void;
-  /** A process that was another worker before. Nothing of that worker is left in it. Absent: a new process is started. */
+  /** A process that an earlier worker used, and left clean. Absent: a new process is started. */
   reused?: ConnectedProcess | undefined;
-  /** Gets the process at the end, if nothing is left of the work, so that it can be another worker. Absent: it exits. */
+  /** Gets the process for reuse, if the worker has left nothing open. Absent: the process exits. */
   recycle?(connected: ConnectedProcess): void;
 }
 
@@ -166,7 +166,7 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
       if (code !== 0) throw new Error(`worker:${assignment.worker} ended with ${signal ?? `code ${code}`}: ${stderr}`);
     },
     kill() {
-      // The process may be another worker by now.
+      // Another worker may use the process by now.
       if (!isRecycled) connected.signal("SIGKILL");
     },
     terminate(graceMs) {
@@ -314,7 +314,7 @@ const IN_TURN_MS = 50;
 
 /** The workers of one round of one arm. Each worker is one process. When it ends, a new process takes its place. */
 export interface RoundWorkers {
-  /** The workers as faults see them. A fault acts on the process that is the worker now. */
+  /** The workers as faults see them. A fault acts on the current process of the worker. */
   readonly targets: readonly FaultWorker[];
   /** Starts the processes, which load their modules and do not connect yet. May be called again, to wait for it. */
   load(): Promise<void>;

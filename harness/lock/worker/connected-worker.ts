@@ -253,8 +253,8 @@ const LOOKS = 20;
 const LOOK_EVERY_MS = 5;
 
 /**
- * Remembers what is open now. Gives a function that says whether nothing more than that is open, within a tenth of a second.
- * Then the process can be another worker as if it were new.
+ * Counts the open timers and connections. The returned function says whether their number is back at this count, and
+ * waits up to 0.1 s for that. If so, another worker can reuse the process.
  */
 export function cleanSlate(
   openNow: () => readonly string[] = () => process.getActiveResourcesInfo(),

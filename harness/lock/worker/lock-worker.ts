@@ -200,8 +200,8 @@ const ADVICE: readonly (readonly [RegExp, string])[] = [
 ];
 
 /**
- * Acquires a key that nobody wants and releases it, while nothing is wrong with the servers.
- * @throws Error when the lock cannot reach its server or log in; whatever else it does is for the checks to judge
+ * Acquires and releases an unused key, before any fault. Other mistakes of the lock are left to the checks.
+ * @throws Error when the lock cannot reach its server or log in
  */
 export async function tryLock(lock: Lock, { arm, plan, lockNodes }: WorkerAssignment): Promise<void> {
   const { path } = arm.lock;

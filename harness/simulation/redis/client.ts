@@ -1,12 +1,12 @@
 import type { Wait } from "./commands/command.ts";
 import { encodeReply, type Reply, RequestParser } from "./resp.ts";
 
-/** A connection, with what the server keeps for it. */
+/** The state that the server keeps for one connection. */
 export class Client {
   readonly id: number;
-  /** As `onCommand` tells it. */
+  /** The name of the client in calls of `onCommand`. */
   readonly name: string;
-  /** As `CLIENT SETNAME` sets it. */
+  /** The name from `CLIENT SETNAME`. */
   givenName = "";
   readonly parser = new RequestParser();
   readonly inbox: string[][] = [];
@@ -18,15 +18,15 @@ export class Client {
   wait: Wait | undefined;
   cancelTimeout: (() => void) | undefined;
   transaction: (readonly string[])[] | undefined;
-  /** A command of the transaction was refused when it came. */
+  /** True: a command of the transaction was refused when it was queued. */
   isAborted = false;
-  /** `db:key`, and whether the key was there. */
+  /** For each watched key (`db:key`): whether it existed at the time of WATCH. */
   readonly watched = new Map<string, boolean>();
   /** A watched key has changed. */
   isDirty = false;
   readonly channels = new Set<string>();
   readonly patterns = new Set<string>();
-  /** It has sent MONITOR, and hears of every command. */
+  /** True: the client has sent MONITOR, and gets a line for every command. */
   isMonitor = false;
 
   constructor(id: number, name: string, reply: (bytes: Buffer) => void, closed: () => void) {

@@ -11,15 +11,15 @@ interface Entry {
 
 const wrongType = () => new ErrorReply("WRONGTYPE Operation against a key holding the wrong kind of value");
 
-/** The keys of one database. A key that has expired is gone as soon as anybody looks. */
+/** The keys of one database. An expired key is deleted at the next access. */
 export class Keyspace {
   readonly #entries = new Map<string, Entry>();
   readonly #nowMs: () => number;
   readonly #onChange: (key: string, isValue: boolean) => void;
 
   /**
-   * @param onChange hears of every key that a command has changed, and of none that expired. `isValue`: also for a client that
-   *   watches the key
+   * @param onChange is called for each key that a command changed, but not for an expiry. `isValue`: the change also
+   * counts for WATCH
    */
   constructor(nowMs: () => number, onChange: (key: string, isValue: boolean) => void) {
     this.#nowMs = nowMs;
@@ -34,7 +34,8 @@ export class Keyspace {
     return this.#entry(key) !== undefined;
   }
 
-  // One reader for each type: undefined without the key, an error of Redis when it holds something else.
+  // One reader for each type. It returns undefined for a missing key, and throws an error of Redis for a key of another
+  // type.
 
   string(key: string): string | undefined {
     const value = this.get(key);
@@ -73,22 +74,22 @@ export class Keyspace {
   }
 
   /**
-   * Puts a value in the place of what was there.
-   * @param expiresAtMs left out: the key keeps the expiry that it had
+   * Sets the value of a key.
+   * @param expiresAtMs absent: the key keeps its expiry
    */
   put(key: string, value: Value, expiresAtMs = this.expiresAtMs(key) ?? Number.POSITIVE_INFINITY): void {
     this.#entries.set(key, { value, expiresAtMs });
     this.#onChange(key, true);
   }
 
-  /** After the value of a key was changed in its place: collections that have become empty are deleted, but for streams. */
+  /** Call this after a value was changed in place. It deletes an empty collection, unless it is a stream. */
   changed(key: string): void {
     const value = this.#entries.get(key)?.value;
     if (value !== undefined && isEmpty(value)) this.#entries.delete(key);
     this.#onChange(key, true);
   }
 
-  /** After the consumer groups of a stream were changed. For a client that watches the key this is no change. */
+  /** Call this after the consumer groups of a stream were changed. This change does not count for WATCH. */
   groupsChanged(key: string): void {
     this.#onChange(key, false);
   }
@@ -122,7 +123,7 @@ export class Keyspace {
     return [...this.#entries.keys()].filter((key) => this.has(key));
   }
 
-  /** A copy of what a key holds, which later commands do not change; undefined: nothing. */
+  /** A copy of a key's entry. Later commands do not change it. Undefined: there is no such key. */
   copy(key: string): Entry | undefined {
     const entry = this.#entry(key);
     return entry && { value: cloneValue(entry.value), expiresAtMs: entry.expiresAtMs };
@@ -204,7 +205,7 @@ export class SortedSet {
     return copy;
   }
 
-  /** The first place whose member is not lower. */
+  /** The index of the first member that is not lower than this one. */
   #placeOf(member: string, score: number): number {
     let low = 0;
     let high = this.#order.length;
@@ -218,7 +219,7 @@ export class SortedSet {
   }
 }
 
-/** Milliseconds and a number within them. */
+/** The id of a stream entry: a time in ms, and a sequence number within this millisecond. */
 export interface StreamId {
   ms: number;
   seq: number;
@@ -226,7 +227,7 @@ export interface StreamId {
 
 export interface StreamEntry {
   id: StreamId;
-  /** Names and values one after the other. */
+  /** A flat list: name, value, name, value, ... */
   fields: readonly string[];
 }
 
@@ -258,12 +259,12 @@ export class Stream {
   lastId: StreamId = FIRST_ID;
   readonly groups = new Map<string, ConsumerGroup>();
 
-  /** Those from one id to another, both included. */
+  /** The entries between two ids, including both. */
   range(from: StreamId, to: StreamId): StreamEntry[] {
     return this.entries.slice(placeOf(this.entries, from), placeAfter(this.entries, to));
   }
 
-  /** At most `count` of those that come after an id. */
+  /** At most `count` entries after this id. */
   after(id: StreamId, count = Number.POSITIVE_INFINITY): StreamEntry[] {
     const start = placeAfter(this.entries, id);
     return this.entries.slice(start, start + count);
@@ -297,7 +298,7 @@ export class Stream {
   }
 }
 
-/** The first place whose id is not lower. */
+/** The index of the first item whose id is not lower than this id. */
 export function placeOf(items: readonly { id: StreamId }[], id: StreamId): number {
   let low = 0;
   let high = items.length;

@@ -24,7 +24,7 @@ interface LuaEngine {
 interface LuaPackage {
   LuaEngine: new (exports: unknown) => LuaEngine;
   load(options: { profile: string }): Promise<{
-    /** The package does not document these two. So package.json names its exact version. */
+    /** The package does not document these two properties. So package.json names its exact version. */
     exports: unknown;
     handlers: { props(...args: unknown[]): unknown };
     create(host: Record<"redisCall" | "redisPcall", (args: Buffer[]) => LuaValue> & { log(): void }): LuaEngine;
@@ -35,7 +35,7 @@ type LuaValue = null | number | bigint | boolean | Buffer | { ok: Buffer } | Lua
 interface LuaError {
   err: Buffer;
   code?: Buffer;
-  /** Of an error that ended the script. */
+  /** Details of an error that ended the script. */
   meta?: { kind?: string; name?: string; line: number; sha: string };
 }
 
@@ -47,7 +47,7 @@ function luaPackage(): string {
 
 let engine: LuaEngine | undefined;
 let callFromScript: CallFromScript | undefined;
-/** An error of the harness itself, which is to pass through the interpreter. */
+/** An internal error during a script. It is kept here, and thrown again after the interpreter has returned. */
 let failure: { error: unknown } | undefined;
 
 /**
@@ -97,8 +97,8 @@ function compile(lua: LuaEngine, script: string): Buffer {
 }
 
 /**
- * In WebAssembly, `string.format` gives no integer beyond 32 bits, and times in ms are such integers. So scripts get one that
- * does. It has no line break: the line numbers in errors stay right.
+ * In WebAssembly, `string.format` cannot print integers of more than 32 bits, such as times in ms. So scripts get this
+ * replacement. It has no line break, so that the line numbers in errors stay right.
  */
 const LONG_INTEGERS = `local string = setmetatable({ format = function(text, ...)
   local values, place = {...}, 0
@@ -181,8 +181,8 @@ function errorText({ err, code, meta }: LuaError): string {
 }
 
 /**
- * Most locks release and renew by the same script: if the key holds the caller's token, delete the key, or give it a new expiry.
- * The model carries it out itself, since the interpreter takes longer for it than all else that a job needs.
+ * Most locks release and renew by the same script: if the key holds the caller's token, delete the key, or give it a
+ * new expiry. The model runs this script without the interpreter, which would take more time than the rest of a job.
  */
 interface OwnerScript {
   /** `GET`, as the script spells it. */
@@ -201,7 +201,7 @@ const PATTERN = new RegExp(
 
 const known = new Map<string, OwnerScript | undefined>();
 
-/** Undefined: it is another script. */
+/** Recognises an `OwnerScript`. Undefined for any other script. */
 export function ownerScript(script: string): OwnerScript | undefined {
   if (!known.has(script)) known.set(script, parse(script));
   return known.get(script);

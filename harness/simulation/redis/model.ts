@@ -18,11 +18,11 @@ export interface RedisModelOptions {
   nowMs: () => number;
   /** Calls `run` at a time of that clock, unless the returned function is called before. */
   schedule: (atMs: number, run: () => void) => () => void;
-  /** Hears of each command that is carried out, as `MONITOR` does, and of none that is refused: those that a script calls come from `lua`. */
+  /** Called for each executed command, like `MONITOR`, but not for refused commands. Commands of a script have the client `lua`. */
   onCommand?: (line: CommandLine) => void;
   /** Called when keys may have gone without a command. */
   onKeysLost?: () => void;
-  /** True: the server can come back with the keys of an earlier moment, see `start`. It takes a copy of each value that changes. */
+  /** True: `start` can restore the keys of an earlier moment. For this, the server copies each value that changes. */
   remembers?: boolean;
 }
 
@@ -56,17 +56,17 @@ export class RedisModel {
   readonly #databases: Keyspace[];
   readonly #scripts = new Map<string, string>();
   readonly #clients = new Set<Client>();
-  /** In the order in which they began to wait. */
+  /** The blocked clients, in the order in which they began to wait. */
   readonly #waiting = new Set<Client>();
   /** Keys that a command has changed while clients waited for one. */
   #ready: { db: number; key: string }[] = [];
   #lastClient = 0;
   /**
-   * Gives the error with which a command is refused, as under a lack of memory. Undefined: it is carried out. `isQueued`: it is to become a part of a
-   * transaction.
+   * Returns the error with which the server refuses a command, such as OOM. Undefined: the command runs. `isQueued`:
+   * the command is being queued in a transaction.
    */
   refusal: (command: string, isQueued?: boolean) => string | undefined = () => undefined;
-  /** Replicas, their primaries and sentinels have more of them. */
+  /** The server commands of this model. Replicas, their primaries and sentinels add further commands. */
   serverCommands = serverCommands;
   onChange: ((change: KeyChange) => void) | undefined;
   readonly #past: { atMs: number; db: number; key: string; before: StoredEntry | undefined }[] = [];
@@ -158,7 +158,7 @@ export class RedisModel {
     if (evicted.length > 0) this.#options.onKeysLost?.();
   }
 
-  /** What a key holds now, which later commands do not change; undefined: nothing. */
+  /** A copy of a key's entry. Later commands do not change it. Undefined: there is no such key. */
   read(db: number, key: string): StoredEntry | undefined {
     return this.#databases[db]?.copy(key);
   }
@@ -176,7 +176,7 @@ export class RedisModel {
       const { db, key, before } = this.#past.pop()!;
       if (before) this.#databases[db]!.put(key, before.value, before.expiresAtMs);
       else this.#databases[db]!.delete(key);
-      // This step back was recorded as a change, too, and is taken out again.
+      // Undoing the change was recorded as a new change. This removes that record.
       this.#past.pop();
     }
   }
@@ -191,7 +191,7 @@ export class RedisModel {
     this.#present.set(name, this.#databases[db]!.copy(key));
   }
 
-  /** Carries out what a client has sent, until it waits for something. */
+  /** Runs the commands that a client has sent, until a command blocks. */
   #serve(client: Client): void {
     while (client.inbox.length > 0 && !client.wait && this.#clients.has(client)) {
       this.#answer(client, client.inbox.shift()!);
@@ -287,7 +287,7 @@ export class RedisModel {
     }
   }
 
-  /** What commands of the server and of connections may do with the model. */
+  /** The functions of the model that a `ServerCommand` can use. */
   readonly #server: Server = {
     nowMs: () => this.#nowMs(),
     flushAll: () => {
@@ -344,7 +344,10 @@ export class RedisModel {
     return reply === undefined ? runScript(script, keys, argv, call) : reply;
   }
 
-  /** Undefined: it is another script, or one of its commands would fail, which the interpreter tells as Redis does. */
+  /**
+   * Runs an `OwnerScript` without the interpreter. Undefined: it is another script, or one of its commands would fail.
+   * The interpreter must run it then, because it reports errors as Redis does.
+   */
   #runOwnerScript(
     db: number,
     { script, keys: [key], argv: [token, timeMs] }: { script: string; keys: string[]; argv: string[] },
@@ -405,7 +408,7 @@ const commands: Record<string, Command> = {
   time: { arity: 1, run: ({ nowMs }) => [String(Math.floor(nowMs / 1000)), String((nowMs % 1000) * 1000)] },
 };
 
-/** Commands that scripts may call, and that the server carries out for a client itself. */
+/** The server commands that scripts may call, too. */
 const scriptCommands: Record<string, Command> = {
   ping: { arity: -1, run: ({ args }) => args[1] ?? new Status("PONG") },
   select: { arity: 2, run: () => OK },

@@ -36,7 +36,7 @@ export class ErrorReply {
   }
 }
 
-/** Nothing where an array was asked for: RESP 2 has a null of its own for it. */
+/** A null in place of an array. RESP 2 has a separate encoding for it. */
 export class NullArray {}
 
 /** A number that is a string in RESP 2. */
@@ -55,7 +55,7 @@ export class BooleanReply {
   }
 }
 
-/** Names and values one after the other, as RESP 2 has them. */
+/** A map. In RESP 2, it is a flat list of names and values. */
 export class MapReply {
   readonly flat: readonly Reply[];
   constructor(flat: readonly Reply[]) {
@@ -63,7 +63,7 @@ export class MapReply {
   }
 }
 
-/** An array in RESP 2. */
+/** A set. In RESP 2, it is an array. */
 export class SetReply {
   readonly members: readonly Reply[];
   constructor(members: readonly Reply[]) {
@@ -71,7 +71,7 @@ export class SetReply {
   }
 }
 
-/** A message that nobody asked for, such as one of a channel; an array in RESP 2. */
+/** A message that answers no command, such as a message of a channel. In RESP 2, it is an array. */
 export class Push {
   readonly items: readonly Reply[];
   constructor(items: readonly Reply[]) {
@@ -161,8 +161,8 @@ export class RequestParser {
   #rest = "";
 
   /**
-   * The commands that are whole by now.
-   * @throws ErrorReply when the bytes are no RESP; the connection is then to be closed
+   * Adds bytes, and returns the commands that are now complete.
+   * @throws ErrorReply if the bytes are not RESP. The caller must then close the connection
    */
   push(bytes: Buffer): string[][] {
     const text = this.#rest + bytes.toString("latin1");
@@ -200,7 +200,7 @@ function parseArray(text: string, start: number): { args: string[]; end: number 
   return { args, end: at };
 }
 
-/** A command as a person types it. */
+/** Parses an inline command: one line of words. */
 function parseInline(text: string, start: number): { args: string[]; end: number } | undefined {
   const lineEnd = text.indexOf("\n", start);
   if (lineEnd < 0) return undefined;

@@ -67,7 +67,7 @@ export const crdts = brokenCrdts({
 
 /**
  * Merges as the collected set does, but keeps an add that the sender has removed together with its tombstone. A usual
- * set with tombstones takes an add for dead only if there is a tombstone for it. So such a set must not remove
+ * set with tombstones treats an add as removed only if there is a tombstone for it. So such a set must not remove
  * tombstones too early.
  */
 function mergeTrustingTombstones(region: string, ours: CollectedSet, theirs: CollectedSet): CollectedSet {
@@ -134,5 +134,5 @@ function aged(set: CollectedSet, before: AgeingSet["seenAtMs"], nowMs: number): 
   return { set, seenAtMs };
 }
 
-/** One number for all that a region has seen. */
+/** Reduces a version vector to one number: its greatest entry. */
 const scalar = ({ values }: VersionVector) => Math.max(0, ...values);

@@ -137,11 +137,11 @@ class SnapshotSharesLiveState implements Replica<Slots, Slots> {
 
 interface PurseAndCounter {
   readonly counter: BoundedCounter;
-  /** Rights received beyond those of the counter. */
+  /** Extra rights, which this type wrongly adds when a transfer arrives again. */
   readonly purse: number;
 }
 
-/** What others gave to this region, in all. */
+/** The sum of the rights that other regions gave to this region. */
 function received({ granted }: BoundedCounter, { id }: PureContext): number {
   return rightsOf({ granted, used: { keys: [], values: [] } }, id);
 }

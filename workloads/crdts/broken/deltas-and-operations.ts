@@ -163,7 +163,7 @@ export const crdts = brokenCrdts({
       ],
     }),
 
-  /** Operations are broadcast once, and nobody sends again what was received. */
+  /** Operations are broadcast once. A received operation is never sent again. */
   "buffer-lost-at-restart": (broken) =>
     pureAdapter({
       ...opSetType,
@@ -185,7 +185,7 @@ export const crdts = brokenCrdts({
       },
     }),
 
-  /** What is ready is applied as one batch: first its removes, then its adds. */
+  /** The operations that are ready are applied as one batch: first the removes, then the adds. */
   "batch-in-map-order": (broken) =>
     pureAdapter({
       ...opSetType,

@@ -25,7 +25,7 @@ export const crdts = brokenCrdts({
   "deletion-without-timestamp": (broken) => documentAdapter({ ...broken, replica: DeletionWithoutTimestamp }),
 });
 
-/** `{ ...ours, ...theirs }`: one level of the nested maps is merged, and what is below is replaced. */
+/** `{ ...ours, ...theirs }`: merges only the top level of nested maps, and replaces the deeper levels. */
 class ShallowMerge extends DocumentReplica {
   protected override merge(theirs: Document): Document {
     return mergeDocuments(this.document, theirs, {

@@ -162,7 +162,7 @@ class AutomergeReplica implements Replica<AutomergeMessage, AutomergeSaved, Head
     return { kind: "document", bytes: automerge.saveSince(document, []) };
   }
 
-  /** It has received changes whose causes have not come. */
+  /** Whether the document has received changes whose causes have not arrived. */
   private get isWaiting(): boolean {
     return this.automerge.getMissingDeps(this.document, []).length > 0;
   }
@@ -219,8 +219,8 @@ function takesEmptyKeys(automerge: Automerge): boolean {
 }
 
 /**
- * Old versions cannot read the newer sync messages. Real peers agree on a format, but here the sender plays its peer itself.
- * So each format has its own name, and a mix of old and new versions uses neither.
+ * Old versions cannot read the newer sync messages. Real peers agree on a format, but here the sender simulates its
+ * peer. So each format has its own name, and a mix of old and new versions uses neither.
  */
 function syncEncodingOf(automerge: Automerge): string {
   const [, message] = automerge.generateSyncMessage(automerge.init(), automerge.initSyncState());
@@ -266,7 +266,7 @@ export function createAdapter(
 ): CrdtAdapter<AutomergeMessage, AutomergeSaved, Heads> {
   const wanted = { name: "@automerge/automerge", version: "3.5.0", ...source };
   const automerge = withTexts(loadPackage<Automerge>(wanted, source && [source.from]));
-  // What versions before 2.2 do not have is left out.
+  // Features that versions before 2.2 lack are not tested with them.
   const keys = DEFAULT_KEYS.filter((key) => key !== "__proto__" && (key !== "" || takesEmptyKeys(automerge)));
   const mayInterleave = isOn(options, "keepsPassages") ? "never" : "backwards";
   const hasSince = [automerge.getChangesSince, automerge.saveSince, automerge.inspectChange].every(Boolean);
@@ -304,8 +304,8 @@ export function createAdapter(
 const PEER_ACTOR = "e".repeat(32);
 
 /**
- * All that a document sends in a whole run of the sync protocol with a peer that is at `since`. A document with what
- * the two have in common plays the peer.
+ * All messages that a document sends in one run of the sync protocol, to a peer with the heads `since`. A document with
+ * their common changes simulates the peer.
  */
 function syncMessages<Content>(automerge: Automerge, document: Doc<Content>, since: Heads): SyncMessage[] {
   const apart = { actor: PEER_ACTOR };

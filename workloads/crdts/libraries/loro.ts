@@ -240,7 +240,7 @@ export function createAdapter(
 ): CrdtAdapter<LoroMessage, LoroSaved, LoroVersion> {
   const wanted = { name: "loro-crdt", version: "1.17.1", ...source };
   const loro = loadPackage<Loro>(wanted, source && [source.from]);
-  // What earlier versions do not have is left out.
+  // Features that an older version lacks are not tested with it.
   const has = (name: keyof LoroDoc) => name in loro.LoroDoc.prototype;
   const canExport = (mode: ExportMode) => {
     try {

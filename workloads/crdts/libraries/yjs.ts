@@ -119,7 +119,7 @@ class YjsReplica implements Replica<YjsMessage, YjsSaved, YjsVersion> {
 
   receive({ format, updates }: YjsMessage): string | undefined {
     const apply = format === 1 ? this.yjs.applyUpdate : this.yjs.applyUpdateV2;
-    // The transaction needs an origin: the undo manager takes changes without one for the user's own.
+    // The transaction needs an origin, because the undo manager treats changes without an origin as local.
     for (const update of updates) apply(this.document, update, "peer");
     return undefined;
   }
@@ -197,7 +197,7 @@ export async function createAdapter(
   source?: PackageSource,
 ): Promise<CrdtAdapter<YjsMessage, YjsSaved, YjsVersion>> {
   const undoesKeys = isOn(options, "undoesKeys");
-  // The CommonJS build of Yjs reads every function of the package below through a getter. This takes a tenth of the
+  // The CommonJS build of Yjs reads every function of its dependency lib0 through a getter. This takes a tenth of the
   // time of a schedule.
   const yjs = await importPackage<Yjs>({ name: "yjs", version: "13.6.33" }, source);
   return {
@@ -212,7 +212,7 @@ export async function createAdapter(
       { name: "update-v1", kind: "full" },
       { name: "diff-v1", kind: "delta" },
       { name: "own-updates", kind: "operations" },
-      // What earlier versions do not have is left out.
+      // Features that an older version lacks are not tested with it.
       ...(yjs.encodeStateAsUpdateV2 === undefined ? [] : SECOND_FORMAT),
       ...(yjs.diffUpdate === undefined ? [] : WITHOUT_DOCUMENT),
       ...(yjs.convertUpdateFormatV1ToV2 === undefined ? [] : CONVERTED),

@@ -53,7 +53,7 @@ const carefulHandler: ConflictHandler = (local, remote) => ({
   sets: mergeMaps(local.sets, remote.sets, (a, b) => [...new Set([...a, ...b])].sort()),
 });
 
-/** Takes the incoming row for the newer row. This is not commutative: each region takes the values of the other. */
+/** Assumes that the incoming row is newer. This is not commutative: each region takes the values of the other. */
 const remoteFirstHandler: ConflictHandler = (local, remote) => {
   const remoteFirst = <Value>(ours: SortedMap<Value>, theirs: SortedMap<Value>) => mergeMaps(ours, theirs, (_, b) => b);
   return {

@@ -5,7 +5,7 @@ export interface StampedRow {
   readonly row: PlainRow;
   /** Wall clock of the last write, in ms; -1 before the first. */
   readonly updatedAt: number;
-  /** Who wrote it: decides a tie. */
+  /** The region of the last write. It decides a tie. */
   readonly region: string;
 }
 

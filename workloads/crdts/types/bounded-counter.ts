@@ -10,7 +10,7 @@ import { emptyMap, mapGet, mapWith, mergeMaps, type SortedMap } from "./sorted-m
  * Consistent Cloud Databases for Enforcing Numeric Invariants (SRDS 2015), figure 2.
  */
 export interface BoundedCounter {
-  /** From -> to -> units given, in all. A region's own entry, `granted[r][r]`, is what it brought in. */
+  /** Sender -> receiver -> total of the transferred units. `granted[r][r]` has the units that region r added itself. */
   readonly granted: SortedMap<SortedMap<number>>;
   /** Region -> units used up, in all. */
   readonly used: SortedMap<number>;
@@ -32,13 +32,13 @@ export class InsufficientRightsError extends Error {
   }
 }
 
-/** Brings in `amount` new units, which belong to `region`. */
+/** Adds `amount` new units, which belong to `region`. */
 export function increase(counter: BoundedCounter, region: string, amount: number): BoundedCounter {
   assertAmount(amount);
   return grant(counter, region, region, amount);
 }
 
-/** @throws InsufficientRightsError, whatever other regions may have left */
+/** @throws InsufficientRightsError if `region` has too few rights, even if other regions have enough */
 export function decrease(counter: BoundedCounter, region: string, amount: number): BoundedCounter {
   assertRights(counter, region, amount);
   if (amount === 0) return counter;
@@ -57,7 +57,7 @@ export function transferRights(counter: BoundedCounter, from: string, to: string
   return from === to ? counter : grant(counter, from, to, amount);
 }
 
-/** What `region` may use up or give away, as far as this state knows; never more than it has. */
+/** How many units `region` may use or transfer, according to this state. */
 export function rightsOf({ granted, used }: BoundedCounter, region: string): number {
   let rights = -(mapGet(used, region) ?? 0);
   for (let row = 0; row < granted.keys.length; row += 1) {

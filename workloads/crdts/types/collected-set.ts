@@ -46,7 +46,7 @@ interface CollectedMembership {
 export interface CollectedSet {
   readonly elements: SortedMap<CollectedMembership>;
   readonly version: VersionVector;
-  /** Never above `version`, row by row. */
+  /** For each region: the version that it is known to have. No entry is above `version`. */
   readonly matrix: SortedMap<VersionVector>;
 }
 

@@ -19,7 +19,7 @@ import {
   withTag,
 } from "./version-vector.ts";
 
-/** A change. A state that knows `after` knows `upTo`, too, when it has taken in this change. */
+/** A change that brings a state from the version `after` to the version `upTo`. */
 export interface Delta<Change> {
   readonly after: VersionVector;
   readonly upTo: VersionVector;
@@ -36,7 +36,7 @@ export interface Delta<Change> {
 export interface DeltaState<State, Change> {
   readonly state: State;
   readonly version: VersionVector;
-  /** The changes that came about here or arrived, in the order in which they were joined. */
+  /** The local and the received changes, in the order in which they were joined. */
   readonly log: readonly Delta<Change>[];
 }
 
@@ -98,7 +98,7 @@ export function ownDelta<State, Change>(
   return joined(type, own, after, last.upTo);
 }
 
-/** "GAP", with nothing changed, if something before the delta is missing here. */
+/** Joins a delta. Returns "GAP" and changes nothing if an earlier change is missing. */
 export function receiveDelta<State, Change>(
   type: DeltaType<State, Change>,
   ours: DeltaState<State, Change>,

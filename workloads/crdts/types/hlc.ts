@@ -37,7 +37,7 @@ export function initialHlc(node: string): Timestamp {
   return { l: 0, c: 0, node };
 }
 
-/** A remote timestamp was too far ahead: some clock, there or here, needs mending. Nothing was changed. */
+/** A remote timestamp was too far ahead, so the remote or the local wall clock is wrong. Nothing was changed. */
 export class ClockDriftError extends Error {
   readonly code = "CLOCK_DRIFT";
   readonly remote: Timestamp;

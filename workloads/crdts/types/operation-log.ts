@@ -22,7 +22,7 @@ import {
 /** An operation as it is sent. */
 export interface LoggedOperation<Payload> {
   readonly tag: Tag;
-  /** What its region knew when it did it: the operations that must be applied before it. */
+  /** The operations that must be applied first: those that the region knew when it made this operation. */
   readonly causes: VersionVector;
   readonly payload: Payload;
 }
@@ -147,7 +147,7 @@ export interface ByOperation<State, Payload> {
   fields: readonly Field[];
   empty: State;
   effect: Effect<State, Payload>;
-  /** What is sent of a local operation. */
+  /** Makes the payload that is sent for a local operation. */
   payload(whole: OperationState<State, Payload>, operation: Operation): Payload;
   show(state: State): unknown;
 }
@@ -226,7 +226,7 @@ export function resetOperation({ totals }: OpCounter, version: VersionVector): C
   return { kind: "reset", takenBack };
 }
 
-/** An increment counts each time it is applied: it needs a delivery of exactly once. A reset may come again. */
+/** An increment counts each time it is applied, so it must be delivered exactly once. A repeated reset does no harm. */
 export const counterEffect: Effect<OpCounter, CounterOperation> = ({ totals, takenBack }, operation, { region }) =>
   operation.kind === "reset"
     ? { totals, takenBack: mergeMaps(takenBack, operation.takenBack, (a, b) => (a.sequence >= b.sequence ? a : b)) }

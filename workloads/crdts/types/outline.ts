@@ -15,7 +15,7 @@ export interface Entry {
   readonly replaces: string;
 }
 
-/** A place in the list, made by an insert or a move, whose id it has. */
+/** A position in the list. It has the id of the insert or the move that made it. */
 interface Place {
   readonly id: string;
   readonly item: unknown;
@@ -45,7 +45,7 @@ const TRASH = "(erased)";
 
 export const outlineRules: OutlineRules = {
   toUndo: (log, region) => newestOf(log.filter((entry) => entry.region === region)),
-  /** Each item at the last place that it was put to. */
+  /** Each item shows at the position of its last insert or move. */
   takenPlaces: (placed) => new Map(placed.map((entry) => [entry.value, idOf(entry)])).values(),
   mayHang(node, parent, parents) {
     for (let above: string | undefined = parent; above !== undefined; above = parents.get(above)) {

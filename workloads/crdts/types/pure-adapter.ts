@@ -35,9 +35,9 @@ export interface PureType<State extends object, Message = State, Version = unkno
   message(state: State, encoding: string, request: ExportRequest<Version>, context: PureContext): Message | undefined;
   receive(state: State, message: Message, context: PureContext): State | string;
   show(state: State, context: PureContext): unknown;
-  /** What the laws compare, if it is less than the whole state. */
+  /** The part of the state that the merge laws compare. Default: the whole state. */
   essence?(state: State): unknown;
-  /** What is written down, if it is less than the whole state. */
+  /** The part of the state that is saved. Default: the whole state. */
   save?(state: State): State;
   load?(saved: State, context: PureContext, lost: Loss | undefined): State;
   version?(state: State): Version;
@@ -56,7 +56,7 @@ export function pureAdapter<State extends object, Message, Version>(
   const create = (context: ReplicaContext<State>, state: State) =>
     new PureReplica(type, context as unknown as PureContext, state);
   return {
-    // What the type declares has the same names in an adapter.
+    // The declarations of a type have the same names as those of an adapter.
     ...type,
     style: "immutable",
     encodings: type.encodings ?? [{ name: "state", kind: "full" }],

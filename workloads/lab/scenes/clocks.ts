@@ -55,7 +55,7 @@ type At = RegionStage<GuardedClock>;
 
 const HOUR_MS = 3_600_000;
 
-/** The real clock of an application, made anew for one step from what it saved. */
+/** Makes a `HybridLogicalClock` for one step, from the region's saved timestamp. */
 const clockOf = ({ state, wallMs }: At) =>
   new HybridLogicalClock({
     node: state.stamp.node,

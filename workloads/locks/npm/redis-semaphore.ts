@@ -93,7 +93,7 @@ interface Made {
   name: string;
   capabilities: LockCapabilities;
   makeMutex: (nodes: IoredisNodes, key: string, options: SemaphoreOptions) => SemaphoreMutex;
-  /** What an acquire that gave `false` means. */
+  /** Makes the outcome of an acquire that returned `false`. */
   refusal: (nodes: IoredisNodes, tape: NodeTape) => AcquireOutcome;
 }
 
@@ -127,7 +127,7 @@ function createSemaphoreLock({ context, name, capabilities, makeMutex, refusal }
       const mutex = holds.get(token);
       holds.delete(token);
       if (!mutex) return { outcome: "not-owner" };
-      // The library does not release a lock that it takes for lost, so nobody knows whether the key is still there.
+      // The library does not release a lock that it considers lost. So it is not known whether the key still exists.
       if (!mutex.isAcquired) return { outcome: "unknown", error: new Error("given up as lost, and not released") };
       const tape = nodes.log.tape();
       try {

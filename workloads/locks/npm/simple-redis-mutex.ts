@@ -64,7 +64,7 @@ const simpleRedisMutex: LockModule = {
           holds.set(token, release);
           return { outcome: "granted", token, fencingToken: release.fencingToken };
         } catch (error) {
-          // The SET may have been answered, and the INCR after it not.
+          // The SET may have succeeded although the following INCR got no answer.
           return tape.calls.some(({ method, result }) => method === "set" && "reply" in result)
             ? { outcome: "indeterminate", error }
             : acquireError(error);

@@ -405,7 +405,7 @@ function drawOccurrence(
       parameters,
       trigger: { kind: "at", atMs },
       forMs,
-      // A default target of the fault's own stays as it is: not every node can fail over.
+      // A fault with its own default target keeps it. For example, not every node can fail over.
       terms: fault.defaultTarget === undefined ? terms.map(anyOf) : terms,
       tokens: { timing: spec.name, target: spec.name },
       isRandom: true,
@@ -418,7 +418,7 @@ function drawOccurrence(
   );
 }
 
-/** One target, to be drawn, in place of all of them. */
+/** Replaces "all targets" by one random target, such as `node:any` for `node:all`. */
 const anyOf = (term: TargetTerm): TargetTerm => ({
   ...term,
   ends: term.ends.map((end) => (end.kind === "run" || end.kind === "queue" ? end : { ...end, index: "any" })),

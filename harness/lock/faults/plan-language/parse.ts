@@ -465,7 +465,7 @@ function formatFault(
   }
   parts.push(...formatTrigger(trigger, description));
   if (forMs !== undefined) parts.push(`for=${formatDurationMs(forMs)}`);
-  // The sides of a partition say already what it is aimed at.
+  // The sides of a partition already name its targets.
   const namesSides = Object.keys(parameters).some((key) => description?.parameters[key]?.type === "endpoints");
   if (!namesSides) parts.push(`target=${formatTargets(targets)}`);
   return `${name}(${parts.join(", ")})`;

@@ -75,9 +75,9 @@ export const redisFaketime = redisFault({
 });
 
 /**
- * Sets the clock and reads it back, since a server that was started without libfaketime keeps its own. Each try corrects
- * the error of the one before: libfaketime counts from its own start, which is a moment after that of the process, and on a
- * fast clock that moment is long. On a busy machine, the server may also answer with a time that it read before.
+ * Sets the clock and reads it back, because a server without libfaketime ignores the change. Each try corrects the
+ * error of the last try. One source of error is that libfaketime starts a moment after the process, and a fast clock
+ * multiplies this delay. On a busy machine, the server may also answer with an old time.
  */
 async function setClock(server: RedisServer, offsetMs: number, speed: number): Promise<void> {
   const { name, folder, admin } = server;
@@ -85,10 +85,12 @@ async function setClock(server: RedisServer, offsetMs: number, speed: number): P
   let correctionMs = 0;
   for (let triesLeft = TRIES; ; triesLeft--) {
     const setAtMs = performance.now();
-    // libfaketime applies the speed from the start of the process on. This offset takes back the time up to now.
+    // libfaketime applies the speed from the start of the process. This offset cancels the effect on the time before
+    // now.
     const startMs = speed === 1 ? 0 : -ageMs(server) * (speed - 1);
     const seconds = (offsetMs + startMs + correctionMs) / 1_000;
-    // A rename, so that libfaketime never reads half a file. The speed is always given: without it the old one stays.
+    // The file is renamed, so that libfaketime never reads half of it. It always has the speed, because otherwise the
+    // old speed stays.
     writeFileSync(`${file}.new`, `${seconds < 0 ? "" : "+"}${seconds.toFixed(3)}s x${speed}\n`);
     renameSync(`${file}.new`, file);
     const actualMs = await offsetOf(admin);

@@ -41,7 +41,7 @@ export interface Failover {
   former: string;
 }
 
-/** Servers that run, in their arrangement. */
+/** The running servers of a topology. */
 export interface RunningTopology {
   readonly nodes: readonly RedisNodeHandle[];
   /** The nodes whose addresses a lock is given, in this order: one, or the members of a quorum. */

@@ -2,7 +2,7 @@ import { hasFlag } from "@ioredis/commands";
 import type { Keyspace } from "../keyspace.ts";
 import { ErrorReply, type Reply } from "../resp.ts";
 
-/** What a command may look at and change. */
+/** The arguments of a command, and the state that it may read and change. */
 export interface Call {
   /** The command's name comes first, as it was sent. */
   args: readonly string[];
@@ -17,13 +17,13 @@ export interface Command {
   run(call: Call): Reply | Wait;
 }
 
-/** What a blocking command returns when there is nothing for it yet. */
+/** The result of a blocking command that has to wait. */
 export class Wait {
-  /** Without keys, it waits for something else: see `retryWaits` of the model. */
+  /** The keys that the command waits for. Empty: it waits for another condition, see `RedisModel.retryWaits`. */
   readonly keys: readonly string[];
   /** 0: for ever. */
   readonly timeoutMs: number;
-  /** Asked each time that one of the keys has changed. Undefined: there is still nothing. */
+  /** Called after each change of one of the keys. Undefined: the command goes on waiting. */
   readonly retry: (nowMs: number) => Reply | undefined;
   /** The reply when the time is over. */
   otherwise: Reply;
@@ -36,7 +36,7 @@ export class Wait {
   }
 }
 
-/** `xgroup create`, and without its subcommand for all other commands. */
+/** The name of a command in lower case. Only for XGROUP, it includes the subcommand: `xgroup create`. */
 export function fullNameOf(words: readonly string[]): string {
   const name = (words[0] ?? "").toLowerCase();
   return name === "xgroup" ? `xgroup ${(words[1] ?? "").toLowerCase()}` : name;
@@ -71,7 +71,7 @@ export function parseBigInteger(text: string | undefined): bigint {
   return value;
 }
 
-/** The same as a number; one beyond 2^53 loses its last digits. */
+/** Like `parseBigInteger`, but returns a number. Above 2^53, the last digits are lost. */
 export const parseInteger = (text: string | undefined): number => Number(parseBigInteger(text));
 
 export function parsePositiveCount(text: string): number {
@@ -82,14 +82,14 @@ export function parsePositiveCount(text: string): number {
 
 const FLOAT = /^[+-]?(inf(inity)?|(\d+\.?\d*|\.\d+)(e[+-]?\d+)?)$/i;
 
-/** A floating-point number as the C library reads it; undefined: none. */
+/** Parses a floating-point number as the C library does. Undefined: the text is not a number. */
 export function parseFloatOf(text: string): number | undefined {
   if (!FLOAT.test(text)) return undefined;
   if (/inf/i.test(text)) return text.startsWith("-") ? Number.NEGATIVE_INFINITY : Number.POSITIVE_INFINITY;
   return Number(text);
 }
 
-/** `start` and `stop` of a range in which -1 is the last: the part that is there, as `slice` takes it. */
+/** Converts a range of Redis, in which -1 is the last element, to the arguments of `slice`. */
 export function sliceOf(length: number, start: number, stop: number): [from: number, to: number] {
   const from = Math.max(0, start < 0 ? length + start : start);
   const last = stop < 0 ? length + stop : Math.min(stop, length - 1);

@@ -29,7 +29,7 @@ export const hashCommands: Record<string, Command> = {
   hincrby: { arity: 4, run: increment },
 };
 
-/** How many of the fields are new. */
+/** Writes the fields, and returns how many of them are new. */
 function putFields({ db, args }: Call): number {
   if (args.length % 2 === 1)
     throw new ErrorReply(`ERR wrong number of arguments for '${args[0]!.toLowerCase()}' command`);

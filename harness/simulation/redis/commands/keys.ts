@@ -90,7 +90,7 @@ function rename({ db, args }: Call, onlyIfNone: boolean): Reply {
   return onlyIfNone ? 1 : OK;
 }
 
-/** Everything at once: a scan of Redis may do so, too. */
+/** Returns all keys in one reply. A real SCAN may do that, too. */
 function scan({ db, args }: Call): Reply {
   if (!/^\d+$/.test(args[1]!)) throw new ErrorReply("ERR invalid cursor");
   let keys = db.keys();

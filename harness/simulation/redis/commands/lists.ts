@@ -173,7 +173,7 @@ function move(db: Call["db"], from: string, to: string, fromSide: Side, toSide: 
   return item;
 }
 
-/** @throws ErrorReply when it is no time to wait */
+/** @throws ErrorReply if the text is not a valid timeout */
 export function parseTimeoutMs(text: string): number {
   const seconds = parseFloatOf(text);
   if (seconds === undefined || !Number.isFinite(seconds))

@@ -4,7 +4,7 @@ import type { Client } from "../client.ts";
 import { ErrorReply, MapReply, NULL_ARRAY, OK, Push, type Reply, Status, Verbatim } from "../resp.ts";
 import { fullNameOf, parseInteger, Wait } from "./command.ts";
 
-/** What commands of the server and of connections may do with the model. */
+/** The functions of the model that a `ServerCommand` can use. */
 export interface Server {
   nowMs(): number;
   flushAll(): void;
@@ -27,7 +27,7 @@ export interface ServerCommand {
 
 export const DATABASES = 16;
 
-/** A command that Redis knows and this model does not: what a lock does with it cannot be simulated. */
+/** The lock sent a command that Redis has, but this model lacks. So the lock cannot be simulated. */
 export class NotSimulatedError extends UnavailableError {
   constructor(command: string) {
     super(
@@ -174,7 +174,7 @@ function greet(args: readonly string[], client: Client): Reply {
   return new MapReply([...facts, "mode", "standalone", "role", "master", "modules", []]);
 }
 
-/** Those of Redis 7.0 that are not simulated. */
+/** The subcommands of CLIENT in Redis 7.0 that are not simulated. */
 const CLIENT_ACTIONS = new Set(
   "CACHING GETREDIR HELP INFO KILL LIST PAUSE REPLY TRACKING TRACKINGINFO UNBLOCK UNPAUSE".split(" "),
 );
@@ -203,7 +203,7 @@ function manageScripts(args: readonly string[], server: Server): Reply {
   return OK;
 }
 
-/** Each channel gets a reply of its own, with the number of those that the client hears by then. */
+/** Sends one reply for each channel, with the client's number of subscriptions so far. */
 function subscribe(client: Client, [name, ...channels]: readonly string[]): undefined {
   const kind = name!.toLowerCase();
   for (const channel of channels) {

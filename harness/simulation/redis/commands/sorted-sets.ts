@@ -168,7 +168,7 @@ interface RangeKind {
   isReversed?: boolean;
 }
 
-/** ZRANGE says in its options what the older commands say by their names. */
+/** Runs ZRANGE or an older range command. ZRANGE has the kind of range in its options, and the older commands in their names. */
 function range({ db, args }: Call, named: RangeKind): Reply {
   const [, key, first, second] = args as [string, string, string, string];
   const isZrange = named.by === undefined;
@@ -186,7 +186,7 @@ function range({ db, args }: Call, named: RangeKind): Reply {
     else if (isZrange && option === "BYLEX") by = "name";
     else throw syntaxError();
   }
-  // Redis ignores a LIMIT without an end.
+  // Redis ignores a LIMIT with the count -1.
   if (limit && limit.count !== -1 && by === "rank")
     throw new ErrorReply("ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX");
   if (withScores && by === "name")

@@ -41,7 +41,7 @@ function parseId(text: string, missingSeq = 0): StreamId {
   return { ms: Number(ms), seq: seq === undefined ? missingSeq : Number(seq) };
 }
 
-/** The first id after one. */
+/** The smallest id that is greater than this id. */
 const after = ({ ms, seq }: StreamId): StreamId => ({ ms, seq: seq + 1 });
 const before = ({ ms, seq }: StreamId): StreamId =>
   seq > 0 ? { ms, seq: seq - 1 } : { ms: ms - 1, seq: Number.MAX_SAFE_INTEGER };
@@ -65,7 +65,10 @@ interface Trimming {
   minId?: StreamId;
 }
 
-/** `MAXLEN ~ 100 LIMIT 5`. About that length is exactly that length here: Redis keeps whole blocks of entries. */
+/**
+ * Parses options such as `MAXLEN ~ 100 LIMIT 5`. The model trims exactly, even with `~`. Real Redis keeps whole blocks
+ * of entries.
+ */
 function parseTrimming(args: readonly string[], start: number): { trimming: Trimming; next: number } {
   const strategy = args[start]!.toUpperCase();
   let next = start + 1;
@@ -137,7 +140,7 @@ function add({ db, args, nowMs }: Call): Reply {
   return formatId(id);
 }
 
-/** The id of a new entry: whole, or `5-*` for the next number within those milliseconds. */
+/** Parses the id of a new entry: `5-3`, or `5-*` for the next sequence number of this millisecond. */
 function parseNewId(text: string): { ms: number; seq: number | undefined } {
   return text.endsWith("-*") ? { ms: parseId(text.slice(0, -2)).ms, seq: undefined } : parseId(text);
 }
@@ -281,7 +284,7 @@ function readGroup({ db, args, nowMs }: Call): Reply | Wait {
   });
 }
 
-/** What a consumer got before and has not acknowledged: this is one more delivery. Deleted entries come without their fields. */
+/** Returns the pending entries of a consumer, which counts as a further delivery. Deleted entries have no fields. */
 function history(
   stream: Stream,
   group: ConsumerGroup,
@@ -382,7 +385,7 @@ function manageGroup({ db, args }: Call): Reply {
 const noSuchGroup = (key: string, group: string) =>
   new ErrorReply(`NOGROUP No such key '${key}' or consumer group '${group}'`);
 
-/** Without a range: a summary. */
+/** XPENDING. Without a range, it returns a summary. */
 function pendingOf({ db, args, nowMs }: Call): Reply {
   const [, key, name, ...rest] = args as [string, string, string, ...string[]];
   let minIdleMs = 0;
@@ -473,7 +476,7 @@ interface Claim {
   retryCount?: number;
 }
 
-/** Gives entries that were delivered long enough ago to another consumer; those that are deleted leave the group. */
+/** Gives entries that have been idle long enough to another consumer. Deleted entries are removed from the group. */
 function claimEntries(
   stream: Stream,
   group: ConsumerGroup,

@@ -36,7 +36,7 @@ export const stringCommands: Record<string, Command> = {
   getrange: { arity: 4, run: getRange },
 };
 
-/** Options that say when a key expires: to the time of its expiry. */
+/** The options that set an expiry: the unit of each, and whether its time counts from now. */
 const expiryOptions: Record<string, { unitMs: number; relative: boolean }> = {
   PX: { unitMs: 1, relative: true },
   EX: { unitMs: 1000, relative: true },
@@ -46,7 +46,7 @@ const expiryOptions: Record<string, { unitMs: number; relative: boolean }> = {
 
 /**
  * The time at which a key expires.
- * @throws ErrorReply when it is none that Redis takes
+ * @throws ErrorReply if Redis would refuse this time
  */
 function expiryOf(name: string, text: string | undefined, unitMs: number, fromMs: number): number {
   const amount = parseBigInteger(text);
@@ -119,7 +119,7 @@ function setMany({ db, args }: Call, onlyIfNone: boolean): Reply {
   return onlyIfNone ? 1 : OK;
 }
 
-/** Keys and values one after the other. */
+/** Writes the keys of a flat list: key, value, key, value, ... */
 function putAll(db: Call["db"], pairs: readonly string[]): void {
   for (let at = 0; at < pairs.length; at += 2) db.put(pairs[at]!, pairs[at + 1]!, Number.POSITIVE_INFINITY);
 }
@@ -130,7 +130,7 @@ function increment({ db, args }: Call, by: bigint): Reply {
   return next;
 }
 
-/** @throws ErrorReply when the text is no integer, or the sum none of 64 bits */
+/** @throws ErrorReply if the text is not an integer, or the sum does not fit into 64 bits */
 export function addIntegers(text: string, by: bigint, overflow: string, notInteger?: string): bigint {
   let old: bigint;
   try {

@@ -77,14 +77,14 @@ export class BusyPoll {
       return;
     }
     this.isTurning = false;
-    // Nothing followed, unless `passed` itself has ended the turning.
+    // No bytes came during the polling, unless `passed` ended it.
     if (this.turnsUntilMs > 0) this.score[this.lastDirection] = Math.max(0, this.score[this.lastDirection] - 1);
   }
 }
 
 const pollMs = 0.06;
 const bestScore = 8;
-/** With the lowest score, one time in 16 is tried again. */
+/** A direction with the lowest score is still polled once in this many times. */
 const retryEvery = 16;
 const longTurnMs = 0.5;
 const sleepAfterLongTurnMs = 100;

@@ -296,13 +296,13 @@ export function reduceTimerSlack(): void {
     writeFileSync(slackFile, "1");
     if (readFileSync(slackFile, "utf8").trim() === "1") napOverrunMs = 0.06;
   } catch {
-    // The longer overrun stays.
+    // The timer slack was not changed, so `napOverrunMs` keeps its default.
   }
 }
 
 const longestErrorNs = 60_000_000_000;
 const napCell = new Int32Array(new SharedArrayBuffer(4));
-/** How long before its time the timer begins to turn. A Node timer may be more than a millisecond late. */
+/** The timer begins to poll this long before its time, ms. A Node timer may be more than a millisecond late. */
 const turningMs = 2;
 const longNapMs = 0.05;
 const shortNapMs = 0.015;

@@ -124,7 +124,7 @@ export abstract class Flow {
     this.isTransparent = !this.passesWholeFrames && this.shapers.length === 0 && this.queue.isOpen;
   }
 
-  /** Passes bytes of the proxy's own between two chunks. */
+  /** Inserts bytes that the proxy made, between two chunks. */
   insert(bytes: Buffer): void {
     this.nowMs = performance.now();
     this.shape(bytes);
@@ -160,12 +160,12 @@ export abstract class Flow {
     this.heldBy = undefined;
   }
 
-  /** Passes bytes of the proxy's own, at the place that has been reached. */
+  /** Passes bytes that the proxy made, at the current position. */
   protected passOwn(bytes: Buffer): void {
     this.shape(bytes);
   }
 
-  /** Passes bytes of the proxy's own behind this frame. */
+  /** Passes bytes that the proxy made, after this frame. */
   protected passOwnAfter(frame: Frame, bytes: Buffer): void {
     this.passChunkUpTo(frame.end);
     this.shape(bytes);
@@ -299,7 +299,7 @@ export class RequestFlow extends Flow {
     }
   }
 
-  /** What the faults of the connection want of a request (the first of them decides) and of its reply. */
+  /** The faults that apply to a request and to its reply. For the request, only the first fault counts. */
   private faultsOn(kind: CommandKind, frame: Frame): { onRequest: RequestFault | undefined; onReply: ReplyFault[] } {
     let onRequest: RequestFault | undefined;
     const onReply: ReplyFault[] = [];
@@ -372,7 +372,7 @@ export class ReplyFlow extends Flow {
     this.connection.repliesPassed();
   }
 
-  /** Passes the answers of the proxy's own that are next, if the stream is between two frames. */
+  /** Passes the waiting answers that the proxy made, if the stream is between two frames. */
   insertAnswers(): void {
     while (!this.isInsideFrame) {
       const bytes = this.connection.pendingReplies.takeAnswer();
@@ -411,7 +411,7 @@ export class ReplyFlow extends Flow {
     }
     let longest: { fault: ReplyFault["fault"]; ms: number } | undefined;
     for (const { fault, action } of faults) {
-      // The client did not ask for these replies, so that they are dropped or replaced even when the fault is over.
+      // The client did not ask for these replies. So they are dropped or replaced even after the fault has ended.
       if (action.kind === "drop-reply") {
         this.replaceFrame(frame);
         return false;

@@ -5,7 +5,7 @@ import type { Frame } from "../resp/framers.ts";
 /** A request: the name of a command and its arguments. */
 export type Words = readonly string[];
 
-/** A reply that is to come, or an answer of the proxy's own that waits for its turn. */
+/** An expected reply of the server, or an answer that the proxy made and has not sent yet. */
 interface PendingReply {
   readonly kind: CommandKind | "answer";
   readonly faults?: readonly ReplyFault[] | undefined;
@@ -192,7 +192,8 @@ export class PendingReplies {
       this.add("plain", faults);
       return;
     }
-    // Confirmations come even where replies are suppressed, but an error would not: nothing can be relied on.
+    // With suppressed replies, Redis still sends confirmations, but no errors. So it is not known whether a reply will
+    // come.
     if (isSuppressed) return;
     const words = requestArguments(frame.bytes);
     const name = words[0]?.toString("latin1").toLowerCase() ?? "";

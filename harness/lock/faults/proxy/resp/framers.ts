@@ -268,7 +268,7 @@ export class ReplyFramer extends Framer {
       const isPairs = this.type === percent || this.type === bar;
       this.valuesLeft += isPairs ? 2 * this.number : this.number;
     }
-    // An attribute stands before a value and is none itself.
+    // An attribute comes before a value, and does not count as a value.
     if (this.type === bar) this.state = ReplyState.type;
     else this.endValue(at);
   }
