@@ -74,7 +74,7 @@ export type Cell =
 
 export type Tone = "plain" | "strong" | "good" | "bad" | "quiet";
 
-export const textOf = (cell: Cell = ""): string => (typeof cell === "string" ? cell : cell.text);
+export const cellText = (cell: Cell = ""): string => (typeof cell === "string" ? cell : cell.text);
 
 /** Whether a text already contains a sentence, ignoring case. */
 export const says = (text: string, sentence: string): boolean => text.toLowerCase().includes(sentence.toLowerCase());

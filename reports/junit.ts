@@ -11,7 +11,7 @@ import { exampleOf } from "./documents/converge.ts";
 import { causesOf, textOfFinding } from "./findings.ts";
 import { escapeXml, formatFigure, visible } from "./format.ts";
 import type { BuiltInReporter } from "./registry.ts";
-import { effectText, weighty } from "./summary/compare.ts";
+import { effectText, metricsToShow } from "./summary/compare.ts";
 import { crdtVerdict } from "./summary/converge.ts";
 import { type CellWeight, cellWeights } from "./summary/matrix.ts";
 import { createPaint, renderCauses } from "./terminal/text.ts";
@@ -170,7 +170,7 @@ function mutantCase(crdt: ConvergeCrdt): TestCase {
 
 /** One case for each metric that was judged or looks worse, and for each violation. */
 function compareSuites(result: CompareResult): TestSuite[] {
-  const metrics = weighty(result.metrics).map((metric): TestCase => {
+  const metrics = metricsToShow(result.metrics).map((metric): TestCase => {
     if (metric.verdict === "regressed") {
       return { name: metric.name, outcome: { kind: "failure", type: "regressed", message: effectText(metric) } };
     }

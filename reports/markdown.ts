@@ -3,11 +3,11 @@ import type { Result } from "../harness/results/result-schema.ts";
 import {
   type Block,
   type Cell,
+  cellText,
   type ReportDocument,
   type Section,
   type ShownCause,
   type Table,
-  textOf,
 } from "./document.ts";
 import { documentOf } from "./documents/registry.ts";
 import { escapeMarkdown, formatNumber, visible } from "./format.ts";
@@ -77,7 +77,7 @@ function renderTable({ head, align, rows }: Table): string {
   const line = (cells: readonly string[]) => `| ${cells.join(" | ")} |`;
   const heads = head.map((cell) => {
     const small = typeof cell === "object" && cell.small !== undefined ? `<br><sub>${inline(cell.small)}</sub>` : "";
-    return `${inline(textOf(cell))}${small}`;
+    return `${inline(cellText(cell))}${small}`;
   });
   const left = rows.length - maxRows;
   return [
@@ -90,7 +90,7 @@ function renderTable({ head, align, rows }: Table): string {
 
 /** Markdown has no colours. Signs and bold letters stand for them. */
 function renderCell(cell: Cell): string {
-  const text = inline(textOf(cell)).replace("✓", "✅").replace("✗", "❌");
+  const text = inline(cellText(cell)).replace("✓", "✅").replace("✗", "❌");
   const isStrong = typeof cell === "object" && (cell.tone === "bad" || cell.tone === "strong");
   return isStrong && text !== "" ? `**${text}**` : text;
 }

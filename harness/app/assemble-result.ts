@@ -3,7 +3,7 @@ import type { AppResult } from "../results/app-schema.ts";
 import { sentence } from "../results/causes.ts";
 import { exitText, who } from "./cause-words.ts";
 import { type AppJudgement, judgeApp, troubleRound } from "./judge.ts";
-import { marksALook } from "./locks.ts";
+import { isStalledCheckKey } from "./locks.ts";
 import type { AppPlan } from "./plan.ts";
 import { stopsACopy } from "./trouble.ts";
 
@@ -51,7 +51,7 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
     jobs,
     help,
     takeOvers,
-    locks: locks.filter(({ name }) => !marksALook(name)).map(({ unguarded: _, ...lock }) => lock),
+    locks: locks.filter(({ name }) => !isStalledCheckKey(name)).map(({ unguarded: _, ...lock }) => lock),
     findings: findings.map((finding) => ({ ...finding, evidence: finding.evidence.map((event) => ({ ...event })) })),
     ...seriesOf(trouble ?? armRounds[0]),
     warnings: [

@@ -55,7 +55,7 @@ export function copyFaults(armRound: ArmRound): CopyFault[] {
 export const targets = (window: CopyFault, { worker, incarnation }: Pick<HistoryEvent, "worker" | "incarnation">) =>
   window.workers.includes(worker) && (window.incarnation ?? incarnation) === incarnation;
 export const who = ({ worker }: Pick<HistoryEvent, "worker">) => (worker === 0 ? "a copy" : `worker ${worker}`);
-export function classOf({ effects }: FaultWindow): string {
+export function classOfFault({ effects }: FaultWindow): string {
   if (effects.worker === "stopped") return "worker stood still";
   if (effects.worker !== undefined) return "worker ended";
   return effects.server === undefined ? "connection lost" : "Redis away";

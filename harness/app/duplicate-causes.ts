@@ -6,7 +6,7 @@ import { duration } from "../lock/checks/findings.ts";
 import { capital } from "../results/causes.ts";
 import {
   type CopyFault,
-  classOf,
+  classOfFault,
   copyFaults,
   type Explained,
   evidenceOf,
@@ -18,16 +18,16 @@ import {
 import { explainByLock, laterLock, READ_LATE_NS, removedBetween, sharedLock } from "./lock-causes.ts";
 import { effectsOf, lockName, type SeenHold, seenLocks } from "./locks.ts";
 import {
+  commandPatternOf,
   commandsByJob,
   endOf,
   hasFinished,
   isSameCopy,
   jobCommandOf,
+  jobCommandText,
   type TakenBack,
   takenBack,
   takeOf,
-  textOf,
-  wayOf,
 } from "./taken-back.ts";
 
 interface JudgedRound {
@@ -84,7 +84,7 @@ function usualWays(events: readonly HistoryEvent[]): ReadonlySet<string> {
     once
       .flat()
       .flatMap((effect) => takeOf(effect, commands.get(`${effect.job}`) ?? []) ?? [])
-      .map(wayOf),
+      .map(commandPatternOf),
   );
 }
 
@@ -144,7 +144,7 @@ function explainRepetition(pair: Case, judged: Judged): Explained | string {
   if (namesakes) {
     return {
       class: "same consumer",
-      message: `${capital(who(first))} and ${who(second)} are both the consumer ${namesakes.consumer} of their group. So ${who(namesakes.by)} also got job ${job} (${textOf(namesakes.by)}), which ${who(namesakes.of)} had.`,
+      message: `${capital(who(first))} and ${who(second)} are both the consumer ${namesakes.consumer} of their group. So ${who(namesakes.by)} also got job ${job} (${jobCommandText(namesakes.by)}), which ${who(namesakes.of)} had.`,
       evidence: evidenceOf([first, second], [], [], [namesakes.of, { ...namesakes.by, note: "takes the job back" }]),
       clarity: 7,
     };
@@ -174,7 +174,7 @@ function explainRepetition(pair: Case, judged: Judged): Explained | string {
   const isToldBefore = window?.effects.worker === "told to end" && window.startNs < first.atNs;
   const cause = window ? ` ${capital(whatHappened(window))}${isToldBefore ? " before it had done the job" : ""}.` : "";
   return {
-    class: isToldBefore ? "given back" : window ? classOf(window) : "unexplained",
+    class: isToldBefore ? "given back" : window ? classOfFault(window) : "unexplained",
     message: `${capital(who(first))} did job ${job}, and ${who(second)} did it again ${duration(laterNs)} later.${cause}`,
     evidence: evidenceOf([first, second], [], window ? [window] : []),
     clarity: window ? 2 : 0,
@@ -184,7 +184,7 @@ function explainRepetition(pair: Case, judged: Judged): Explained | string {
 /** Whether Redis delivered the job once for each effect, by the same kind of command. */
 function wasTakenTwice({ first, second, moves }: Case): boolean {
   const [one, other] = [takeOf(first, moves), takeOf(second, moves)];
-  return one !== undefined && other !== undefined && one !== other && wayOf(one) === wayOf(other);
+  return one !== undefined && other !== undefined && one !== other && commandPatternOf(one) === commandPatternOf(other);
 }
 
 /**
@@ -208,7 +208,7 @@ function explainMistake({ first, second, moves }: Case, holds: readonly SeenHold
   if (published) {
     return {
       class: "sent to all copies",
-      message: `Job ${job} was sent with ${textOf(published)}, and each copy gets such a message. So ${who(first)} and ${who(second)} both did it.`,
+      message: `Job ${job} was sent with ${jobCommandText(published)}, and each copy gets such a message. So ${who(first)} and ${who(second)} both did it.`,
       evidence: evidenceOf([first, second], [], [], [published]),
       clarity: 4,
     };
@@ -231,7 +231,7 @@ function explainMistake({ first, second, moves }: Case, holds: readonly SeenHold
   if (unclaimed) {
     return {
       class: "not claimed",
-      message: `${capital(who(first))} and ${who(second)} both saw job ${job}. ${capital(who(unclaimed))} came too late to take it (${textOf(unclaimed)} changed nothing), and did it all the same.`,
+      message: `${capital(who(first))} and ${who(second)} both saw job ${job}. ${capital(who(unclaimed))} came too late to take it (${jobCommandText(unclaimed)} changed nothing), and did it all the same.`,
       evidence: evidenceOf([first, second], [], [], [{ ...unclaimed, note: "changes nothing" }]),
       clarity: 4,
     };
@@ -299,7 +299,7 @@ function explainTakenBack(
       ),
     );
   if (by.worker === 0) {
-    const message = `Job ${job} was added to the queue twice (${textOf(by)}). So ${both}.`;
+    const message = `Job ${job} was added to the queue twice (${jobCommandText(by)}). So ${both}.`;
     return { class: "added twice", message, evidence: evidenceWith(), clarity: 4 };
   }
   if (twiceWith) {
@@ -307,13 +307,13 @@ function explainTakenBack(
       by.worker === twiceWith.worker
         ? `${who(by)} took back job ${job} twice`
         : `${who(twiceWith)} and ${who(by)} both took back job ${job}`;
-    const message = `${capital(takers)} (${textOf(by)}), so that it was in the queue twice. So ${both}.`;
+    const message = `${capital(takers)} (${jobCommandText(by)}), so that it was in the queue twice. So ${both}.`;
     return { class: "taken back twice", message, evidence: evidenceWith(), clarity: 4 };
   }
-  const took = `${who(by)}${restart ? ", started again," : ""} took it back (${textOf(by)}), and ${by.worker === again.worker ? "" : `${who(again)} `}did it again`;
+  const took = `${who(by)}${restart ? ", started again," : ""} took it back (${jobCommandText(by)}), and ${by.worker === again.worker ? "" : `${who(again)} `}did it again`;
   if (end?.outcome === "stopping" && end.atNs < of.atNs) {
     const gave = isSameCopy(by, of) ? `${holder} put job ${job} back` : `${who(by)} took back job ${job}`;
-    const message = `${capital(howEnded(end))}. Then ${gave} (${textOf(by)}), but ${holder} did it all the same. ${capital(who(again))} did it again.`;
+    const message = `${capital(howEnded(end))}. Then ${gave} (${jobCommandText(by)}), but ${holder} did it all the same. ${capital(who(again))} did it again.`;
     return { class: "given back", message, evidence: evidenceWith(), clarity: 5 };
   }
   if (end) {
@@ -323,7 +323,7 @@ function explainTakenBack(
   const pause = pauseOf(back, windows);
   if (restart && (!pause || takesBackBlindly)) {
     const still = pause ? "was only paused" : "still worked on it";
-    const message = `${capital(who(by))} was started again, and took back job ${job} (${textOf(by)}), although ${holder} ${still}. So ${both}.`;
+    const message = `${capital(who(by))} was started again, and took back job ${job} (${jobCommandText(by)}), although ${holder} ${still}. So ${both}.`;
     return {
       class: "taken back at a start",
       message,
@@ -332,11 +332,11 @@ function explainTakenBack(
     };
   }
   if (isSameCopy(by, of) && by.atNs < of.atNs) {
-    const message = `${capital(holder)} gave up job ${job}, and put it back into the queue (${textOf(by)}). But ${duration(of.atNs - by.atNs)} later, it did the job all the same. ${capital(who(again))} did it again.`;
+    const message = `${capital(holder)} gave up job ${job}, and put it back into the queue (${jobCommandText(by)}). But ${duration(of.atNs - by.atNs)} later, it did the job all the same. ${capital(who(again))} did it again.`;
     return { class: "given up", message, evidence: evidenceWith(), clarity: 4 };
   }
   if (isSameCopy(by, of)) {
-    const message = `${capital(holder)} did job ${job}, but put it back into the queue (${textOf(by)}). ${capital(who(again))} did it again.`;
+    const message = `${capital(holder)} did job ${job}, but put it back into the queue (${jobCommandText(by)}). ${capital(who(again))} did it again.`;
     return { class: "put back", message, evidence: evidenceWith(), clarity: 4 };
   }
   const window =
@@ -346,9 +346,9 @@ function explainTakenBack(
     );
   if (window) {
     const message = `${capital(whatHappened(window))} while ${holder} had job ${job}. ${capital(took)}.`;
-    return { class: classOf(window), message, evidence: evidenceWith([window]), clarity: pause ? 5 : 3 };
+    return { class: classOfFault(window), message, evidence: evidenceWith([window]), clarity: pause ? 5 : 3 };
   }
-  const early = `${capital(who(by))} took back job ${job} (${textOf(by)}) ${duration(by.atNs - takes[0].atNs)} after ${holder} had got it, while ${holder} still worked on it.`;
+  const early = `${capital(who(by))} took back job ${job} (${jobCommandText(by)}) ${duration(by.atNs - takes[0].atNs)} after ${holder} had got it, while ${holder} still worked on it.`;
   return isCalm && !isSoon(back)
     ? `${early} Nothing had gone wrong. Either a job can take longer than the queue waits, or this machine was too busy: run it again while the machine is quiet.`
     : { class: "taken back too early", message: `${early} So ${both}.`, evidence: evidenceWith(), clarity: 4 };

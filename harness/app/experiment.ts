@@ -10,7 +10,7 @@ import { effectsOf, repeatedJobs } from "./locks.ts";
 import { jobsOf } from "./plan.ts";
 import { playRound, type RoundOptions, type RoundPhase } from "./round.ts";
 import { type AppServerOptions, openAppServers } from "./servers.ts";
-import { calmFacts, LONGEST_MS, planTrouble, type Trouble } from "./trouble.ts";
+import { calmFacts, MAX_WAIT_MS, planTrouble, type Trouble } from "./trouble.ts";
 
 export interface ExperimentOptions
   extends Omit<AppServerOptions, "workers" | "seed">,
@@ -108,7 +108,7 @@ export async function runAppExperiment(options: ExperimentOptions): Promise<Deci
         troubleMs: lastsMs,
         endsStops: !given,
         // Instead of waiting for longer, the run changes the times in Redis.
-        patienceMs: (redeliveryMs > LONGEST_MS ? 0 : redeliveryMs) + CALM_PATIENCE_MS,
+        patienceMs: (redeliveryMs > MAX_WAIT_MS ? 0 : redeliveryMs) + CALM_PATIENCE_MS,
         openEndMs: redeliveryMs + OPEN_END_MS,
       });
       if (given || signal.aborted || tries === MAX_REPEATS) break;

@@ -5,10 +5,10 @@ import { type CopyFault, copyFaults, type Explained, targets } from "./cause-wor
 import { explainAll } from "./duplicate-causes.ts";
 import { appFindingTexts } from "./finding-texts.ts";
 import { stolenFinding } from "./lock-causes.ts";
-import { effectsOf, holdsOf, lockName, repeatedJobs, type SeenHold, type SeenLock, seenLocks } from "./locks.ts";
+import { effectsOf, lockName, repeatedJobs, type SeenHold, type SeenLock, seenHolds, seenLocks } from "./locks.ts";
 import { lostFindings, type Missing, missingJobs, whichJobs } from "./missing-jobs.ts";
 import type { AppPlan } from "./plan.ts";
-import { LONGEST_MS } from "./trouble.ts";
+import { MAX_WAIT_MS } from "./trouble.ts";
 
 export interface AppJudgement {
   findings: Finding[];
@@ -51,7 +51,7 @@ export function judgeApp(plan: AppPlan, armRounds: readonly ArmRound[]): AppJudg
   const { events } = judged;
   const locks = seenLocks(events);
   const ofWork = new Set(locks.filter(({ ofJobs }) => ofJobs).map(({ name }) => name));
-  const allHolds = holdsOf(events);
+  const allHolds = seenHolds(events);
   const holds = allHolds.filter(({ key }) => ofWork.has(lockName(key)));
   const repeated = repeatedJobs(events);
   const explained = explainAll(repeated, { armRound: judged, calm, holds, isCalm: !trouble });
@@ -183,7 +183,7 @@ function whyHarmless(
   if (holds.length === 0) return undefined;
   if (takeOvers === 0) {
     const leaseMs = Math.min(...holds.map(({ grant }) => Number(grant.detail?.leaseMs ?? Number.POSITIVE_INFINITY)));
-    const isByChance = leaseMs <= LONGEST_MS;
+    const isByChance = leaseMs <= MAX_WAIT_MS;
     const help = isByChance
       ? "Use longer jobs, or more jobs."
       : `The lock ends only after ${leaseMs / 1000} s. Use a shorter lease for the test, or longer faults.`;

@@ -4,7 +4,7 @@ import { groupBy } from "../lock/checks/collections.ts";
 import { isInterruption, reachesWorker } from "../lock/checks/fault-windows.ts";
 import { duration } from "../lock/checks/findings.ts";
 import { capital } from "../results/causes.ts";
-import { type CopyFault, classOf, type Explained, evidenceOf, targets, whatHappened } from "./cause-words.ts";
+import { type CopyFault, classOfFault, type Explained, evidenceOf, targets, whatHappened } from "./cause-words.ts";
 import { copyOf, lockName, partsOf, type SeenHold } from "./locks.ts";
 import { hasFinished, takeOf } from "./taken-back.ts";
 
@@ -125,7 +125,7 @@ export function explainByLock(
   }
   const isGone = window.effects.worker === "killed" || window.effects.worker === "told to end";
   return {
-    class: classOf(window),
+    class: classOfFault(window),
     message: isGone
       ? `${capital(whatHappened(window))} after it had done job ${job} and before Redis knew of it. ${capital(taker)} did it again.`
       : `${capital(whatHappened(window))}. The ${lock} of ${holder} ran out, and ${taker} did job ${job} too.`,

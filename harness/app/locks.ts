@@ -97,7 +97,7 @@ export function seenLocks(events: readonly HistoryEvent[]): SeenLock[] {
 }
 
 /** Whether a key only says when a queue last looked for jobs of dead workers. BullMQ, Bull and Bee-Queue have such keys. */
-export const marksALook = (name: string): boolean => /:(stalled-check|stallBlock)$/.test(name);
+export const isStalledCheckKey = (name: string): boolean => /:(stalled-check|stallBlock)$/.test(name);
 
 export const effectsOf = (events: readonly HistoryEvent[]) => events.filter(({ op }) => op === "effect");
 
@@ -128,7 +128,7 @@ export interface SeenHold {
 export const copyOf = ({ worker, incarnation = 1 }: Pick<HistoryEvent, "worker" | "incarnation">) =>
   `${worker}.${incarnation}`;
 
-export function holdsOf(events: readonly HistoryEvent[]): SeenHold[] {
+export function seenHolds(events: readonly HistoryEvent[]): SeenHold[] {
   const latest = new Map<string, SeenHold>();
   /** The last token with which each copy tried to get a lock, by its key. */
   const tried = new Map<string, string | undefined>();

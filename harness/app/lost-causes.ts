@@ -4,7 +4,7 @@ import { isInterruption, reachesWorker } from "../lock/checks/fault-windows.ts";
 import { capital } from "../results/causes.ts";
 import { type CopyFault, howEnded, whatHappened, who } from "./cause-words.ts";
 import { effectsOf } from "./locks.ts";
-import { commandsByJob, endOf, isSameCopy, jobCommandOf, takeOf, textOf } from "./taken-back.ts";
+import { commandsByJob, endOf, isSameCopy, jobCommandOf, jobCommandText, takeOf } from "./taken-back.ts";
 
 /** What became of a job that had no effect, as far as the commands of the copies show. */
 export interface Fate {
@@ -83,7 +83,7 @@ export function fateOf(job: string, commands: readonly HistoryEvent[], seen: See
     mayBeDone,
     end: "finished",
     class: ended ? "finished too early" : "finished without effect",
-    because: `${capital(holder)} finished job ${job} in Redis (${textOf(finish)}) before it had done it${ended ? `. Then ${howEnded(ended.end)}` : ", and never did it"}.`,
+    because: `${capital(holder)} finished job ${job} in Redis (${jobCommandText(finish)}) before it had done it${ended ? `. Then ${howEnded(ended.end)}` : ", and never did it"}.`,
     evidence: [last, finish, ...(ended ? [ended.end] : [])],
   };
 }
@@ -102,12 +102,12 @@ function takenForDone(
     const { gets, does } = jobCommandOf(one);
     return isSameCopy(one, take) && one.atNs > take.atNs && !gets && does === "moves";
   });
-  const noted = note ? ` ${capital(who(take))} had already noted something about it (${textOf(note)}).` : "";
+  const noted = note ? ` ${capital(who(take))} had already noted something about it (${jobCommandText(note)}).` : "";
   const next = `${capital(who(last))}${take.worker === last.worker ? ", started again," : ""}`;
   return {
     end: "finished",
     class: "taken for done",
-    because: `${capital(howEnded(end))} before it had done job ${job}.${noted} ${next} got the job later, and finished it without doing it (${textOf(finish)}).`,
+    because: `${capital(howEnded(end))} before it had done job ${job}.${noted} ${next} got the job later, and finished it without doing it (${jobCommandText(finish)}).`,
     evidence: [take, ...(note ? [note] : []), end, last, finish],
   };
 }
@@ -125,7 +125,7 @@ function unfinished(job: string, last: HistoryEvent, ended: Ending | undefined, 
   const holder = who(last);
   // If the reply was late and the copy ended much later, the late reply is the cause, and not the end.
   if (ended && !(late && ended.end.atNs - last.atNs > seen.duration.maxNs)) {
-    const [got, end] = [`got job ${job} from Redis (${textOf(last)})`, howEnded(ended.end)];
+    const [got, end] = [`got job ${job} from Redis (${jobCommandText(last)})`, howEnded(ended.end)];
     // After SIGTERM, a copy can still get a job by a blocking command that it sent earlier.
     const because =
       ended.end.atNs < last.atNs
@@ -134,7 +134,7 @@ function unfinished(job: string, last: HistoryEvent, ended: Ending | undefined, 
     return { end: "left", class: "never done", because, evidence: [last, ended.end] };
   }
   const lateReply = late && `the reply came late or never: ${whatHappened(late)}. So ${holder} did not know of it`;
-  const given = `Redis gave job ${job} to ${holder} (${textOf(last)}), ${lateReply ? `but ${lateReply}` : "which did not do it"}.`;
+  const given = `Redis gave job ${job} to ${holder} (${jobCommandText(last)}), ${lateReply ? `but ${lateReply}` : "which did not do it"}.`;
   const isGone = isPop(last);
   const after = isGone
     ? "Redis has the job no more."

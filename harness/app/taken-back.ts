@@ -61,7 +61,7 @@ export const hasFinished = (copy: Copy, commands: readonly HistoryEvent[], befor
   commands.some((one) => jobCommandOf(one).does === "removes" && isSameCopy(one, copy) && one.atNs < beforeNs);
 
 /** A kind of command: its name and the patterns of its keys. */
-export function wayOf(event: HistoryEvent): string {
+export function commandPatternOf(event: HistoryEvent): string {
   const { command, keys, args } = jobCommandOf(event);
   // With the id ">", XREADGROUP returns new entries. With another id, it returns the pending entries of the consumer.
   return [command, ...keys.map(lockName), ...(command === "XREADGROUP" ? [args.at(-1)] : [])].join(" ");
@@ -86,7 +86,7 @@ export function takenBack(
     .sort((a, b) => a.take.atNs - b.take.atNs);
   if (!one || !other || one.take === other.take) return undefined;
   const isUsual = (each: HistoryEvent) =>
-    !/CLAIM/.test(jobCommandOf(each).command) && (isSameWay(each, one.take) || usual.has(wayOf(each)));
+    !/CLAIM/.test(jobCommandOf(each).command) && (isSameWay(each, one.take) || usual.has(commandPatternOf(each)));
   const ofCopies = commands.filter(({ worker }) => worker > 0);
   const between = ofCopies.filter(
     (each) =>
@@ -132,7 +132,7 @@ function isSameWay(a: HistoryEvent, b: HistoryEvent): boolean {
 }
 
 /** The text of the command, for a sentence. */
-export function textOf(event: HistoryEvent): string {
+export function jobCommandText(event: HistoryEvent): string {
   const { command, keys } = jobCommandOf(event);
   if (/^(EVAL|FCALL)/.test(command)) return `a script with ${keys.slice(0, 2).join(" and ")}`;
   return commandText(event.detail as unknown as Extract<TraceDetail, { kind: "command" }>);

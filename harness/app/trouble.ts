@@ -5,7 +5,7 @@ import { groupBy } from "../lock/checks/collections.ts";
 import { duration } from "../lock/checks/findings.ts";
 import { quoteIfNeeded } from "../lock/faults/plan-language/parse.ts";
 import { faultNamed } from "../lock/faults/registry.ts";
-import { effectsOf, LEADERS_PART, lockName, marksALook, type SeenLock, seenLocks } from "./locks.ts";
+import { effectsOf, isStalledCheckKey, LEADERS_PART, lockName, type SeenLock, seenLocks } from "./locks.ts";
 import { commandsByJob, jobCommandOf, takeOf } from "./taken-back.ts";
 
 /** What the first round, without faults, shows about a program. */
@@ -30,7 +30,7 @@ export function calmFacts(events: readonly HistoryEvent[]): CalmFacts {
   const effects = events.filter(({ op }) => op === "effect");
   const startNs = events.find(({ op, outcome }) => op === "round" && outcome === "load-start")?.atNs ?? 0;
   const leases = locks.filter(({ ofJobs }) => ofJobs).flatMap(({ leaseMs }) => leaseMs ?? []);
-  const rechecks = locks.filter(({ name }) => marksALook(name)).flatMap(({ leaseMs }) => leaseMs ?? []);
+  const rechecks = locks.filter(({ name }) => isStalledCheckKey(name)).flatMap(({ leaseMs }) => leaseMs ?? []);
   return {
     jobs: new Set(effects.map(({ job }) => job)).size,
     workedMs: ((effects.at(-1)?.atNs ?? startNs) - startNs) / 1e6,
@@ -74,7 +74,7 @@ export interface Trouble {
 /** How long Redis stands still if no lock was found, in ms. Many timeouts of clients and queues are this long. */
 const USUAL_MS = 10_000;
 /** The faults do not outlast a lease that is longer than this, in ms. */
-export const LONGEST_MS = 120_000;
+export const MAX_WAIT_MS = 120_000;
 const MARGIN_MS = 1_000;
 /** How long a reply that contains a job is held back, in ms. */
 const LATE_MS = USUAL_MS + MARGIN_MS;
@@ -90,7 +90,7 @@ const LATE_MS = USUAL_MS + MARGIN_MS;
  */
 export function planTrouble(calm: CalmFacts, { workers, ownsRedis }: { workers: number; ownsRedis: boolean }): Trouble {
   const { jobs, workedMs, leaseMs, recheckMs, fetch } = calm;
-  const outageMs = (leaseMs === null || leaseMs > LONGEST_MS ? USUAL_MS : leaseMs) + MARGIN_MS;
+  const outageMs = (leaseMs === null || leaseMs > MAX_WAIT_MS ? USUAL_MS : leaseMs) + MARGIN_MS;
   // A queue marks a job in one check, and gives it to another worker in the next. The rest of the time is for the jobs that the others do first.
   // While replies with jobs are held back, no copy takes over a job, so this time is added.
   const stopMs = outageMs + 2 * recheckMs + 2 * workedMs + USUAL_MS + (fetch ? LATE_MS : 0);
@@ -150,7 +150,7 @@ function reasonOf(
   const lock = locks.find((one) => one.ofJobs && one.leaseMs === leaseMs);
   const looks = recheckMs === 0 ? "" : `, and the queue looks for lost jobs every ${duration(recheckMs * 1e6)}`;
   const ends = `The lock ${lock?.name} ends after ${duration(leaseMs * 1e6)}${looks}.`;
-  return leaseMs > LONGEST_MS
+  return leaseMs > MAX_WAIT_MS
     ? `${ends} The run does not wait so long. A copy will stand still for ${duration(stopMs * 1e6)}, and ${redis}. For longer faults, use --faults.`
     : `${ends} So a copy will stand still until another does its job, at most ${duration(stopMs * 1e6)}, and ${redis}.`;
 }

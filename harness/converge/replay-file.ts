@@ -33,7 +33,8 @@ export type ReplayContent = Omit<ReplayFile, "schema">;
 /** A counterexample that this process found stays an object until it is written. A text comes from a stored file or from an agent. */
 export type CounterexampleFile = ReplayContent | string;
 
-export const textOf = (file: CounterexampleFile): string => (typeof file === "string" ? file : formatReplayFile(file));
+export const counterexampleText = (file: CounterexampleFile): string =>
+  typeof file === "string" ? file : formatReplayFile(file);
 
 /** @param where the path of the file, for messages */
 export const contentOf = (file: CounterexampleFile, where: string): ReplayContent =>

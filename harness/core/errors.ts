@@ -67,7 +67,7 @@ function hasIssues(thrown: unknown): thrown is SchemaIssues {
 }
 
 /** The last message of a process on stderr, in one line: the error, without its stack. */
-export function lastWords(stderr: string): string {
+export function lastErrorLine(stderr: string): string {
   const lines = stderr.split("\n").map((line) => line.trim());
   const said = lines.filter((line) => line !== "" && !/^(at |Node\.js v)/.test(line));
   return said.findLast((line) => /^(Uncaught )?([A-Z]\w*)?Error\b.*:/.test(line)) ?? said.at(-1) ?? "";

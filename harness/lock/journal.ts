@@ -22,7 +22,7 @@ export interface Journal {
   /** Does nothing once the journal is closed. */
   record(entry: JournalEntry, of?: OfDelivery): void;
   /** For a hot path: records an event at the current time. Its fields are given as JSON, without the braces. */
-  recordSpelled(fields: string): void;
+  recordJson(fields: string): void;
   flush(): void;
   close(): void;
 }
@@ -87,7 +87,7 @@ export function openJournal({ file, startedAtMonotonicNs, writeAfterMs, onFailur
           : `${JSON.stringify({ atNs, ...who, ...rest })}\n`;
       scheduled ??= schedule(flush, writeAfterMs);
     },
-    recordSpelled(fields) {
+    recordJson(fields) {
       if (closed) return;
       pending += `{"atNs":${now()},${fixed},${fields}}\n`;
       scheduled ??= schedule(flush, writeAfterMs);

@@ -4,14 +4,14 @@ import { messageOf } from "../core/errors.ts";
 import { makeFolders, writing } from "../core/storage-error.ts";
 import { isFenced, planOfCell } from "../lock/matrix/cell-plan.ts";
 import type { Cell, CellOutcome } from "../lock/matrix/cells.ts";
-import type { MatrixRunOptions } from "../lock/matrix/run-matrix.ts";
+import type { RunCellsOptions } from "../lock/matrix/run-matrix.ts";
 import { cellFolder, storedOutcome, storeOutcome } from "../lock/matrix/stored-cells.ts";
 import { PLAN_FILE, serializePlan, writeAtomically } from "../results/store.ts";
 import { notSimulated } from "./server-faults.ts";
 import { type SimulationThread, startSimulationThread } from "./simulation-thread.ts";
 
 type SimulatedMatrixOptions = Pick<
-  MatrixRunOptions,
+  RunCellsOptions,
   "cells" | "workloads" | "folder" | "signal" | "onCell" | "outcomes"
 >;
 

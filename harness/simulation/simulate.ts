@@ -323,7 +323,7 @@ function journalOn(
   return {
     record,
     now: () => process.time.nowNs,
-    recordSpelled: (fields) => record(JSON.parse(`{${fields}}`)),
+    recordJson: (fields) => record(JSON.parse(`{${fields}}`)),
     flush() {},
     close() {
       closed = true;

@@ -11,7 +11,7 @@ import type { WorkerProcess, WorkerProcessOptions } from "../lock/run/worker-pro
 import { WorkerRefusal } from "../lock/run/worker-process.ts";
 import type { KeyTemplate } from "../lock/trace/key-templates.ts";
 import { type ConnectedWorker, connectWorker, runSaturation } from "../lock/worker/connected-worker.ts";
-import { factsOf, findKeyTemplates, tryLock, type Workloads } from "../lock/worker/lock-worker.ts";
+import { findKeyTemplates, lockFactsOf, tryLock, type Workloads } from "../lock/worker/lock-worker.ts";
 import { firstOf } from "./load-copies.ts";
 import type { SimulatedQueue } from "./queue.ts";
 import type { VirtualNetwork } from "./sockets.ts";
@@ -147,7 +147,7 @@ export function startSimulatedWorker(
 function factsOnce({ createLock }: Workloads, lock: Lock): Facts {
   let facts = knownFacts.get(firstOf(createLock));
   if (!facts) {
-    facts = { simulated: true, ...factsOf(lock) };
+    facts = { simulated: true, ...lockFactsOf(lock) };
     knownFacts.set(firstOf(createLock), facts);
   }
   return facts;
@@ -163,7 +163,7 @@ async function keysOnce({ createLock }: Workloads, lock: Lock, assignment: Worke
 export const areKeysKnown = ({ createLock }: Workloads): boolean => knownKeys.has(firstOf(createLock));
 
 const knownKeys = new WeakMap<CreateLock, KeyTemplate[] | null>();
-type Facts = ReturnType<typeof factsOf> & { simulated: true };
+type Facts = ReturnType<typeof lockFactsOf> & { simulated: true };
 const knownFacts = new WeakMap<CreateLock, Facts>();
 
 /** A worker that stops itself at a trigger goes no further in its code until it is resumed. */

@@ -10,13 +10,13 @@ import {
   changeRows,
   compareSetting,
   effectText,
+  metricsToShow,
   metricTones,
   metricValue,
   pText,
   shortNames,
   sideNames,
   thresholdFlags,
-  weighty,
 } from "../summary/compare.ts";
 
 /** The report of `harness compare`: what changed, worst first; then both runs side by side. */
@@ -105,7 +105,7 @@ const findingsOf = (side: string, { findings }: ComparedSide): Block[] =>
     : [{ details: `All findings of the ${side} (${findings.length})`, blocks: [{ causes: causesOf(findings) }] }];
 
 function metrics({ metrics: all, rounds: { needed }, paired }: CompareResult): Block[] {
-  const shown = weighty(all);
+  const shown = metricsToShow(all);
   const others = all.filter((metric) => !shown.includes(metric));
   const judged = all.filter(({ gated }) => gated).length;
   const method = [
@@ -158,7 +158,7 @@ function spectra(result: CompareResult) {
 
 function rounds(result: CompareResult) {
   const [base, head] = sideNames(result);
-  const shown = weighty(result.metrics);
+  const shown = metricsToShow(result.metrics);
   return roundPairs(shown.length > 0 ? shown : result.metrics, result.paired, { base, head });
 }
 

@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import type { Status } from "../../harness/results/common-schema.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
-import { type Block, type Cell, type ReportDocument, type Section, type Table, textOf } from "../document.ts";
+import { type Block, type Cell, cellText, type ReportDocument, type Section, type Table } from "../document.ts";
 import { documentOf } from "../documents/registry.ts";
 import { enumerate, formatDuration, formatInstant, plural, unbroken } from "../format.ts";
 import type { BuiltInReporter } from "../registry.ts";
@@ -83,7 +83,7 @@ function renderTable(title: string, { head, align, rows }: Table): Markup {
     align[index] === "r" ? html` class="num"` : align[index] === "t" && html` class="text"`;
   const heads = head.map((cell, index) => {
     const small = typeof cell === "object" && cell.small !== undefined && html`<small>${cell.small}</small>`;
-    return html`<th scope="col"${align[index] === "r" && html` class="num"`}>${small}${textOf(cell)}</th>`;
+    return html`<th scope="col"${align[index] === "r" && html` class="num"`}>${small}${cellText(cell)}</th>`;
   });
   const body = rows.map(([first = "", ...cells]) => {
     const small = typeof first === "object" && first.small !== undefined && html`<small>${first.small}</small>`;

@@ -165,7 +165,7 @@ const order = ["New failure", "Worse", "Looks worse", "In both", "Mended", "Bett
 
 /** Failures and metrics in one list, worst first. Metrics that were not judged are in it only if they look worse. */
 export function changeRows(result: CompareResult): ChangeRow[] {
-  const shown = weighty(result.metrics);
+  const shown = metricsToShow(result.metrics);
   const names = shortNames(shown);
   const failures = result.correctness.map(
     ({ change, group, what, base, head, fails }): ChangeRow => ({
@@ -223,7 +223,7 @@ function looksWorse({ metrics }: CompareResult): ComparedMetric[] {
 }
 
 /** What a reader must see: the metrics that were judged, and whatever else looks worse. */
-export function weighty(metrics: readonly ComparedMetric[]): ComparedMetric[] {
+export function metricsToShow(metrics: readonly ComparedMetric[]): ComparedMetric[] {
   return metrics.filter(({ gated, looksWorse: worse }) => gated || worse);
 }
 

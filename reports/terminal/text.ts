@@ -4,7 +4,7 @@ import wrapAnsi from "wrap-ansi";
 import type { Evidence } from "../../harness/contracts/check.ts";
 import { tagOf, timesText } from "../../harness/results/causes.ts";
 import type { Status } from "../../harness/results/common-schema.ts";
-import { type Cell, type ShownCause, says, type Table, type Tone, textOf } from "../document.ts";
+import { type Cell, cellText, type ShownCause, says, type Table, type Tone } from "../document.ts";
 import { describeEvidence } from "../evidence/describe.ts";
 import { formatMs, formatNumber, unbroken, visible } from "../format.ts";
 
@@ -86,7 +86,7 @@ export function renderTable({ head, align, rows }: Table, paint: Paint, width: n
   // Some headings have a second line above them.
   const above = head.map((cell) => (typeof cell === "object" && cell.small ? cell.small : ""));
   const lines = [above, head, ...rows];
-  const widths = head.map((_, index) => Math.max(...lines.map((row) => columns(textOf(row[index])))));
+  const widths = head.map((_, index) => Math.max(...lines.map((row) => columns(cellText(row[index])))));
   shrinkTexts(widths, align, width);
   return splitColumns(widths, width)
     .map((part) => {
@@ -136,7 +136,7 @@ function renderRow(
 ): string {
   const cells = part.map((index) => {
     const cell = row[index] ?? "";
-    const lines = align[index] === "t" ? wrap(textOf(cell), widths[index]!) : [textOf(cell)];
+    const lines = align[index] === "t" ? wrap(cellText(cell), widths[index]!) : [cellText(cell)];
     return typeof cell === "string" ? lines : lines.map((line) => paint.tone(cell.tone ?? "plain", line));
   });
   const lines = Array.from({ length: Math.max(...cells.map(({ length }) => length)) }, (_, line) =>

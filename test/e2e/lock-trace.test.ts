@@ -47,7 +47,7 @@ async function trace(): Promise<Traced> {
   const journal: Journal = {
     now: () => 0,
     record: (entry) => entries.push(entry),
-    recordSpelled() {},
+    recordJson() {},
     flush() {},
     close() {},
   };

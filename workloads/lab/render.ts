@@ -45,14 +45,15 @@ export function renderLabSteps(played: Played, { color, width }: LabRenderOption
     "steps" in played
       ? played.steps.map((step) => renderStep(step, colors, usable))
       : played.outcomes.map((outcome) => renderOutcome(outcome, colors, usable));
-  const moral = hang("  => ", "     ", played.moral, usable).map(colors.cyan);
+  const moral = hangingIndent("  => ", "     ", played.moral, usable).map(colors.cyan);
   return [opening(played, colors, usable), ...middle, [...moral, ""].join("\n")];
 }
 
 function renderOutcome({ policy, rows, lost, refused, cost }: PolicyOutcome, colors: Colors, width: number): string {
   const row = ({ price, stock, tags }: MugRow) => `price ${price}, stock ${stock}, tags [${tags.join(", ")}]`;
   const same = row(rows.fra) === row(rows.cai);
-  const entry = (label: string, text: string) => hang(`${INDENT}${label.padEnd(9)}  `, " ".repeat(15), text, width);
+  const entry = (label: string, text: string) =>
+    hangingIndent(`${INDENT}${label.padEnd(9)}  `, " ".repeat(15), text, width);
   return [
     colors.bold(policy),
     ...(same ? entry("both show", row(rows.fra)) : LAB_REGIONS.flatMap((at) => entry(LAB_NAMES[at], row(rows[at])))),
@@ -77,9 +78,9 @@ function opening({ id, title, setting }: Played, colors: Colors, width: number):
 function renderStep(step: PlayedStep, colors: Colors, width: number): string {
   const number = `${step.number}.`.padEnd(INDENT.length);
   return [
-    ...hang(number, INDENT, step.say, width).map(colors.bold),
+    ...hangingIndent(number, INDENT, step.say, width).map(colors.bold),
     ...regions(step, colors, width).map((line) => (INDENT + line).trimEnd()),
-    ...(step.why === undefined ? [] : hang(`${INDENT}~ `, `${INDENT}  `, step.why, width).map(colors.italic)),
+    ...(step.why === undefined ? [] : hangingIndent(`${INDENT}~ `, `${INDENT}  `, step.why, width).map(colors.italic)),
     "",
   ].join("\n");
 }
@@ -126,15 +127,16 @@ function column(region: LabRegion, snapshot: RegionSnapshot, colors: Colors, wid
     const changed = snapshot.changed.includes(label);
     const first = `${changed ? "* " : "  "}${label.padEnd(labels)}  `;
     const rest = " ".repeat(first.length);
-    for (const text of hang(first, rest, value, width)) cells.push({ text, style: changed ? colors.green : plain });
+    for (const text of hangingIndent(first, rest, value, width))
+      cells.push({ text, style: changed ? colors.green : plain });
     if (inside === undefined) continue;
-    for (const text of hang(rest, rest, inside, width)) cells.push({ text, style: colors.dim });
+    for (const text of hangingIndent(rest, rest, inside, width)) cells.push({ text, style: colors.dim });
   }
   if (snapshot.answer !== undefined) {
     const { kind, text } = snapshot.answer;
     const style = { accepted: colors.green, refused: colors.red, alert: colors.yellow }[kind];
     const word = { accepted: "", refused: "refused, ", alert: "refused with an alert, " }[kind];
-    for (const line of hang("  -> ", "     ", word + text, width)) cells.push({ text: line, style });
+    for (const line of hangingIndent("  -> ", "     ", word + text, width)) cells.push({ text: line, style });
   }
   return cells;
 }
@@ -148,6 +150,6 @@ function padded(cell: Cell | undefined, width: number): string {
 const wrap = (text: string, width: number): string[] => wrapAnsi(text, width).split("\n");
 
 /** Wraps a text with a hanging indent: `first` is the prefix of the first line, and `rest` of the other lines. */
-export function hang(first: string, rest: string, text: string, width: number): string[] {
+export function hangingIndent(first: string, rest: string, text: string, width: number): string[] {
   return wrap(text, Math.max(1, width - rest.length)).map((line, at) => (at === 0 ? first : rest) + line);
 }

@@ -1,6 +1,6 @@
 import type { Scenario } from "../../harness/contracts/scenario.ts";
 import { firstOf, needsCommandTimeout, needsFencing, needsOwnAcquire, needsRedis } from "./needs.ts";
-import { callsOf, faultDuringAcquire, holdsOf, overlap, windowsOf, withinHold } from "./reach.ts";
+import { callsOf, faultDuringAcquire, holdWindowsOf, overlap, windowsOf, withinHold } from "./reach.ts";
 import { ACQUIRE, DELETE, jobsOfOneKey, MINT, quick, steadyJobs, worker1First } from "./timing.ts";
 
 export const lateReplies: Scenario = {
@@ -75,7 +75,7 @@ export const delayedDelete: Scenario = {
     {
       name: "a release that was called in time was under way until another held the key",
       reached(round) {
-        const holds = holdsOf(round);
+        const holds = holdWindowsOf(round);
         return callsOf(round, "release").some((release) => {
           const own = holds.find(({ execution }) => execution === release.execution);
           const inTime = own !== undefined && release.startNs < own.askedNs + DELETE_TTL_MS * 1e6;

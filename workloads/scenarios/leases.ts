@@ -3,7 +3,7 @@ import { firstOf, needsNoRenewal, needsOwnAcquire, needsRedis, needsRenewal, nee
 import {
   callsOf,
   faultWithinHold,
-  holdsOf,
+  holdWindowsOf,
   othersAsked,
   othersAskedTooLate,
   outlivedTtl,
@@ -126,7 +126,7 @@ export const overrunRelease: Scenario = {
     {
       name: "a late release was called while the next one held the key",
       reached(round, { ttlMs }) {
-        const holds = holdsOf(round);
+        const holds = holdWindowsOf(round);
         return callsOf(round, "release").some((release) => {
           const own = holds.find(({ execution }) => execution === release.execution);
           const late = own !== undefined && release.startNs > own.askedNs + ttlMs * 1e6;

@@ -1,6 +1,6 @@
 import type { Scenario } from "../../harness/contracts/scenario.ts";
 import { needsOwnAcquire } from "./needs.ts";
-import { callsOf, eventsOf, faultDuringAcquire, faultHappened, faultWithinHold, holdsOf } from "./reach.ts";
+import { callsOf, eventsOf, faultDuringAcquire, faultHappened, faultWithinHold, holdWindowsOf } from "./reach.ts";
 import { ACQUIRE, quick, steadyJobs } from "./timing.ts";
 
 export const article: Scenario = {
@@ -62,7 +62,7 @@ export const contention: Scenario = {
       name: `${ENOUGH} times a key went from one holder to the next`,
       usualReason: "Look whether the lock keeps its key after a release, or waits long between two tries.",
       reached(round) {
-        const holds = holdsOf(round);
+        const holds = holdWindowsOf(round);
         return holds.length - new Set(holds.map(({ key }) => key)).size >= ENOUGH;
       },
     },
@@ -90,7 +90,7 @@ export const sameKey: Scenario = {
     {
       name: "99 asked while the first one held the key",
       reached(round) {
-        const [first] = holdsOf(round);
+        const [first] = holdWindowsOf(round);
         const asked = callsOf(round, "acquire").filter(({ execution }) => execution !== first?.execution);
         return first !== undefined && asked.length >= 99 && asked.every(({ startNs }) => startNs < first.endNs);
       },
@@ -119,7 +119,7 @@ export const ownRedelivery: Scenario = {
       name: "a worker asked for the key of its own running job",
       reached(round) {
         const calls = callsOf(round, "acquire");
-        return holdsOf(round).some((hold) =>
+        return holdWindowsOf(round).some((hold) =>
           calls.some(
             (call) =>
               call.worker === hold.worker &&
@@ -153,7 +153,7 @@ export const jobThrows: Scenario = {
     {
       name: "a job threw while it held its lock",
       reached(round) {
-        const holds = holdsOf(round);
+        const holds = holdWindowsOf(round);
         return eventsOf(round, "skip", "failed").some(({ execution, atNs }) =>
           holds.some((hold) => hold.execution === execution && hold.startNs <= atNs && atNs <= hold.endNs),
         );

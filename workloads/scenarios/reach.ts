@@ -16,7 +16,7 @@ export function faultWithinHold(fault: string): ReachCondition {
 
 /** Each fault of this name with each hold during which it began. */
 export function withinHold(round: ArmRound, fault: string): { window: Window; hold: HoldWindow }[] {
-  const holds = holdsOf(round);
+  const holds = holdWindowsOf(round);
   return windowsOf(round, fault).flatMap((window) =>
     holds
       .filter(({ worker }) => window.worker === undefined || window.worker === worker)
@@ -38,14 +38,14 @@ export function faultDuringAcquire(fault: string): ReachCondition {
 
 export const outlivedTtl: ReachCondition = {
   name: "a hold outlived its TTL",
-  reached: (round, { ttlMs }) => holdsOf(round).some((hold) => lengthMs(hold) > ttlMs),
+  reached: (round, { ttlMs }) => holdWindowsOf(round).some((hold) => lengthMs(hold) > ttlMs),
 };
 
 export const othersAsked: ReachCondition = {
   name: "another asked for a key that was held",
   reached(round) {
     const calls = callsOf(round, "acquire");
-    return holdsOf(round).some((hold) =>
+    return holdWindowsOf(round).some((hold) =>
       calls.some((call) => call.key === hold.key && call.execution !== hold.execution && overlap(call, hold)),
     );
   },
@@ -56,7 +56,7 @@ export const othersAskedTooLate: ReachCondition = {
   name: "another asked for a key whose holder had outlived its TTL",
   reached(round, { ttlMs }) {
     const calls = callsOf(round, "acquire");
-    return holdsOf(round).some((hold) =>
+    return holdWindowsOf(round).some((hold) =>
       calls.some(
         (call) =>
           call.key === hold.key &&
@@ -70,7 +70,7 @@ export const othersAskedTooLate: ReachCondition = {
 
 export const somebodyHeld: ReachCondition = {
   name: "a lock was held",
-  reached: (round) => holdsOf(round).length > 0,
+  reached: (round) => holdWindowsOf(round).length > 0,
 };
 
 export const faultHappened = (fault: string): ReachCondition => ({
@@ -118,7 +118,7 @@ interface HoldWindow extends Window {
   askedNs: number;
 }
 
-export function holdsOf({ events }: ArmRound): HoldWindow[] {
+export function holdWindowsOf({ events }: ArmRound): HoldWindow[] {
   const holds: HoldWindow[] = [];
   const open = new Map<string, HoldWindow>();
   const asked = new Map<string, number>();

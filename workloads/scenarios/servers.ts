@@ -7,7 +7,7 @@ import {
   eventsOf,
   faultDuringAcquire,
   faultWithinHold,
-  holdsOf,
+  holdWindowsOf,
   lengthMs,
   othersAsked,
   somebodyHeld,
@@ -25,7 +25,7 @@ const promotedWasAsked: ReachCondition = {
   name: "a lock was asked for at the primary that the sentinels promoted",
   reached(round) {
     if (keepsLocksElsewhere(round)) return true;
-    const holds = holdsOf(round);
+    const holds = holdWindowsOf(round);
     return eventsOf(round, "fault", "observed").some(({ atNs, detail }) => {
       const [promoted] = numbersIn(targetsOf(String(detail?.target)), "node");
       const asked = eventsOf(round, "trace").some(
@@ -72,7 +72,7 @@ export const failoverLostWrite: Scenario = {
     {
       name: "a lock that was granted after the cut of the link was held when the primary died",
       reached(round) {
-        const holds = holdsOf(round);
+        const holds = holdWindowsOf(round);
         return windowsOf(round, "redis-failover").some((cut) => {
           const deathNs = cut.startNs + LAG_MS * 1e6;
           return holds.some(({ askedNs, endNs }) => askedNs > cut.startNs && askedNs < deathNs && endNs > deathNs);
@@ -110,7 +110,7 @@ export const minorityPrimary: Scenario = {
     {
       name: "the sentinels promoted another primary while a lock was held",
       reached(round) {
-        const holds = holdsOf(round);
+        const holds = holdWindowsOf(round);
         return eventsOf(round, "fault", "observed").some(({ atNs }) =>
           holds.some(({ startNs, endNs }) => startNs < atNs && atNs < endNs),
         );

@@ -1,6 +1,6 @@
 import type { Scenario } from "../../harness/contracts/scenario.ts";
 import { firstOf, needsOwnAcquire, needsQueue, needsRedis, needsSomeRenewal } from "./needs.ts";
-import { callsOf, faultWithinHold, holdsOf, windowsOf } from "./reach.ts";
+import { callsOf, faultWithinHold, holdWindowsOf, windowsOf } from "./reach.ts";
 import { ACQUIRE, firstHolderOfTwo, jobsOfOneKey, quick, steadyJobs, worker1First } from "./timing.ts";
 
 export const killHolder: Scenario = {
@@ -52,7 +52,7 @@ export const killBetween: Scenario = {
       name: "a worker was killed while it waited for the answer to an acquire that took the key",
       reached(round) {
         const calls = callsOf(round, "acquire").filter(({ worker, outcome }) => worker === 1 && outcome === undefined);
-        const others = holdsOf(round).filter(({ worker, key }) => worker !== 1 && key === "k1");
+        const others = holdWindowsOf(round).filter(({ worker, key }) => worker !== 1 && key === "k1");
         return windowsOf(round, "worker-kill").some((kill) =>
           calls.some(({ startNs }) => startNs < kill.startNs && !others.some((hold) => hold.startNs < kill.startNs)),
         );

@@ -417,14 +417,14 @@ function run(args: readonly string[], { supervisor, cwd, environment, signal }: 
 
 function failureOf({ label, kind, args }: Side, code: number | null, stderr: string): Error {
   const said = stderr.trim().split("\n").slice(-6).join("\n");
-  if (code === 64) return new UsageError(saidOf(label, said), { code: "SIDE_REFUSED" });
-  if (code === 69) return new UnavailableError(saidOf(label, said), { code: "SIDE_UNAVAILABLE" });
+  if (code === 64) return new UsageError(labelledMessage(label, said), { code: "SIDE_REFUSED" });
+  if (code === 69) return new UnavailableError(labelledMessage(label, said), { code: "SIDE_UNAVAILABLE" });
   const command = `harness ${[kind, ...args].join(" ")}`;
   return new Error(`${label}: ${command} ended with ${code ?? "a signal"} and no result. It says: ${said}`);
 }
 
 /** Joins a label and a message. If the label ends with the option with which the message begins, the option is written once. */
-export function saidOf(label: string, said: string): string {
+export function labelledMessage(label: string, said: string): string {
   const option = /^(--.*?): /.exec(said)?.[1];
   return option !== undefined && label.endsWith(option) ? `${label}${said.slice(option.length)}` : `${label}: ${said}`;
 }

@@ -8,11 +8,11 @@ import { ORACLES } from "../../converge/oracles/registry.ts";
 import type { ConvergePlan, CrdtRef } from "../../converge/plan.ts";
 import {
   contentOf,
+  counterexampleText,
   ELSEWHERE,
   type EmittedTest,
   emitTests,
   placeReplayFile,
-  textOf,
 } from "../../converge/replay-file.ts";
 import { type ConvergeRun, runConverge } from "../../converge/run-converge.ts";
 import { findingsOf } from "../../converge/verdict.ts";
@@ -161,7 +161,9 @@ function writeCounterexamples(
     const module = ownModule(refs.find((ref) => ref.name === crdt?.name));
     folder.writeFile(
       name,
-      module === undefined ? textOf(counterexample) : placeReplayFile(contentOf(counterexample, path), path, module),
+      module === undefined
+        ? counterexampleText(counterexample)
+        : placeReplayFile(contentOf(counterexample, path), path, module),
     );
   }
 }

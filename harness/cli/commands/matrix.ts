@@ -19,7 +19,7 @@ import {
   type MatrixLock,
   type MatrixWorkloads,
 } from "../../lock/matrix/cells.ts";
-import { type MatrixProgress, runMatrix } from "../../lock/matrix/run-matrix.ts";
+import { type MatrixProgress, runCells } from "../../lock/matrix/run-matrix.ts";
 import { lockOptions } from "../../lock/options.ts";
 import type { MatrixCell, MatrixResult } from "../../results/matrix-schema.ts";
 import { openRunFolder, PLAN_FILE, readResult, serializePlan } from "../../results/store.ts";
@@ -316,7 +316,7 @@ async function runMatrixCommand(request: MatrixRequest, io: CommandIo): Promise<
         const { simulateMatrix } = await import("../../simulation/simulate-matrix.ts");
         await simulateMatrix({ ...options, onCell });
       } else {
-        await runMatrix({
+        await runCells({
           ...options,
           redis,
           onCell,

@@ -3,7 +3,7 @@ import { z } from "zod";
 import { messageOf } from "../../core/errors.ts";
 import type { ConvergeOptions, ConvergeProgress } from "../options.ts";
 import type { CrdtRef } from "../plan.ts";
-import { textOf } from "../replay-file.ts";
+import { counterexampleText } from "../replay-file.ts";
 import type { ConvergeRun } from "../run-converge.ts";
 import {
   AGENTS_PREFIX,
@@ -134,7 +134,7 @@ async function runShard(
   const run = await options.run(optionsOf(order, job, AbortSignal.any([signal, lost]), options));
   if (lost.aborted) throw new Error(`agent ${name} was silent for too long: ${shard} is another's`);
   if (signal.aborted) throw await putBack();
-  const files = Object.fromEntries(Object.entries(run.files).map(([path, file]) => [path, textOf(file)]));
+  const files = Object.fromEntries(Object.entries(run.files).map(([path, file]) => [path, counterexampleText(file)]));
   const [cpu] = cpus();
   return {
     schema: "harness.shard-answer/1",

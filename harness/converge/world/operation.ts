@@ -31,7 +31,7 @@ export function isPossible({ action, regions }: World): boolean {
   if (cell.group.field.type === "tree") {
     const parents = shownParents(region, cell);
     const isNode = kind === "insert" || parents.has(String(value));
-    return isNode && canHang(String(value), parent, parents);
+    return isNode && canHaveParent(String(value), parent, parents);
   }
   const items = shownItems(region, cell);
   if (kind === "move" && !items.some((item) => same(item, value))) return false;
@@ -224,7 +224,7 @@ const shownParents = (region: Region, cell: Cell): ReadonlyMap<string, string> =
   new Map(asPairs(readView(region.view ?? region.replica.value(), cell.group)));
 
 /** Whether a node can get this parent: the parent is there, and not below the node. */
-const canHang = (node: string, parent: string, parents: ReadonlyMap<string, string>): boolean =>
+const canHaveParent = (node: string, parent: string, parents: ReadonlyMap<string, string>): boolean =>
   parent === "" || (parent !== node && parents.has(parent) && !pathUp(parent, parents).includes(node));
 
 /** An operation on the node number `choice`. */
@@ -241,7 +241,7 @@ function operationOnTree(
   const nodes = [...parents.keys()].slice(0, kind === "move" && choice < 192 ? 3 : undefined);
   if (kind !== "insert" && nodes.length === 0) return undefined;
   const node = kind === "insert" ? freshValue(world, cell) : nodes[choice % nodes.length];
-  const places = ["", ...nodes.filter((each) => canHang(String(node), each, parents))];
+  const places = ["", ...nodes.filter((each) => canHaveParent(String(node), each, parents))];
   const parent = kind === "erase" ? "" : places[(choice >>> 3) % places.length];
   return operation(world, kind, field.name, key, node, "", 0, 0, "", parent);
 }

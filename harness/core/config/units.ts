@@ -31,7 +31,7 @@ const perMinute: Readonly<Record<string, number>> = { s: 60, sec: 60, min: 1, m:
  * The longest allowed duration, ms: 6 days. A sum of four durations, such as TTL + 2 x visibility + job time, still
  * fits into a timer (2^31 - 1 ms).
  */
-export const LONGEST_MS = 6 * 86_400e3;
+export const MAX_DURATION_MS = 6 * 86_400e3;
 
 /** How far a clock may be moved in either direction, ms: ten years. Programs can still represent such dates. */
 const FURTHEST_MS = 3_650 * 86_400e3;
@@ -41,8 +41,8 @@ const quantity = /^([+-]?)(\d+(?:\.\d+)?(?:e[+-]?\d+)?|\.\d+)\s*([a-zµ]*)$/iu;
 /** `250us`, `0.2ms`, `15s`, `72h` -> ms. Every number except 0 needs a unit. A sign is allowed only with `signed`. */
 export function parseDurationMs(text: string, options: { signed?: boolean } = {}): number {
   const ms = readDurationMs(text, options);
-  if (!options.signed && ms > LONGEST_MS) {
-    throw new UnitError(`"${text}" is too long: the longest is ${formatDurationMs(LONGEST_MS)}.`);
+  if (!options.signed && ms > MAX_DURATION_MS) {
+    throw new UnitError(`"${text}" is too long: the longest is ${formatDurationMs(MAX_DURATION_MS)}.`);
   }
   if (Math.abs(ms) > FURTHEST_MS) {
     throw new UnitError(

@@ -1,6 +1,6 @@
 import type { Check, CheckedRun } from "../../contracts/check.ts";
 import { type CommandDetail, commandText, type HistoryEvent, type TraceDetail } from "../../contracts/history.ts";
-import { lastWords } from "../../core/errors.ts";
+import { lastErrorLine } from "../../core/errors.ts";
 import { greatest, groupBy } from "./collections.ts";
 import {
   brokenAssumptionBetween,
@@ -120,7 +120,7 @@ function processCases(index: RoundIndex): Case[] {
     if (ended?.outcome !== "crashed") continue;
     const { code, signal, stderr } = ended.detail ?? {};
     const how = signal ? `by ${String(signal)}` : `with code ${String(code)}`;
-    const words = typeof stderr === "string" && stderr !== "" ? `: ${lastWords(stderr)}` : "";
+    const words = typeof stderr === "string" && stderr !== "" ? `: ${lastErrorLine(stderr)}` : "";
     add("unplanned exit", ended, `${worker(ended)} ended ${how}, unplanned${words}.`, "its process is gone");
   }
   return cases;

@@ -28,7 +28,7 @@ import {
 } from "./schedule.ts";
 import { cellFolder, storedOutcome, storeOutcome } from "./stored-cells.ts";
 
-export interface MatrixRunOptions {
+export interface RunCellsOptions {
   cells: readonly Cell[];
   workloads: MatrixWorkloads;
   /** The run folder. Cells that are stored in it already are not run again. */
@@ -59,7 +59,7 @@ export interface MatrixProgress {
  * Runs cells side by side, and stores each one as soon as it is over. If the machine was too busy for a cell, it runs again with
  * fewer cells beside it, and the last time at the end. Cells that an abort ended are not among the outcomes.
  */
-export async function runMatrix(options: MatrixRunOptions): Promise<void> {
+export async function runCells(options: RunCellsOptions): Promise<void> {
   const { cells, workloads, folder, temporaryFolder, redis, supervisor, capacity, startsAtOnce, signal } = options;
   const { outcomes } = options;
   for (const cell of cells) {

@@ -21,7 +21,7 @@ import { MAX_LATE_NS, traceLateness } from "../checks/trace-times.ts";
 import { adviceOf } from "./advice.ts";
 import { contentionFigures } from "./contention.ts";
 import { faultRecordsOf, type StyleOf } from "./fault-records.ts";
-import { factsOf, plannedArrivalsNs, type RoundFacts } from "./round-facts.ts";
+import { plannedArrivalsNs, type RoundFacts, roundFactsOf } from "./round-facts.ts";
 import { boundsOf, costOnly, powerOf, statusOf } from "./status.ts";
 
 /** The parts of a result that are neither in the plan nor in the history. */
@@ -56,7 +56,7 @@ interface LockRun {
 /** Makes the result of a lock run from the plan, the history and the findings. A pure function. The trials do not count in the figures. */
 export function assembleLockResult({ plan, armRounds: all, findings, trials = [], meta }: LockRun): LockResult {
   const armRounds = partOf(all, plan);
-  const facts = armRounds.map((armRound) => factsOf(armRound, plan));
+  const facts = armRounds.map((armRound) => roundFactsOf(armRound, plan));
   const arms = plan.arms.map((arm) =>
     armResultOf(
       arm,

@@ -58,7 +58,7 @@ interface TimedValue {
   tookNs: number;
 }
 
-export function factsOf(armRound: ArmRound, plan: LockPlan): RoundFacts {
+export function roundFactsOf(armRound: ArmRound, plan: LockPlan): RoundFacts {
   const index = indexRound(armRound);
   const executions = [...index.executions.values()];
   const duplicates = duplicatesOf(index);

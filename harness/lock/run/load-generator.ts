@@ -104,7 +104,7 @@ export function produce(
 export async function warmUpProducer(): Promise<void> {
   const startNs = process.hrtime.bigint();
   const now = () => Number(process.hrtime.bigint() - startNs);
-  const journal: Journal = { now, record() {}, recordSpelled() {}, flush() {}, close() {} };
+  const journal: Journal = { now, record() {}, recordJson() {}, flush() {}, close() {} };
   const nowhere = { add: async () => {} };
   const arrivals = Array.from({ length: WARM_UP_JOBS }, (_, index) => ({
     job: `warm-up-${index}`,

@@ -1,5 +1,5 @@
 import { Channel, childProcessPort, type Port } from "../../core/channel.ts";
-import { lastWords, messageOf, UsageError } from "../../core/errors.ts";
+import { lastErrorLine, messageOf, UsageError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
 import { untilProcess } from "../../core/process-state.ts";
 import { blankSecrets } from "../../core/secrets.ts";
@@ -260,7 +260,7 @@ class WorkerEnded extends Error {
 
   constructor(exit: WorkerExit) {
     const { code, signal, stderr } = exit;
-    const words = lastWords(stderr);
+    const words = lastErrorLine(stderr);
     const how = `ended with ${signal ?? `code ${code}`}${words === "" ? "" : `: ${words}`}`;
     super(`the worker ${how}`);
     this.exit = exit;
@@ -397,7 +397,7 @@ export function createRoundWorkers({ assignments, reassign, startProcess }: Roun
       breakWith(
         new WorkerRefusal(
           `the lock ${process.assignment.arm.lock.path} crashes its workers: ${crashes} of them ended by themselves in one round, ` +
-            `the last one with ${signal ?? `code ${code}`}; its last words: ${lastWords(stderr) || "none"}`,
+            `the last one with ${signal ?? `code ${code}`}; its last words: ${lastErrorLine(stderr) || "none"}`,
         ),
       );
       return;

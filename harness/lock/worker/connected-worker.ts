@@ -188,21 +188,21 @@ export function runSaturation(
       // the execution.
       const key = `${worker}.${incarnation}-${lane}-${cycle}`;
       const invokedAtNs = journal.now();
-      if (holds) journal.recordSpelled(`"op":"acquire","phase":"invoke","key":"${key}"`);
+      if (holds) journal.recordJson(`"op":"acquire","phase":"invoke","key":"${key}"`);
       const grant = acquireAnswer(await lock.acquire(key, plan.ttlMs, { signal }), path);
       const took = holds ? "" : `,"detail":{"tookNs":${journal.now() - invokedAtNs}}`;
       if (grant.outcome !== "granted") {
         const phase = grant.outcome === "indeterminate" ? "info" : "fail";
-        journal.recordSpelled(`"op":"acquire","phase":"${phase}","outcome":"${grant.outcome}","key":"${key}"${took}`);
+        journal.recordJson(`"op":"acquire","phase":"${phase}","outcome":"${grant.outcome}","key":"${key}"${took}`);
         continue;
       }
       const hold = `"key":"${key}","token":${JSON.stringify(grant.token)}`;
-      journal.recordSpelled(`"op":"acquire","phase":"ok","outcome":"granted",${hold}${took}`);
+      journal.recordJson(`"op":"acquire","phase":"ok","outcome":"granted",${hold}${took}`);
       if (holds) await sleep((holdMs ?? 0) * spread(begun));
-      journal.recordSpelled(`"op":"release","phase":"invoke",${hold}`);
+      journal.recordJson(`"op":"release","phase":"invoke",${hold}`);
       const { outcome } = releaseAnswer(await lock.release(key, grant.token), path);
       const phase = outcome === "released" ? "ok" : outcome === "unknown" ? "info" : "fail";
-      journal.recordSpelled(`"op":"release","phase":"${phase}","outcome":"${outcome}",${hold}`);
+      journal.recordJson(`"op":"release","phase":"${phase}","outcome":"${outcome}",${hold}`);
     }
   }
 }

@@ -101,7 +101,7 @@ export class LockWorker {
     }
     this.connected = connected;
     const { lock } = this.connected;
-    journal.record({ op: "worker", phase: "info", outcome: "ready", detail: factsOf(lock) });
+    journal.record({ op: "worker", phase: "info", outcome: "ready", detail: lockFactsOf(lock) });
     return await findKeyTemplates(lock, assignment);
   }
 
@@ -163,7 +163,7 @@ export class LockWorker {
 }
 
 /** The checks judge a lock by what it says it can do. */
-export const factsOf = (lock: Lock) => ({
+export const lockFactsOf = (lock: Lock) => ({
   capabilities: capabilitiesOfLock(lock),
   sameKey: namesOfOneKey(lock),
 });

@@ -261,7 +261,7 @@ export class Stream {
 
   /** The entries between two ids, including both. */
   range(from: StreamId, to: StreamId): StreamEntry[] {
-    return this.entries.slice(placeOf(this.entries, from), placeAfter(this.entries, to));
+    return this.entries.slice(lowerBound(this.entries, from), placeAfter(this.entries, to));
   }
 
   /** At most `count` entries after this id. */
@@ -271,12 +271,12 @@ export class Stream {
   }
 
   entry(id: StreamId): StreamEntry | undefined {
-    const found = this.entries[placeOf(this.entries, id)];
+    const found = this.entries[lowerBound(this.entries, id)];
     return found && compareIds(found.id, id) === 0 ? found : undefined;
   }
 
   delete(id: StreamId): boolean {
-    const place = placeOf(this.entries, id);
+    const place = lowerBound(this.entries, id);
     const found = this.entries[place];
     if (!found || compareIds(found.id, id) !== 0) return false;
     this.entries.splice(place, 1);
@@ -299,7 +299,7 @@ export class Stream {
 }
 
 /** The index of the first item whose id is not lower than this id. */
-export function placeOf(items: readonly { id: StreamId }[], id: StreamId): number {
+export function lowerBound(items: readonly { id: StreamId }[], id: StreamId): number {
   let low = 0;
   let high = items.length;
   while (low < high) {
@@ -311,7 +311,7 @@ export function placeOf(items: readonly { id: StreamId }[], id: StreamId): numbe
 }
 
 function placeAfter(items: readonly { id: StreamId }[], id: StreamId): number {
-  const place = placeOf(items, id);
+  const place = lowerBound(items, id);
   const there = items[place];
   return there && compareIds(there.id, id) === 0 ? place + 1 : place;
 }

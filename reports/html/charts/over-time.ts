@@ -13,7 +13,7 @@ import {
   numbers,
   type ValueScale,
 } from "./figure.ts";
-import { type Place, placeOf } from "./timeline.ts";
+import { type Place, timeScale } from "./timeline.ts";
 
 /** What the chart needs of an arm, or of a user's program. */
 type Timed = Pick<ArmResult, "name" | "series" | "seriesStepMs" | "role" | "acquires"> & {
@@ -86,7 +86,7 @@ function runTime(binned: readonly Binned[], loadMs: number): RunTime {
   return {
     rounds,
     roundMs,
-    place: placeOf(rounds.length * roundMs),
+    place: timeScale(rounds.length * roundMs),
     at: (round, ms) => rounds.indexOf(round) * roundMs + Math.min(roundMs, Math.max(0, ms)),
   };
 }

@@ -34,7 +34,7 @@ export function eventTimeline(evidence: readonly Evidence[], label: string, near
   // The run knows the whole fault. The evidence may hold only its end.
   const isNear = (fault: FaultSpan) => near.some(({ name, target }) => name === fault.name && target === fault.target);
   const faults = [...near, ...diagram.faults.filter((fault) => !isNear(fault))];
-  const place = placeOf(diagram.endMs);
+  const place = timeScale(diagram.endMs);
   const everyones = faults.filter(({ worker }) => worker === undefined).slice(0, maxFaultRows);
   const faultTop = diagram.overlaps.length > 0 ? 18 : 2;
   const top = faultTop + everyones.length * faultRowHeight;
@@ -53,7 +53,7 @@ export interface Place {
   share(ms: number): number;
 }
 
-export function placeOf(endMs: number): Place {
+export function timeScale(endMs: number): Place {
   const share = (ms: number) => 1.5 + (97 * Math.min(endMs, Math.max(0, ms))) / endMs;
   const percent = (value: number) => `${Math.round(value * 100) / 100}%`;
   return {

@@ -59,5 +59,6 @@ export const crdts = brokenCrdts({
       ...broken,
     }),
 
-  "tree-with-circles": (broken) => pureAdapter({ ...outlineType({ ...outlineRules, mayHang: () => true }), ...broken }),
+  "tree-with-circles": (broken) =>
+    pureAdapter({ ...outlineType({ ...outlineRules, mayHaveParent: () => true }), ...broken }),
 });

@@ -33,7 +33,7 @@ export interface OutlineRules {
   /** The ids of the places at which an item shows, given the inserts and moves in force. */
   takenPlaces(placed: readonly Entry[]): Iterable<string>;
   /** Whether a node may be put below another; `parents` has the node above each. */
-  mayHang(node: string, parent: string, parents: ReadonlyMap<string, string>): boolean;
+  mayHaveParent(node: string, parent: string, parents: ReadonlyMap<string, string>): boolean;
 }
 
 export const idOf = ({ counter, region }: Entry): string => `${counter}/${region}`;
@@ -47,7 +47,7 @@ export const outlineRules: OutlineRules = {
   toUndo: (log, region) => newestOf(log.filter((entry) => entry.region === region)),
   /** Each item shows at the position of its last insert or move. */
   takenPlaces: (placed) => new Map(placed.map((entry) => [entry.value, idOf(entry)])).values(),
-  mayHang(node, parent, parents) {
+  mayHaveParent(node, parent, parents) {
     for (let above: string | undefined = parent; above !== undefined; above = parents.get(above)) {
       if (above === node) return false;
     }
@@ -93,12 +93,12 @@ function showNotes(outline: Outline): Map<string, unknown> {
 }
 
 /** Applies the moves in the order of the log. Every replica skips the same moves: those that would make a cycle. */
-function showFolders(outline: Outline, { mayHang }: OutlineRules): [string, string][] {
+function showFolders(outline: Outline, { mayHaveParent }: OutlineRules): [string, string][] {
   const parents = new Map<string, string>();
   for (const { kind, value, below } of inForce(outline, "folders")) {
     const node = value as string;
     if (kind === "erase") parents.set(node, TRASH);
-    else if (mayHang(node, below, parents)) parents.set(node, below);
+    else if (mayHaveParent(node, below, parents)) parents.set(node, below);
   }
   const isErased = (node: string, steps = 0): boolean =>
     node === TRASH || (node !== "" && steps <= parents.size && isErased(parents.get(node)!, steps + 1));

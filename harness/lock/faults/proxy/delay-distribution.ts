@@ -1,6 +1,6 @@
 import { randomNormal } from "d3-random";
 import type { FaultParameter, FaultParameters } from "../../../contracts/fault.ts";
-import { numberOf, textOf } from "./network-fault.ts";
+import { numberParameter, textParameter } from "./network-fault.ts";
 
 type DistributionName = "uniform" | "normal" | "lognormal" | "pareto";
 
@@ -35,14 +35,14 @@ export const delayParameters = {
  * mapped to the distribution. This keeps the distribution itself unchanged.
  */
 export function randomDelays(parameters: FaultParameters, random: () => number): () => number {
-  const baseMs = numberOf(parameters, "base", 0);
-  const p99Ms = numberOf(parameters, "p99", Number.NaN);
-  const jitterMs = numberOf(parameters, "jitter", 0);
+  const baseMs = numberParameter(parameters, "base", 0);
+  const p99Ms = numberParameter(parameters, "p99", Number.NaN);
+  const jitterMs = numberParameter(parameters, "jitter", 0);
   const hasP99 = !Number.isNaN(p99Ms);
-  const name = textOf<DistributionName>(parameters, "distribution", hasP99 ? "lognormal" : "uniform");
+  const name = textParameter<DistributionName>(parameters, "distribution", hasP99 ? "lognormal" : "uniform");
   if (hasP99 ? p99Ms <= baseMs : jitterMs === 0) return () => baseMs;
   const delay = hasP99 ? withP99(name, baseMs, p99Ms) : withJitter(name, baseMs, jitterMs);
-  const normal = correlatedNormal(random, numberOf(parameters, "correlation", 0));
+  const normal = correlatedNormal(random, numberParameter(parameters, "correlation", 0));
   return () => Math.max(0, delay(normal()));
 }
 

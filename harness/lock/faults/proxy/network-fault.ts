@@ -104,7 +104,7 @@ export class ActiveFault {
     this.id = id;
     this.behaviour = behaviour;
     this.links = behaviour.choosesLinks?.(parameters) ? [] : links;
-    this.toxicity = numberOf(parameters, "toxicity", 1);
+    this.toxicity = numberParameter(parameters, "toxicity", 1);
     this.attach = behaviour.prepare(parameters);
   }
 
@@ -163,13 +163,13 @@ export function inDirections<Value>(parameters: FaultParameters, make: () => Val
 }
 
 /** A parameter without a default, as a number; `fallback` if it was not given. */
-export function numberOf(parameters: FaultParameters, name: string, fallback: number): number {
+export function numberParameter(parameters: FaultParameters, name: string, fallback: number): number {
   const value = parameters[name];
   return value === undefined ? fallback : Number(value);
 }
 
 /** A parameter without a default, as text; `fallback` if it was not given. */
-export function textOf<Text extends string = string>(
+export function textParameter<Text extends string = string>(
   parameters: FaultParameters,
   name: string,
   fallback: NoInfer<Text>,

@@ -4,7 +4,7 @@ import { describeIssues, messageOf, UnavailableError, UsageError } from "../../.
 import { type FaultNetwork, type NetworkFault, nowNs } from "../fault.ts";
 import { withDefaults } from "../plan-language/parse.ts";
 import { networkFaultNamed } from "../proxy/network/registry.ts";
-import { inDirections, numberOf, textOf } from "../proxy/network-fault.ts";
+import { inDirections, numberParameter, textParameter } from "../proxy/network-fault.ts";
 
 interface ToxiproxyOptions {
   /** `http://127.0.0.1:8474`. */
@@ -160,7 +160,7 @@ function translate(fault: NetworkFault, run: { nodes: readonly string[]; clients
   const translation = translations[name];
   if (!definition || !translation) throw unable(name, "it knows no commands");
   const parameters = withDefaults(definition, fault.parameters);
-  const toxicity = numberOf(parameters, "toxicity", 1);
+  const toxicity = numberParameter(parameters, "toxicity", 1);
   const { disables = false, toxics = [] } = translation(parameters, name);
   return { nodes: wholeNodes(name, fault.targets, run), toxics, disables, toxicity };
 }
@@ -170,12 +170,16 @@ type Translate = (parameters: FaultParameters, name: string) => { toxics?: Toxic
 /** By the name of the fault. */
 const translations: Readonly<Record<string, Translate>> = {
   latency(parameters, name) {
-    const distribution = textOf(parameters, "distribution", parameters.p99 === undefined ? "uniform" : "lognormal");
+    const distribution = textParameter(
+      parameters,
+      "distribution",
+      parameters.p99 === undefined ? "uniform" : "lognormal",
+    );
     if (distribution !== "uniform" || parameters.p99 !== undefined)
       throw unable(name, "its jitter is uniform: base and jitter, no p99");
     if (Number(parameters.correlation) !== 0) throw unable(name, "its jitter is not correlated");
     const latency = whole(name, "base", Number(parameters.base), "ms");
-    const jitter = whole(name, "jitter", numberOf(parameters, "jitter", 0), "ms");
+    const jitter = whole(name, "jitter", numberParameter(parameters, "jitter", 0), "ms");
     return { toxics: toxicsIn(parameters, "latency", { latency, jitter }) };
   },
   bandwidth(parameters, name) {

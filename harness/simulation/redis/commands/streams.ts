@@ -4,8 +4,8 @@ import {
   FIRST_ID,
   formatId,
   LAST_ID,
+  lowerBound,
   type PendingEntry,
-  placeOf,
   Stream,
   type StreamEntry,
   type StreamId,
@@ -90,7 +90,7 @@ function parseTrimming(args: readonly string[], start: number): { trimming: Trim
 
 function trimTo(stream: Stream, { maxLength, minId }: Trimming): number {
   const surplus =
-    minId === undefined ? Math.max(0, stream.entries.length - (maxLength ?? 0)) : placeOf(stream.entries, minId);
+    minId === undefined ? Math.max(0, stream.entries.length - (maxLength ?? 0)) : lowerBound(stream.entries, minId);
   stream.entries.splice(0, surplus);
   return surplus;
 }
@@ -303,13 +303,13 @@ function history(
 }
 
 function give(group: ConsumerGroup, entry: PendingEntry): void {
-  const place = placeOf(group.pending, entry.id);
+  const place = lowerBound(group.pending, entry.id);
   const there = group.pending[place];
   group.pending.splice(place, there && compareIds(there.id, entry.id) === 0 ? 1 : 0, entry);
 }
 
 function take(group: ConsumerGroup, id: StreamId): PendingEntry | undefined {
-  const place = placeOf(group.pending, id);
+  const place = lowerBound(group.pending, id);
   const there = group.pending[place];
   return there && compareIds(there.id, id) === 0 ? group.pending.splice(place, 1)[0] : undefined;
 }
@@ -451,7 +451,7 @@ function claimIdle({ db, args, nowMs }: Call): Reply {
   const group = stream?.groups.get(name);
   if (!stream || !group) throw noSuchGroup(key, name);
   // Redis gives up after ten times as many entries as were asked for.
-  const looked = group.pending.slice(placeOf(group.pending, from));
+  const looked = group.pending.slice(lowerBound(group.pending, from));
   const ids: StreamId[] = [];
   let attempts = 10 * count;
   let next = 0;
@@ -485,7 +485,7 @@ function claimEntries(
   const claimed: Reply[] = [];
   const deleted: StreamId[] = [];
   for (const id of ids) {
-    const place = placeOf(group.pending, id);
+    const place = lowerBound(group.pending, id);
     const pending = group.pending[place];
     if (!pending || compareIds(pending.id, id) !== 0) continue;
     const entry = stream.entry(id);

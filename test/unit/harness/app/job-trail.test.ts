@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { createJobTrail, type Entry, jobsLeft, learnPlaces } from "../../../../harness/app/job-trail.ts";
-import { jobCommandOf, takenBack, textOf } from "../../../../harness/app/taken-back.ts";
+import { jobCommandOf, jobCommandText, takenBack } from "../../../../harness/app/taken-back.ts";
 import type { HistoryEvent } from "../../../../harness/contracts/history.ts";
 
 /** What one copy does: a command and the strings in the reply, or a number after a colon; or `does JOB`. */
@@ -30,7 +30,7 @@ function played(job: string, steps: readonly Step[]) {
   return {
     from: back.of.worker,
     by: `${worker}.${incarnation}`,
-    command: textOf(back.by),
+    command: jobCommandText(back.by),
     atStart: jobCommandOf(back.by).atStart,
   };
 }

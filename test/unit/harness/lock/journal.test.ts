@@ -82,7 +82,7 @@ test("closing writes what is left, in order, and an event keeps the time it is g
 test("fields that come spelled make the same line, in their place", () => {
   const journal = open();
   journal.record({ op: "acquire", phase: "invoke", key: "k" });
-  journal.recordSpelled('"op":"acquire","phase":"invoke","key":"k"');
+  journal.recordJson('"op":"acquire","phase":"invoke","key":"k"');
   journal.close();
   const [plain, spelled] = written();
   expect({ ...spelled, atNs: 0 }).toEqual({ ...plain, atNs: 0 });

@@ -1,12 +1,12 @@
 import { describe, expect, it } from "vitest";
-import { textOf } from "../../../../reports/document.ts";
+import { cellText } from "../../../../reports/document.ts";
 import { comparisonTable } from "../../../../reports/documents/lock.ts";
 import { lockResult } from "../../../fixtures/results/lock-result.ts";
 
 /** The cells beside a label. */
 const row = (label: string, result = lockResult()) =>
   comparisonTable(result)
-    .rows.find(([first]) => textOf(first).trim() === label)
+    .rows.find(([first]) => cellText(first).trim() === label)
     ?.slice(1);
 const tonesOf = (cells: ReturnType<typeof row>) =>
   cells?.slice(0, 3).map((cell) => (typeof cell === "object" ? cell.tone : undefined));
@@ -14,10 +14,10 @@ const tonesOf = (cells: ReturnType<typeof row>) =>
 describe("the table without / with lock", () => {
   it("has one column an arm and the article's figures beside them", () => {
     const { head, rows } = comparisonTable(lockResult());
-    expect(head.map(textOf)).toEqual(["Measure", "none-literal", "none", "set-nx", "without → with"]);
+    expect(head.map(cellText)).toEqual(["Measure", "none-literal", "none", "set-nx", "without → with"]);
     expect(rows.every(({ length }) => length === 5)).toBe(true);
-    expect(textOf(row("Ran twice or more")?.at(-1))).toBe("11.7 % → 0 in 72 h");
-    expect(textOf(row("Throughput, jobs/min")?.at(-1))).toBe("1,200 → 1,180 (−1.7 %)");
+    expect(cellText(row("Ran twice or more")?.at(-1))).toBe("11.7 % → 0 in 72 h");
+    expect(cellText(row("Throughput, jobs/min")?.at(-1))).toBe("1,200 → 1,180 (−1.7 %)");
   });
 
   it("marks duplicates of a lock arm as bad, those of a control not", () => {

@@ -1,7 +1,7 @@
 import { stripVTControlCharacters } from "node:util";
 import { describe, expect, it } from "vitest";
 import { findScenes, labScenes } from "../../../../workloads/lab/registry.ts";
-import { hang, renderLab, renderLabSteps } from "../../../../workloads/lab/render.ts";
+import { hangingIndent, renderLab, renderLabSteps } from "../../../../workloads/lab/render.ts";
 
 const render = (id: string, width: number, color = false) => {
   const [scene] = findScenes(id);
@@ -58,5 +58,5 @@ describe("the lab on a terminal", () => {
 });
 
 it("hangs what follows under the first line", () => {
-  expect(hang("- ", "  ", "one two three", 9)).toEqual(["- one two", "  three"]);
+  expect(hangingIndent("- ", "  ", "one two three", 9)).toEqual(["- one two", "  three"]);
 });

@@ -4,10 +4,10 @@ import {
   type CommandAction,
   longLatencyMs,
   networkFault,
-  numberOf,
+  numberParameter,
   type ProxyBehaviour,
   type ReplyAction,
-  textOf,
+  textParameter,
 } from "../network-fault.ts";
 import { type Command, keyMatcher } from "../resp/command.ts";
 
@@ -101,7 +101,8 @@ export const delayReply = lateReplyFault({
     base: { type: "duration", summary: "The delay, or its smallest value where p99 is given", required: true, min: 0 },
     ...delayParameters,
   },
-  longestDelayMs: (parameters) => Math.max(...["base", "jitter", "p99"].map((name) => numberOf(parameters, name, 0))),
+  longestDelayMs: (parameters) =>
+    Math.max(...["base", "jitter", "p99"].map((name) => numberParameter(parameters, name, 0))),
   delays: randomDelays,
 });
 
@@ -115,7 +116,7 @@ export const pauseBetween = lateReplyFault({
 });
 
 function pauseOf(parameters: FaultParameters): number {
-  return numberOf(parameters, "pause", untilOver);
+  return numberParameter(parameters, "pause", untilOver);
 }
 
 /** For example a DEL that arrives after the lease has expired. */
@@ -124,8 +125,8 @@ export const delayRequest = commandFault({
   summary: "A command reaches the node late; those behind it wait",
   parameters: { delay: { type: "duration", summary: "By how much; without it, until the fault is over", min: 0 } },
   pattern: "dots",
-  effects: (parameters) => ifLong(numberOf(parameters, "delay", untilOver), { link: "interrupted" }),
-  prepareAction: (parameters) => () => ({ kind: "delay-request", ms: numberOf(parameters, "delay", untilOver) }),
+  effects: (parameters) => ifLong(numberParameter(parameters, "delay", untilOver), { link: "interrupted" }),
+  prepareAction: (parameters) => () => ({ kind: "delay-request", ms: numberParameter(parameters, "delay", untilOver) }),
 });
 
 /** Everything behind the reply is lost too: TCP has no gaps. */
@@ -211,13 +212,13 @@ function commandSelector(parameters: FaultParameters): (command: Command, random
 
 /** Tests whether a command matches the parameters `command`, `key` and `script`. */
 function commandMatcher(parameters: FaultParameters): (command: Command) => boolean {
-  const forms = textOf(parameters, "command", "")
+  const forms = textParameter(parameters, "command", "")
     .split("|")
     .map((form) => form.trim())
     .filter((form) => form !== "" && form !== "*")
     .map(formMatcher);
-  const script = textOf(parameters, "script", "").toLowerCase();
-  const pattern = textOf(parameters, "key", "");
+  const script = textParameter(parameters, "script", "").toLowerCase();
+  const pattern = textParameter(parameters, "key", "");
   const matchesKey = keyMatcher(pattern);
   return (command) =>
     (forms.length === 0 || forms.some((matches) => matches(command))) &&

@@ -5,7 +5,7 @@ import {
   type Link,
   type LinkFault,
   networkFault,
-  numberOf,
+  numberParameter,
   type ProxyBehaviour,
   toxicityParameter,
 } from "../network-fault.ts";
@@ -28,7 +28,7 @@ export const reset = networkFault({
   effects: () => ({ link: "interrupted" }),
   prepare(parameters) {
     const afterMs = Number(parameters.after);
-    const bytes = numberOf(parameters, "bytes", Number.NaN);
+    const bytes = numberParameter(parameters, "bytes", Number.NaN);
     return (link) => {
       if (!Number.isNaN(bytes)) return afterBytes(link, "replies", bytes, () => link.reset());
       if (afterMs === 0) {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { saidOf } from "../../../../../harness/cli/commands/compare-run.ts";
+import { labelledMessage } from "../../../../../harness/cli/commands/compare-run.ts";
 
 test.each([
   ["--lock nope", "--lock nope: no such lock.", "--lock nope: no such lock."],
@@ -7,5 +7,5 @@ test.each([
   ["--lock a --ttl 1s", "--lock a: no such lock.", "--lock a --ttl 1s: --lock a: no such lock."],
   ["../base", "There is no Redis.", "../base: There is no Redis."],
 ])("what the side %j says has its option once", (label, said, message) => {
-  expect(saidOf(label, said)).toBe(message);
+  expect(labelledMessage(label, said)).toBe(message);
 });

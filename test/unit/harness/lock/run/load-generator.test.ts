@@ -11,7 +11,7 @@ function harness(add: (job: QueuedJob) => Promise<void>) {
   const journal: Journal = {
     now,
     record: (entry) => events.push({ atNs: now(), ...entry }),
-    recordSpelled() {},
+    recordJson() {},
     flush() {},
     close() {},
   };

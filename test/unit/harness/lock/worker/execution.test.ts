@@ -35,7 +35,7 @@ async function steps(situation: Situation, { deliveries = 1, took = [] as unknow
       log.push([op, phase, outcome].filter(Boolean).join(" "));
       if (op === "acquire" && phase !== "invoke") took.push(detail?.tookNs);
     },
-    recordSpelled() {},
+    recordJson() {},
     flush: () => log.push("| written"),
     close() {},
   };
