@@ -44,7 +44,8 @@ const jobs = {
    * control has no lock, and writes without a fencing token.
    */
   invoice: {
-    summary: "Writes the next invoice number of its account with a fencing token, which old holders are refused by",
+    summary:
+      "Writes the next invoice number of its account with a fencing token, so that writes of old holders are refused",
     needsFencing: true,
     async perform({ key, fencingToken, durationMs, signal, work, witness }) {
       const account = `account ${key}`;

@@ -106,7 +106,8 @@ function statusOf(
   if (missed.some(isStop) && !happened.some(isStop)) {
     return {
       status: "unknown",
-      statusReason: "No copy stood still, because the one that should had too few jobs. Use more jobs, or longer ones.",
+      statusReason:
+        "No copy stood still, because the copy that was to be paused had too few jobs. Use more jobs, or longer ones.",
     };
   }
   const again =

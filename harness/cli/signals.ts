@@ -28,7 +28,7 @@ export function watchSignals(
     const listener = () => {
       if (first === undefined) {
         first = name;
-        tell(`${name}: ending in good order, what was recorded is kept. Once more ends at once.`);
+        tell(`${name}: shutting down. What was recorded is kept. A second signal ends the run at once.`);
         controller.abort(new Error(`interrupted by ${name}`));
         return;
       }

@@ -108,7 +108,7 @@ function decode(text: string, refuse: Refuse): string {
   try {
     return decodeURIComponent(text);
   } catch {
-    throw refuse("a % that is none of a percent-encoding must be written as %25");
+    throw refuse("a % that is not part of a percent-encoding must be written as %25");
   }
 }
 

@@ -19,8 +19,12 @@ export function appDocument(result: AppResult): ReportDocument {
       {
         id: "locks",
         title: "Locks",
-        lead: "As they were seen in what Redis carried out.",
-        blocks: [locks.length === 0 ? "No lock was seen on the way to Redis." : { list: lockSentences(result) }],
+        lead: "These locks were found in the commands that Redis executed.",
+        blocks: [
+          locks.length === 0
+            ? "No lock was found in the commands that Redis executed."
+            : { list: lockSentences(result) },
+        ],
       },
       {
         id: "faults",

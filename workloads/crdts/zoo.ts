@@ -91,7 +91,7 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
     "LOST-UPDATE",
   ],
   "remote-slot-wins": ["counters", "What comes in is newer than what is here", "LOST-UPDATE"],
-  "forgets-n": ["counters", "The merge of the one half was copied for the other, and never was", "LOST-UPDATE"],
+  "forgets-n": ["counters", "Merging the increments is enough, and the decrements need no merge", "LOST-UPDATE"],
   "shallow-merge": ["documents", "Spreading the one object over the other merges them", "LOST-UPDATE", "DOUBLE-COUNT"],
   "id-reused": [
     "counters",

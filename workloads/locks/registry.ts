@@ -9,7 +9,7 @@ type BrokenEntry = Omit<LockRegistryEntry, "family" | "module"> & {
 const broken: readonly BrokenEntry[] = [
   {
     name: "broken-release-without-owner",
-    summary: "set-nx whose release deletes the key, whoever's it is",
+    summary: "set-nx whose release deletes the key without checking its owner",
     wrongThought: "Whoever releases a lock is its holder",
     caughtBy: { scenario: "overrun-release", check: "ownership" },
   },
@@ -63,7 +63,7 @@ const broken: readonly BrokenEntry[] = [
   },
   {
     name: "broken-never-tells",
-    summary: "A renewing lock that does not look what came of its renewals",
+    summary: "A renewing lock that ignores the results of its renewals",
     wrongThought: "A renewal that was sent has renewed",
     caughtBy: { scenario: "blocked-loop", check: "late effects" },
   },
@@ -75,7 +75,7 @@ const broken: readonly BrokenEntry[] = [
   },
   {
     name: "broken-waits-for-release",
-    summary: "Who is refused waits for the holder's word that it has released, and for nothing else",
+    summary: "A lock whose refused workers wait only for a message that the holder has released it",
     wrongThought: "A lock becomes free by being released",
     caughtBy: { scenario: "kill-holder", check: "hang" },
   },
@@ -159,7 +159,7 @@ export const lockRegistry: readonly LockRegistryEntry[] = [
   },
   {
     name: "mutex-server",
-    summary: "The negative control of the checks: a mutex in the orchestrator, outside all faults, and none to use",
+    summary: "The negative control of the checks: a mutex in the orchestrator, outside all faults; not for real use",
     module: "locks/controls#mutex-server",
     family: "own",
     soundBut: {},

@@ -150,7 +150,7 @@ const AGENTS_REFUSE = {
   index: "one schedule alone has no parts",
   shard: "it makes the parts itself",
   journal: "agents write no journal",
-  time: "parts that end by time are not the same wherever they run",
+  time: "with a time limit, the schedules of a part depend on the machine",
   threads: "each agent has its own --threads",
 } as const;
 

@@ -115,7 +115,7 @@ function runFoldersBelow(folder: string, depth: number): string[] {
 }
 
 const INSTEAD_OF_LOCK =
-  " One run on several machines is harness lock --remote-workers N with harness worker --join; two runs are held against each other by harness compare BASE HEAD.";
+  " One run on several machines is harness lock --remote-workers N with harness worker --join; to compare two runs, use harness compare BASE HEAD.";
 
 /** Joins results of one kind into one. Returns the exit code. */
 async function mergeResults(inputs: readonly MergeInput[], options: RunRequest, io: CommandIo): Promise<number> {
@@ -123,7 +123,7 @@ async function mergeResults(inputs: readonly MergeInput[], options: RunRequest, 
   if (kind === "converge") return await mergeConverge(inputs as MergeInput<"converge">[], options, io);
   if (kind === "matrix") return await mergeMatrix(inputs as MergeInput<"matrix">[], options, io);
   throw new UsageError(
-    `Results of kind ${kind} cannot be merged: they are no parts of a whole. What can be are shards of converge and of matrix.${kind === "lock" ? INSTEAD_OF_LOCK : ""}`,
+    `Results of kind ${kind} cannot be merged: they are no parts of a whole. Only shards of converge and of matrix can be merged.${kind === "lock" ? INSTEAD_OF_LOCK : ""}`,
     { code: "BAD_SHARDS" },
   );
 }
@@ -255,7 +255,7 @@ function readText(file: string): string {
   try {
     return readFileSync(file, "utf8");
   } catch {
-    throw new UsageError(`${file} is not there: to merge a run takes its whole folder.`, { code: "NO_FILE" });
+    throw new UsageError(`${file} is not there: merging needs the whole folder of each run.`, { code: "NO_FILE" });
   }
 }
 

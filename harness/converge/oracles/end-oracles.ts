@@ -5,7 +5,7 @@ import type { ReplicaCopies } from "./replica-copies.ts";
 
 const liveReload: LawOracle = {
   name: "LIVE-RELOAD",
-  title: "it is another after it was saved and loaded",
+  title: "a replica differs after it was saved and loaded",
   fix: "Save everything that later merges need: clocks, versions and tombstones too.",
   tier: "deep",
   summary: "A replica shows or holds something else than the same replica saved and loaded",
@@ -30,11 +30,10 @@ export function reloadRegion(copies: ReplicaCopies, region: number): LawViolatio
 
 const deltaFull: LawOracle = {
   name: "DELTA-FULL",
-  title: "the same operations end differently by another encoding",
+  title: "the same operations give different results in different encodings",
   fix: "Merge deltas and whole states by the same rules, and leave out of a delta only what the receiver is known to have.",
   tier: "deep",
-  summary:
-    "The same operations, given once per encoding to copies of one receiver that holds their causes, end differently",
+  summary: "Copies of one replica get the same operations in different encodings, and differ afterwards",
   judge(copies) {
     for (const [from, to] of copies.pairs()) {
       if (!copies.isSettled(from) || !copies.isSettled(to)) continue;

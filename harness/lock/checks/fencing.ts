@@ -137,7 +137,7 @@ function backwards(index: RoundIndex, holds: readonly FencedHold[]): Broken[] {
       evidence: () =>
         excerpt(
           [higher.acquire.end, `granted with token ${higher.fence}`],
-          [hold.acquire.invoke, "only now is the next one asked for"],
+          [hold.acquire.invoke, "the next acquire begins only now"],
           [hold.acquire.end, `and granted with token ${hold.fence}`],
         ),
     });

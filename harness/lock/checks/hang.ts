@@ -146,7 +146,7 @@ function describe(
         [end, "only now does it come back"],
         [
           end ? undefined : index.armRound.events.findLast(({ op }) => op !== "trace"),
-          "the last of the round, and it has not come back",
+          "the last event of the round; the call has not returned",
         ],
       ),
   };

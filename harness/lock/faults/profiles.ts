@@ -41,7 +41,7 @@ export const faultProfiles: readonly FaultProfile[] = [
   },
   {
     name: "gentle",
-    summary: "What any day brings: jitter, a Redis pause of 300 ms, a worker stopped for 300 ms",
+    summary: "Everyday faults: jitter, a Redis pause of 300 ms, a worker stopped for 300 ms",
     minRoundMs: 2_000,
     text(roundMs) {
       const { every, at } = cycles(roundMs, 2_000);
@@ -54,7 +54,8 @@ export const faultProfiles: readonly FaultProfile[] = [
   },
   {
     name: "harsh",
-    summary: "All of article at once and more often: two workers stopped, two Redis pauses, clocks ahead and behind",
+    summary:
+      "The faults of the profile article, at once and more often: two workers stopped, two Redis pauses, clocks ahead and behind",
     minRoundMs: 5_000,
     text(roundMs) {
       const { every, at } = cycles(roundMs, 5_000);

@@ -272,7 +272,7 @@ function refuseWithoutMount(): void {
   if (process.platform === "linux" && mayMount()) return;
   throw new UnavailableError(
     "The fault redis-disk-full fills a small disk of its own (tmpfs), which takes root on Linux, in a container also " +
-      "--cap-add SYS_ADMIN. Run the harness so, or use redis-misconf, which refuses writes for a like reason.",
+      "--cap-add SYS_ADMIN. Run the harness with these rights, or use redis-misconf, which refuses writes for a similar reason.",
     { code: "NO_MOUNT" },
   );
 }

@@ -143,7 +143,7 @@ export const uniqueEverywhere: Scene<Directory> = {
       "The directories cross.",
       ({ state }, sent) => mergeDirectories(state, sent),
       "Both were told that the address is theirs, and both answers are out. A merge can keep both, or take an account " +
-        "away from someone who has it. It cannot make one of the answers not have been given.",
+        "away from someone who has it. It cannot take back an answer.",
     ),
   ],
   show: (directory) => [{ label: ADDRESS, value: `[${ownersOf(directory, ADDRESS).join(", ")}]` }],

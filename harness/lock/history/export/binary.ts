@@ -12,7 +12,7 @@ import type { ExportFormat, WholeHistory } from "./registry.ts";
  */
 export const binary: ExportFormat = {
   name: "binary",
-  summary: "A tenth of the room; check and export read it where history.ndjson is not there",
+  summary: "A tenth of the size; check and export read it if history.ndjson is missing",
   file: "history.hfb",
   write: encodeHistory,
 };

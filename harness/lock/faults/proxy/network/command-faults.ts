@@ -18,7 +18,7 @@ const commandParameters = {
   command: {
     type: "string",
     summary:
-      "Name of the command, with words that must be among its arguments: SET, 'SET NX'; several: 'SET NX|EVAL'. EVAL takes in EVALSHA. Default: any command",
+      "Name of the command, with words that must be among its arguments: SET, 'SET NX'; several: 'SET NX|EVAL'. EVAL includes EVALSHA. Default: any command",
   },
   key: { type: "string", summary: "Pattern of its keys, as of KEYS: lock:*. One that matches is enough" },
   script: {
