@@ -4,14 +4,14 @@ import { messageOf } from "../core/errors.ts";
 import { makeFolders, writing } from "../core/storage-error.ts";
 import { isFenced, planOfCell } from "../lock/matrix/cell-plan.ts";
 import type { Cell, CellOutcome } from "../lock/matrix/cells.ts";
-import type { MatrixRunOptions } from "../lock/matrix/run-matrix.ts";
+import type { RunCellsOptions } from "../lock/matrix/run-matrix.ts";
 import { cellFolder, storedOutcome, storeOutcome } from "../lock/matrix/stored-cells.ts";
 import { PLAN_FILE, serializePlan, writeAtomically } from "../results/store.ts";
 import { notSimulated } from "./server-faults.ts";
 import { type SimulationThread, startSimulationThread } from "./simulation-thread.ts";
 
 type SimulatedMatrixOptions = Pick<
-  MatrixRunOptions,
+  RunCellsOptions,
   "cells" | "workloads" | "folder" | "signal" | "onCell" | "outcomes"
 >;
 
@@ -44,7 +44,7 @@ async function simulateOnOneThread(share: Iterable<Cell>, options: SimulatedMatr
     onCell({ done: outcomes.size, of: cells.length, running, ended });
   const runCell: SimulationThread["runCell"] = (...order) =>
     thread.runCell(...order).catch(async (error: unknown) => {
-      // What is left of this cell in the thread would otherwise go on beside the next cell.
+      // Otherwise the remaining code of this cell would keep running during the next cell.
       await thread.close();
       thread = startSimulationThread({ signal });
       return unknown(`It could not be simulated: ${messageOf(error)}`);

@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import type { Status } from "../../harness/results/common-schema.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
-import { type Block, type Cell, type ReportDocument, type Section, type Table, textOf } from "../document.ts";
+import { type Block, type Cell, cellText, type ReportDocument, type Section, type Table } from "../document.ts";
 import { documentOf } from "../documents/registry.ts";
 import { enumerate, formatDuration, formatInstant, plural, unbroken } from "../format.ts";
 import type { BuiltInReporter } from "../registry.ts";
@@ -83,7 +83,7 @@ function renderTable(title: string, { head, align, rows }: Table): Markup {
     align[index] === "r" ? html` class="num"` : align[index] === "t" && html` class="text"`;
   const heads = head.map((cell, index) => {
     const small = typeof cell === "object" && cell.small !== undefined && html`<small>${cell.small}</small>`;
-    return html`<th scope="col"${align[index] === "r" && html` class="num"`}>${small}${textOf(cell)}</th>`;
+    return html`<th scope="col"${align[index] === "r" && html` class="num"`}>${small}${cellText(cell)}</th>`;
   });
   const body = rows.map(([first = "", ...cells]) => {
     const small = typeof first === "object" && first.small !== undefined && html`<small>${first.small}</small>`;
@@ -199,7 +199,7 @@ export function renderBundleHtml(results: readonly Result[]): string {
   const [first] = results;
   const status = gravest(results.map((result) => result.status));
   const worst = results.find((result) => result.status === status && status !== "passed");
-  // Only one report is open at first. Below several open ones, a reader would not see the others.
+  // At most one report is open at first. Several open reports would push the others off the screen.
   const only = results.filter((result) => result.status === "failed").length === 1;
   return renderPage({
     title: `${status}: ${plural(results.length, "report")}`,

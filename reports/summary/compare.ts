@@ -94,7 +94,7 @@ function calibrationHeadline({ calibration = [] }: CompareResult): string {
   return `noise reaches ±${formatShare(worst.noise)} (${visible(worst.name, 80)}); ${consequence}.`;
 }
 
-/** The widest threshold of each metric, as options to paste; nothing where the defaults hold. */
+/** The `--threshold` options with the widest threshold of each metric. Metrics whose default is enough are left out. */
 export function thresholdFlags({ calibration = [] }: CompareResult): string[] {
   const widest = new Map<string, number>();
   for (const { metric, threshold } of calibration) widest.set(metric, Math.max(threshold, widest.get(metric) ?? 0));
@@ -165,7 +165,7 @@ const order = ["New failure", "Worse", "Looks worse", "In both", "Mended", "Bett
 
 /** Failures and metrics in one list, worst first. Metrics that were not judged are in it only if they look worse. */
 export function changeRows(result: CompareResult): ChangeRow[] {
-  const shown = weighty(result.metrics);
+  const shown = metricsToShow(result.metrics);
   const names = shortNames(shown);
   const failures = result.correctness.map(
     ({ change, group, what, base, head, fails }): ChangeRow => ({
@@ -223,7 +223,7 @@ function looksWorse({ metrics }: CompareResult): ComparedMetric[] {
 }
 
 /** What a reader must see: the metrics that were judged, and whatever else looks worse. */
-export function weighty(metrics: readonly ComparedMetric[]): ComparedMetric[] {
+export function metricsToShow(metrics: readonly ComparedMetric[]): ComparedMetric[] {
   return metrics.filter(({ gated, looksWorse: worse }) => gated || worse);
 }
 

@@ -1,6 +1,6 @@
 import type { Check, CheckedRun } from "../../contracts/check.ts";
 import { type CommandDetail, commandText, type HistoryEvent, type TraceDetail } from "../../contracts/history.ts";
-import { lastWords } from "../../core/errors.ts";
+import { lastErrorLine } from "../../core/errors.ts";
 import { greatest, groupBy } from "./collections.ts";
 import {
   brokenAssumptionBetween,
@@ -120,7 +120,7 @@ function processCases(index: RoundIndex): Case[] {
     if (ended?.outcome !== "crashed") continue;
     const { code, signal, stderr } = ended.detail ?? {};
     const how = signal ? `by ${String(signal)}` : `with code ${String(code)}`;
-    const words = typeof stderr === "string" && stderr !== "" ? `: ${lastWords(stderr)}` : "";
+    const words = typeof stderr === "string" && stderr !== "" ? `: ${lastErrorLine(stderr)}` : "";
     add("unplanned exit", ended, `${worker(ended)} ended ${how}, unplanned${words}.`, "its process is gone");
   }
   return cases;
@@ -272,7 +272,7 @@ function traceCases(index: RoundIndex, { plan }: CheckedRun): Case[] {
     const token = hold.acquire.end.token ?? "";
     // If several holds have one token, it is not known which of them sent a command.
     if (holdsOfToken.get(token)!.length > 1) return withoutToken(hold);
-    // Where a worker always has the same token, a try belongs to its next acquire.
+    // A worker may always use the same token. A later SET NX with this token belongs to its next acquire.
     const own = (commands.get(token) ?? []).filter(({ event }) => !isTry(event));
     const late = renewedAfterRelease(index, hold, own);
     return [...(late.length > 0 ? late : withoutToken(hold)), ...tooManyCommands(index, hold, plan.ttlMs)];
@@ -433,7 +433,7 @@ function renewalAfterRelease(
   };
 }
 
-/** The name of the command, or its script. The renewals and the releases of a lock differ in it. */
+/** The name of the command, or its script. This distinguishes the renewals of a lock from its releases. */
 function signatureOf({ event }: TracedCommand): string {
   const { command, args } = event.detail as CommandDetail;
   if (!command.startsWith("EVAL")) return command;

@@ -1,5 +1,5 @@
 import { Channel, childProcessPort, type Port } from "../../core/channel.ts";
-import { lastWords, messageOf, UsageError } from "../../core/errors.ts";
+import { lastErrorLine, messageOf, UsageError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
 import { untilProcess } from "../../core/process-state.ts";
 import { blankSecrets } from "../../core/secrets.ts";
@@ -51,9 +51,9 @@ export interface WorkerProcessOptions {
   onTrigger(trigger: TriggerLine): void;
   /** The lock gave an answer that its contract does not allow. */
   onBreach(breach: WorkerRefusal): void;
-  /** A process that was another worker before. Nothing of that worker is left in it. Absent: a new process is started. */
+  /** A process that an earlier worker used, and left clean. Absent: a new process is started. */
   reused?: ConnectedProcess | undefined;
-  /** Gets the process at the end, if nothing is left of the work, so that it can be another worker. Absent: it exits. */
+  /** Gets the process for reuse, if the worker has left nothing open. Absent: the process exits. */
   recycle?(connected: ConnectedProcess): void;
 }
 
@@ -166,7 +166,7 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
       if (code !== 0) throw new Error(`worker:${assignment.worker} ended with ${signal ?? `code ${code}`}: ${stderr}`);
     },
     kill() {
-      // The process may be another worker by now.
+      // Another worker may use the process by now.
       if (!isRecycled) connected.signal("SIGKILL");
     },
     terminate(graceMs) {
@@ -260,7 +260,7 @@ class WorkerEnded extends Error {
 
   constructor(exit: WorkerExit) {
     const { code, signal, stderr } = exit;
-    const words = lastWords(stderr);
+    const words = lastErrorLine(stderr);
     const how = `ended with ${signal ?? `code ${code}`}${words === "" ? "" : `: ${words}`}`;
     super(`the worker ${how}`);
     this.exit = exit;
@@ -314,7 +314,7 @@ const IN_TURN_MS = 50;
 
 /** The workers of one round of one arm. Each worker is one process. When it ends, a new process takes its place. */
 export interface RoundWorkers {
-  /** The workers as faults see them. A fault acts on the process that is the worker now. */
+  /** The workers as faults see them. A fault acts on the current process of the worker. */
   readonly targets: readonly FaultWorker[];
   /** Starts the processes, which load their modules and do not connect yet. May be called again, to wait for it. */
   load(): Promise<void>;
@@ -397,7 +397,7 @@ export function createRoundWorkers({ assignments, reassign, startProcess }: Roun
       breakWith(
         new WorkerRefusal(
           `the lock ${process.assignment.arm.lock.path} crashes its workers: ${crashes} of them ended by themselves in one round, ` +
-            `the last one with ${signal ?? `code ${code}`}; its last words: ${lastWords(stderr) || "none"}`,
+            `the last one with ${signal ?? `code ${code}`}; its last words: ${lastErrorLine(stderr) || "none"}`,
         ),
       );
       return;

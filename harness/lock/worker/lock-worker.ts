@@ -101,7 +101,7 @@ export class LockWorker {
     }
     this.connected = connected;
     const { lock } = this.connected;
-    journal.record({ op: "worker", phase: "info", outcome: "ready", detail: factsOf(lock) });
+    journal.record({ op: "worker", phase: "info", outcome: "ready", detail: lockFactsOf(lock) });
     return await findKeyTemplates(lock, assignment);
   }
 
@@ -163,7 +163,7 @@ export class LockWorker {
 }
 
 /** The checks judge a lock by what it says it can do. */
-export const factsOf = (lock: Lock) => ({
+export const lockFactsOf = (lock: Lock) => ({
   capabilities: capabilitiesOfLock(lock),
   sameKey: namesOfOneKey(lock),
 });
@@ -200,8 +200,8 @@ const ADVICE: readonly (readonly [RegExp, string])[] = [
 ];
 
 /**
- * Acquires a key that nobody wants and releases it, while nothing is wrong with the servers.
- * @throws Error when the lock cannot reach its server or log in; whatever else it does is for the checks to judge
+ * Acquires and releases an unused key, before any fault. Other mistakes of the lock are left to the checks.
+ * @throws Error when the lock cannot reach its server or log in
  */
 export async function tryLock(lock: Lock, { arm, plan, lockNodes }: WorkerAssignment): Promise<void> {
   const { path } = arm.lock;

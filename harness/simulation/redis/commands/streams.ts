@@ -4,8 +4,8 @@ import {
   FIRST_ID,
   formatId,
   LAST_ID,
+  lowerBound,
   type PendingEntry,
-  placeOf,
   Stream,
   type StreamEntry,
   type StreamId,
@@ -41,7 +41,7 @@ function parseId(text: string, missingSeq = 0): StreamId {
   return { ms: Number(ms), seq: seq === undefined ? missingSeq : Number(seq) };
 }
 
-/** The first id after one. */
+/** The smallest id that is greater than this id. */
 const after = ({ ms, seq }: StreamId): StreamId => ({ ms, seq: seq + 1 });
 const before = ({ ms, seq }: StreamId): StreamId =>
   seq > 0 ? { ms, seq: seq - 1 } : { ms: ms - 1, seq: Number.MAX_SAFE_INTEGER };
@@ -65,7 +65,10 @@ interface Trimming {
   minId?: StreamId;
 }
 
-/** `MAXLEN ~ 100 LIMIT 5`. About that length is exactly that length here: Redis keeps whole blocks of entries. */
+/**
+ * Parses options such as `MAXLEN ~ 100 LIMIT 5`. The model trims exactly, even with `~`. Real Redis keeps whole blocks
+ * of entries.
+ */
 function parseTrimming(args: readonly string[], start: number): { trimming: Trimming; next: number } {
   const strategy = args[start]!.toUpperCase();
   let next = start + 1;
@@ -87,7 +90,7 @@ function parseTrimming(args: readonly string[], start: number): { trimming: Trim
 
 function trimTo(stream: Stream, { maxLength, minId }: Trimming): number {
   const surplus =
-    minId === undefined ? Math.max(0, stream.entries.length - (maxLength ?? 0)) : placeOf(stream.entries, minId);
+    minId === undefined ? Math.max(0, stream.entries.length - (maxLength ?? 0)) : lowerBound(stream.entries, minId);
   stream.entries.splice(0, surplus);
   return surplus;
 }
@@ -137,7 +140,7 @@ function add({ db, args, nowMs }: Call): Reply {
   return formatId(id);
 }
 
-/** The id of a new entry: whole, or `5-*` for the next number within those milliseconds. */
+/** Parses the id of a new entry: `5-3`, or `5-*` for the next sequence number of this millisecond. */
 function parseNewId(text: string): { ms: number; seq: number | undefined } {
   return text.endsWith("-*") ? { ms: parseId(text.slice(0, -2)).ms, seq: undefined } : parseId(text);
 }
@@ -281,7 +284,7 @@ function readGroup({ db, args, nowMs }: Call): Reply | Wait {
   });
 }
 
-/** What a consumer got before and has not acknowledged: this is one more delivery. Deleted entries come without their fields. */
+/** Returns the pending entries of a consumer, which counts as a further delivery. Deleted entries have no fields. */
 function history(
   stream: Stream,
   group: ConsumerGroup,
@@ -300,13 +303,13 @@ function history(
 }
 
 function give(group: ConsumerGroup, entry: PendingEntry): void {
-  const place = placeOf(group.pending, entry.id);
+  const place = lowerBound(group.pending, entry.id);
   const there = group.pending[place];
   group.pending.splice(place, there && compareIds(there.id, entry.id) === 0 ? 1 : 0, entry);
 }
 
 function take(group: ConsumerGroup, id: StreamId): PendingEntry | undefined {
-  const place = placeOf(group.pending, id);
+  const place = lowerBound(group.pending, id);
   const there = group.pending[place];
   return there && compareIds(there.id, id) === 0 ? group.pending.splice(place, 1)[0] : undefined;
 }
@@ -382,7 +385,7 @@ function manageGroup({ db, args }: Call): Reply {
 const noSuchGroup = (key: string, group: string) =>
   new ErrorReply(`NOGROUP No such key '${key}' or consumer group '${group}'`);
 
-/** Without a range: a summary. */
+/** XPENDING. Without a range, it returns a summary. */
 function pendingOf({ db, args, nowMs }: Call): Reply {
   const [, key, name, ...rest] = args as [string, string, string, ...string[]];
   let minIdleMs = 0;
@@ -448,7 +451,7 @@ function claimIdle({ db, args, nowMs }: Call): Reply {
   const group = stream?.groups.get(name);
   if (!stream || !group) throw noSuchGroup(key, name);
   // Redis gives up after ten times as many entries as were asked for.
-  const looked = group.pending.slice(placeOf(group.pending, from));
+  const looked = group.pending.slice(lowerBound(group.pending, from));
   const ids: StreamId[] = [];
   let attempts = 10 * count;
   let next = 0;
@@ -473,7 +476,7 @@ interface Claim {
   retryCount?: number;
 }
 
-/** Gives entries that were delivered long enough ago to another consumer; those that are deleted leave the group. */
+/** Gives entries that have been idle long enough to another consumer. Deleted entries are removed from the group. */
 function claimEntries(
   stream: Stream,
   group: ConsumerGroup,
@@ -482,7 +485,7 @@ function claimEntries(
   const claimed: Reply[] = [];
   const deleted: StreamId[] = [];
   for (const id of ids) {
-    const place = placeOf(group.pending, id);
+    const place = lowerBound(group.pending, id);
     const pending = group.pending[place];
     if (!pending || compareIds(pending.id, id) !== 0) continue;
     const entry = stream.entry(id);
