@@ -32,8 +32,8 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
       },
       {
         id: "margins",
-        title: "What it stands",
-        lead: `One at a time, with a lease of ${formatDuration(ttlMs)}. Beyond it, something breaks.`,
+        title: "What the lock tolerates",
+        lead: `One fault at a time, with a lease of ${formatDuration(ttlMs)}. Beyond it, something breaks.`,
         blocks: [{ list: margins.map(({ told }) => told) }],
       },
       {

@@ -112,7 +112,7 @@ export async function recordExploreRun(request: ExploreRequest, io: CommandIo): 
 
 async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io: CommandIo): Promise<ExploreResult> {
   const { subject, seed, timeMs, schedule } = request;
-  const defects: Defect[] = [];
+  let defects: readonly Defect[] = [];
   let stored = storeDefects(defects, request, run, io.cwd);
   const unfinished = (statusReason: string): ExploreResult => ({
     schema: "harness.result/1",
@@ -132,17 +132,18 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     warnings: [],
   });
   run.begin(unfinished);
-  const { tried, suspicions, margins, isRenewalKnown, notAgain } = await explore(subject, {
+  const { tried, suspicions, margins, isRenewalKnown, unconfirmed } = await explore(subject, {
     seed,
     timeMs,
     schedule,
     signal: io.signal,
     supervisor: await run.supervisor(),
-    onDefect(defect) {
-      defects.push(defect);
+    onDefects(all) {
+      const defect = all[defects.length];
+      defects = all;
       // An interrupted search keeps what it has found.
       stored = storeDefects(defects, request, run, io.cwd);
-      if (defect.inherent) return;
+      if (!defect || defect.inherent) return;
       io.progress.announce(
         `Found: ${causesOf(defect.findings)[0]!.title}. ${stepsOf(defect.schedule).join(" ")}`.trim(),
       );
@@ -170,13 +171,13 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     margins,
     warnings: [
       ...(isRenewalKnown ? [] : [RENEWAL_NOT_KNOWN]),
-      ...notAgain.map((tag) => `${tag} happened once, but not again in a fresh process. So it is left out.`),
+      ...unconfirmed.map((tag) => `${tag} happened once, but not again in a fresh process. So it is left out.`),
     ],
   };
 }
 
 const RENEWAL_NOT_KNOWN =
-  "It is not known whether this lock renews its key, because no trial showed its key as a string while a job ran. So no job was longer than the lease. " +
+  "It is not known whether this lock renews its key, because no schedule showed its key as a string while a job ran. So no job was longer than the lease. " +
   'If the lock renews itself, declare `capabilities: { renewal: "auto" }`: then its renewals are tested.';
 
 /** With fewer schedules than this, the run has no verdict if nothing was found. */

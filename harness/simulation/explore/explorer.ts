@@ -31,16 +31,16 @@ export interface Explored {
   suspicions: Example[];
   /** Empty where only one schedule was asked for, and in `harness lock`. */
   margins: Margin[];
-  /** False: no trial showed a key that is a string, so nobody knows whether the lock renews it. Then no job outlives the lease. */
+  /** False: no schedule showed a key that is a string, so nobody knows whether the lock renews it. Then no job outlives the lease. */
   isRenewalKnown: boolean;
 }
 
-const TOLD_EVERY_MS = 100;
+const PROGRESS_EVERY_MS = 100;
 const MEASURE_EVERY_MS = 20;
-/** After the search, this part of its time is used to find out which faults the lock can stand. */
+/** After the search, this part of its time is used to find out which faults the lock tolerates. */
 const MARGINS_SHARE = 0.3;
-/** On a busy machine a search may last so many times as long as it was given, so that it gets its processor time. */
-const PATIENCE = 6;
+/** On a busy machine a search may last this many times as long as it was given, so that it gets its processor time. */
+const MAX_SLOWDOWN = 6;
 
 /** The functions of a process that searches in virtual time. */
 export class Explorer {
@@ -63,20 +63,20 @@ export class Explorer {
       if (trueMs - measuredMs < MEASURE_EVERY_MS) return usedMs;
       measuredMs = trueMs;
       const { user, system } = process.cpuUsage(before);
-      usedMs = Math.max((user + system) / 1_000, wanted.isPartOfRun ? 0 : (trueMs - startedMs) / PATIENCE);
+      usedMs = Math.max((user + system) / 1_000, wanted.isPartOfRun ? 0 : (trueMs - startedMs) / MAX_SLOWDOWN);
       return usedMs;
     };
     const suspicions: Example[] = [];
     const playOne = createPlayer(subject);
     // The longest TTL that the lock gave its key, if the lock chooses the TTL itself.
     let leaseMs = 0;
-    let [played, toldMs] = [0, 0];
+    let [played, progressAtMs] = [0, 0];
     const play = async (schedule: Schedule) => {
       const outcome = await playOne(schedule);
       if (outcome) leaseMs = Math.max(leaseMs, ownLeaseMs(indexRound(outcome.round)));
       const nowMs = elapsedMs();
-      if (nowMs - toldMs > TOLD_EVERY_MS) {
-        toldMs = nowMs;
+      if (nowMs - progressAtMs > PROGRESS_EVERY_MS) {
+        progressAtMs = nowMs;
         this.listener.progress({ played, elapsedMs: nowMs });
       }
       return outcome;

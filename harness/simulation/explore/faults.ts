@@ -8,7 +8,7 @@ import { type ScheduledFault, secondsOfMs } from "./schedule.ts";
 interface FaultDraw {
   random: RandomStream;
   worker: number;
-  /** For how long, ms: short or long beside the lease. */
+  /** How long the fault lasts, ms. Some lengths are shorter than the lease, and some are longer. */
   forMs: number;
   when: ScheduledFault;
   /** One of the commands of a worker. */

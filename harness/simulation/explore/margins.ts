@@ -1,7 +1,7 @@
 import type { LockCapabilities } from "../../contracts/lock-adapter.ts";
 import { RENEW_EVERY_MS, type Schedule, secondsOfMs, TTL_MS } from "./schedule.ts";
 
-/** How much of one fault a lock stands while nothing else goes wrong. */
+/** How much of one fault a lock tolerates while nothing else goes wrong. */
 export interface Margin {
   /** The name of the fault. `long job`: there is no fault, and a job lasts long. */
   fault: string;
@@ -9,12 +9,12 @@ export interface Margin {
   told: string;
   /** Up to this length, or size, nothing breaks, ms. */
   standsMs: number;
-  /** The shortest with which something broke, ms. Null: nothing did. */
+  /** The shortest length with which something broke, ms. Null: nothing did. */
   breaksMs: number | null;
 }
 
 /**
- * The lengths that are tried, ms. A lock can stand a long fault and not a shorter one: it refuses an answer that is 3 s late, and takes one that leaves
+ * The lengths that are tried, ms. A lock can tolerate a long fault and not a shorter one: it refuses an answer that is 3 s late, and takes one that leaves
  * 50 ms of its lease.
  */
 const LENGTHS_MS = [300, 600, 900, 1_100, 1_150, 1_200, 1_300, 1_700, 2_400, 3_000] as const;
@@ -79,7 +79,7 @@ const askedForAllTheTime = (forMs: number, plan?: string): Schedule => ({
   seed: 1,
 });
 
-/** The job during which the fault comes, ms. One of a lock that is renewed outlives the lease. */
+/** The job during which the fault comes, ms. If the lock is renewed, this job outlives the lease. */
 const SHORT_JOB_MS = 100;
 const RENEWED_JOB_MS = 2_500;
 

@@ -53,9 +53,9 @@ const workloadsFrom = (queue: ModuleRef, jobs: Subject["jobs"]): MatrixWorkloads
 });
 
 /** Limits the search for a linearization. In a few schedules it would take as long as a hundred other schedules. */
-const MAX_COURSES = 1_000;
+const MAX_ORDERS = 1_000;
 const checks: readonly Check[] = checkRegistry.map((check) =>
-  check === linearizability ? linearizabilityWithin(MAX_COURSES) : check,
+  check === linearizability ? linearizabilityWithin(MAX_ORDERS) : check,
 );
 
 /** What came of a schedule, and whether anything went wrong at all: also what no lock can prevent. */

@@ -7,7 +7,7 @@ import type { Explored, Explorer, ExplorerListener, Progress, WantedSearch } fro
 import type { Subject } from "./play.ts";
 import type { Defect } from "./search.ts";
 
-/** A process that computes for so long and says nothing is stuck in the lock's own code, ms. To load the lock takes a while, too. */
+/** A process that computes this long without a message is stuck in the lock's own code, ms. To load the lock takes a while, too. */
 const SILENT_MS = 20_000;
 const LOOK_EVERY_MS = 1_000;
 
@@ -27,14 +27,14 @@ export interface ExploreOptions extends WantedSearch {
   supervisor: Supervisor;
   signal: AbortSignal;
   onProgress?(progress: Progress): void;
-  /** Hears of each defect as soon as it has happened again. */
-  onDefect?(defect: Defect): void;
+  /** Called with all defects so far, when a defect is confirmed or gets a better schedule. A new defect is the last one. */
+  onDefects?(defects: readonly Defect[]): void;
 }
 
 interface Confirmed {
   defects: Defect[];
-  /** The tags of what did not happen again. */
-  notAgain: string[];
+  /** The tags of the defects that did not happen in the second process. */
+  unconfirmed: string[];
 }
 
 /**
@@ -43,16 +43,18 @@ interface Confirmed {
  * @throws HarnessError when the lock's code keeps the process busy for ever
  */
 export async function explore(subject: Subject, options: ExploreOptions): Promise<Explored & Confirmed> {
-  const { seed, timeMs, schedule, isPartOfRun, signal, onProgress = () => {}, onDefect } = options;
+  const { seed, timeMs, schedule, isPartOfRun, signal, onProgress = () => {}, onDefects } = options;
   signal.throwIfAborted();
-  const confirmed: Confirmed = { defects: [], notAgain: [] };
+  const confirmed: Confirmed = { defects: [], unconfirmed: [] };
   let second: ExplorerProcess | undefined;
   let confirming = Promise.resolve();
   const confirm = async (defect: Defect, { channel }: ExplorerProcess) => {
+    const { defects, unconfirmed } = confirmed;
+    const known = defects.findIndex(({ tag, inherent }) => tag === defect.tag && inherent === defect.inherent);
     if ((await channel.call("play", subject, defect.schedule)).includes(defect.tag)) {
-      confirmed.defects.push(defect);
-      onDefect?.(defect);
-    } else confirmed.notAgain.push(defect.tag);
+      confirmed.defects = known < 0 ? [...defects, defect] : defects.with(known, defect);
+      onDefects?.(confirmed.defects);
+    } else if (known < 0) unconfirmed.push(defect.tag);
   };
   const first = startExplorer(options, {
     progress: onProgress,
@@ -89,14 +91,14 @@ function startExplorer({ supervisor, signal }: ExploreOptions, listener: Explore
     { code: "LOCK_NEVER_YIELDS", exitCode: 2 },
   );
   let usedMs: number | undefined = 0;
-  let usedAtWordMs = 0;
+  let usedAtMessageMs = 0;
   const watch = setInterval(async () => {
     usedMs = await processorTimeMs(child.pid!);
-    if (usedMs !== undefined && usedMs - usedAtWordMs > SILENT_MS) channel.close(silent);
+    if (usedMs !== undefined && usedMs - usedAtMessageMs > SILENT_MS) channel.close(silent);
   }, LOOK_EVERY_MS);
   const channel = new Channel<Explorer, ExplorerListener>(childProcessPort(child, "The process that searches"), {
     progress(progress) {
-      usedAtWordMs = usedMs ?? 0;
+      usedAtMessageMs = usedMs ?? 0;
       listener.progress(progress);
     },
     found: listener.found,

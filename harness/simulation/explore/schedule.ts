@@ -11,15 +11,15 @@ export type ScheduledFault = Schedule["faults"][number];
 export const TTL_MS = 1_200;
 /** A job of this length ends before the lease does, also if the lock takes off a little for clocks that differ. */
 export const LONGEST_WITHIN_LEASE_MS = 1_100;
-/** A job that was refused comes again after this time, or later if a job lasts longer: one that runs is not given to another. */
+/** A refused job comes again after this time. The time is raised to the longest job, so that no running job is delivered again. */
 const VISIBILITY_MS = 350;
 /** Long enough for the last job to come again after the last fault. */
 const ROUND_MS = 5_000;
 /** How often a user renews a lock that does not renew itself, ms. */
 export const RENEW_EVERY_MS = 300;
 export const MAX_WORKERS = 3;
-/** A command that is so late comes after the lease of its sender, ms. */
-export const LATE_MS = TTL_MS + 100;
+/** A command that is this late comes after the lease of its sender, ms. */
+export const PAST_LEASE_MS = TTL_MS + 100;
 
 const scheduleSchema = z.strictObject({
   workers: z.int().min(1).max(MAX_WORKERS),
@@ -50,7 +50,7 @@ const scheduleSchema = z.strictObject({
   seed: z.int().nonnegative(),
 });
 
-/** Reads a schedule that code gives. @throws UsageError when it is none */
+/** Reads a schedule that code gives. @throws UsageError if the value is not a schedule */
 export function parseSchedule(given: unknown): Schedule {
   const parsed = scheduleSchema.safeParse(given);
   if (parsed.success) return parsed.data;

@@ -8,7 +8,7 @@ import { indexRound } from "../../lock/checks/round-index.ts";
 import { senderOfCommand } from "../../lock/checks/trace-senders.ts";
 import { type Cause, groupByCause, tagOf } from "../../results/causes.ts";
 import { type Schedule, smallerThan, withOtherTiming, withOwnKeys } from "./schedule.ts";
-import { aimedAt, drawSchedule, type Holder, type Moment, provoke, rivalry, varySchedule } from "./strategies.ts";
+import { aimedAt, contention, drawSchedule, type Holder, type Moment, provoke, varySchedule } from "./strategies.ts";
 
 /** What came of one schedule. */
 export interface Played {
@@ -57,7 +57,7 @@ export interface SearchOptions {
   play(schedule: Schedule): Promise<Played | undefined>;
   /** Called with the number of each schedule that counts as tried. Those that only shrink a defect do not count. */
   onTried?(schedules: number): void;
-  /** Called once for each defect. */
+  /** Called for each new defect. A defect that needs exact timing comes a second time if a reliable schedule is found for it. */
   onDefect(defect: Defect): void;
   /** Called at the end, for each kind of command that looked wrong, but did no harm in any schedule. */
   onSuspicion?(suspicion: Example): void;
@@ -72,8 +72,13 @@ const MAX_KEPT = 200;
 const MAX_PROVOCATIONS = 60;
 /** A schedule is reliable if it shows its defect with this many other timings, too. */
 const OTHER_TIMINGS = 4;
+/** For a defect that needs exact timing, at most this many later schedules are tested for reliability. */
+const MAX_CANDIDATES = 12;
 
-/** Plays one schedule after the other, and shrinks each that shows a defect of a new kind. */
+/**
+ * Plays one schedule after the other, and shrinks each that shows a defect of a new kind. The aimed schedules come first: each has
+ * a fault at one step of the lock. Then random schedules take turns with provocations, which test whether a suspicion leads to harm.
+ */
 export async function search(options: SearchOptions): Promise<Tried> {
   const { lock, seed, schedule: only, play, onTried, timeMs, elapsedMs } = options;
   const found = new Findings(options);
@@ -99,7 +104,7 @@ export async function search(options: SearchOptions): Promise<Tried> {
     onTried?.(tried.schedules);
     for (const event of played.round.events) if (isCommandOfLock(event)) commands.add(nameOfCommand(event));
     await found.collect(schedule, played, tried.schedules);
-    // A schedule that provokes harm has many more jobs. One that went on from it would have more still.
+    // A provocation adds many jobs. If it were provoked or varied again, schedules would keep growing.
     if (provocation) continue;
     found.planProvocations(schedule, played, random);
     const order = takeOverOrder(played.round);
@@ -121,6 +126,8 @@ class Findings {
   readonly provocations: Schedule[] = [];
   private readonly options: SearchOptions;
   private readonly defects = new Set<string>();
+  /** The defects that need exact timing, by their kind, and how many other schedules have shown them. */
+  private readonly unreliable = new Map<string, { defect: Defect; candidates: number }>();
   /** The checks and tags of all findings that belong to a defect. */
   private readonly reported = new Set<string>();
   private readonly suspicions = new Map<string, Example>();
@@ -141,15 +148,29 @@ class Findings {
         if (!this.suspicions.has(seen.tag)) this.suspicions.set(seen.tag, seen);
         continue;
       }
-      if (this.defects.has(kindOf(cause)) || (!inherent && this.isExplained(root))) continue;
-      this.defects.add(kindOf(cause));
+      const kind = kindOf(cause);
+      const findAgain = this.finderOf((one, of) => kindOf(one) === kind && isProvenBy(one, of));
+      await this.replaceUnreliable(kind, seen, findAgain);
+      if (this.defects.has(kind) || (!inherent && this.isExplained(root))) continue;
+      this.defects.add(kind);
       const foundAfterMs = elapsedMs();
-      const findAgain = this.finderOf((one, of) => kindOf(one) === kindOf(cause) && isProvenBy(one, of));
       const small = await this.shrinkForReplay(seen, findAgain);
-      if (!inherent) for (const finding of small.findings) this.reported.add(finding.check).add(tagOf(finding));
-      const faultsBefore = schedule.faults.length;
-      onDefect({ ...small, inherent, faultsBefore, foundAfter, foundAfterMs, shrunkInMs: elapsedMs() - foundAfterMs });
+      const shrunkInMs = elapsedMs() - foundAfterMs;
+      const defect = { ...small, inherent, faultsBefore: schedule.faults.length, foundAfter, foundAfterMs, shrunkInMs };
+      onDefect(defect);
+      if (inherent) continue;
+      for (const finding of small.findings) this.reported.add(finding.check).add(tagOf(finding));
+      if (small.needsExactTiming) this.unreliable.set(kind, { defect, candidates: 0 });
     }
+  }
+
+  /** Reports a defect again, if it needed exact timing so far and this schedule shows it reliably. */
+  private async replaceUnreliable(kind: string, seen: Example, findAgain: FindAgain): Promise<void> {
+    const known = this.unreliable.get(kind);
+    if (!known || ++known.candidates > MAX_CANDIDATES || !(await isReliable(seen, findAgain))) return;
+    this.unreliable.delete(kind);
+    const small = await this.shrinkForReplay(seen, findAgain);
+    this.options.onDefect({ ...known.defect, ...small, faultsBefore: seen.schedule.faults.length });
   }
 
   /** Harm may still come of a suspicion, and of a limit that all locks have: if another worker had wanted the key, the lock might have let it in. */
@@ -231,9 +252,9 @@ async function isReliable({ schedule }: Example, findAgain: FindAgain): Promise<
 /** The same finding is a limit of all locks under some faults, and a defect under others. The limit must not hide the defect. */
 const kindOf = ({ root, inherent }: Cause): string => `${tagOf(root)} ${inherent}`;
 
-/** What is tried before anything is left to chance. */
+/** Plays the lock once without faults, and makes schedules with a fault at each of the commands that it sent. */
 async function aimedSchedules({ lock, play }: SearchOptions): Promise<Schedule[]> {
-  const schedule = rivalry(lock);
+  const schedule = contention(lock);
   const played = await play(schedule);
   const holder = played && holderIn(played.round);
   return holder ? [...aimedAt(holder, schedule, lock.capabilities.nodes)] : [];
@@ -265,7 +286,7 @@ function holderIn(round: ArmRound): Holder | undefined {
 /** A suspicion counts as a defect only if it led to harm. */
 const isProvenBy = (cause: Cause, played: Played): boolean => cause.inherent || showHarm(findingsOf(cause, played));
 
-/** The last moments of what looks wrong, or the end of a lease, with the command and the jobs that held the lock then. */
+/** The moments at which another worker should ask for the key: the end of the lease, or else the last two events of the evidence. */
 function momentsOf([finding]: readonly Finding[], { events }: ArmRound): Moment[] {
   const startNs = events.find(({ op, outcome }) => op === "round" && outcome === "load-start")?.atNs ?? 0;
   const evidence = finding?.evidence ?? [];

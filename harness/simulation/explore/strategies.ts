@@ -17,10 +17,10 @@ import {
   stopOf,
 } from "./faults.ts";
 import {
-  LATE_MS,
   LONGEST_WITHIN_LEASE_MS,
   MAX_WORKERS,
   outlivesLease,
+  PAST_LEASE_MS,
   RENEW_EVERY_MS,
   type Schedule,
   type ScheduledFault,
@@ -31,10 +31,10 @@ import {
 // The four ways in which a search comes to its next schedule: `aimedAt`, `drawSchedule`, `varySchedule` and `provoke`.
 
 /** One worker gets the key, and others ask for it again and again. */
-export function rivalry({ capabilities: { renewal } }: ScenarioLock): Schedule {
+export function contention({ capabilities: { renewal } }: ScenarioLock): Schedule {
   const holdMs = renewal === "none" ? 300 : 2.1 * TTL_MS;
   // A rival has the key when a late acquire goes on, and when a late release does.
-  const takeOvers = [0, holdMs].map((atMs) => jobAt(atMs + LATE_MS - 50, 500));
+  const takeOvers = [0, holdMs].map((atMs) => jobAt(atMs + PAST_LEASE_MS - 50, 500));
   return {
     workers: MAX_WORKERS,
     ...(renewal === "manual" ? { renewEveryMs: RENEW_EVERY_MS } : {}),
@@ -46,13 +46,13 @@ export function rivalry({ capabilities: { renewal } }: ScenarioLock): Schedule {
 
 const jobAt = (atMs: number, forMs: number, key = "k1"): ScenarioJob => ({ key, atMs, forMs });
 
-/** The worker that gets the key first in a `rivalry`, and the commands that it sends for this job. */
+/** The worker that gets the key first in a `contention`, and the commands that it sends for this job. */
 export interface Holder {
   worker: number;
   commands: readonly { name: string; atMs: number }[];
 }
 
-/** Variants of a `rivalry` in which one or two things go wrong at the worst moment. */
+/** Variants of a `contention` in which one or two things go wrong at the worst moment. */
 export function* aimedAt(holder: Holder, schedule: Schedule, nodes: number): Generator<Schedule> {
   for (const fault of faultsAtCommands(holder)) yield { ...schedule, faults: [fault] };
   if (nodes > 1) yield* withFewerServers(holder, schedule, nodes);
@@ -96,12 +96,12 @@ function* faultsAtCommands({ worker, commands }: Holder): Generator<ScheduledFau
         plan: `on=command(${before.name}), nth=${before.nth}`,
         told: `Between ${before.told} and the next ${name}`,
       };
-      yield stopOf({ worker, forMs: LATE_MS, when });
+      yield stopOf({ worker, forMs: PAST_LEASE_MS, when });
       yield deathOf({ worker, when });
     }
     if (nth > MAX_SAME_COMMANDS) continue;
     const command = { plan: `at=0ms, nth=${nth}, command='${name}'`, told };
-    for (const draw of commandFaults) yield draw({ worker, forMs: LATE_MS, command });
+    for (const draw of commandFaults) yield draw({ worker, forMs: PAST_LEASE_MS, command });
   }
 }
 
@@ -113,11 +113,11 @@ function* withFewerServers({ worker }: Holder, schedule: Schedule, nodes: number
   const size = Math.floor(nodes / 2) + 1;
   const first = { from: 1, to: size };
   const last = { from: nodes - size + 1, to: nodes };
-  yield { ...schedule, faults: [slowReplies({ worker, forMs: LATE_MS, when: after(0) })] };
+  yield { ...schedule, faults: [slowReplies({ worker, forMs: PAST_LEASE_MS, when: after(0) })] };
   for (const majority of [first, last])
     yield { ...schedule, faults: [cutOff({ ...majority, worker, forMs: 2 * TTL_MS, when: SOON })] };
   // A renewal may take the TTL away. This shows only if the holder dies after it.
-  yield { ...schedule, faults: [deathOf({ worker, when: after(LATE_MS) })] };
+  yield { ...schedule, faults: [deathOf({ worker, when: after(PAST_LEASE_MS) })] };
   if (nodes < 3) return;
   const silent = { ...schedule, roundMs: SILENCE_MS, jobs: [jobAt(0, 300), jobAt(100, 300)] };
   yield { ...silent, faults: [silentServers({ from: nodes, to: nodes }, SILENCE_MS)] };
@@ -210,7 +210,7 @@ export function provoke(schedule: Schedule, { atMs, holders, sent }: Moment, ran
       ...jobs.map((job, index) =>
         holders.has(`j${index + 1}`) ? { ...job, forMs: Math.max(job.forMs, holdMs) } : job,
       ),
-      ...[5, 100, 600, LATE_MS - 100].map((afterMs) => jobAt(atMs + afterMs, 300)),
+      ...[5, 100, 600, PAST_LEASE_MS - 100].map((afterMs) => jobAt(atMs + afterMs, 300)),
     ]),
     faults: [...faults, ...more],
   });
@@ -221,7 +221,7 @@ export function provoke(schedule: Schedule, { atMs, holders, sent }: Moment, ran
     plan: `at=${fromMs}ms, nth=1, command='${sent.command}'`,
     told: `its first ${sent.command} after ${secondsOfMs(fromMs)}`,
   };
-  const late = lateRequest({ worker: sent.worker, forMs: LATE_MS, command });
+  const late = lateRequest({ worker: sent.worker, forMs: PAST_LEASE_MS, command });
   return [...next, withRivals(300, late)];
 }
 

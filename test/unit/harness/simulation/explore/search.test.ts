@@ -56,6 +56,14 @@ test("a defect that other timing does not show is marked", async () => {
   expect(defects).toMatchObject([{ needsExactTiming: true, schedule: { jobs: { length: 1 } } }]);
 });
 
+test("a defect that needs exact timing is reported again when a later schedule shows it reliably", async () => {
+  let played = 0;
+  const { defects } = await searched((schedule) =>
+    ++played > 20 || isOnTime(schedule) ? [finding("exclusion", "broken promise")] : [],
+  );
+  expect(defects.map(({ needsExactTiming }) => needsExactTiming)).toEqual([true, false]);
+});
+
 test("shrinking keeps a job without which the defect would need exact timing", async () => {
   const { defects } = await searched((schedule) =>
     schedule.jobs.length >= 2 || isOnTime(schedule) ? [finding("exclusion", "broken promise")] : [],
