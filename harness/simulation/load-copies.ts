@@ -10,32 +10,17 @@ import { createLockOf, jobOf, type Workloads } from "../lock/worker/lock-worker.
 import { currentSimulation, setSimulation } from "./current-simulation.ts";
 import { CLIENTS, requireInProcess } from "./library-copies.ts";
 
-const BUILT = builtFile("") + sep;
-const isBuiltIn = (file: string): boolean => file.startsWith(BUILT);
-const isOfPackage = (file: string): boolean => file.includes(`${sep}node_modules${sep}`) || isBuiltIn(file);
-
-/**
- * Hands the query of a module's address, `?copy=3&start=12`, on to every module that it imports. Packages get `?copy=3`, so that all processes of a
- * worker share them. jiti imports them for modules in TypeScript, and for these the present query comes over a port.
- */
-const HAND_ON_THE_COPY = `
-import { receiveMessageOnPort } from "node:worker_threads";
-const BUILT = ${JSON.stringify(pathToFileURL(BUILT).href)};
-let port;
-let present;
-export function initialize(given) { port = given; }
-export async function resolve(specifier, context, next) {
-  const resolved = await next(specifier, context);
-  for (let received = receiveMessageOnPort(port); received; received = receiveMessageOnPort(port)) present = received.message;
-  const { parentURL = "" } = context;
-  const isOfJiti = parentURL.includes("/node_modules/jiti/");
-  const [copy, start = ""] = /[?&]copy=\\d+(&start=\\d+)?/.exec(isOfJiti ? present : parentURL) ?? [];
-  const { url } = resolved;
-  const isShared = !url.startsWith("file:") || url.includes("copy=") || url.startsWith(BUILT) || url.endsWith("/harness/cli/library.js");
-  if (copy === undefined || isShared || url.includes("/node_modules/jiti/")) return resolved;
-  const query = url.includes("/node_modules/") ? copy.replace(start, "") : copy;
-  return { ...resolved, url: url + query.replace("&copy", "?copy") };
-}`;
+// Real processes share no variables, so simulated processes must not share any. But they all run in one thread, where Node loads each
+// module only once. This file makes Node load further copies, in two ways:
+//
+// - Node knows an ES module by its URL. So each copy gets another query: `lock.js?copy=3&start=12`.
+// - Node knows a CommonJS module by its entry in `require.cache`. So the entry is deleted.
+//
+// Each copy takes time to load and to optimize. So there are as few as possible:
+//
+//   built-in workloads      one for all workers. They keep no state, and `library-copies.ts` copies their libraries
+//   packages of the user    one for each worker (`copy`)
+//   modules of the user     one for each process of a worker (`start`), because many keep their client in a variable
 
 /** The modules that a worker loads. Without `queue`, the worker uses `SimulatedQueue`. */
 interface Paths {
@@ -47,106 +32,152 @@ interface Paths {
 /** Gives what a new process of a worker has loaded. */
 export type StartProcess = () => Promise<Workloads>;
 
+const BUILT = builtFile("") + sep;
+const isBuiltIn = (file: string): boolean => file.startsWith(BUILT);
+const isPackage = (file: string): boolean => file.includes(`${sep}node_modules${sep}`) || isBuiltIn(file);
+
+const nodeRequire = createRequire(import.meta.url);
+/** The last numbers that a query had. */
 let copies = 0;
 let starts = 0;
-const { port1: toHook, port2: ofHook } = new MessageChannel();
-toHook.unref();
 
-/** True for the modules in TypeScript that jiti put into `require.cache`. Node cannot load them, and jiti loads them again by itself. It gives each a `require` of its own. */
-const isOfJiti = (module: NodeJS.Module | undefined): boolean =>
-  module !== undefined && Object.hasOwn(module, "require");
-
-/**
- * Loads the lock, the job and the queue for each worker, with everything that they import. Real processes share no
- * module state, so simulated ones must not share it, either. But each copy takes time to load and to optimize:
- *
- * - Built-in workloads keep no state of a worker in their modules. All workers share them, but not the libraries that they load.
- * - A package that the user's modules import is loaded once for each worker.
- * - The user's own modules are loaded anew for each process, because many keep their client in a variable. If that
- *   fails, a package keeps state, too, such as a list of metrics. Then all but the clients of Redis is loaded anew.
- */
-export async function loadCopies(options: Paths & { workers: number }): Promise<StartProcess[]> {
-  const loader = builtFile("workloads/load-package.js");
-  exportedFunction<(other: typeof requireInProcess) => void>(
-    await loadModule(loader),
-    "replaceRequire",
-    loader,
-  )(requireInProcess);
-  const paths = [options.lock, options.job, options.queue ?? []].flat();
-  if (paths.every(isBuiltIn)) {
-    const shared = await load(options, "");
-    return Array.from({ length: options.workers }, () => async () => shared);
+/** Loads the lock, the job and the queue for each worker, with everything that they import. */
+export async function loadCopies({ workers, ...paths }: Paths & { workers: number }): Promise<StartProcess[]> {
+  await copyLibrariesOfBuiltIns();
+  if (filesOf(paths).every(isBuiltIn)) {
+    const shared = await load(paths, "");
+    return Array.from({ length: workers }, () => async () => shared);
   }
-  const require = createRequire(import.meta.url);
-  if (copies === 0) {
-    register(`data:text/javascript,${encodeURIComponent(HAND_ON_THE_COPY)}`, {
-      data: ofHook,
-      transferList: [ofHook],
-    });
-  }
-  const { cache } = require;
-  const started: StartProcess[] = [];
-  const before = currentSimulation();
-  for (let worker = 1; worker <= options.workers; worker += 1) {
+  if (copies === 0) registerResolveHook();
+  const simulation = currentSimulation();
+  const loaded: StartProcess[] = [];
+  while (loaded.length < workers) {
     copies += 1;
     // Packages make ids while they load, too, and no two workers may get the same one.
-    setSimulation({ ...before, random: randomStream(copies, "modules").float });
-    // Node finds CommonJS modules by their file name alone, so the old copies are deleted first. The new ones must be
-    // loaded at once: an ES module that imports a deleted one would get an empty object.
-    const files = Object.entries(cache);
-    for (const [file] of files) delete cache[file];
-    for (const [file, module] of files) if (!isOfJiti(module)) require(file);
-    const copy = `?copy=${copies}`;
-    const first = await load(options, copy);
-    const packages = Object.entries(cache).filter(([file]) => isOfPackage(file));
-    let sharesPackages = true;
-    const loadAnew = async (kept: typeof packages, query: string): Promise<Workloads> => {
-      for (const file of Object.keys(cache)) delete cache[file];
-      Object.assign(cache, Object.fromEntries(kept));
-      const next = await load(options, query, first);
-      firstLoaded.set(next.createLock, first.createLock);
-      return next;
-    };
-    started.push(async () => {
-      if (paths.every(isOfPackage)) return first;
-      if (sharesPackages) {
-        starts += 1;
-        try {
-          return await loadAnew(packages, `${copy}&start=${starts}`);
-        } catch {
-          sharesPackages = false;
-        }
-      }
-      copies += 1;
-      const clients = packages.filter(([file]) => isBuiltIn(file) || CLIENTS.test(file));
-      return await loadAnew(clients, `?copy=${copies}`);
-    });
+    setSimulation({ ...simulation, random: randomStream(copies, "modules").float });
+    loaded.push(await loadForWorker(paths, `?copy=${copies}`));
   }
-  setSimulation(before);
-  return started;
+  setSimulation(simulation);
+  return loaded;
 }
 
-/** @param first what was loaded before: what comes from a package stays */
+const filesOf = ({ lock, job, queue }: Paths): string[] => (queue === undefined ? [lock, job] : [lock, job, queue]);
+
+async function copyLibrariesOfBuiltIns(): Promise<void> {
+  const path = builtFile("workloads/load-package.js");
+  const module = await loadModule(path);
+  const replaceRequire = exportedFunction<(other: typeof requireInProcess) => void>(module, "replaceRequire", path);
+  replaceRequire(requireInProcess);
+}
+
+/** Loads a copy of everything for one worker. The returned function loads the user's own modules again. */
+async function loadForWorker(paths: Paths, workerQuery: string): Promise<StartProcess> {
+  reloadCommonJs();
+  const first = await load(paths, workerQuery);
+  if (filesOf(paths).every(isPackage)) return async () => first;
+
+  const packages = Object.entries(nodeRequire.cache).filter(([file]) => isPackage(file));
+  let keepsPackages = true;
+  return async () => {
+    if (keepsPackages) {
+      try {
+        starts += 1;
+        setRequireCache(packages);
+        return await load(paths, `${workerQuery}&start=${starts}`, first);
+      } catch {
+        // A package has state, too. For example, it refuses a second metric of the same name.
+        keepsPackages = false;
+      }
+    }
+    copies += 1;
+    setRequireCache(packages.filter(([file]) => isBuiltIn(file) || CLIENTS.test(file)));
+    return await load(paths, `?copy=${copies}`, first);
+  };
+}
+
+/** @param first the first copy of this worker. A workload that is itself a package is taken from there */
 async function load({ lock, job, queue }: Paths, query: string, first?: Workloads): Promise<Workloads> {
-  toHook.postMessage(query);
+  portToHook.postMessage(query);
+  const kept = (path: string) => (isPackage(path) ? first : undefined);
   const copyOf = (path: string) => loadModule(path, isBuiltIn(path) ? "" : query);
-  return {
-    createLock: first && isOfPackage(lock) ? first.createLock : createLockOf(await copyOf(lock), lock),
+  const workloads: Workloads = {
+    createLock: kept(lock)?.createLock ?? createLockOf(await copyOf(lock), lock),
     createConsumer:
       queue === undefined
         ? noQueue
-        : first && isOfPackage(queue)
-          ? first.createConsumer
-          : exportedFunction(await copyOf(queue), "createConsumer", queue),
-    job: first && isOfPackage(job) ? first.job : jobOf(await copyOf(job), job),
+        : (kept(queue)?.createConsumer ?? exportedFunction(await copyOf(queue), "createConsumer", queue)),
+    job: kept(job)?.job ?? jobOf(await copyOf(job), job),
   };
+  if (first) firstCopies.set(workloads.createLock, first.createLock);
+  return workloads;
 }
 
 function noQueue(): never {
   throw new Error("this simulation has a queue of its own");
 }
 
-const firstLoaded = new WeakMap<CreateLock, CreateLock>();
+const firstCopies = new WeakMap<CreateLock, CreateLock>();
 
 /** The same function for all processes of a worker, to remember what is known of their lock. */
-export const firstOf = (createLock: CreateLock): CreateLock => firstLoaded.get(createLock) ?? createLock;
+export const firstCopyOf = (createLock: CreateLock): CreateLock => firstCopies.get(createLock) ?? createLock;
+
+// Copies of CommonJS modules
+
+function setRequireCache(entries: readonly [file: string, module: NodeJS.Module | undefined][]): void {
+  const { cache } = nodeRequire;
+  for (const file of Object.keys(cache)) delete cache[file];
+  Object.assign(cache, Object.fromEntries(entries));
+}
+
+/** Replaces each module with a new copy. Deleting is not enough: an ES module that imports a deleted module gets an empty object. */
+function reloadCommonJs(): void {
+  const entries = Object.entries(nodeRequire.cache);
+  setRequireCache([]);
+  for (const [file, module] of entries) if (!isLoadedByJiti(module)) nodeRequire(file);
+}
+
+/** jiti loads the user's TypeScript, which Node cannot load. Only its modules have a `require` of their own. */
+const isLoadedByJiti = (module: NodeJS.Module | undefined): boolean =>
+  module !== undefined && Object.hasOwn(module, "require");
+
+// Copies of ES modules
+
+const { port1: portToHook, port2: portOfHook } = new MessageChannel();
+portToHook.unref();
+
+function registerResolveHook(): void {
+  register(`data:text/javascript,${encodeURIComponent(RESOLVE_HOOK)}`, {
+    data: portOfHook,
+    transferList: [portOfHook],
+  });
+}
+
+/**
+ * Node calls this module for each import, in another thread. It gives the imported module the query of the importing one.
+ * For `lock.js?copy=3&start=12`, these are `helper.js?copy=3&start=12` and `node_modules/a/index.js?copy=3`.
+ */
+const RESOLVE_HOOK = `
+import { receiveMessageOnPort } from "node:worker_threads";
+
+const BUILT = ${JSON.stringify(pathToFileURL(BUILT).href)};
+const isJiti = (url) => url.includes("/node_modules/jiti/");
+const isHoldfast = (url) => url.startsWith(BUILT) || url.endsWith("/harness/cli/library.js");
+const needsQuery = (url) => url.startsWith("file:") && !url.includes("copy=") && !isHoldfast(url) && !isJiti(url);
+
+let port;
+let lastQuery;
+
+export function initialize(given) {
+  port = given;
+}
+
+export async function resolve(specifier, context, next) {
+  const resolved = await next(specifier, context);
+  const { url } = resolved;
+  const { parentURL = "" } = context;
+  // jiti does the imports of a module in TypeScript, and its URL has no query. So load() sends the query over the port.
+  for (let sent = receiveMessageOnPort(port); sent; sent = receiveMessageOnPort(port)) lastQuery = sent.message;
+  const [, copy, start = ""] = /[?&](copy=\\d+)(&start=\\d+)?/.exec(isJiti(parentURL) ? lastQuery : parentURL) ?? [];
+  if (copy === undefined || !needsQuery(url)) return resolved;
+  return { ...resolved, url: url + "?" + copy + (url.includes("/node_modules/") ? "" : start) };
+}`;

@@ -12,7 +12,7 @@ import { WorkerRefusal } from "../lock/run/worker-process.ts";
 import type { KeyTemplate } from "../lock/trace/key-templates.ts";
 import { type ConnectedWorker, connectWorker, runSaturation } from "../lock/worker/connected-worker.ts";
 import { findKeyTemplates, lockFactsOf, tryLock, type Workloads } from "../lock/worker/lock-worker.ts";
-import { firstOf } from "./load-copies.ts";
+import { firstCopyOf } from "./load-copies.ts";
 import type { SimulatedQueue } from "./queue.ts";
 import type { VirtualNetwork } from "./sockets.ts";
 import { VirtualProcess, type VirtualTime } from "./virtual-time.ts";
@@ -145,22 +145,22 @@ export function startSimulatedWorker(
 
 /** Finds the facts of a lock only once. They are the same for each lock of a module, and take long to find. */
 function factsOnce({ createLock }: Workloads, lock: Lock): Facts {
-  let facts = knownFacts.get(firstOf(createLock));
+  let facts = knownFacts.get(firstCopyOf(createLock));
   if (!facts) {
     facts = { simulated: true, ...lockFactsOf(lock) };
-    knownFacts.set(firstOf(createLock), facts);
+    knownFacts.set(firstCopyOf(createLock), facts);
   }
   return facts;
 }
 
 /** Searches for the key names of a lock only once, since many plans may be played with it. */
 async function keysOnce({ createLock }: Workloads, lock: Lock, assignment: WorkerProcess["assignment"]) {
-  const first = firstOf(createLock);
+  const first = firstCopyOf(createLock);
   if (!knownKeys.has(first)) knownKeys.set(first, await findKeyTemplates(lock, assignment));
   return knownKeys.get(first) ?? null;
 }
 
-export const areKeysKnown = ({ createLock }: Workloads): boolean => knownKeys.has(firstOf(createLock));
+export const areKeysKnown = ({ createLock }: Workloads): boolean => knownKeys.has(firstCopyOf(createLock));
 
 const knownKeys = new WeakMap<CreateLock, KeyTemplate[] | null>();
 type Facts = ReturnType<typeof lockFactsOf> & { simulated: true };

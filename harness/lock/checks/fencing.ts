@@ -6,7 +6,7 @@ import { type Case, excerpt, findingsOf, withArticle, worker } from "./findings.
 import { renewalOf } from "./hold-commands.ts";
 import { type Hold, holdsOf, promiseOf } from "./holds.ts";
 import { indexRound, lockRounds, type RoundIndex } from "./round-index.ts";
-import { ownerChanges } from "./server-keys.ts";
+import { serverKeys } from "./server-keys.ts";
 
 type Broken = Case & { class: keyof typeof CLASSES };
 
@@ -149,9 +149,10 @@ function backwards(index: RoundIndex, holds: readonly FencedHold[]): Broken[] {
 function outOfOrder(index: RoundIndex, key: string, holds: readonly FencedHold[]): Broken[] {
   const byToken = new Map(holds.map((hold) => [hold.acquire.end.token, hold]));
   const broken: Broken[] = [];
-  for (const changes of groupBy(ownerChanges(index, key), ({ node }) => String(node)).values()) {
+  const storedKeys = serverKeys(index).storedKeys.filter((stored) => stored.key === key);
+  for (const onNode of groupBy(storedKeys, ({ node }) => String(node)).values()) {
     let before: { hold: FencedHold; event: HistoryEvent } | undefined;
-    for (const { token, event } of changes) {
+    for (const { token, set: event } of onNode) {
       const hold = byToken.get(token);
       if (!hold) continue;
       const former = before;

@@ -2,9 +2,10 @@ import type { CommandDetail, HistoryEvent, TraceDetail } from "../../contracts/h
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { groupBy, oncePerObject } from "./collections.ts";
 import { type Hold, holdsOf } from "./holds.ts";
+import type { StoredKey } from "./key-replay/known-keys.ts";
 import { ttlOf, valuesOf, writeOf } from "./redis-commands.ts";
 import { capabilitiesOf, type RoundIndex } from "./round-index.ts";
-import { type StoredKey, serverKeys } from "./server-keys.ts";
+import { serverKeys } from "./server-keys.ts";
 import { ownerOfWrite } from "./trace-senders.ts";
 import { carriedOutNs } from "./trace-times.ts";
 import { valueOwners } from "./value-owners.ts";
@@ -62,6 +63,10 @@ export const storedKeysOfToken = oncePerObject((index: RoundIndex) => {
   const byToken = groupBy(serverKeys(index).storedKeys, ({ key, token }) => `${key}\n${token}`);
   return (key: string, token = ""): readonly StoredKey[] => byToken.get(`${key}\n${token}`) ?? [];
 });
+
+/** The last stored key with the token of a hold, on any node. */
+export const lastStoredKeyOf = (index: RoundIndex, { key, acquire }: Hold): StoredKey | undefined =>
+  storedKeysOfToken(index)(key, String(acquire.end.token)).at(-1);
 
 /**
  * The stored keys of a hold: on each node the key that was written for it. If several stored keys have its token, the

@@ -6,7 +6,7 @@ import { clockErrorNs, type Execution, type Incarnation, type RecordedCall, type
 // The checks know four times of a lock, and have one word for each:
 // - A hold (`Hold`): the worker believes that it has the lock. It begins with the grant, which is the return of acquire.
 // - A promise (`LeasePromise`): until when the lock reported that the worker may believe this.
-// - A stored key (`StoredKey`, in server-keys.ts): one server has the key, as the command trace shows.
+// - A stored key (`StoredKey`, from server-keys.ts): one server has the key, as the command trace shows.
 // - A taken time (`TakenTime`, in taken-times.ts): the key may be taken in Redis, as the calls of the workers show.
 
 /**

@@ -14,8 +14,9 @@ import {
 } from "./fault-windows.ts";
 import { type Case, commandOf, duration, excerpt, findingsOf, worker } from "./findings.ts";
 import { type Hold, holdsOf } from "./holds.ts";
+import type { StoredKey } from "./key-replay/known-keys.ts";
 import { capabilitiesOf, type Execution, indexRound, lockRounds, type RoundIndex } from "./round-index.ts";
-import { type StoredKey, serverKeys } from "./server-keys.ts";
+import { serverKeys } from "./server-keys.ts";
 import { refusedWriterOf } from "./taken-times.ts";
 import { carriedOutNs, isTimeKnown, worstLatenessNs } from "./trace-times.ts";
 import { valueOwners } from "./value-owners.ts";

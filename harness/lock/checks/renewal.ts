@@ -13,6 +13,7 @@ import {
 import { type Case, duration, excerpt, findingsOf, worker } from "./findings.ts";
 import { renewalCommandsOf, renewalOf, storedKeysOf, storedKeysOfToken } from "./hold-commands.ts";
 import { type Hold, holdsOf } from "./holds.ts";
+import type { StoredKey } from "./key-replay/known-keys.ts";
 import { ttlOf } from "./redis-commands.ts";
 import {
   capabilitiesOf,
@@ -23,7 +24,7 @@ import {
   type RoundIndex,
   SAMPLE_EVERY_NS,
 } from "./round-index.ts";
-import { type StoredKey, serverKeys } from "./server-keys.ts";
+import { serverKeys } from "./server-keys.ts";
 import { carriedOutNs, isTimeKnown } from "./trace-times.ts";
 
 /** A lock that renews itself keeps its key while the servers answer, and no renewal takes time away. */

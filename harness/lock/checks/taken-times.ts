@@ -5,9 +5,10 @@ import { endOfRoundNs, faultWindows, intersects, isInterruption } from "./fault-
 import { commandOf } from "./findings.ts";
 import { renewalOf } from "./hold-commands.ts";
 import { type Hold, holdsOf, isGranted } from "./holds.ts";
+import type { StoredKey } from "./key-replay/known-keys.ts";
 import { isCollectionChange, isTry, ttlOf } from "./redis-commands.ts";
 import { capabilitiesOf, clockErrorNs, type Execution, type RecordedCall, type RoundIndex } from "./round-index.ts";
-import { type StoredKey, serverKeys } from "./server-keys.ts";
+import { serverKeys } from "./server-keys.ts";
 import { senderOfCommand } from "./trace-senders.ts";
 import { COMMAND_TIME_ERROR_NS, carriedOutNs } from "./trace-times.ts";
 

@@ -6,9 +6,10 @@ import { type FaultWindow, faultWindows, serverClockStep, workerPauses } from ".
 import { type Case, duration, excerpt, findingsOf, worker } from "./findings.ts";
 import { renewalOf, storedKeysOf, triesFor } from "./hold-commands.ts";
 import { type Hold, holdsOf, promiseOf } from "./holds.ts";
+import type { StoredKey } from "./key-replay/known-keys.ts";
 import { keyChangeOf, ttlOf } from "./redis-commands.ts";
 import { capabilitiesOf, indexRound, lockRounds, type RoundIndex } from "./round-index.ts";
-import { type StoredKey, serverKeys } from "./server-keys.ts";
+import { serverKeys } from "./server-keys.ts";
 import { LONG_LEASE_FACTOR } from "./taken-times.ts";
 import { senderOfCommand } from "./trace-senders.ts";
 import { COMMAND_TIME_ERROR_NS, carriedOutNs, isTimeKnown } from "./trace-times.ts";
