@@ -1,5 +1,4 @@
 import type { Redis } from "ioredis";
-import { numbersIn, targetsOf } from "../contracts/fault.ts";
 import { messageOf, UnavailableError, UsageError } from "../core/errors.ts";
 import type { NodeAddress } from "../core/redis-url.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
@@ -90,14 +89,13 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
   const [node] = topology.clientNodes as [RedisNodeHandle];
   const { direct } = node;
   const upstream = direct.path === undefined ? { host: direct.host, port: direct.port } : { path: direct.path };
+  const sources = Array.from({ length: workers }, (_, index) => `client:${index + 1}`);
   const own = await Promise.all(
-    Array.from({ length: workers }, (_, index) =>
-      proxy.addNode({ name: node.name, upstream, source: `client:${index + 1}`, reportsCommands: true }),
-    ),
+    sources.map((source) => proxy.addNode({ name: node.name, upstream, source, reportsCommands: true })),
   );
 
   const owners = new Map<string, number>();
-  const workerOf = (source: string) => numbersIn(targetsOf(source), "client")[0] ?? 0;
+  const workerOf = (source: string) => sources.indexOf(source) + 1;
   let usualSets: ReadonlySet<string> | undefined;
   const connected = new Set<number>();
   proxy.on("connected", (source, address) => {

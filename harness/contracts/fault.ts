@@ -145,21 +145,25 @@ export interface TargetEnd {
   number: number;
 }
 
-type Target = [TargetEnd, TargetEnd?];
+export type Target = [TargetEnd, TargetEnd?];
 
-/** Reads the target of a planned fault: `client:1-node:3` has two ends, and `worker:2` has one. */
+/** Reads a target of a plan or a history: `client:1-node:3` has two ends, and `worker:2` has one. */
 export const endsOf = (target: string): Target =>
   target.split("-").map((name) => {
     const [kind = "", number] = name.split(":");
     return { name, kind, number: Number(number) };
   }) as Target;
 
-/** The numbers of the targets of some kinds: the nodes of `client:1-node:3 node:4` are `[3, 4]`. */
-export const numbersIn = (targets: readonly Target[], ...kinds: readonly string[]): number[] =>
-  targets.flatMap((ends) => ends.flatMap((end) => (end && kinds.includes(end.kind) ? end.number : [])));
-
-/** Reads the targets of a fault in a history. */
-export const targetsOf = (targets: string) => targets.split(/[, ]+/).map(endsOf);
+/**
+ * Reads a list of targets: those of a fault in a history, or one side of a partition. `client:1-node:3 node:4` has the workers `[1]` and the
+ * nodes `[3, 4]`.
+ */
+export function parseTargets(list: string): { targets: Target[]; workers: number[]; nodes: number[] } {
+  const targets = list.split(/[+, ]+/).map(endsOf);
+  const numbersOf = (...kinds: string[]) =>
+    targets.flat().flatMap((end) => (end && kinds.includes(end.kind) ? end.number : []));
+  return { targets, workers: numbersOf("worker", "client"), nodes: numbersOf("node") };
+}
 
 /** Which Redis servers a run has, and how they are connected. `external`: servers that the run did not start. */
 export type TopologyName = "single" | "replicated" | "sentinel" | "redlock" | "external";

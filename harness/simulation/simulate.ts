@@ -11,7 +11,7 @@ import { type CheckOutcome, runChecks } from "../lock/checks/registry.ts";
 import type { CommandWatch, FaultNetwork } from "../lock/faults/fault.ts";
 import { BusyPoll } from "../lock/faults/proxy/connection/busy-poll.ts";
 import { DelayLine } from "../lock/faults/proxy/connection/delay-line.ts";
-import { watchParameters } from "../lock/faults/proxy/fault-proxy.ts";
+import { watchFault } from "../lock/faults/proxy/fault-proxy.ts";
 import { linkSelectors, sourceAddress } from "../lock/faults/proxy/links.ts";
 import { type ListenAddress, ProxyCore } from "../lock/faults/proxy/proxy-core.ts";
 import { faultNamed } from "../lock/faults/registry.ts";
@@ -365,7 +365,7 @@ class SimulatedProxy implements FaultNetwork {
 
   onCommand = async (id: string, watch: CommandWatch, come: () => void): Promise<() => Promise<void>> => {
     this.watches.set(id, come);
-    await this.setFault(id, { name: "watch", targets: watch.targets, parameters: watchParameters(watch) });
+    await this.inProxy(() => this.core.setFault(id, watchFault(watch)));
     return async () => {
       this.watches.delete(id);
       await this.clearFault(id);

@@ -1,5 +1,5 @@
 import type { Evidence } from "../../harness/contracts/check.ts";
-import { targetsOf } from "../../harness/contracts/fault.ts";
+import { parseTargets } from "../../harness/contracts/fault.ts";
 import type { FaultRecord, LockResult } from "../../harness/results/lock-schema.ts";
 import type { CellFault } from "../../harness/results/matrix-schema.ts";
 
@@ -153,8 +153,8 @@ function faultSpans(evidence: readonly Evidence[], ms: (event: Evidence) => numb
 
 /** The worker that a target names: `worker:2` or `client:2`. */
 function workerOf(target: unknown): number | undefined {
-  const [first, ...others] = targetsOf(String(target)).flat();
-  return others.length === 0 && (first?.kind === "worker" || first?.kind === "client") ? first.number : undefined;
+  const { targets, workers } = parseTargets(String(target));
+  return targets.flat().length === 1 ? workers[0] : undefined;
 }
 
 function overlapsOf(lanes: readonly Lane[]): Span[] {

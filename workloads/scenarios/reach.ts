@@ -1,5 +1,5 @@
 import type { ArmRound } from "../../harness/contracts/check.ts";
-import { numbersIn, targetsOf } from "../../harness/contracts/fault.ts";
+import { parseTargets } from "../../harness/contracts/fault.ts";
 import type { HistoryEvent } from "../../harness/contracts/history.ts";
 import type { ReachCondition } from "../../harness/contracts/scenario.ts";
 
@@ -98,7 +98,7 @@ export function windowsOf({ events }: ArmRound, name: string): Window[] {
     const open = windows.get(id);
     if (detail.action === "heal" && open) open.endNs = atNs;
     else if (detail.action === "inject") {
-      const [worker] = numbersIn(targetsOf(String(detail.target)), "worker", "client");
+      const [worker] = parseTargets(String(detail.target)).workers;
       windows.set(id, {
         startNs: atNs,
         endNs: healed || detail.lasts === false ? atNs : endNs,

@@ -1,5 +1,5 @@
 import type { ArmRound } from "../../harness/contracts/check.ts";
-import { numbersIn, targetsOf } from "../../harness/contracts/fault.ts";
+import { parseTargets } from "../../harness/contracts/fault.ts";
 import type { LockCapabilities } from "../../harness/contracts/lock-adapter.ts";
 import type { ReachCondition, Scenario } from "../../harness/contracts/scenario.ts";
 import { firstOf, needsOneServer, needsOwnAcquire, needsSentinel } from "./needs.ts";
@@ -27,7 +27,7 @@ const promotedWasAsked: ReachCondition = {
     if (keepsLocksElsewhere(round)) return true;
     const holds = holdWindowsOf(round);
     return eventsOf(round, "fault", "observed").some(({ atNs, detail }) => {
-      const [promoted] = numbersIn(targetsOf(String(detail?.target)), "node");
+      const [promoted] = parseTargets(String(detail?.target)).nodes;
       const asked = eventsOf(round, "trace").some(
         (event) =>
           event.atNs > atNs &&

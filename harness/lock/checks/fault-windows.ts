@@ -1,4 +1,4 @@
-import { type FaultEffects, numbersIn, targetsOf } from "../../contracts/fault.ts";
+import { type FaultEffects, parseTargets } from "../../contracts/fault.ts";
 import type { FaultDetail, HistoryEvent } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { oncePerObject } from "./collections.ts";
@@ -120,14 +120,14 @@ function readWindows(index: RoundIndex): FaultWindow[] {
 
 function openWindow(event: HistoryEvent, unhealedEndNs: number | undefined): FaultWindow {
   const { id, name, target } = identityOf(event);
-  const targets = targetsOf(target);
+  const { targets, workers, nodes } = parseTargets(target);
   const { params = {}, effects = {}, plannedAtMs = null, lasts }: Partial<FaultDetail> = event.detail ?? {};
   return {
     id,
     name,
     target,
-    workers: numbersIn(targets, "worker", "client"),
-    nodes: numbersIn(targets, "node"),
+    workers,
+    nodes,
     isAimedAtNode: targets.some(([{ kind }]) => kind === "node"),
     params,
     effects,

@@ -1,6 +1,7 @@
 import type { FaultDescription, FaultEffects, FaultParameters, PlannedFault } from "../../contracts/fault.ts";
 import type { RedisNodeHandle } from "../redis/node-handle.ts";
 import type { RunningTopology } from "../redis/topologies/topology.ts";
+import type { LinkSelector } from "./proxy/links.ts";
 
 /** A worker, as faults see it. When its process ends, a new process takes over its name. */
 export interface FaultWorker {
@@ -58,8 +59,8 @@ export interface CommandWatch {
   /** Pattern that one of the command's keys matches. */
   key?: string | undefined;
   nth: number;
-  /** Links, named as the targets of a fault are; none: every link. */
-  targets: readonly string[];
+  /** None: every link. */
+  links: readonly LinkSelector[];
   /** True: from the nth command on, the client gets no replies to such commands until the watch ends. */
   holds: boolean;
 }

@@ -1,5 +1,4 @@
 import { connect, createServer, type Server, type Socket } from "node:net";
-import { endsOf } from "../../contracts/fault.ts";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 import type { RunServers } from "../run/run-servers.ts";
 import { challengeSchema, proofOf, readJsonLines, sendLine } from "./wire.ts";
@@ -29,8 +28,7 @@ export function targetOf(servers: RunServers, name: string, worker: number): Tun
 function nodeOf({ lockNodes, queueNode, witnessNode }: RunServers, name: string): LockNode | undefined {
   if (name === "queue") return queueNode;
   if (name === "witness") return witnessNode;
-  const [{ kind, number }] = endsOf(name);
-  return kind === "node" ? lockNodes[number - 1] : undefined;
+  return lockNodes.find((_, index) => name === `node:${index + 1}`);
 }
 
 /** Connects a socket with a server, both ways, until either ends. */

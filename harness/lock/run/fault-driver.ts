@@ -1,10 +1,11 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { awaitsCommand, endsOf, type FaultEffects, type PlannedFault } from "../../contracts/fault.ts";
+import { awaitsCommand, endsOf, type FaultEffects, type PlannedFault, type Target } from "../../contracts/fault.ts";
 import type { FaultDetail } from "../../contracts/history.ts";
 import { messageOf } from "../../core/errors.ts";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 import type { CommandWatch, FaultDefinition, FaultNetwork, Injection, SystemUnderTest } from "../faults/fault.ts";
 import { withDefaults } from "../faults/plan-language/parse.ts";
+import { type LinkSelector, linksOf } from "../faults/proxy/links.ts";
 import type { Journal } from "../journal.ts";
 import type { ArmedTrigger, TriggerEvent, TriggerLine } from "../messages.ts";
 
@@ -47,6 +48,8 @@ interface FaultDriverOptions {
 /** A fault that waits for an event. */
 interface Waiting {
   fault: PlannedFault;
+  targets: readonly Target[];
+  aimsAtWorkers: boolean;
   seen: number;
   fire(): void;
   event: Promise<"fired">;
@@ -65,8 +68,8 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
   const begun = new Set<PlannedFault>();
   const initial = new Map<PlannedFault, Promise<void>>();
   const running: Promise<void>[] = [];
-  const waiting = new Map<string, Waiting>();
-  for (const fault of faults) if (fault.trigger.kind === "on") waiting.set(fault.id, waitingFor(fault));
+  const onEvents = faults.filter(({ trigger }) => trigger.kind === "on").map(waitingFor);
+  const waiting = new Map(onEvents.map((entry) => [entry.fault.id, entry]));
   const watches = new Map<PlannedFault, CommandTrigger>();
   let loadStart = 0;
   let over = false;
@@ -168,8 +171,8 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     else await injectAndHeal(fault);
   }
 
-  async function watch(fault: PlannedFault, { fire }: Waiting): Promise<void> {
-    watches.set(fault, await watchForCommand(system.network, fault, effectsOf(fault), fire));
+  async function watch(entry: Waiting): Promise<void> {
+    watches.set(entry.fault, await watchForCommand(system.network, entry, effectsOf(entry.fault)));
   }
 
   async function unwatch(fault: PlannedFault): Promise<void> {
@@ -186,7 +189,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
         initial.set(fault, injected);
         await Promise.race([injected, sleep(INITIAL_LIMIT_MS, undefined, { ref: false })]);
       }
-      for (const entry of waiting.values()) if (awaitsCommand(entry.fault)) await watch(entry.fault, entry);
+      for (const entry of waiting.values()) if (awaitsCommand(entry.fault)) await watch(entry);
     },
     start(loadStartNs) {
       loadStart = loadStartNs;
@@ -196,14 +199,14 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
       }
     },
     triggersFor(worker) {
-      return faults.flatMap((fault) => armedTrigger(fault, effectsOf(fault), worker) ?? []);
+      return onEvents.flatMap((entry) => armedTrigger(entry, effectsOf(entry.fault), worker) ?? []);
     },
     triggered({ faultId }) {
       const entry = waiting.get(faultId);
       if (entry?.fault.trigger.kind !== "on" || over) return false;
       entry.seen += 1;
       // If the fault is aimed at workers, each of them counts by itself. Otherwise the events are counted here.
-      if (aimsAtWorkers(entry.fault) || entry.seen === entry.fault.trigger.nth) entry.fire();
+      if (entry.aimsAtWorkers || entry.seen === entry.fault.trigger.nth) entry.fire();
       return true;
     },
     async allOver() {
@@ -223,20 +226,24 @@ function waitingFor(fault: PlannedFault): Waiting {
   const event = new Promise<"fired">((resolve) => {
     fire = () => resolve("fired");
   });
-  return { fault, seen: 0, fire, event };
+  const targets = fault.targets.map(endsOf);
+  const aimsAtWorkers = targets.every(([{ kind }]) => kind === "worker");
+  return { fault, targets, aimsAtWorkers, seen: 0, fire, event };
 }
 
 function eventText({ trigger }: PlannedFault): string {
   return trigger.kind === "on" ? `${trigger.command ?? trigger.event} number ${trigger.nth}` : "its time";
 }
 
-const aimsAtWorkers = ({ targets }: PlannedFault) => targets.every((target) => endsOf(target)[0].kind === "worker");
-
-function armedTrigger(fault: PlannedFault, effects: FaultEffects, worker: number): ArmedTrigger | undefined {
+function armedTrigger(
+  { fault, aimsAtWorkers }: Waiting,
+  effects: FaultEffects,
+  worker: number,
+): ArmedTrigger | undefined {
   const { trigger } = fault;
   if (trigger.kind !== "on" || awaitsCommand(fault)) return undefined;
   const event = trigger.event as TriggerEvent;
-  if (!aimsAtWorkers(fault)) return { faultId: fault.id, event, nth: 0, stopHere: false };
+  if (!aimsAtWorkers) return { faultId: fault.id, event, nth: 0, stopHere: false };
   if (!fault.targets.includes(`worker:${worker}`)) return undefined;
   // The worker stops itself at the event, so that nothing further happens before a stop or a kill takes effect.
   const stopHere = (effects.worker === "stopped" || effects.worker === "killed") && trigger.afterMs === 0;
@@ -262,10 +269,10 @@ interface CommandTrigger {
  */
 async function watchForCommand(
   network: FaultNetwork | undefined,
-  fault: PlannedFault,
+  entry: Waiting,
   effects: FaultEffects,
-  fire: () => void,
 ): Promise<CommandTrigger> {
+  const { fault, fire } = entry;
   const { trigger } = fault;
   if (trigger.kind !== "on") throw new Error(`${fault.name} waits for no command`);
   if (!network?.onCommand) throw new Error("waiting for a command takes the harness's own proxy");
@@ -280,8 +287,8 @@ async function watchForCommand(
     key: keyPattern,
   };
   const ends = await Promise.all(
-    linkGroupsOf(fault).map((targets, index) => {
-      const watch: CommandWatch = { ...watched, targets };
+    linkGroupsOf(entry).map((links, index) => {
+      const watch: CommandWatch = { ...watched, links };
       return network.onCommand?.(`${fault.id}-watch${index + 1}`, watch, fire);
     }),
   );
@@ -293,12 +300,10 @@ async function watchForCommand(
 }
 
 /** The links on which commands are counted together. Each worker has a count of its own. */
-function linkGroupsOf(fault: PlannedFault): string[][] {
-  if (aimsAtWorkers(fault)) return fault.targets.map((target) => [target]);
+function linkGroupsOf({ targets, aimsAtWorkers }: Waiting): LinkSelector[][] {
+  if (aimsAtWorkers) return targets.map((target) => [linksOf(target)]);
   // Clients send no commands on links between servers. A queue, or the run as a whole, is no link.
-  const isClientLink = (target: string) => {
-    const [{ kind }, node] = endsOf(target);
-    return ["client", "worker"].includes(kind) || (kind === "node" && node === undefined);
-  };
-  return [fault.targets.filter(isClientLink)];
+  const isClientLink = ([{ kind }, node]: Target) =>
+    ["client", "worker"].includes(kind) || (kind === "node" && node === undefined);
+  return [targets.filter(isClientLink).map(linksOf)];
 }

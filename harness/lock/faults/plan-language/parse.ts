@@ -1,10 +1,14 @@
-import type {
-  FaultDescription,
-  FaultParameter,
-  FaultParameters,
-  FaultTargetKind,
-  FaultTrigger,
-  PlannedFault,
+import {
+  endsOf,
+  type FaultDescription,
+  type FaultParameter,
+  type FaultParameters,
+  type FaultTargetKind,
+  type FaultTrigger,
+  type PlannedFault,
+  parseTargets,
+  type Target,
+  type TargetEnd,
 } from "../../../contracts/fault.ts";
 import { didYouMean } from "../../../core/config/nearest.ts";
 import {
@@ -330,32 +334,30 @@ function countOf(kind: string, counts: TargetCounts): number | undefined {
  * Writes explicit targets so that reading them gives the same ones. Targets that count up are written as a range:
  * `worker:1..3`, `client:1..4-node:1`.
  */
-function formatTargets(targets: readonly string[]): string {
-  const ends = targets.map((target) => target.split("-"));
-  return joinRanges(joinRanges(ends, 1), 0)
-    .map((parts) => parts.join("-"))
+function formatTargets(targets: readonly Target[]): string {
+  const ranges = targets.map((ends) => ends.flatMap((end) => (end ? { ...end, last: end.number } : [])));
+  return joinRanges(joinRanges(ranges, 1), 0)
+    .map((ends) => ends.map(formatRange).join("-"))
     .join("+");
 }
 
+/** An end of a target, and those after it up to the number `last`. */
+type Range = TargetEnd & { last: number };
+
+const formatRange = ({ name, number, last }: Range): string => (last > number ? `${name}..${last}` : name);
+
 /** Joins neighbours that differ only in the end at `place` and count up there. */
-function joinRanges(targets: readonly (readonly string[])[], place: number): string[][] {
-  const joined: string[][] = [];
+function joinRanges(targets: readonly Range[][], place: number): Range[][] {
+  const joined: Range[][] = [];
+  const otherEnds = (ends: readonly Range[]) => ends.toSpliced(place, 1).map(formatRange).join();
   for (const ends of targets) {
-    const before = joined.at(-1);
-    const range = before && rangeOf(before, ends, place);
-    if (before && range) before[place] = range;
+    const before = joined.at(-1) ?? [];
+    const [range, next] = [before[place], ends[place]];
+    const countsUp = range && next && next.kind === range.kind && next.number === range.last + 1;
+    if (countsUp && otherEnds(before) === otherEnds(ends)) before[place] = { ...range, last: next.last };
     else joined.push([...ends]);
   }
   return joined;
-}
-
-function rangeOf(before: readonly string[], after: readonly string[], place: number): string | undefined {
-  if (before.length !== after.length || before.some((end, index) => index !== place && end !== after[index])) {
-    return undefined;
-  }
-  const [, kind, from, to = from] = /^(\w+):(\d+)(?:\.\.(\d+))?$/.exec(before[place] ?? "") ?? [];
-  const next = Number(to) + 1;
-  return kind !== undefined && after[place] === `${kind}:${next}` ? `${kind}:${from}..${next}` : undefined;
 }
 
 /** The fault with this name or alias. Otherwise an error that points at the name and shows the nearest one. */
@@ -432,7 +434,7 @@ function readNumber(type: Exclude<FaultParameter["type"], "string" | "enum" | "e
 
 /** Writes a value so that `readParameter` reads the same one. */
 function formatParameter({ type }: FaultParameter, value: number | string): string {
-  if (type === "endpoints") return formatTargets(String(value).split("+"));
+  if (type === "endpoints") return formatTargets(parseTargets(String(value)).targets);
   if (typeof value === "string") return quoteIfNeeded(value);
   if (type === "duration") return formatDurationMs(value);
   if (type === "signed-duration") return formatDurationMs(value, { signed: true });
@@ -467,7 +469,7 @@ function formatFault(
   if (forMs !== undefined) parts.push(`for=${formatDurationMs(forMs)}`);
   // The sides of a partition already name its targets.
   const namesSides = Object.keys(parameters).some((key) => description?.parameters[key]?.type === "endpoints");
-  if (!namesSides) parts.push(`target=${formatTargets(targets)}`);
+  if (!namesSides) parts.push(`target=${formatTargets(targets.map(endsOf))}`);
   return `${name}(${parts.join(", ")})`;
 }
 

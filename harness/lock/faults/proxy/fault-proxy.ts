@@ -1,10 +1,8 @@
 import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process";
 import { EventEmitter, once } from "node:events";
-import type { FaultParameters } from "../../../contracts/fault.ts";
 import { Channel, childProcessPort } from "../../../core/channel.ts";
 import { builtFile } from "../../../core/folders.ts";
-import type { Supervisor } from "../../../core/supervisor/parent.ts";
-import { spawnOwned } from "../../../core/supervisor/parent.ts";
+import { type Supervisor, spawnOwned } from "../../../core/supervisor/parent.ts";
 import type { CommandWatch, FaultNetwork, NetworkFault } from "../fault.ts";
 import type { Exchange } from "./connection/connection.ts";
 import { linkSelectors } from "./links.ts";
@@ -25,9 +23,10 @@ interface FaultProxyOptions {
   seed: number;
 }
 
-/** A watch as the parameters of the proxy's fault `watch`. */
-export function watchParameters({ command = "", key = "", nth, extension, holds }: CommandWatch): FaultParameters {
-  return { command, key, nth, extension: extension ? "yes" : "no", holds: holds ? "yes" : "no" };
+/** A watch as the proxy's fault `watch`. */
+export function watchFault({ command = "", key = "", nth, extension, holds, links }: CommandWatch): FaultOptions {
+  const parameters = { command, key, nth, extension: extension ? "yes" : "no", holds: holds ? "yes" : "no" };
+  return { name: "watch", parameters, links };
 }
 
 /** Starts the proxy in a process of its own. */
@@ -93,7 +92,7 @@ export class FaultProxy
     return this.setFaultOn(id, { name, parameters, links: linkSelectors(targets) });
   }
 
-  /** Like `setFault`, for nodes whose names are not of the form `node:1`. */
+  /** Like `setFault`, with links in place of targets. A node can have any name here. */
   setFaultOn(id: string, fault: FaultOptions): Promise<Applied> {
     return this.channel.call("setFault", id, fault);
   }
@@ -106,7 +105,7 @@ export class FaultProxy
   /** Calls back when the nth selected command has been applied. Resolves with the function that ends the watch. */
   async onCommand(id: string, watch: CommandWatch, onApplied: () => void): Promise<() => Promise<void>> {
     this.watches.set(id, onApplied);
-    await this.setFault(id, { name: "watch", targets: watch.targets, parameters: watchParameters(watch) });
+    await this.setFaultOn(id, watchFault(watch));
     return async () => {
       this.watches.delete(id);
       await this.clearFault(id);

@@ -1,6 +1,6 @@
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { createServer } from "node:net";
-import { endsOf, type PlannedFault } from "../../../contracts/fault.ts";
+import { endsOf, type PlannedFault, parseTargets, type Target, type TargetEnd } from "../../../contracts/fault.ts";
 
 /**
  * The loopback address of a source of connections. The proxy recognises a source by it: each process binds its
@@ -10,9 +10,8 @@ import { endsOf, type PlannedFault } from "../../../contracts/fault.ts";
  * block follows: `client:255` is 127.1.1.1.
  */
 export function sourceAddress(source: string): string {
-  const [, kind, digits] = /^(\w+):(\d+)$/.exec(source) ?? [];
-  const kindNumber = kinds.indexOf(kind === "worker" ? "client" : (kind ?? ""));
-  const index = Number(digits);
+  const [{ kind, number: index }] = endsOf(source);
+  const kindNumber = kinds.indexOf(kind === "worker" ? "client" : kind);
   if (kindNumber < 1 || !(index >= 1 && index <= greatestIndex)) {
     throw new RangeError(
       `${source} is no source of connections: client:N, node:N or sentinel:N, N from 1 to ${greatestIndex}`,
@@ -61,16 +60,22 @@ export interface LinkSelector {
 }
 
 /**
- * Reads the targets of a fault. `node:3` is every link to that node, `client:1` every link of that client,
- * `client:1-node:3` one link, `node:2-node:1` that of a replica. `worker:1` is `client:1`.
+ * The links of a target. `node:3` is every link to that node, `client:1` every link of that client,
+ * `client:1-node:3` one link, `node:2-node:1` that of a replica.
  */
-export function linkSelectors(targets: readonly string[]): LinkSelector[] {
-  return targets.map((target) => {
-    const [{ name, kind, number }, node] = endsOf(target);
-    if (kind === "node" && node === undefined) return { node: name };
-    return { source: kind === "worker" ? `client:${number}` : name, node: node?.name };
-  });
+export function linksOf([first, second]: Target): LinkSelector {
+  return first.kind === "node" && second === undefined
+    ? { node: first.name }
+    : { source: sourceName(first), node: second?.name };
 }
+
+export const linkSelectors = (targets: readonly string[]): LinkSelector[] => targets.map(endsOf).map(linksOf);
+
+/** The sources on one side of a partition, such as `worker:1+node:2`. */
+export const sourcesIn = (side: string): string[] => parseTargets(side).targets.map(([end]) => sourceName(end));
+
+/** The proxy knows `worker:1` as `client:1`. */
+const sourceName = ({ name, kind, number }: TargetEnd): string => (kind === "worker" ? `client:${number}` : name);
 
 /** True if one of the selectors selects the link. No selectors at all select every link. */
 export function selectsLink(selectors: readonly LinkSelector[], link: { source: string; node: string }): boolean {
@@ -97,9 +102,10 @@ export function isAboutServerLinks({
 }: Pick<PlannedFault, "name" | "targets" | "parameters">): boolean {
   // A failover cuts the replication link by itself.
   if (name === "redis-failover") return true;
-  const isServer = (source: string) => ["node", "sentinel"].includes(endsOf(source.trim())[0].kind);
-  if (typeof a === "string" && typeof b === "string") return [a, b].every((side) => side.split("+").some(isServer));
-  return linkSelectors(targets).some(({ source }) => source !== undefined && isServer(source));
+  const isServer = ([{ kind }]: Target) => kind === "node" || kind === "sentinel";
+  if (typeof a === "string" && typeof b === "string")
+    return [a, b].every((side) => parseTargets(side).targets.some(isServer));
+  return targets.map(endsOf).some((target) => isServer(target) && linksOf(target).source !== undefined);
 }
 
 const VARIABLE = "HOLDFAST_SOURCE";

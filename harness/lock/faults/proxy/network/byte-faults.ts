@@ -1,5 +1,6 @@
 import type { FaultParameter, FaultParameters } from "../../../../contracts/fault.ts";
 import { delayParameters, randomDelays } from "../delay-distribution.ts";
+import { sourcesIn } from "../links.ts";
 import {
   directionParameter,
   inDirections,
@@ -194,6 +195,3 @@ function cutOff(parameters: FaultParameters): (link: Link) => LinkFault {
 function namesSides({ a, b }: FaultParameters): boolean {
   return a !== undefined && b !== undefined;
 }
-
-/** The processes of one side, by the names that the proxy has for them. */
-const sourcesIn = (side: string): string[] => side.split("+").map((name) => name.trim().replace(/^worker:/, "client:"));

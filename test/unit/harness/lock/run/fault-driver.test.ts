@@ -237,7 +237,13 @@ describe("a fault that waits for a command", () => {
     const { driven, log } = driver([planned({ trigger: onSet, targets: ["worker:2"], forMs: 1 })], { network });
     await driven.injectInitial();
     expect(watches).toEqual([
-      expect.objectContaining({ command: "SET NX", key: "lock:*", nth: 2, targets: ["worker:2"], holds: true }),
+      expect.objectContaining({
+        command: "SET NX",
+        key: "lock:*",
+        nth: 2,
+        links: [{ source: "client:2" }],
+        holds: true,
+      }),
     ]);
     driven.start(nowNs());
     expect(ends).toEqual([]);
@@ -252,11 +258,11 @@ describe("a fault that waits for a command", () => {
     const targets = [["worker:1", "worker:2"], ["node:3"], ["client:1-node:2"], ["node:2-node:1"], ["run"]];
     const faults = targets.map((each, index) => planned({ id: `f${index}`, trigger: onSet, targets: each }));
     await driver(faults, { network }).driven.injectInitial();
-    expect(watches.map((watch) => watch.targets)).toEqual([
-      ["worker:1"],
-      ["worker:2"],
-      ["node:3"],
-      ["client:1-node:2"],
+    expect(watches.map((watch) => watch.links)).toEqual([
+      [{ source: "client:1" }],
+      [{ source: "client:2" }],
+      [{ node: "node:3" }],
+      [{ source: "client:1", node: "node:2" }],
       [],
       [],
     ]);
