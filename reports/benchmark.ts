@@ -10,7 +10,7 @@ export const benchmark: BuiltInReporter = {
   name: "benchmark",
   summary: "Figures for benchmark actions as JSON, smaller is better",
   writes: "benchmark.json",
-  report: (result) => {
+  onResult: (result) => {
     const entries = entriesOf(result);
     return entries ? { files: { "benchmark.json": `${JSON.stringify(entries, null, 2)}\n` } } : {};
   },

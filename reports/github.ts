@@ -15,7 +15,7 @@ export const github: BuiltInReporter = {
   name: "github",
   summary: "Annotations for GitHub Actions: an error for each finding, a warning where there is no verdict",
   writes: "stdout",
-  report: (result) => {
+  onResult: (result) => {
     const warnings = result.warnings.map((message): Annotation => ({ level: "warning", title: "Holdfast", message }));
     return { stdout: renderAnnotations([...verdictAnnotations(result), ...annotationsOf(result), ...warnings]) };
   },

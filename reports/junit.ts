@@ -20,7 +20,7 @@ export const junit: BuiltInReporter = {
   name: "junit",
   summary: "JUnit XML, one case for each workload and check",
   writes: "junit.xml",
-  report: (result) => ({ files: { "junit.xml": renderSuites(result, suitesOf(result)) } }),
+  onResult: (result) => ({ files: { "junit.xml": renderSuites(result, suitesOf(result)) } }),
 };
 
 function suitesOf(result: Result): TestSuite[] {

@@ -19,7 +19,7 @@ export const markdown: BuiltInReporter = {
   name: "markdown",
   summary: "A summary for pull requests, appended to GITHUB_STEP_SUMMARY where there is one",
   writes: "report.md",
-  report: (result, { environment: { GITHUB_STEP_SUMMARY: summary } }) => {
+  onResult: (result, { environment: { GITHUB_STEP_SUMMARY: summary } }) => {
     const text = renderDocument(result, documentOf(result));
     return { files: { "report.md": text }, ...(summary ? { append: { [summary]: `${text}\n` } } : {}) };
   },

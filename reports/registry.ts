@@ -8,13 +8,13 @@ import { markdown } from "./markdown.ts";
 import { terminal } from "./terminal/reporter.ts";
 
 /** A reporter as it is built in: a pure function. */
-export interface BuiltInReporter {
+export interface BuiltInReporter extends Reporter<Result> {
   name: string;
   /** One sentence, without a full stop at the end. */
   summary: string;
   /** What it writes: file names within the run folder, or `stdout`. */
   writes: string;
-  report(result: Result, context: ReporterContext): ReporterOutput;
+  onResult(result: Result, context: ReporterContext): ReporterOutput;
 }
 
 export const builtInReporters: readonly BuiltInReporter[] = [
@@ -26,8 +26,5 @@ export const builtInReporters: readonly BuiltInReporter[] = [
   benchmark,
 ];
 
-/** A built-in reporter, with the same interface as a user's reporter. */
-export function findReporter(name: string): Reporter<Result> | undefined {
-  const builtIn = builtInReporters.find((reporter) => reporter.name === name);
-  return builtIn && { onResult: builtIn.report };
-}
+export const findReporter = (name: string): BuiltInReporter | undefined =>
+  builtInReporters.find((reporter) => reporter.name === name);

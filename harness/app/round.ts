@@ -7,7 +7,7 @@ import { endsOf, type PlannedFault } from "../contracts/fault.ts";
 import { UsageError } from "../core/errors.ts";
 import { endForeign, type Supervisor } from "../core/supervisor/parent.ts";
 import { sleepUnlessAborted, unlessAborted } from "../core/waiting.ts";
-import { faultNamed } from "../lock/faults/registry.ts";
+import { definitionOf } from "../lock/faults/registry.ts";
 import { type Journal, openJournal } from "../lock/journal.ts";
 import { journalPath } from "../lock/run/arm-round.ts";
 import { driveFaults } from "../lock/run/fault-driver.ts";
@@ -175,11 +175,7 @@ async function runWork(
     signal: ending,
     fulfilled: ({ name, parameters, targets: [target = ""] }) =>
       endsStops && stopsACopy(name, parameters) ? live.takenOver(endsOf(target)[0].number) : undefined,
-    definitionOf(name) {
-      const fault = faultNamed(name);
-      if (!fault) throw new Error(`there is no fault named ${name}`);
-      return fault;
-    },
+    definitionOf,
   });
   const mark = (outcome: string, detail?: Record<string, unknown>) =>
     journal.record({ op: "round", phase: "info", outcome, detail });

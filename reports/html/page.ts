@@ -189,7 +189,7 @@ export const htmlReporter: BuiltInReporter = {
   name: "html",
   summary: "One self-contained page with charts, evidence and numbers; works offline, printed and without JavaScript",
   writes: "report.html",
-  report: (result) => ({ files: { "report.html": pageOf(result) } }),
+  onResult: (result) => ({ files: { "report.html": pageOf(result) } }),
 };
 
 const pageOf = (result: Result): string => renderDocument(result, documentOf(result));

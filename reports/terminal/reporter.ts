@@ -10,7 +10,7 @@ export const terminal: BuiltInReporter = {
   name: "terminal",
   summary: "The verdict, the table, findings with their evidence, and how to run it again",
   writes: "stdout",
-  report: (result, context) => {
+  onResult: (result, context) => {
     const paint = createPaint(context.colour);
     const width = Math.max(40, Math.min(context.width, 120));
     const folder = context.hasPage === false ? undefined : shownFolder(context);

@@ -50,5 +50,12 @@ export function faultNamed(name: string): FaultDefinition | undefined {
   return faultRegistry.find((fault) => fault.name === name || fault.aliases?.includes(name));
 }
 
+/** Like `faultNamed`, for the faults of a plan that was checked. */
+export function definitionOf(name: string): FaultDefinition {
+  const fault = faultNamed(name);
+  if (!fault) throw new Error(`there is no fault named ${name}`);
+  return fault;
+}
+
 /** How charts draw a fault. A stored run may have a fault that this version does not know. */
 export const styleOfFault = (name: string) => faultNamed(name)?.style ?? { colour: "network", pattern: "solid" };

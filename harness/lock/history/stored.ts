@@ -1,6 +1,7 @@
 import { existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { type FileHandle, open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
+import TinyQueue from "tinyqueue";
 import type { ArmRound } from "../../contracts/check.ts";
 import type { FaultDetail, HistoryEvent, HistoryHeader } from "../../contracts/history.ts";
 import { UsageError } from "../../core/errors.ts";
@@ -186,11 +187,11 @@ async function merge(
     if (firstNs !== undefined)
       waiting.push({ order, atNs: firstNs - HELD_BACK_NS, lines: [], next: 0, source: orderedLines(file, torn) });
   }
-  waiting.sort((a, b) => b.atNs - a.atNs || b.order - a.order);
+  waiting.sort(byTime).reverse();
 
   const partial = `${to}.partial`;
   const out = await open(partial, "w");
-  const heap = new CursorHeap();
+  const heap = new TinyQueue<Cursor>([], byTime);
   let events = 0;
   try {
     const write = bufferedWriter(out);
@@ -207,12 +208,11 @@ async function merge(
       const pending = write(soonest.lines[soonest.next]!.text);
       if (pending) await pending;
       events += 1;
+      heap.pop();
       soonest.next += 1;
       if (soonest.next < soonest.lines.length || (await refill(soonest))) {
         soonest.atNs = soonest.lines[soonest.next]!.atNs;
-        heap.sink();
-      } else {
-        heap.pop();
+        heap.push(soonest);
       }
     }
     await write.flush();
@@ -241,6 +241,8 @@ interface Cursor {
   next: number;
   source: AsyncGenerator<TimedLine[]>;
 }
+
+const byTime = (a: Cursor, b: Cursor): number => a.atNs - b.atNs || a.order - b.order;
 
 async function refill(cursor: Cursor): Promise<boolean> {
   for (;;) {
@@ -293,7 +295,8 @@ async function* orderedLines(file: string, torn: TornLine[]): AsyncGenerator<Tim
 }
 
 /**
- * The time of a line, if the line is complete JSON. Most lines begin with the time and end with a brace, which is quick to
+ * The time of a line, if the line is complete JSON. The merge needs nothing else, so it does not parse the event.
+ * Most lines begin with the time and end with a brace, which is quick to
  * see. A second time in the line means that its beginning was cut off by a crash, and the next line follows on it.
  */
 function timeOf(text: string): number | undefined {
@@ -336,50 +339,4 @@ function bufferedWriter(out: FileHandle): BufferedWriter {
     return size >= 1 << 20 ? flush() : undefined;
   };
   return Object.assign(write, { flush });
-}
-
-/** A binary heap of cursors by time, then by order. */
-class CursorHeap {
-  readonly #items: Cursor[] = [];
-
-  peek(): Cursor | undefined {
-    return this.#items[0];
-  }
-
-  push(cursor: Cursor): void {
-    const items = this.#items;
-    let at = items.push(cursor) - 1;
-    while (at > 0) {
-      const parent = (at - 1) >> 1;
-      if (!before(items[at]!, items[parent]!)) break;
-      [items[at], items[parent]] = [items[parent]!, items[at]!];
-      at = parent;
-    }
-  }
-
-  pop(): void {
-    const last = this.#items.pop();
-    if (!last || this.#items.length === 0) return;
-    this.#items[0] = last;
-    this.sink();
-  }
-
-  /** Moves the first cursor to its new place after its time has changed. */
-  sink(): void {
-    const items = this.#items;
-    let at = 0;
-    for (;;) {
-      let least = at;
-      for (const child of [2 * at + 1, 2 * at + 2]) {
-        if (child < items.length && before(items[child]!, items[least]!)) least = child;
-      }
-      if (least === at) return;
-      [items[at], items[least]] = [items[least]!, items[at]!];
-      at = least;
-    }
-  }
-}
-
-function before(a: Cursor, b: Cursor): boolean {
-  return a.atNs < b.atNs || (a.atNs === b.atNs && a.order < b.order);
 }

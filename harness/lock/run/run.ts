@@ -9,7 +9,7 @@ import { exportedFunction, loadModule } from "../../core/load-module.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { unlessAborted } from "../../core/waiting.ts";
-import { faultNamed } from "../faults/registry.ts";
+import { definitionOf } from "../faults/registry.ts";
 import { JOURNALS_FOLDER } from "../history/stored.ts";
 import { openJournal } from "../journal.ts";
 import type { WorkerAssignment } from "../messages.ts";
@@ -321,11 +321,7 @@ async function runTurn(turn: Turn, options: TurnOptions, onPhase: (phase: ArmRou
       trace: plan.trace ? armRoundTrace(servers.topology.clientNodes, BigInt(startedAtMonotonicNs)) : undefined,
       system: { nodes: servers.topology.nodes, topology: servers.topology, network: servers.network },
       answers: servers.answers,
-      definitionOf(name) {
-        const fault = faultNamed(name);
-        if (!fault) throw new Error(`there is no fault named ${name}`);
-        return fault;
-      },
+      definitionOf,
     });
   } finally {
     workers.kill();

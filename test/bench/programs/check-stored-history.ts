@@ -36,7 +36,7 @@ const result = assembleLockResult({
 });
 const assembled = now();
 const context = { folder, cwd: folder, colour: false, width: 100, environment: {} };
-const report = htmlReporter.report(result, context).files?.["report.html"] ?? "";
+const report = htmlReporter.onResult(result, context).files?.["report.html"] ?? "";
 writeFileSync(join(folder, "report.html"), report);
 const reported = now();
 console.log(

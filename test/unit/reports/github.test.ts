@@ -9,7 +9,7 @@ describe("annotations", () => {
   it("are an error for each cause and none for a pass", () => {
     const other = { ...overlapFinding(), check: "hygiene", class: "leftovers" };
     const failed = lockResult({ status: "failed", findings: [overlapFinding(), other] });
-    expect(github.report(failed, context).stdout?.split("\n")).toEqual([
+    expect(github.onResult(failed, context).stdout?.split("\n")).toEqual([
       expect.stringMatching(
         /^::error title=Holdfast lock%3A failed::Two workers held the same lock, .* Renew the lock/,
       ),
@@ -18,15 +18,15 @@ describe("annotations", () => {
       ),
       "",
     ]);
-    expect(github.report(lockResult(), context).stdout).toBe("");
+    expect(github.onResult(lockResult(), context).stdout).toBe("");
   });
 
   it("are a warning where there is no verdict", () => {
-    expect(github.report(lockResult({ status: "unknown" }), context).stdout).toMatch(/^::warning /);
+    expect(github.onResult(lockResult({ status: "unknown" }), context).stdout).toMatch(/^::warning /);
   });
 
   it("of a matrix are errors only for the cells that fail the command", () => {
-    const levels = (result: MatrixResult) => github.report(result, context).stdout?.match(/^::\w+/gm);
+    const levels = (result: MatrixResult) => github.onResult(result, context).stdout?.match(/^::\w+/gm);
     expect(levels(matrixResult())).toEqual(Array(4).fill("::warning"));
     const failing: MatrixResult = { ...matrixResult(), status: "failed", config: { failOn: "hung" } };
     expect(levels(failing)).toEqual(["::error", "::error", "::warning", "::warning", "::warning"]);

@@ -6,9 +6,9 @@ import { hostileLockResult, lockResult } from "../../fixtures/results/lock-resul
 describe("the Markdown report of a lock run", () => {
   it("is appended to the step summary where there is one", () => {
     const environment = { GITHUB_STEP_SUMMARY: "/runner/summary.md" };
-    const inActions = markdown.report(lockResult(), { ...context, environment });
+    const inActions = markdown.onResult(lockResult(), { ...context, environment });
     expect(inActions?.append).toEqual({ "/runner/summary.md": `${inActions?.files?.["report.md"]}\n` });
-    expect(markdown.report(lockResult(), context).append).toBeUndefined();
+    expect(markdown.onResult(lockResult(), context).append).toBeUndefined();
   });
 
   it("lets no markup, table border or fence of an outside text through", () => {
