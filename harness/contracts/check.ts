@@ -21,7 +21,7 @@ export interface Finding {
   /** One sentence that a person understands without the evidence. */
   message: string;
   /** True: no lock can prevent it. It is shown, but does not fail the run. */
-  inherent?: boolean;
+  inherent?: boolean | undefined;
   evidence: readonly Evidence[];
 }
 

@@ -73,7 +73,7 @@ export interface CrdtAdapter<Message = unknown, Saved = unknown, Version = unkno
   operations?: readonly OwnOperation[];
   oracles?: readonly OwnOracle[];
   /** For types that are broken on purpose. */
-  broken?: Mutant;
+  broken?: Mutant | undefined;
   /** Makes a new replica: empty, or with the state of `genesis`. */
   create(context: ReplicaContext<Saved>): Replica<Message, Saved, Version>;
   /**

@@ -10,7 +10,7 @@ import { ownedServer, type SimulatedServer } from "./servers.ts";
 // divides them as it divides real ones. They hold no election: the first one that has a quorum promotes a replica, and never fails.
 
 /** A node or a sentinel, with the port at which the others find it. */
-type Member = Pick<ReplicatingNode, "server" | "port">;
+type MonitoredNode = Pick<ReplicatingNode, "server" | "port">;
 
 /** Who is the primary. Each failover has a higher epoch. */
 interface Configuration {
@@ -26,7 +26,7 @@ interface Group {
    * The latest configuration that each member knows. Nodes pass it on, too, because real sentinels publish it on the
    * nodes' channels.
    */
-  known: Map<Member, Configuration>;
+  known: Map<MonitoredNode, Configuration>;
   onPromotion(primary: ReplicatingNode, former: ReplicatingNode): void;
 }
 
@@ -38,7 +38,7 @@ const DOWN_AFTER_MS = PING_EVERY_MS + Number(SETTINGS["down-after-milliseconds"]
 const DEMOTE_AFTER_MS = 8_000;
 
 /** Lets these servers watch the nodes. The first node is the primary. */
-export function startSentinels(members: readonly Member[], nodes: readonly ReplicatingNode[]): SentinelGroup {
+export function startSentinels(members: readonly MonitoredNode[], nodes: readonly ReplicatingNode[]): SentinelGroup {
   const { time } = nodes[0]!.server.process;
   const orchestrator = time.current;
   const listeners = new Set<(failover: Failover) => void>();
@@ -71,14 +71,14 @@ export function startSentinels(members: readonly Member[], nodes: readonly Repli
   };
 }
 
-class Sentinel implements Member {
+class Sentinel implements MonitoredNode {
   readonly server: SimulatedServer;
   readonly port: number;
   private readonly group: Group;
   /** For each member: the time of its last answer, and since when it has been up. */
-  private readonly answers = new Map<Member, { lastMs: number; sinceMs: number }>();
+  private readonly answers = new Map<MonitoredNode, { lastMs: number; sinceMs: number }>();
 
-  constructor({ server, port }: Member, group: Group) {
+  constructor({ server, port }: MonitoredNode, group: Group) {
     this.server = server;
     this.port = port;
     this.group = group;
@@ -98,11 +98,11 @@ class Sentinel implements Member {
     return this.group.known.get(this)!;
   }
 
-  private isDown(member: Member): boolean {
+  private isDown(member: MonitoredNode): boolean {
     return performance.now() - this.answers.get(member)!.lastMs > DOWN_AFTER_MS;
   }
 
-  private async watch(member: Member): Promise<void> {
+  private async watch(member: MonitoredNode): Promise<void> {
     const link = connectServers(member.port, RECONNECT_MS);
     const answered = { lastMs: performance.now(), sinceMs: performance.now() };
     this.answers.set(member, answered);
@@ -116,7 +116,7 @@ class Sentinel implements Member {
     }
   }
 
-  private tell(member: Member, next: Configuration): void {
+  private tell(member: MonitoredNode, next: Configuration): void {
     const { epoch, primary } = this.group.known.get(member)!;
     if (next.epoch <= epoch) return;
     this.group.known.set(member, next);
@@ -148,7 +148,7 @@ class Sentinel implements Member {
   /** The subcommands of SENTINEL that ioredis and node-redis send. */
   private answer([, subcommand = "", name]: readonly string[]): Reply {
     const { primary } = this.configuration;
-    const describe = (role: string) => (member: Member) => {
+    const describe = (role: string) => (member: MonitoredNode) => {
       const flags = this.isDown(member) ? `s_down,${role}` : role;
       return new MapReply(["ip", HOST, "port", String(member.port), "flags", flags]);
     };

@@ -6,7 +6,7 @@ import type { Listener, Side, VirtualNetwork, Way } from "./sockets.ts";
 import { ORCHESTRATOR, VirtualProcess, type VirtualTime } from "./virtual-time.ts";
 
 /** The version of Redis that the model imitates. */
-export const SIMULATED_VERSION = "7.0";
+const SIMULATED_VERSION = "7.0";
 
 interface ServerOptions {
   port?: number;

@@ -205,7 +205,7 @@ async function buildWorldAndRun(
       round: round.round,
       arm: arm.name,
       worker,
-      ...(incarnation === undefined ? {} : { incarnation }),
+      incarnation,
     });
   const workloadsOf = (worker: number, incarnation: number) =>
     processes[worker - 1]![incarnation - 1] ?? processes[worker - 1]!.at(-1)!;
@@ -291,7 +291,7 @@ async function topologyOf(
 function journalOn(
   process: VirtualProcess,
   onEvent: World["onEvent"],
-  who: Pick<HistoryEvent, "round" | "arm" | "worker"> & { incarnation?: number },
+  who: Pick<HistoryEvent, "round" | "arm" | "worker"> & { incarnation: number | undefined },
 ): Journal {
   let closed = false;
   const record: Journal["record"] = (entry, of = entry) => {

@@ -94,7 +94,7 @@ function readDeclaration(answer: unknown, command: string): Declaration {
     // Messages and states are parsed from JSON, so they share no objects.
     style: "mutable",
     fields: Array.isArray(fields) ? fields.map(withJsonValues) : fields,
-    ...(hlc === undefined ? {} : { hlc: { ...hlc, messageStamp } }),
+    hlc: hlc && { ...hlc, messageStamp },
   };
   return { adapter: declared as unknown as Declaration["adapter"], can: new Set(can) };
 }

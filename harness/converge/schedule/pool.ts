@@ -100,7 +100,7 @@ function narrow({ fields, templates }: Pool, number: number): readonly Operation
 }
 
 /** A cell by the names of its field and key, and its element. */
-export type CellName = readonly [field: string, key: string, element: string];
+type CellName = readonly [field: string, key: string, element: string];
 
 export const cellNames = ({ cells }: Pool): CellName[] =>
   cells.map(({ group, element }) => [group.field.name, group.key, element]);

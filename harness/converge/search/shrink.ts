@@ -170,11 +170,10 @@ function simplifyAllAtOnce(recording: Recording, attempts: Attempts): Recording 
       renamed.set(JSON.stringify([field, value]), fresh as string);
     }
     const nameOf = (name: unknown) => renamed.get(JSON.stringify([field, name])) ?? name;
-    return {
-      ...step,
-      ...(value === undefined ? {} : { value: nameOf(value) as typeof value }),
-      ...(parent === undefined ? {} : { parent: nameOf(parent) as string }),
-    };
+    const copy = { ...step };
+    if (value !== undefined) copy.value = nameOf(value) as typeof value;
+    if (parent !== undefined) copy.parent = nameOf(parent) as string;
+    return copy;
   });
   const withValues = changed(recording, simple, attempts);
   const withAmounts = (amountOf: (amount: number) => number) => (recorded: Recording) =>
@@ -330,11 +329,12 @@ function simplifyRegions(recording: Recording, attempts: Attempts): Recording {
   const inOrder = (id: string) => REGION_IDS[order.indexOf(id)]!;
   const turned: Recording = {
     ...recording,
-    steps: recording.steps.map((step) => ({
-      ...step,
-      ...("region" in step ? { region: inOrder(step.region) } : {}),
-      ...("to" in step && step.to !== undefined ? { to: inOrder(step.to) } : {}),
-    })),
+    steps: recording.steps.map((step) => {
+      const copy = { ...step };
+      if ("region" in copy) copy.region = inOrder(copy.region);
+      if ("to" in copy && copy.to !== undefined) copy.to = inOrder(copy.to);
+      return copy;
+    }),
   };
   let current = recording;
   if (order.some((id, at) => id !== REGION_IDS[at])) current = attempts.first(current, withFinishes(turned));

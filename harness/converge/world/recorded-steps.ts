@@ -33,7 +33,7 @@ const NEEDED: ReadonlyMap<string, readonly ("value" | "element" | "amount" | "in
  * One step in a counterexample file. It uses the names of fields, keys and regions, so it keeps its meaning when the
  * adapter changes. Messages are numbered in the order in which they were sent.
  */
-export const recordedStepSchema = z.discriminatedUnion("event", [
+const recordedStepSchema = z.discriminatedUnion("event", [
   step("operation", {
     region,
     kind: z.string(),

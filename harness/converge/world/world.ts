@@ -399,7 +399,7 @@ export interface Failure {
 }
 
 /** The arguments and the outcome of the running event. All events reuse this object. Each kind reads only its own properties. */
-export class Action {
+class Action {
   /** Index of the region where it happens. */
   region = 0;
   /** The receiver of a message, or the other end of a link. */

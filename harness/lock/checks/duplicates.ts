@@ -125,7 +125,7 @@ function toFinding(found: readonly Duplicate[]): Finding {
     arm: index.armRound.arm,
     count: found.length,
     message: `Job ${job} was done ${effects.length} times: ${EXPLANATIONS[kind]}.${others}`,
-    ...(kind === "inherent" ? { inherent: true } : {}),
+    inherent: kind === "inherent" ? true : undefined,
     evidence: evidenceOf(worst),
   };
 }

@@ -340,14 +340,12 @@ const WHOLE_MS_NS = 1e6;
 function holdOperations(operations: LockOperation[], described: HoldToDescribe): void {
   const { hold, execution, acquire, until, ttlNs, errorNs } = described;
   const optional = !isGranted(acquire);
-  const push = (kind: LockOperation["kind"], call: RecordedCall, mayNeverHappen: boolean) =>
-    operations.push({
-      kind,
-      hold,
-      ...timesOf(call, errorNs),
-      ...(mayNeverHappen ? { optional: true, returnedNs: Number.POSITIVE_INFINITY } : {}),
-      source: { execution, ...call },
-    });
+  const push = (kind: LockOperation["kind"], call: RecordedCall, mayNeverHappen: boolean) => {
+    const operation = { kind, hold, ...timesOf(call, errorNs), source: { execution, ...call } };
+    operations.push(
+      mayNeverHappen ? { ...operation, optional: true, returnedNs: Number.POSITIVE_INFINITY } : operation,
+    );
+  };
   push("acquire", acquire, optional);
   // A lock that got no answer in time may delete the key that it may have taken.
   if (optional) push("release", acquire, true);

@@ -1,5 +1,5 @@
 import type { Check, Finding } from "../../contracts/check.ts";
-import type { HistoryEvent } from "../../contracts/history.ts";
+import type { HistoryEvent, WitnessDetail } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { greatest, groupBy } from "./collections.ts";
 import { effectsByJob } from "./effects.ts";
@@ -17,7 +17,7 @@ import {
 import { takenTimesOf } from "./taken-times.ts";
 
 /** What happened to the jobs of a round. */
-export interface JobFates {
+interface JobFates {
   /** The queue confirmed them, or they were executed. */
   offered: ReadonlySet<string>;
   executed: ReadonlySet<string>;
@@ -35,7 +35,7 @@ export interface JobFates {
 }
 
 /** A lost update: a write replaced another one that its writer had not read. */
-export interface LostUpdate {
+interface LostUpdate {
   index: RoundIndex;
   /** The write that was lost, and the one that replaced it. */
   lost: HistoryEvent;
@@ -210,7 +210,7 @@ export function lostUpdatesOf(index: RoundIndex): LostUpdate[] {
   const found: LostUpdate[] = [];
   const latest = new Map<string, HistoryEvent>();
   for (const entry of index.witness) {
-    const { document, version, readVersion } = entry.detail ?? {};
+    const { document, version, readVersion }: WitnessDetail = entry.detail ?? {};
     if (typeof document !== "string" || entry.outcome === "fenced") continue;
     const before = latest.get(document);
     const stale = typeof version === "number" && typeof readVersion === "number" && readVersion < version - 1;
@@ -303,7 +303,7 @@ function lostUpdates(updates: readonly LostUpdate[]): Finding {
   const { index, lost, by } = updates[0]!;
   const reader = by.execution === undefined ? undefined : index.executions.get(by.execution);
   const writer = lost.execution === undefined ? undefined : index.executions.get(lost.execution);
-  const { document, readVersion, version } = by.detail ?? {};
+  const { document, readVersion, version }: WitnessDetail = by.detail ?? {};
   const more = updates.length > 1 ? ` ${count(updates.length, "update")} in all.` : "";
   return {
     check: lostWork.name,

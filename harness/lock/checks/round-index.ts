@@ -266,10 +266,11 @@ export function lockRounds(run: CheckedRun): ArmRound[] {
   return run.armRounds.filter(({ arm }) => !controls.has(arm));
 }
 
-type KnownCapabilities = Pick<LockCapabilities, "renewal" | "nodes" | "budgetMs"> &
+type KnownCapabilities = Pick<LockCapabilities, "renewal" | "nodes"> &
   Required<Pick<LockCapabilities, "lease" | "decides" | "tellsLoss">> & {
     /** The lock may take another TTL than the one of the plan. */
     choosesTtl: boolean;
+    budgetMs?: number | undefined;
   };
 
 /** What the lock can do, as its workers report when they are ready. Without a report, the simplest lock is assumed. */
@@ -285,7 +286,7 @@ export const capabilitiesOf = oncePerObject(({ incarnations }: RoundIndex): Know
       nodes: typeof nodes === "number" ? nodes : 1,
       decides: decides !== false,
       tellsLoss: tellsLoss !== false,
-      ...(typeof budgetMs === "number" ? { budgetMs } : {}),
+      budgetMs: typeof budgetMs === "number" ? budgetMs : undefined,
     };
   }
   return { renewal: "none", lease: "ttl", choosesTtl: false, nodes: 1, decides: true, tellsLoss: true };

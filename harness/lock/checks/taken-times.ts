@@ -27,7 +27,7 @@ export interface TakenTime {
   startNs: number;
   endNs: number;
   /** Nobody knows whether this acquire took the key. If it did, then once, for one TTL, at some moment within this time. */
-  isUncertain?: true;
+  isUncertain?: boolean | undefined;
 }
 
 /**
@@ -89,7 +89,7 @@ export function takenTimesOf(index: RoundIndex, { ttlMs }: LockPlan): Map<string
         const takenNs = lastUngrantedWriteNs(index).get(execution.key ?? "") ?? 0;
         const endNs = Math.max(carriedOutByNs(index, execution, acquire), takenNs) + ttlNs + errorNs;
         const startNs = acquire.invoke.atNs - errorNs;
-        add(execution.key, { execution, startNs, endNs, ...(lease === "ttl" ? { isUncertain: true } : {}) });
+        add(execution.key, { execution, startNs, endNs, isUncertain: lease === "ttl" });
       }
     }
   }
@@ -223,7 +223,7 @@ function carriedOutByNs(index: RoundIndex, execution: Execution, call: RecordedC
 }
 
 /** A key that is still on its server although no worker holds the lock. */
-export interface Leftover {
+interface Leftover {
   by: "release" | "refusal";
   message: string;
   evidence: readonly (readonly [HistoryEvent | undefined, string])[];
@@ -313,7 +313,7 @@ export const takenWithoutGrant = oncePerObject((index: RoundIndex) => {
     // On several servers, this acquire may never have had a majority. Its keys explain refusals for only one TTL, even
     // if it waited longer for other servers.
     const isUncertain = capabilitiesOf(index).nodes > 1 && (end.how === "expired" || found.get(returned)?.isUncertain);
-    found.set(returned, isUncertain ? { isUncertain, ...taken } : taken);
+    found.set(returned, { ...taken, isUncertain });
   }
   return found;
 });

@@ -159,7 +159,7 @@ export function serverConfig(options: ServerConfigOptions): string {
     logfile: quoted(""),
     // Redis would write its process title over the environment, by which the supervisor finds the processes of a run.
     "set-proc-title": "no",
-    ...(options.password === undefined ? {} : { requirepass: quoted(options.password) }),
+    requirepass: options.password === undefined ? [] : quoted(options.password),
     ...(options.sentinel ? {} : serving(options)),
     ...options.config,
   };
@@ -190,11 +190,11 @@ function listening({ version, port, sourceAddress, published }: ServerConfigOpti
 
 function serving({ version, persistence, password }: ServerConfigOptions): Directives {
   return {
-    ...(password === undefined ? {} : { masterauth: quoted(password) }),
+    masterauth: password === undefined ? [] : quoted(password),
     save: quoted(""),
     appendonly: persistence === "aof" ? "yes" : "no",
     appendfsync: "everysec",
-    ...(atLeast(version, "7.0.0") ? { "enable-debug-command": "local" } : {}),
+    "enable-debug-command": atLeast(version, "7.0.0") ? "local" : [],
     // By default, a primary waits five seconds for further replicas before it sends its data.
     "repl-diskless-sync-delay": "0",
   };

@@ -12,11 +12,11 @@ export interface WitnessEntry {
   outcome: "accepted" | "fenced" | "would-refuse";
   /** For a write to a shared document. */
   document?: string;
-  value?: number;
+  value?: number | undefined;
   /** Writes of the document so far, this one included. Absent: it was refused. */
-  version?: number;
+  version?: number | undefined;
   /** The version that the execution last read before. */
-  readVersion?: number;
+  readVersion?: number | undefined;
 }
 
 /** The orchestrator's view of the witness. */
@@ -64,17 +64,17 @@ function parseEntry(fields: readonly string[]): WitnessEntry {
   const values: Record<string, string> = {};
   for (let index = 0; index + 1 < fields.length; index += 2) values[fields[index]!] = fields[index + 1]!;
   const { execution = "", effect = "", job = "", key = "", document = "", outcome } = values;
-  const number = <Name extends string>(name: Name) =>
-    (values[name] ? { [name]: Number(values[name]) } : {}) as { [Key in Name]?: number };
-  return {
+  const number = (name: string) => (values[name] ? Number(values[name]) : undefined);
+  const entry = {
     execution,
     effect,
     job,
     key,
-    ...number("fencingToken"),
+    fencingToken: number("fencingToken"),
     outcome: outcome as WitnessEntry["outcome"],
-    ...(document === "" ? {} : { document, ...number("value"), ...number("version"), ...number("readVersion") }),
   };
+  if (document === "") return entry;
+  return { ...entry, document, value: number("value"), version: number("version"), readVersion: number("readVersion") };
 }
 
 /** Which execution an effect belongs to. */

@@ -2,7 +2,7 @@ import { Socket, type SocketConnectOpts, type TcpSocketConnectOpts } from "node:
 import { monitorEventLoopDelay } from "node:perf_hooks";
 import { Worker } from "node:worker_threads";
 import { Redis } from "ioredis";
-import type { TraceDetail } from "../../contracts/history.ts";
+import type { SampleDetail, TraceDetail } from "../../contracts/history.ts";
 import type { Job } from "../../contracts/job.ts";
 import {
   type AcquireOutcome,
@@ -334,7 +334,7 @@ function startSampling(journal: Journal): () => void {
         loopDelayP99Ms: delay.percentile(99) / 1e6,
         loopDelayMaxMs: Math.max(delay.max / 1e6, presentTurnMs),
         handles: process.getActiveResourcesInfo().length,
-      },
+      } satisfies SampleDetail,
     });
     delay.reset();
     sampledAtMs = performance.now();
@@ -388,7 +388,7 @@ function connectOptions(args: readonly unknown[]): TcpSocketConnectOpts | undefi
   const [first, second] = args;
   if (Array.isArray(first)) return connectOptions(first);
   if (typeof first === "number" || (typeof first === "string" && /^\d+$/.test(first))) {
-    return { port: Number(first), ...(typeof second === "string" ? { host: second } : {}) };
+    return { port: Number(first), host: typeof second === "string" ? second : undefined };
   }
   if (typeof first === "object" && first !== null && "port" in first) {
     return first as SocketConnectOpts as TcpSocketConnectOpts;

@@ -37,7 +37,7 @@ export class ErrorReply {
 }
 
 /** A null in place of an array. RESP 2 has a separate encoding for it. */
-export class NullArray {}
+class NullArray {}
 
 /** A number that is a string in RESP 2. */
 export class Double {
@@ -48,7 +48,7 @@ export class Double {
 }
 
 /** True or false; 1 or 0 in RESP 2. */
-export class BooleanReply {
+class BooleanReply {
   readonly value: boolean;
   constructor(value: boolean) {
     this.value = value;

@@ -271,7 +271,7 @@ export function documentAdapter({
       decode: (text) => decodeState(text as string) as DocumentMessage,
     },
     hlc: { maxDriftMs, messageStamp: ({ stamp }) => stamp },
-    ...(broken === undefined ? {} : { broken }),
+    broken,
     create: (context) => new Class(context, maxDriftMs, undefined),
     load: (saved, context) => new Class(context, maxDriftMs, saved),
   };

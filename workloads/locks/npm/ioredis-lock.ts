@@ -59,7 +59,7 @@ interface CallbackRedis {
     port: number;
     db: number;
     password?: string;
-    user?: string;
+    user?: string | undefined;
     tls?: object;
   }): CallbackClient;
 }
@@ -88,7 +88,7 @@ const redislock: LockModule = {
     const node = onlyNode(context, "redislock");
     // Its options are those of ioredis, but `username` is called `user`.
     const { username: user, ...options } = ioredisOptions(node);
-    const client = createClient({ ...options, ...(user === undefined ? {} : { user }) });
+    const client = createClient({ ...options, user });
     client.on("error", () => {});
     return createLockObjects({
       context,
