@@ -100,7 +100,7 @@ export interface CellOutcome {
   /** The findings that count against the lock. */
   findings: readonly Finding[];
   /** The faults of the round as they happened; absent where nothing was found. */
-  faults?: readonly CellFault[] | undefined;
+  faults?: readonly CellFault[];
   durationMs: number;
 }
 

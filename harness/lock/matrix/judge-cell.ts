@@ -35,7 +35,7 @@ export function judgeCell({ plan, scenario, armRounds, fenced, durationMs }: Cel
     checks,
     durationMs,
     findings: counted,
-    faults: counted.length === 0 ? undefined : faultsOf(armRounds, plan),
+    ...(counted.length === 0 ? {} : { faults: faultsOf(armRounds, plan) }),
   });
   if (counted.length > 0) return outcome(hung ? "hung" : "broke", describeFindings(counted));
   if (notJudged[0])

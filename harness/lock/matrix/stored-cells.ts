@@ -43,7 +43,7 @@ export function storedOutcome(folder: string, cell: Cell): CellOutcome | undefin
     checks,
     findings: findings as CellOutcome["findings"],
     durationMs,
-    faults,
+    ...(faults === undefined ? {} : { faults }),
   };
 }
 

@@ -48,7 +48,7 @@ export class Guards {
   }
 
   isGuarded(command: CommandDetail): boolean {
-    return this.scriptHasRead(command) || this.isWatched(command);
+    return command.client === "lua" ? this.scriptHasRead(command) : this.isWatched(command);
   }
 
   /** Is the command part of a transaction that is carried out only if the key has not changed? */
