@@ -10,7 +10,8 @@ import { ownedServer, type SimulatedServer } from "./servers.ts";
 // divides them as it divides real ones. They hold no election: the first one that has a quorum promotes a replica, and never fails.
 
 /** A node or a sentinel, with the port at which the others find it. */
-type MonitoredNode = Pick<ReplicatingNode, "server" | "port">;
+/** A node or a sentinel. */
+type MonitoredServer = Pick<ReplicatingNode, "server" | "port">;
 
 /** Who is the primary. Each failover has a higher epoch. */
 interface Configuration {
@@ -26,7 +27,7 @@ interface Group {
    * The latest configuration that each member knows. Nodes pass it on, too, because real sentinels publish it on the
    * nodes' channels.
    */
-  known: Map<MonitoredNode, Configuration>;
+  known: Map<MonitoredServer, Configuration>;
   onPromotion(primary: ReplicatingNode, former: ReplicatingNode): void;
 }
 
@@ -38,7 +39,7 @@ const DOWN_AFTER_MS = PING_EVERY_MS + Number(SETTINGS["down-after-milliseconds"]
 const DEMOTE_AFTER_MS = 8_000;
 
 /** Lets these servers watch the nodes. The first node is the primary. */
-export function startSentinels(members: readonly MonitoredNode[], nodes: readonly ReplicatingNode[]): SentinelGroup {
+export function startSentinels(members: readonly MonitoredServer[], nodes: readonly ReplicatingNode[]): SentinelGroup {
   const { time } = nodes[0]!.server.process;
   const orchestrator = time.current;
   const listeners = new Set<(failover: Failover) => void>();
@@ -71,14 +72,14 @@ export function startSentinels(members: readonly MonitoredNode[], nodes: readonl
   };
 }
 
-class Sentinel implements MonitoredNode {
+class Sentinel implements MonitoredServer {
   readonly server: SimulatedServer;
   readonly port: number;
   private readonly group: Group;
   /** For each member: the time of its last answer, and since when it has been up. */
-  private readonly answers = new Map<MonitoredNode, { lastMs: number; sinceMs: number }>();
+  private readonly answers = new Map<MonitoredServer, { lastMs: number; sinceMs: number }>();
 
-  constructor({ server, port }: MonitoredNode, group: Group) {
+  constructor({ server, port }: MonitoredServer, group: Group) {
     this.server = server;
     this.port = port;
     this.group = group;
@@ -98,11 +99,11 @@ class Sentinel implements MonitoredNode {
     return this.group.known.get(this)!;
   }
 
-  private isDown(member: MonitoredNode): boolean {
+  private isDown(member: MonitoredServer): boolean {
     return performance.now() - this.answers.get(member)!.lastMs > DOWN_AFTER_MS;
   }
 
-  private async watch(member: MonitoredNode): Promise<void> {
+  private async watch(member: MonitoredServer): Promise<void> {
     const link = connectServers(member.port, RECONNECT_MS);
     const answered = { lastMs: performance.now(), sinceMs: performance.now() };
     this.answers.set(member, answered);
@@ -116,7 +117,7 @@ class Sentinel implements MonitoredNode {
     }
   }
 
-  private tell(member: MonitoredNode, next: Configuration): void {
+  private tell(member: MonitoredServer, next: Configuration): void {
     const { epoch, primary } = this.group.known.get(member)!;
     if (next.epoch <= epoch) return;
     this.group.known.set(member, next);
@@ -148,7 +149,7 @@ class Sentinel implements MonitoredNode {
   /** The subcommands of SENTINEL that ioredis and node-redis send. */
   private answer([, subcommand = "", name]: readonly string[]): Reply {
     const { primary } = this.configuration;
-    const describe = (role: string) => (member: MonitoredNode) => {
+    const describe = (role: string) => (member: MonitoredServer) => {
       const flags = this.isDown(member) ? `s_down,${role}` : role;
       return new MapReply(["ip", HOST, "port", String(member.port), "flags", flags]);
     };

@@ -1,5 +1,6 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { build } from "hdr-histogram-js";
+import TinyQueue from "tinyqueue";
 import type { ActiveFault } from "../network-fault.ts";
 
 /** Bytes that wait to be written, or an action that waits until everything before it has been written. */
@@ -146,8 +147,6 @@ export class WriteQueue implements DelayedWriter {
     }
   }
 }
-
-import TinyQueue from "tinyqueue";
 
 /** Something that has bytes to write at a later time. */
 interface DelayedWriter {
