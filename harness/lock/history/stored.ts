@@ -296,8 +296,8 @@ async function* orderedLines(file: string, torn: TornLine[]): AsyncGenerator<Tim
 
 /**
  * The time of a line, if the line is complete JSON. The merge needs nothing else, so it does not parse the event.
- * Most lines begin with the time and end with a brace, which is quick to
- * see. A second time in the line means that its beginning was cut off by a crash, and the next line follows on it.
+ * Most lines begin with the time and end with a brace, which is quick to see. A second time in the line means
+ * that its beginning was cut off by a crash, and the next line follows on it.
  */
 function timeOf(text: string): number | undefined {
   const leading = /^\{"atNs":(-?\d+),.*\}$/.exec(text)?.[1];
