@@ -30,9 +30,11 @@ export type Overlap = Cause & { index: RoundIndex; earlier: Hold; later: Hold; s
 /** Why two holds overlap. `exclusion.ts` explains each class. */
 type Cause =
   | { class: "expired hold"; lease: Lease }
-  | { class: "broken assumption"; assumption: BrokenAssumption }
+  | { class: "broken assumption"; assumption: NamedEvent }
   | Mistake
   | { class: "broken promise"; lease: Lease };
+
+type NamedEvent = Pick<BrokenAssumption, "name" | "event">;
 
 /** A lock notices by a timer that a lease has ended, and notifies its job within this time, ns. */
 const NOTICES_WITHIN_NS = 25e6;
@@ -74,8 +76,10 @@ function causeOf(index: RoundIndex, run: CheckedRun, earlier: Hold, later: Hold)
   const expired = leases.find(({ hold, promise }) => promise.endNs - hold.errorNs - ROUNDING_NS <= startNs);
   if (expired) return { class: "expired hold", lease: expired };
 
-  // 2. A fault took the key from the server, or moved the clock of the server.
-  const assumption = brokenAssumptionBetween(index, Math.min(askedNs(earlier), askedNs(later)), startNs);
+  // 2. The server lost the key, or a fault moved the clock of the server.
+  const assumption =
+    brokenAssumptionBetween(index, Math.min(askedNs(earlier), askedNs(later)), startNs) ??
+    lossInTrace(index, earlier, startNs);
   if (assumption) return { class: "broken assumption", assumption };
 
   // 3. The lock is wrong. The history may show which mistake it made.
@@ -85,6 +89,14 @@ function causeOf(index: RoundIndex, run: CheckedRun, earlier: Hold, later: Hold)
       lease: leases[0],
     }
   );
+}
+
+/** A server can also lose a key without a planned fault, such as when its memory is full. */
+function lossInTrace(index: RoundIndex, hold: Hold, untilNs: number): NamedEvent | undefined {
+  const end = lastStoredKeyOf(index, hold)?.end;
+  if (!end || end.event.atNs > untilNs) return undefined;
+  if (end.how === "evicted") return { name: "eviction", event: end.event };
+  return end.how === "server died" ? { name: "amnesia", event: end.event } : undefined;
 }
 
 /** The earliest time at which the worker may have asked for the lock. */
