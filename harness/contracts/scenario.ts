@@ -30,7 +30,7 @@ export interface ScenarioPlan {
   concurrency?: number;
   ttlMs: number;
   /** How often a worker calls `extend`. Only for locks that do not renew themselves. Absent: never. */
-  renewEveryMs?: number;
+  renewEveryMs?: number | undefined;
   /** If a job was not acknowledged, the queue delivers it again after this time. */
   visibilityMs: number;
   /** Default: a tenth of the visibility timeout. */
@@ -44,7 +44,7 @@ export interface ScenarioPlan {
   /** Default: the queue has a separate server without faults. */
   queueOn?: LockPlan["queueOn"];
   /** The name of the job. Default: `invoice` for a lock with fencing tokens, otherwise `webhook`. */
-  job?: string;
+  job?: string | undefined;
   /** Time limit of the client for one Redis command. Absent: the default of the client. Many clients then wait for ever. */
   commandTimeoutMs?: number | undefined;
   /** A list of jobs, a rate of random jobs, or a number of cycles of acquire and release. */

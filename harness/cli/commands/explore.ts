@@ -10,10 +10,11 @@ import { gravestFirst } from "../../lock/checks/registry.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import type { ExploredDefect, ExploreResult } from "../../results/explore-schema.ts";
 import { defectFile, serializePlan } from "../../results/store.ts";
+import type { Explored } from "../../simulation/explore/explorer.ts";
 import { planOf, type Subject } from "../../simulation/explore/play.ts";
 import { explore } from "../../simulation/explore/process.ts";
 import { parseSchedule, type Schedule, stepsOf, TTL_MS } from "../../simulation/explore/schedule.ts";
-import type { Defect, Tried } from "../../simulation/explore/search.ts";
+import type { Defect } from "../../simulation/explore/search.ts";
 import { type CommandIo, defineCommand } from "../command.ts";
 import { exploreOptions } from "../config/command-options.ts";
 import { commonOptions } from "../config/common-options.ts";
@@ -132,7 +133,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     warnings: [],
   });
   run.begin(unfinished);
-  const { tried, suspicions, margins, isRenewalKnown, unconfirmed } = await explore(subject, {
+  const { tried, suspicions, margins, isRenewalKnown, unconfirmed, checkError } = await explore(subject, {
     seed,
     timeMs,
     schedule,
@@ -156,7 +157,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
         violations: defects.filter(({ inherent }) => !inherent).length,
       }),
   });
-  const { status, statusReason } = statusOf(stored.defects, tried, schedule);
+  const { status, statusReason } = statusOfSearch(stored.defects, { tried, checkError }, schedule);
   return {
     ...unfinished(statusReason),
     status,
@@ -183,10 +184,15 @@ const RENEWAL_NOT_KNOWN =
 /** With fewer schedules than this, the run has no verdict if nothing was found. */
 const ENOUGH_SCHEDULES = 100;
 
-function statusOf(defects: readonly ExploredDefect[], { schedules }: Tried, given: Schedule | undefined) {
+export function statusOfSearch(
+  defects: readonly ExploredDefect[],
+  { tried: { schedules }, checkError }: Pick<Explored, "tried" | "checkError">,
+  given: Schedule | undefined,
+) {
   const count = defects.filter(({ inherent }) => !inherent).length;
   if (count > 0)
     return { status: "failed", statusReason: `The lock broke a promise in ${plural(count, "way")}.` } as const;
+  if (checkError) return { status: "unknown", statusReason: checkError } as const;
   if (given) return { status: "passed", statusReason: "The schedule showed no defect of the lock." } as const;
   if (schedules < ENOUGH_SCHEDULES) {
     return {

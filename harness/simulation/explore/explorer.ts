@@ -33,6 +33,8 @@ export interface Explored {
   margins: Margin[];
   /** False: no schedule showed a key that is a string, so nobody knows whether the lock renews it. Then no job outlives the lease. */
   isRenewalKnown: boolean;
+  /** The first error of a check, as a sentence. With it, the lock cannot pass. */
+  checkError: string | undefined;
 }
 
 const PROGRESS_EVERY_MS = 100;
@@ -70,9 +72,11 @@ export class Explorer {
     const playOne = createPlayer(subject);
     // The longest TTL that the lock gave its key, if the lock chooses the TTL itself.
     let leaseMs = 0;
+    let checkError: string | undefined;
     let [played, progressAtMs] = [0, 0];
     const play = async (schedule: Schedule) => {
       const outcome = await playOne(schedule);
+      checkError ??= outcome?.checkError;
       if (outcome) leaseMs = Math.max(leaseMs, ownLeaseMs(indexRound(outcome.round)));
       const nowMs = elapsedMs();
       if (nowMs - progressAtMs > PROGRESS_EVERY_MS) {
@@ -90,16 +94,16 @@ export class Explorer {
         played = schedules;
       },
       onDefect: this.listener.found,
-      ...(wanted.isPartOfRun ? {} : { onSuspicion: (suspicion) => suspicions.push(suspicion) }),
+      onSuspicion: wanted.isPartOfRun ? undefined : (suspicion) => suspicions.push(suspicion),
       play,
     });
     this.listener.progress({ played, elapsedMs: elapsedMs() });
-    if (wanted.schedule || wanted.isPartOfRun) return { tried, suspicions, margins: [], isRenewalKnown };
+    if (wanted.schedule || wanted.isPartOfRun) return { tried, suspicions, margins: [], isRenewalKnown, checkError };
     const endsMs = elapsedMs() + MARGINS_SHARE * wanted.timeMs;
     const breaks = async (schedule: Schedule) => (await play(schedule))?.broke ?? false;
     const renewal = isRenewalKnown ? lock.capabilities.renewal : "unknown";
     const margins = await findMargins(renewal, breaks, () => elapsedMs() > endsMs);
-    return { tried, suspicions, margins: [...margins, ...longLease(leaseMs)], isRenewalKnown };
+    return { tried, suspicions, margins: [...margins, ...longLease(leaseMs)], isRenewalKnown, checkError };
   }
 
   /** Plays one schedule, and gives its findings, as `check: class`. */

@@ -98,7 +98,7 @@ export async function findMargins(
   const jobMs = renewal === "auto" || renewal === "manual" ? RENEWED_JOB_MS : SHORT_JOB_MS;
   const situation = (forMs: number, plan?: string): Schedule => ({
     ...askedForAllTheTime(forMs, plan),
-    ...(renewal === "manual" ? { renewEveryMs: RENEW_EVERY_MS } : {}),
+    renewEveryMs: renewal === "manual" ? RENEW_EVERY_MS : undefined,
   });
   if (await breaks(situation(jobMs))) return [];
   const margins: Margin[] = [];

@@ -61,6 +61,8 @@ const checks: readonly Check[] = checkRegistry.map((check) =>
 /** What came of a schedule, and whether anything went wrong at all: also what no lock can prevent. */
 export interface Judged extends Played {
   broke: boolean;
+  /** Set if a check threw an error, as a sentence. Then the schedule may have a defect that nobody saw. */
+  checkError: string | undefined;
 }
 
 /** Plays schedules in virtual time. */
@@ -80,7 +82,7 @@ export function createPlayer(subject: Subject): (schedule: Schedule) => Promise<
     copies ??= loadCopies({ lock: subject.lock.module.path, job: path, workers: MAX_WORKERS });
     const started = await copies;
     const job = await loadJob(path);
-    const { armRounds, findings } = await simulate({
+    const { armRounds, findings, notJudged } = await simulate({
       plan,
       startProcess: async (worker) => ({ ...(await started[worker - 1]!()), job }),
       checks,
@@ -103,6 +105,10 @@ export function createPlayer(subject: Subject): (schedule: Schedule) => Promise<
     const broke = groupByCause(breaking, classOf).some(({ findings: of }) =>
       showHarm(breaking.filter((finding) => of.includes(finding))),
     );
-    return { findings: judged, round: armRounds[0]!, broke };
+    const [checkError] = notJudged.map(
+      ({ check, error }) =>
+        `Not every schedule was judged, because of an error in the check ${check}: ${error.split("\n")[0]}.`,
+    );
+    return { findings: judged, round: armRounds[0]!, broke, checkError };
   };
 }

@@ -60,7 +60,7 @@ export interface SearchOptions {
   /** Called for each new defect. A defect that needs exact timing comes a second time if a reliable schedule is found for it. */
   onDefect(defect: Defect): void;
   /** Called at the end, for each kind of command that looked wrong, but did no harm in any schedule. */
-  onSuspicion?(suspicion: Example): void;
+  onSuspicion?: ((suspicion: Example) => void) | undefined;
   /** How long to search. To shrink what was found may take a quarter of this time more. */
   timeMs: number;
   elapsedMs(): number;

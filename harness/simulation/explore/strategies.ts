@@ -37,7 +37,7 @@ export function contention({ capabilities: { renewal } }: ScenarioLock): Schedul
   const takeOvers = [0, holdMs].map((atMs) => jobAt(atMs + PAST_LEASE_MS - 50, 500));
   return {
     workers: MAX_WORKERS,
-    ...(renewal === "manual" ? { renewEveryMs: RENEW_EVERY_MS } : {}),
+    renewEveryMs: renewal === "manual" ? RENEW_EVERY_MS : undefined,
     jobs: inOrder([jobAt(0, holdMs), ...takeOvers, ...[100, 700, 1_700, 2_100, 2_400].map((atMs) => jobAt(atMs, 300))]),
     faults: [],
     seed: 0,
@@ -160,10 +160,10 @@ export function drawSchedule(random: RandomStream, lock: ScenarioLock, commands:
   const keys = isConcurrent && random.float() < 0.5 ? ["k1", "k2"] : ["k1"];
   return {
     workers,
-    ...(isConcurrent ? { concurrency: 3 } : {}),
-    ...(isRenewedByUser ? { renewEveryMs: RENEW_EVERY_MS } : {}),
-    ...(random.float() < 0.2 ? { commandTimeoutMs: random.pick([50, 300]) } : {}),
-    ...(lock.capabilities.fencing === "none" && random.float() < 0.1 ? { jobsThrow: true } : {}),
+    concurrency: isConcurrent ? 3 : undefined,
+    renewEveryMs: isRenewedByUser ? RENEW_EVERY_MS : undefined,
+    commandTimeoutMs: random.float() < 0.2 ? random.pick([50, 300]) : undefined,
+    jobsThrow: lock.capabilities.fencing === "none" && random.float() < 0.1 ? true : undefined,
     jobs: inOrder(Array.from({ length: random.whole(2, 6) }, () => ({ ...draw(random), key: random.pick(keys) }))),
     faults: Array.from({ length: faults }, () => drawFault(random, { workers, kinds, commands })),
     seed: random.whole(0, 0x7fff_ffff),

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { regressionTest } from "../../../../../harness/cli/commands/explore.ts";
+import { regressionTest, statusOfSearch } from "../../../../../harness/cli/commands/explore.ts";
 import { parseSchedule } from "../../../../../harness/simulation/explore/schedule.ts";
 
 const schedule = {
@@ -21,4 +21,14 @@ test.for(["vitest", "node:test"] as const)("a test for %s names the lock, the de
 test("what is no schedule is refused with the place of the mistake", () => {
   expect(() => parseSchedule({ ...schedule, workers: 0 })).toThrow("workers");
   expect(() => parseSchedule({ ...schedule, jobs: [{ key: "k1" }] })).toThrow("jobs.0.atMs");
+});
+
+test("a search in which a check threw an error cannot pass", () => {
+  const tried = { schedules: 1_000, takeOverOrders: 10, lastNewOrder: 10 };
+  expect(statusOfSearch([], { tried, checkError: undefined }, undefined).status).toBe("passed");
+  for (const given of [undefined, schedule])
+    expect(statusOfSearch([], { tried, checkError: "Why." }, given)).toEqual({
+      status: "unknown",
+      statusReason: "Why.",
+    });
 });
