@@ -39,18 +39,19 @@ export const liveness: Check = {
       title: "Nobody got the lock, although it was free",
       why: "The last lease was over and workers kept asking, but none of them got the lock in time.",
       fix: "Find out what keeps the others out: a key of a worker that has died, a place in a queue that nobody gives up, a message that never comes. On several servers, wait for a random time between two tries, so that workers do not block each other.",
-      followsFrom: ["orphan lock: no TTL", "hang: acquire"],
+      followsFrom: ["orphan lock: no TTL", "hang: acquire", "ownership: extended"],
     },
     "left by a release": {
       title: "The lock was released, but its key stayed in Redis",
       why: "The lock sent no release, or its release deleted nothing. The key keeps everybody out until it expires.",
       fix: "Release in a `finally`, so that it also happens when the job throws. Release the same key with the same token as at the acquire, and in the same database. Check that the release deleted it.",
-      followsFrom: ["hygiene: renewal after release"],
+      followsFrom: ["hygiene: renewal after release", "ownership: extended"],
     },
     "left by a refusal": {
-      title: "An acquire took the key, but said that it was refused",
+      title: "An acquire took the key, but did not grant the lock",
       why: "Often a command is answered too late and sent again. The second one finds the key that the first one wrote, and takes it for another worker's. The key keeps everybody out until it expires.",
       fix: "After a refusal, read whose token the key has: with your own, the lock is yours. On several servers, delete your keys if there is no majority.",
+      followsFrom: ["orphan lock: no TTL", "ownership: extended"],
     },
     "wedged worker": {
       title: "A worker took no more jobs, although jobs were waiting",

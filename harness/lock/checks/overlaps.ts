@@ -91,12 +91,19 @@ function causeOf(index: RoundIndex, run: CheckedRun, earlier: Hold, later: Hold)
   );
 }
 
+const LOSSES: Readonly<Record<string, NamedEvent["name"]>> = {
+  evicted: "eviction",
+  flushed: "flush",
+  "server died": "amnesia",
+};
+
 /** A server can also lose a key without a planned fault, such as when its memory is full. */
 function lossInTrace(index: RoundIndex, hold: Hold, untilNs: number): NamedEvent | undefined {
-  const end = lastStoredKeyOf(index, hold)?.end;
-  if (!end || end.event.atNs > untilNs) return undefined;
-  if (end.how === "evicted") return { name: "eviction", event: end.event };
-  return end.how === "server died" ? { name: "amnesia", event: end.event } : undefined;
+  const { end, goneNotice } = lastStoredKeyOf(index, hold) ?? {};
+  if (goneNotice?.detail?.kind === "evicted" && goneNotice.atNs <= untilNs)
+    return { name: "eviction", event: goneNotice };
+  const name = end && LOSSES[end.how];
+  return name && end.event.atNs <= untilNs ? { name, event: end.event } : undefined;
 }
 
 /** The earliest time at which the worker may have asked for the lock. */

@@ -258,10 +258,11 @@ export function leftoverOf(index: RoundIndex, key: string, momentNs: number): Le
   }
   const refused = refusedWriterOf(index, standing);
   if (!refused) return undefined;
+  const how = refused.outcome === "refused" ? "refused" : "with an error";
   return {
     by: "refusal",
-    message: `Node ${node} has the key with a token that nobody was granted: an acquire wrote it, and came back refused.`,
-    evidence: [written, [refused, "and the acquire that wrote it comes back refused"]],
+    message: `Node ${node} has the key with a token that nobody was granted: an acquire wrote it, and came back ${how}.`,
+    evidence: [written, [refused, `and the acquire that wrote it comes back ${how}`]],
   };
 }
 

@@ -35,7 +35,7 @@ export class Guards {
     } else {
       this.scripts.delete(node);
     }
-    if (command === "WATCH") this.watched.set(client, args);
+    if (command === "WATCH") this.watched.set(client, [...(this.watched.get(client) ?? []), ...args]);
     if (command === "MULTI") this.inTransaction.add(client);
     if (command === "EXEC" || command === "DISCARD" || command === "UNWATCH") {
       this.watched.delete(client);

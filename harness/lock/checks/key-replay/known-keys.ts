@@ -24,8 +24,8 @@ export interface StoredKey {
   lastSeen: HistoryEvent;
   /** The key may have gone before its TTL was over, and it is not known between which commands. */
   doubtful: boolean;
-  /** When the notice of the server came that the key had expired or was evicted. */
-  goneNoticeNs?: number;
+  /** The last notice of the server that the key had expired or was evicted. */
+  goneNotice?: HistoryEvent;
 }
 
 /** Identifies a Redis key across all servers: node, database and name. */
@@ -126,7 +126,7 @@ export class KnownKeys {
   applyNotice(event: HistoryEvent, notice: Extract<TraceDetail, { kind: "expired" | "evicted" }>): void {
     const keyId = keyIdOf(notice);
     const stored = this.current.get(keyId);
-    if (stored) stored.goneNoticeNs = event.atNs;
+    if (stored) stored.goneNotice = event;
     if (notice.kind === "evicted") {
       if (!stored) return;
       stored.doubtful = true;
@@ -163,7 +163,7 @@ export class KnownKeys {
 function confirm(stored: StoredKey, poll: HistoryEvent, expiresServerMs: number): void {
   stored.lastSeen = poll;
   // The poll may have been answered before the key went, although the notice of it was received first.
-  if (stored.goneNoticeNs !== undefined && poll.atNs - stored.goneNoticeNs < NOTICE_LAG_NS) return;
+  if (stored.goneNotice && poll.atNs - stored.goneNotice.atNs < NOTICE_LAG_NS) return;
   stored.doubtful = false;
   delete stored.end;
   if (Math.abs(expiresServerMs - stored.expiresServerMs) > UNSURE_MS) stored.expiresServerMs = expiresServerMs;

@@ -565,15 +565,19 @@ test("the commands that take the key from one worker and give it to another stan
   );
 });
 
-test("an eviction that no fault caused is a broken assumption, too", () => {
+test.for([
+  { name: "an eviction", loss: keyspace(280, "evicted") },
+  { name: "an eviction", loss: keyspace(20, "evicted") },
+  { name: "a flush", loss: command(280, "FLUSHALL") },
+])("$name that no fault caused is a broken assumption, too", ({ name, loss }) => {
   const [finding] = found([
     ...execution({ worker: 1, acquire: [0, 10, { token: "token-one" }], release: [500] }),
     ...execution({ worker: 2, attempt: 2, acquire: [290, 300, { token: "token-two" }], release: [400] }),
     command(5, "SET k1 token-one NX PX 1000"),
-    keyspace(280, "evicted"),
+    loss,
     command(295, "SET k1 token-two NX PX 1000"),
   ]);
-  expect(finding).toMatchObject({ class: "broken assumption", message: expect.stringContaining("an eviction") });
+  expect(finding).toMatchObject({ class: "broken assumption", message: expect.stringContaining(name) });
 });
 
 test("two acquires of one process at the same time have the same holder only if both sent its name", () => {

@@ -128,6 +128,7 @@ describe("a key's owner deletes it", () => {
     const by = { by: "10.0.0.1:99" };
     const guarded = [
       command(90, "WATCH k1", by),
+      command(90, "WATCH k2", { ...by, key: "k2" }),
       command(95, "MULTI", by),
       command(96, "DEL k1", by),
       command(96, "EXEC", by),
