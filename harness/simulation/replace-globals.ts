@@ -122,6 +122,7 @@ class VirtualTimer {
 
   private arm(): void {
     this.event = this.time.at(this.time.nowNs + this.delayNs + LATE_NS, this.fire, this.process);
+    this.event.isTimer = true;
     if (this.holdsOpen) this.process.open.Timeout += 1;
   }
 

@@ -15,6 +15,8 @@ export interface VirtualEvent {
   order: number;
   readonly process: VirtualProcess;
   run: (() => void) | undefined;
+  /** True for `setTimeout` and `setInterval`. */
+  isTimer: boolean;
 }
 
 const SOON_NS = 1e6;
@@ -63,7 +65,13 @@ export class VirtualTime {
 
   /** Schedules a function in a process. If the moment has passed, it is scheduled for now. */
   at(atNs: number, run: () => void, process: VirtualProcess = this.current): VirtualEvent {
-    const event = { atNs: Math.max(this.nowNs, Math.round(atNs)), order: ++this.lastOrder, process, run };
+    const event = {
+      atNs: Math.max(this.nowNs, Math.round(atNs)),
+      order: ++this.lastOrder,
+      process,
+      run,
+      isTimer: false,
+    };
     this.add(event);
     return event;
   }
@@ -258,6 +266,8 @@ export class VirtualProcess {
     const { heldBack } = this;
     this.heldBack = [];
     for (const resolve of this.whenResumed.splice(0)) this.time.at(this.time.nowNs, resolve, this);
+    // After a stop, Node runs the overdue timers before it reads from its sockets.
+    heldBack.sort((a, b) => Number(b.isTimer) - Number(a.isTimer));
     for (const event of heldBack) this.time.catchUp(event);
   }
 

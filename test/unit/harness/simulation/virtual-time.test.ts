@@ -59,6 +59,18 @@ test("a stopped process catches up when it goes on, and one that ended does noth
   expect(seen).toEqual([["stopped", 50]]);
 });
 
+test("after a stop, overdue timers run before the data that arrived earlier", async () => {
+  const time = new VirtualTime();
+  const stopped = new VirtualProcess("stopped", time);
+  const seen: string[] = [];
+  time.at(10, () => seen.push("data"), stopped);
+  time.at(20, () => seen.push("timer"), stopped).isTimer = true;
+  stopped.stop();
+  time.at(50, () => stopped.resume());
+  await time.run();
+  expect(seen).toEqual(["timer", "data"]);
+});
+
 test("a process has a wall clock of its own, which can step and run fast", async () => {
   const time = new VirtualTime();
   const [true_, wrong] = [new VirtualProcess("true", time), new VirtualProcess("wrong", time)];
