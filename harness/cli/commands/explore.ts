@@ -133,7 +133,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     warnings: [],
   });
   run.begin(unfinished);
-  const { tried, suspicions, margins, isRenewalKnown, unconfirmed, checkError } = await explore(subject, {
+  const { tried, suspicions, margins, isRenewalKnown, doubt } = await explore(subject, {
     seed,
     timeMs,
     schedule,
@@ -157,7 +157,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
         violations: defects.filter(({ inherent }) => !inherent).length,
       }),
   });
-  const { status, statusReason } = statusOfSearch(stored.defects, { tried, checkError }, schedule);
+  const { status, statusReason } = statusOfSearch(stored.defects, { tried, doubt }, schedule);
   return {
     ...unfinished(statusReason),
     status,
@@ -170,10 +170,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
       replay: storePlan(`suspicion-${index + 1}.json`, planOf(schedule, subject), run, io.cwd),
     })),
     margins,
-    warnings: [
-      ...(isRenewalKnown ? [] : [RENEWAL_NOT_KNOWN]),
-      ...unconfirmed.map((tag) => `${tag} happened once, but not again in a fresh process. So it is left out.`),
-    ],
+    warnings: [...(isRenewalKnown ? [] : [RENEWAL_NOT_KNOWN]), ...(doubt && status === "failed" ? [doubt] : [])],
   };
 }
 
@@ -186,13 +183,13 @@ const ENOUGH_SCHEDULES = 100;
 
 export function statusOfSearch(
   defects: readonly ExploredDefect[],
-  { tried: { schedules }, checkError }: Pick<Explored, "tried" | "checkError">,
+  { tried: { schedules }, doubt }: Pick<Explored, "tried" | "doubt">,
   given: Schedule | undefined,
 ) {
   const count = defects.filter(({ inherent }) => !inherent).length;
   if (count > 0)
     return { status: "failed", statusReason: `The lock broke a promise in ${plural(count, "way")}.` } as const;
-  if (checkError) return { status: "unknown", statusReason: checkError } as const;
+  if (doubt) return { status: "unknown", statusReason: doubt } as const;
   if (given) return { status: "passed", statusReason: "The schedule showed no defect of the lock." } as const;
   if (schedules < ENOUGH_SCHEDULES) {
     return {

@@ -45,7 +45,7 @@ export function searchOwnLocks({ ownLocks, plan }: LockRequest, run: Run<"lock">
   const searching = (async () => {
     for (const lock of ownLocks) {
       try {
-        const { explored, trials, checkError } = await exploreShortly(lock, {
+        const { explored, trials, doubt } = await exploreShortly(lock, {
           seed: plan.seed,
           timeMs,
           run,
@@ -53,7 +53,7 @@ export function searchOwnLocks({ ownLocks, plan }: LockRequest, run: Run<"lock">
           signal,
         });
         found.explored.push(explored);
-        if (checkError) found.doubts.push(checkError);
+        if (doubt) found.doubts.push(doubt);
         for (const trial of trials) found.trials.push(numbered(trial, lastRound + found.trials.length + 1));
       } catch (error) {
         if (io.signal.aborted) return;
@@ -111,9 +111,9 @@ async function exploreShortly(
     cwd,
     signal,
   }: { seed: number; timeMs: number; run: Run<"lock">; cwd: string; signal: AbortSignal },
-): Promise<{ explored: ExploredLock; trials: PlannedTrial[]; checkError: string | undefined }> {
+): Promise<{ explored: ExploredLock; trials: PlannedTrial[]; doubt: string | undefined }> {
   const subject = await subjectOf(lock);
-  const { tried, defects, checkError } = await explore(subject, {
+  const { tried, defects, doubt } = await explore(subject, {
     seed,
     timeMs,
     schedule: undefined,
@@ -135,6 +135,6 @@ async function exploreShortly(
       command: `npx harness explore --lock ${shellQuote(lockTextIn(lock, cwd))} --seed ${seed}`,
     },
     trials: [...mistakes.values()].filter(({ defect }) => defect?.tag !== ONLY_MENTIONED).slice(0, MAX_PLAYED),
-    checkError,
+    doubt,
   };
 }

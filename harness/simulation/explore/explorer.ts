@@ -33,8 +33,8 @@ export interface Explored {
   margins: Margin[];
   /** False: no schedule showed a key that is a string, so nobody knows whether the lock renews it. Then no job outlives the lease. */
   isRenewalKnown: boolean;
-  /** The first error of a check, as a sentence. With it, the lock cannot pass. */
-  checkError: string | undefined;
+  /** Why the lock cannot pass even if no defect was found, as a sentence. */
+  doubt: string | undefined;
 }
 
 const PROGRESS_EVERY_MS = 100;
@@ -72,11 +72,11 @@ export class Explorer {
     const playOne = createPlayer(subject);
     // The longest TTL that the lock gave its key, if the lock chooses the TTL itself.
     let leaseMs = 0;
-    let checkError: string | undefined;
+    let doubt: string | undefined;
     let [played, progressAtMs] = [0, 0];
     const play = async (schedule: Schedule) => {
       const outcome = await playOne(schedule);
-      checkError ??= outcome?.checkError;
+      doubt ??= outcome?.checkError;
       if (outcome) leaseMs = Math.max(leaseMs, ownLeaseMs(indexRound(outcome.round)));
       const nowMs = elapsedMs();
       if (nowMs - progressAtMs > PROGRESS_EVERY_MS) {
@@ -98,20 +98,20 @@ export class Explorer {
       play,
     });
     this.listener.progress({ played, elapsedMs: elapsedMs() });
-    if (wanted.schedule || wanted.isPartOfRun) return { tried, suspicions, margins: [], isRenewalKnown, checkError };
+    if (wanted.schedule || wanted.isPartOfRun) return { tried, suspicions, margins: [], isRenewalKnown, doubt };
     const endsMs = elapsedMs() + MARGINS_SHARE * wanted.timeMs;
     const breaks = async (schedule: Schedule) => (await play(schedule))?.broke ?? false;
     const renewal = isRenewalKnown ? lock.capabilities.renewal : "unknown";
     const margins = await findMargins(renewal, breaks, () => elapsedMs() > endsMs);
-    return { tried, suspicions, margins: [...margins, ...longLease(leaseMs)], isRenewalKnown, checkError };
+    return { tried, suspicions, margins: [...margins, ...longLease(leaseMs)], isRenewalKnown, doubt };
   }
 
-  /** Plays one schedule, and gives its findings, as `check: class`. */
-  async play(subject: Subject, schedule: Schedule): Promise<string[]> {
+  /** Plays the schedule of a defect, and says whether the defect happens again. */
+  async confirm(subject: Subject, { schedule, tag, inherent }: Defect): Promise<boolean> {
     // This resets the time limit by which the parent finds a stuck process.
     this.listener.progress({ played: 0, elapsedMs: 0 });
     const played = await createPlayer(subject)(schedule);
-    return (played?.findings ?? []).map(tagOf);
+    return (played?.findings ?? []).some((finding) => tagOf(finding) === tag && (inherent || !finding.inherent));
   }
 }
 

@@ -6,13 +6,12 @@ import { UsageError } from "../../core/errors.ts";
 import { loadModule } from "../../core/load-module.ts";
 import { faultWindows, isInterruption } from "../../lock/checks/fault-windows.ts";
 import { linearizability, linearizabilityWithin } from "../../lock/checks/linearizability.ts";
-import { checkRegistry, classOf, showHarm } from "../../lock/checks/registry.ts";
-import { indexRound } from "../../lock/checks/round-index.ts";
+import { checkRegistry, showHarm } from "../../lock/checks/registry.ts";
+import { indexRound, type RoundIndex } from "../../lock/checks/round-index.ts";
 import { isFenced, planOfCell } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock, MatrixWorkloads } from "../../lock/matrix/cells.ts";
 import { excused, isLimit } from "../../lock/matrix/judge-cell.ts";
 import { jobOf } from "../../lock/worker/lock-worker.ts";
-import { groupByCause } from "../../results/causes.ts";
 import { loadCopies, type StartProcess } from "../load-copies.ts";
 import { simulate } from "../simulate.ts";
 import { LONGEST_WITHIN_LEASE_MS, MAX_WORKERS, type Schedule, scenarioOf } from "./schedule.ts";
@@ -30,11 +29,10 @@ export interface Subject {
  * The plan of a schedule, for virtual time as for real processes.
  * @throws UsageError when its faults get in each other's way
  */
-export function planOf(schedule: Schedule, { lock, queue, jobs }: Subject): LockPlan {
-  const cell = { id: "explored", repeat: 1, lock, scenario: scenarioOf(schedule), seed: schedule.seed };
+export function planOf(schedule: Schedule, subject: Subject): LockPlan {
   // Without the proxy a schedule is played in half the time.
   const proxied = schedule.faults.some(({ plan }) => plan.includes("client:") || plan.includes("on=command"));
-  return { ...planOfCell(cell, workloadsFrom(queue, jobs)), proxied, slowsFloods: true };
+  return { ...planOfCell(cellOf(schedule, subject), workloadsOf(subject)), proxied, slowsFloods: true };
 }
 
 function planIfPossible(schedule: Schedule, subject: Subject): LockPlan | undefined {
@@ -46,7 +44,15 @@ function planIfPossible(schedule: Schedule, subject: Subject): LockPlan | undefi
   }
 }
 
-const workloadsFrom = (queue: ModuleRef, jobs: Subject["jobs"]): MatrixWorkloads => ({
+const cellOf = (schedule: Schedule, { lock }: Subject) => ({
+  id: "explored",
+  repeat: 1,
+  lock,
+  scenario: scenarioOf(schedule),
+  seed: schedule.seed,
+});
+
+const workloadsOf = ({ queue, jobs }: Subject): MatrixWorkloads => ({
   queue: () => ({ module: queue, ack: ["inside", "after"] }),
   job: (name) => jobs[name]!,
   scenarios: "",
@@ -87,28 +93,37 @@ export function createPlayer(subject: Subject): (schedule: Schedule) => Promise<
       startProcess: async (worker) => ({ ...(await started[worker - 1]!()), job }),
       checks,
     });
-    const scenario = scenarioOf(schedule);
-    const cell = { id: "explored", repeat: 1, lock: subject.lock, scenario, seed: schedule.seed };
-    const fenced = isFenced(cell, plan, workloadsFrom(subject.queue, subject.jobs));
-    const index = indexRound(armRounds[0]!);
-    // Without any fault, a lease that is longer than each job must not run out. For a lock that waits, the promise seems to end earlier than the
-    // lease, since it counts from the call. So a late write proves nothing here.
-    const isCalm =
-      !faultWindows(index).some(isInterruption) && schedule.jobs.every(({ forMs }) => forMs <= LONGEST_WITHIN_LEASE_MS);
-    const against = findings.filter(({ inherent, check }) => !inherent && !(isCalm && check === "late effects"));
-    const isExcused = (finding: Finding) => excused(finding, scenario, fenced);
-    const isHarmless = (finding: Finding) => isExcused(finding) || (!isCalm && isLimit(finding, against, index));
-    // A limit of all locks stays in the list, marked as such: other findings may follow from it, and are no defects
-    // then, either.
-    const judged = against.map((finding) => (isHarmless(finding) ? { ...finding, inherent: true } : finding));
-    const breaking = against.filter((finding) => !isExcused(finding));
-    const broke = groupByCause(breaking, classOf).some(({ findings: of }) =>
-      showHarm(breaking.filter((finding) => of.includes(finding))),
-    );
+    const round = armRounds[0]!;
     const [checkError] = notJudged.map(
       ({ check, error }) =>
         `Not every schedule was judged, because of an error in the check ${check}: ${error.split("\n")[0]}.`,
     );
-    return { findings: judged, round: armRounds[0]!, broke, checkError };
+    return { round, checkError, ...judge(findings, indexRound(round), { schedule, subject, plan }) };
+  };
+}
+
+/**
+ * Sorts the findings of a schedule into three kinds:
+ * - Findings that say nothing about the lock are left out, such as a job that ran again after its worker died.
+ * - A limit of all locks is marked as `inherent`. It stays, because the findings that follow from it are no defects either.
+ * - All others count against the lock.
+ */
+function judge(
+  findings: readonly Finding[],
+  index: RoundIndex,
+  { schedule, subject, plan }: { schedule: Schedule; subject: Subject; plan: LockPlan },
+): Pick<Judged, "findings" | "broke"> {
+  const cell = cellOf(schedule, subject);
+  const fenced = isFenced(cell, plan, workloadsOf(subject));
+  // Without any fault, a lease that is longer than each job must not run out. For a lock that waits, the promise seems to end earlier than the
+  // lease, since it counts from the call. So a late write proves nothing here.
+  const isCalm =
+    !faultWindows(index).some(isInterruption) && schedule.jobs.every(({ forMs }) => forMs <= LONGEST_WITHIN_LEASE_MS);
+  const relevant = findings.filter(({ inherent, check }) => !inherent && !(isCalm && check === "late effects"));
+  const unexcused = relevant.filter((finding) => !excused(finding, cell.scenario, fenced));
+  const counts = (finding: Finding) => unexcused.includes(finding) && (isCalm || !isLimit(finding, relevant, index));
+  return {
+    findings: relevant.map((finding) => (counts(finding) ? finding : { ...finding, inherent: true })),
+    broke: showHarm(unexcused),
   };
 }

@@ -31,30 +31,24 @@ export interface ExploreOptions extends WantedSearch {
   onDefects?(defects: readonly Defect[]): void;
 }
 
-interface Confirmed {
-  defects: Defect[];
-  /** The tags of the defects that did not happen in the second process. */
-  unconfirmed: string[];
-}
-
 /**
  * Searches in a process of its own. A second process plays each defect again, with fresh copies of the lock. A defect that does
- * not happen there is left out.
+ * not happen there is left out, but the lock cannot pass then.
  * @throws HarnessError when the lock's code keeps the process busy for ever
  */
-export async function explore(subject: Subject, options: ExploreOptions): Promise<Explored & Confirmed> {
+export async function explore(subject: Subject, options: ExploreOptions): Promise<Explored & { defects: Defect[] }> {
   const { seed, timeMs, schedule, isPartOfRun, signal, onProgress = () => {}, onDefects } = options;
   signal.throwIfAborted();
-  const confirmed: Confirmed = { defects: [], unconfirmed: [] };
+  let defects: Defect[] = [];
+  const unconfirmed: string[] = [];
   let second: ExplorerProcess | undefined;
   let confirming = Promise.resolve();
   const confirm = async (defect: Defect, { channel }: ExplorerProcess) => {
-    const { defects, unconfirmed } = confirmed;
     const known = defects.findIndex(({ tag, inherent }) => tag === defect.tag && inherent === defect.inherent);
-    if ((await channel.call("play", subject, defect.schedule)).includes(defect.tag)) {
-      confirmed.defects = known < 0 ? [...defects, defect] : defects.with(known, defect);
-      onDefects?.(confirmed.defects);
-    } else if (known < 0) unconfirmed.push(defect.tag);
+    if (await channel.call("confirm", subject, defect)) {
+      defects = known < 0 ? [...defects, defect] : defects.with(known, defect);
+      onDefects?.(defects);
+    } else if (!defect.inherent) unconfirmed.push(defect.tag);
   };
   const first = startExplorer(options, {
     progress: onProgress,
@@ -68,12 +62,16 @@ export async function explore(subject: Subject, options: ExploreOptions): Promis
   try {
     const explored = await first.channel.call("explore", subject, { seed, timeMs, schedule, isPartOfRun });
     await confirming;
-    return { ...explored, ...confirmed };
+    const tag = unconfirmed.find((one) => !defects.some((defect) => defect.tag === one && !defect.inherent));
+    return { ...explored, defects, doubt: tag ? notConfirmed(tag) : explored.doubt };
   } finally {
     first.end();
     second?.end();
   }
 }
+
+const notConfirmed = (tag: string): string =>
+  `The search saw "${tag}", but a fresh process did not. The lock may keep state from one schedule to the next, such as in a package or a file.`;
 
 interface ExplorerProcess {
   channel: Channel<Explorer, ExplorerListener>;

@@ -98,10 +98,12 @@ export const secondsOfMs = (ms: number): string => `${ms / 1_000} s`;
 export const outlivesLease = ({ forMs }: ScenarioJob): boolean => forMs >= TTL_MS;
 
 /** What goes wrong in the schedule: each as a sentence. */
-export const stepsOf = ({ ttlMs, commandTimeoutMs, concurrency, jobsThrow, faults }: Schedule): string[] => [
+export const stepsOf = ({ ttlMs, commandTimeoutMs, concurrency, jobsThrow, jobs, faults }: Schedule): string[] => [
   ...(ttlMs ? [`The lease was ${secondsOfMs(ttlMs)} long.`] : []),
   ...(commandTimeoutMs ? [`Each command had a time limit of ${secondsOfMs(commandTimeoutMs)}.`] : []),
   ...(concurrency ? [`Each worker did up to ${concurrency} jobs at the same time.`] : []),
+  ...(concurrency && jobs.some(outlivesLease) ? ["A job lasted longer than the lease."] : []),
+  ...(jobs.some(({ atMs }) => atMs > 60_000) ? ["Nobody used the lock for a minute."] : []),
   ...(jobsThrow ? ["Each job threw an error at its first try."] : []),
   ...faults.map(({ told }) => told),
 ];

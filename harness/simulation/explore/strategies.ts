@@ -53,7 +53,8 @@ export interface Holder {
 }
 
 /** Variants of a `contention` in which one or two things go wrong at the worst moment. */
-export function* aimedAt(holder: Holder, schedule: Schedule, nodes: number): Generator<Schedule> {
+export function* aimedAt(holder: Holder, schedule: Schedule, lock: ScenarioLock): Generator<Schedule> {
+  const { nodes, renewal, fencing } = lock.capabilities;
   for (const fault of faultsAtCommands(holder)) yield { ...schedule, faults: [fault] };
   if (nodes > 1) yield* withFewerServers(holder, schedule, nodes);
   if (schedule.jobs.some(outlivesLease)) yield* withRenewals(holder, schedule, nodes);
@@ -75,7 +76,15 @@ export function* aimedAt(holder: Holder, schedule: Schedule, nodes: number): Gen
     concurrency: 3,
     jobs: schedule.jobs.flatMap((job) => [job, jobAt(job.atMs + 10, 50, "k2"), jobAt(job.atMs + 20, 50, "k3")]),
   };
+  // A job outlives its lease, and another job of the same worker gets the key. The late release must not free the key for a third job.
+  const overdue = [jobAt(0, TTL_MS + 300), jobAt(PAST_LEASE_MS, 600), jobAt(TTL_MS + 400, 100)];
+  if (renewal !== "auto") yield { ...schedule, workers: 1, concurrency: 3, renewEveryMs: undefined, jobs: overdue };
+  // The counter of the fencing tokens must not expire while nobody uses the lock.
+  if (fencing !== "none")
+    yield { ...schedule, roundMs: IDLE_MS + 1_000, jobs: [0, 200, IDLE_MS].map((atMs) => jobAt(atMs, 50)) };
 }
+
+const IDLE_MS = 65_000;
 
 /** Right after the grant. */
 const SOON = after(50);
@@ -119,6 +128,11 @@ function* withFewerServers({ worker }: Holder, schedule: Schedule, nodes: number
   // A renewal may take the TTL away. This shows only if the holder dies after it.
   yield { ...schedule, faults: [deathOf({ worker, when: after(PAST_LEASE_MS) })] };
   if (nodes < 3) return;
+  // The network splits. One worker reaches only a majority of the servers, and the other only the rest.
+  const split = [{ from: size + 1, to: nodes }, first].map((servers, index) =>
+    cutOff({ ...servers, worker: index + 1, forMs: 2 * TTL_MS, when: after(0) }),
+  );
+  yield { ...schedule, workers: 2, jobs: [jobAt(50, 600), jobAt(150, 600)], faults: split };
   const silent = { ...schedule, roundMs: SILENCE_MS, jobs: [jobAt(0, 300), jobAt(100, 300)] };
   yield { ...silent, faults: [silentServers({ from: nodes, to: nodes }, SILENCE_MS)] };
   yield { ...silent, faults: [silentServers(last, SILENCE_MS)] };

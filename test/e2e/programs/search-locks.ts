@@ -11,17 +11,15 @@ const { Explorer } = await import("../../../harness/simulation/explore/explorer.
 for (const subject of JSON.parse(process.argv[2]!)) {
   const defects: Defect[] = [];
   const explorer = new Explorer(trueNowMs, { progress() {}, found: (defect) => defects.push(defect) });
-  const { tried, isRenewalKnown } = await explorer.explore(subject, {
+  const { tried, isRenewalKnown, doubt } = await explorer.explore(subject, {
     seed: 1,
     timeMs: 1_500,
     schedule: undefined,
   });
-  const mistakes: string[] = [];
-  for (const { inherent, tag, findings, schedule } of defects) {
-    // Each is played again with modules that are loaded anew: a worker that was killed leaves its module state behind.
-    if (inherent || !(await explorer.play(subject, schedule)).includes(tag)) continue;
-    mistakes.push(...findings.map(({ message }) => message));
-  }
+  const mistakes = defects.flatMap(({ inherent, findings }) =>
+    inherent ? [] : findings.map(({ message }) => message),
+  );
+  if (doubt) mistakes.push(doubt);
   process.stdout.write(`${JSON.stringify({ mistakes, schedules: tried.schedules, isRenewalKnown })}\n`);
 }
 trueExit();

@@ -23,11 +23,11 @@ test("what is no schedule is refused with the place of the mistake", () => {
   expect(() => parseSchedule({ ...schedule, jobs: [{ key: "k1" }] })).toThrow("jobs.0.atMs");
 });
 
-test("a search in which a check threw an error cannot pass", () => {
+test("a search with a doubt, such as an error in a check, cannot pass", () => {
   const tried = { schedules: 1_000, takeOverOrders: 10, lastNewOrder: 10 };
-  expect(statusOfSearch([], { tried, checkError: undefined }, undefined).status).toBe("passed");
+  expect(statusOfSearch([], { tried, doubt: undefined }, undefined).status).toBe("passed");
   for (const given of [undefined, schedule])
-    expect(statusOfSearch([], { tried, checkError: "Why." }, given)).toEqual({
+    expect(statusOfSearch([], { tried, doubt: "Why." }, given)).toEqual({
       status: "unknown",
       statusReason: "Why.",
     });
