@@ -36,7 +36,7 @@ interface Searched {
   /** What was found that speaks against the lock. */
   mistakes: string[];
   schedules: number;
-  isRenewalKnown: boolean;
+  warnings: string[];
 }
 let searched: Searched[] = [];
 
@@ -57,9 +57,9 @@ afterAll(() => {
 
 // Each of these was accused once.
 test.each(files)("%s keeps its promises, and is not accused", (file) => {
-  const { mistakes, schedules, isRenewalKnown } = searched[files.indexOf(file)]!;
+  const { mistakes, schedules, warnings } = searched[files.indexOf(file)]!;
   expect(mistakes).toEqual([]);
   expect(schedules).toBeGreaterThan(0);
   // A search knows what it could not see.
-  if (file === "hash.mjs") expect(isRenewalKnown).toBe(false);
+  if (file === "hash.mjs") expect(warnings).toEqual([expect.stringContaining("renewals were not tested")]);
 });

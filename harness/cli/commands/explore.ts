@@ -133,7 +133,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     warnings: [],
   });
   run.begin(unfinished);
-  const { tried, suspicions, margins, isRenewalKnown, doubt } = await explore(subject, {
+  const { tried, suspicions, margins, warnings, doubt } = await explore(subject, {
     seed,
     timeMs,
     schedule,
@@ -170,20 +170,16 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
       replay: storePlan(`suspicion-${index + 1}.json`, planOf(schedule, subject), run, io.cwd),
     })),
     margins,
-    warnings: [...(isRenewalKnown ? [] : [RENEWAL_NOT_KNOWN]), ...(doubt && status === "failed" ? [doubt] : [])],
+    warnings: [...warnings, ...(doubt && status === "failed" ? [doubt] : [])],
   };
 }
-
-const RENEWAL_NOT_KNOWN =
-  "It is not known whether this lock renews its key, because no schedule showed its key as a string while a job ran. So no job was longer than the lease. " +
-  'If the lock renews itself, declare `capabilities: { renewal: "auto" }`: then its renewals are tested.';
 
 /** With fewer schedules than this, the run has no verdict if nothing was found. */
 const ENOUGH_SCHEDULES = 100;
 
 export function statusOfSearch(
   defects: readonly ExploredDefect[],
-  { tried: { schedules }, doubt }: Pick<Explored, "tried" | "doubt">,
+  { tried: { schedules, takeOverOrders }, doubt }: Pick<Explored, "tried" | "doubt">,
   given: Schedule | undefined,
 ) {
   const count = defects.filter(({ inherent }) => !inherent).length;
@@ -191,6 +187,8 @@ export function statusOfSearch(
     return { status: "failed", statusReason: `The lock broke a promise in ${plural(count, "way")}.` } as const;
   if (doubt) return { status: "unknown", statusReason: doubt } as const;
   if (given) return { status: "passed", statusReason: "The schedule showed no defect of the lock." } as const;
+  if (takeOverOrders === 0)
+    return { status: "unknown", statusReason: "No worker got the lock in any schedule." } as const;
   if (schedules < ENOUGH_SCHEDULES) {
     return {
       status: "unknown",

@@ -5,6 +5,7 @@ import { messageOf } from "../../core/errors.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { turnsOf } from "../../lock/run/run.ts";
 import type { ExploredLock } from "../../results/lock-schema.ts";
+import type { Explored } from "../../simulation/explore/explorer.ts";
 import { planOf } from "../../simulation/explore/play.ts";
 import { explore } from "../../simulation/explore/process.ts";
 import type { CommandIo } from "../command.ts";
@@ -45,7 +46,7 @@ export function searchOwnLocks({ ownLocks, plan }: LockRequest, run: Run<"lock">
   const searching = (async () => {
     for (const lock of ownLocks) {
       try {
-        const { explored, trials, doubt } = await exploreShortly(lock, {
+        const { explored, trials, doubt, warnings } = await exploreShortly(lock, {
           seed: plan.seed,
           timeMs,
           run,
@@ -53,6 +54,7 @@ export function searchOwnLocks({ ownLocks, plan }: LockRequest, run: Run<"lock">
           signal,
         });
         found.explored.push(explored);
+        found.warnings.push(...warnings.map((warning) => `${lock.name} in virtual time: ${warning}`));
         if (doubt) found.doubts.push(doubt);
         for (const trial of trials) found.trials.push(numbered(trial, lastRound + found.trials.length + 1));
       } catch (error) {
@@ -111,9 +113,9 @@ async function exploreShortly(
     cwd,
     signal,
   }: { seed: number; timeMs: number; run: Run<"lock">; cwd: string; signal: AbortSignal },
-): Promise<{ explored: ExploredLock; trials: PlannedTrial[]; doubt: string | undefined }> {
+): Promise<{ explored: ExploredLock; trials: PlannedTrial[] } & Pick<Explored, "doubt" | "warnings">> {
   const subject = await subjectOf(lock);
-  const { tried, defects, doubt } = await explore(subject, {
+  const { tried, defects, doubt, warnings } = await explore(subject, {
     seed,
     timeMs,
     schedule: undefined,
@@ -136,5 +138,6 @@ async function exploreShortly(
     },
     trials: [...mistakes.values()].filter(({ defect }) => defect?.tag !== ONLY_MENTIONED).slice(0, MAX_PLAYED),
     doubt,
+    warnings,
   };
 }

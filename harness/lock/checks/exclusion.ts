@@ -35,7 +35,7 @@ export const exclusion: Check = {
     "released early": {
       title: "Two workers held the same lock, because it was released while a job still ran",
       why: "The worker that had the lock deleted the key in Redis before its job had ended. So the next worker could take it.",
-      fix: "Find the code that sends this command too early. If your lock runs a function, it must wait for it before the release: in a `try` block, write `return await work()`, not `return work()`.",
+      fix: "Find the code that sends this command too early. If your lock runs a function, it must wait for it before the release: in a `try` block, write `return await work()`, not `return work()`. If another job of the same process sent it, keep the token with each hold, and not with the key.",
       followsFrom: ["exclusion: same holder"],
     },
     "same holder": {
@@ -46,7 +46,7 @@ export const exclusion: Check = {
     "expired hold": {
       title: "Two workers held the same lock, because a lease ran out too early",
       why: "One worker went on working after its lease had ended. The key was free by then, and another worker took it.",
-      fix: "Renew the lock while the job runs, or take a TTL that is longer than the longest job. A worker that stands still cannot renew: only a fencing token that the resource checks helps then.",
+      fix: "Renew the lock while the job runs, or take a TTL that is longer than the longest job. If the renewals fail, stop the job before the lease ends. A worker that stands still cannot renew: only a fencing token that the resource checks helps then.",
       followsFrom: ["renewal: ran out", "renewal: shortened lease", "validity: short lease", "validity: dead grant"],
       outlivedLease: true,
       harmlessWhenFenced: true,

@@ -22,6 +22,7 @@ const CLASSES = {
   "token not unique": {
     title: "Two holders got the same fencing token",
     why: "The resource cannot tell the old holder from the new one, so it accepts late writes. Often the counter has expired, or was deleted with the lock.",
+    followsFrom: ["fencing: token went backwards"],
     fix: COUNT_WITH_THE_KEY,
   },
   "token went backwards": {
@@ -33,12 +34,13 @@ const CLASSES = {
   "token out of order": {
     title: "The fencing tokens do not follow the order of the holders",
     why: "In Redis the key passed from the holder of a higher token to the holder of a lower one. Either the counter was lost, or it is not counted in the step that takes the key.",
-    followsFrom: ["fencing: worker's clock"],
+    followsFrom: ["fencing: worker's clock", "fencing: token went backwards"],
     fix: COUNT_WITH_THE_KEY,
   },
   "owner refused": {
     title: "The write of the rightful holder was refused",
     why: "An earlier holder, whose lease was over, had a higher fencing token. The resource therefore took the rightful holder for a late one.",
+    followsFrom: ["fencing: token went backwards", "fencing: token out of order"],
     fix: COUNT_WITH_THE_KEY,
   },
   "late write accepted": {

@@ -38,7 +38,7 @@ const CLASSES = {
     title: "A release succeeded although the worker did not hold the lock",
     why: "No order of the calls explains this answer: the lease was over, or the key belonged to somebody else.",
     fix: "Compare the token and delete the key in one Lua script. If the script deleted nothing, answer that the worker is not the owner.",
-    followsFrom: ["ownership: deleted", "exclusion: same holder"],
+    followsFrom: ["ownership: deleted", "exclusion: same holder", "exclusion: released early"],
   },
   "extended without holding": {
     title: "A renewal succeeded although the worker did not hold the lock",

@@ -3,8 +3,9 @@ import type { HistoryEvent, WitnessDetail } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { greatest, groupBy } from "./collections.ts";
 import { effectsByJob } from "./effects.ts";
-import { allowedWaitNs, faultWindows } from "./fault-windows.ts";
+import { allowedWaitNs, faultWindows, isInterruption } from "./fault-windows.ts";
 import { count, duration, excerpt, worker } from "./findings.ts";
+import { holdsOf } from "./holds.ts";
 import {
   capabilitiesOf,
   type Execution,
@@ -146,7 +147,7 @@ export function jobFates(index: RoundIndex, plan: LockPlan): JobFates {
   for (const job of dropped) offered.add(job);
   const cameToItsEnd = index.milestones.has("drained") || index.milestones.has("gave-up");
   const open = cameToItsEnd ? [...offered].filter((job) => !executed.has(job) && !dropped.has(job)) : [];
-  const waiting = open.length > 0 ? keptOut(index, plan) : new Map<string, number>();
+  const waiting = open.length > 0 && !neverWorked(index) ? keptOut(index, plan) : new Map<string, number>();
   const queued = open.length > 0 && isBusyToTheEnd(index, plan) ? neverAnswered(index, open) : new Set<string>();
   return {
     offered,
@@ -156,6 +157,20 @@ export function jobFates(index: RoundIndex, plan: LockPlan): JobFates {
     lost: new Set(open.filter((job) => !waiting.has(job) && !queued.has(job))),
     waiting: new Map([...waiting].filter(([job]) => open.includes(job))),
   };
+}
+
+/** True if nobody ever got the lock, and the acquires threw even before any fault. Then no job can have waited for a holder. */
+function neverWorked(index: RoundIndex): boolean {
+  if (holdsOf(index).length > 0) return false;
+  const firstFaultNs = Math.min(
+    ...faultWindows(index)
+      .filter(isInterruption)
+      .map(({ startNs }) => startNs),
+  );
+  const calls = [...index.executions.values()].flatMap(({ acquires }) => acquires);
+  // A call that a fault met may have taken the key. So all calls before the fault must have ended before it.
+  const early = calls.filter(({ invoke }) => invoke && invoke.atNs < firstFaultNs);
+  return early.length > 0 && early.every(({ end }) => end?.error !== undefined && end.atNs < firstFaultNs);
 }
 
 /** Was anybody still at work when the round had to end? */

@@ -1,4 +1,6 @@
+import type { LockCapabilities } from "../../contracts/lock-adapter.ts";
 import { chosenTtlMs, renewalOf } from "../../lock/checks/hold-commands.ts";
+import { holdsOf } from "../../lock/checks/holds.ts";
 import { capabilitiesOf, indexRound, type RoundIndex } from "../../lock/checks/round-index.ts";
 import { serverKeys } from "../../lock/checks/server-keys.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
@@ -31,8 +33,8 @@ export interface Explored {
   suspicions: Example[];
   /** Empty where only one schedule was asked for, and in `harness lock`. */
   margins: Margin[];
-  /** False: no schedule showed a key that is a string, so nobody knows whether the lock renews it. Then no job outlives the lease. */
-  isRenewalKnown: boolean;
+  /** What the search could not test, or does not count, as sentences. */
+  warnings: string[];
   /** Why the lock cannot pass even if no defect was found, as a sentence. */
   doubt: string | undefined;
 }
@@ -85,10 +87,11 @@ export class Explorer {
       }
       return outcome;
     };
-    const { lock, isRenewalKnown } = await withRenewal(subject.lock, play);
+    const { renewal, warnings } = await observeRenewal(subject.lock, play);
+    const capabilities = { ...subject.lock.capabilities, renewal: renewal === "unknown" ? "none" : renewal };
     const tried = await search({
       ...wanted,
-      lock,
+      lock: { ...subject.lock, capabilities },
       elapsedMs,
       onTried(schedules) {
         played = schedules;
@@ -98,12 +101,11 @@ export class Explorer {
       play,
     });
     this.listener.progress({ played, elapsedMs: elapsedMs() });
-    if (wanted.schedule || wanted.isPartOfRun) return { tried, suspicions, margins: [], isRenewalKnown, doubt };
+    if (wanted.schedule || wanted.isPartOfRun) return { tried, suspicions, margins: [], warnings, doubt };
     const endsMs = elapsedMs() + MARGINS_SHARE * wanted.timeMs;
     const breaks = async (schedule: Schedule) => (await play(schedule))?.broke ?? false;
-    const renewal = isRenewalKnown ? lock.capabilities.renewal : "unknown";
     const margins = await findMargins(renewal, breaks, () => elapsedMs() > endsMs);
-    return { tried, suspicions, margins: [...margins, ...longLease(leaseMs)], isRenewalKnown, doubt };
+    return { tried, suspicions, margins: [...margins, ...longLease(leaseMs)], warnings, doubt };
   }
 
   /** Plays the schedule of a defect, and says whether the defect happens again. */
@@ -117,21 +119,28 @@ export class Explorer {
 
 const ownLeaseMs = (index: RoundIndex): number => (capabilitiesOf(index).choosesTtl ? (chosenTtlMs(index) ?? 0) : 0);
 
-/**
- * A lock that does not say whether it renews itself shows it with a job that outlives the lease. Only a lock that does is given such jobs in the
- * search.
- */
-async function withRenewal(
-  lock: MatrixLock,
+/** Plays one job that outlives the lease. This shows whether the lock renews itself, and whether it can tell the job of a loss. */
+async function observeRenewal(
+  { capabilities }: MatrixLock,
   play: SearchOptions["play"],
-): Promise<{ lock: MatrixLock; isRenewalKnown: boolean }> {
-  if (lock.capabilities.renewal !== "none") return { lock, isRenewalKnown: true };
-  const played = await play(LONG_JOB);
-  if (!played) return { lock, isRenewalKnown: false };
-  const index = indexRound(played.round);
-  const saysIt = !capabilitiesOf(index).choosesTtl;
-  return {
-    lock: { ...lock, capabilities: { ...lock.capabilities, renewal: renewalOf(index) } },
-    isRenewalKnown: saysIt || serverKeys(index).storedKeys.length > 0,
-  };
+): Promise<{ renewal: LockCapabilities["renewal"] | "unknown"; warnings: string[] }> {
+  if (capabilities.renewal === "manual") return { renewal: "manual", warnings: [] };
+  const index = indexRound((await play(LONG_JOB))!.round);
+  const { choosesTtl, tellsLoss } = capabilitiesOf(index);
+  const holds = holdsOf(index);
+  const renewal = renewalOf(index);
+  if (holds.length === 0) return { renewal, warnings: [] };
+  if (renewal === "none" && choosesTtl && serverKeys(index).storedKeys.length === 0)
+    return { renewal: "unknown", warnings: [RENEWAL_NOT_KNOWN] };
+  const canTell = tellsLoss || holds.some(({ acquire }) => acquire.end.detail?.watchesLease === true);
+  return { renewal, warnings: renewal === "auto" && !canTell ? [LOSS_NOT_TOLD] : [] };
 }
+
+const RENEWAL_NOT_KNOWN =
+  "It is not known whether this lock renews its key, because the key is not a string. So its renewals were not tested. " +
+  'If the lock renews itself, declare `capabilities: { renewal: "auto" }`.';
+
+const LOSS_NOT_TOLD =
+  "This lock renews its key, but cannot tell a job that the lock is lost. If a worker does not reach Redis for longer than the lease, " +
+  "its job goes on while another worker has the lock. The search does not count this. To prevent it, give the work an AbortSignal, and " +
+  "abort it when no renewal has succeeded for nearly a lease. Then the search tests this, too.";

@@ -257,7 +257,7 @@ async function aimedSchedules({ lock, play }: SearchOptions): Promise<Schedule[]
   const schedule = contention(lock);
   const played = await play(schedule);
   const holder = played && holderIn(played.round);
-  return holder ? [...aimedAt(holder, schedule, lock)] : [];
+  return holder ? [...aimedAt(holder, schedule, lock)] : [schedule];
 }
 
 function holderIn(round: ArmRound): Holder | undefined {

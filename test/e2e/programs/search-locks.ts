@@ -11,7 +11,7 @@ const { Explorer } = await import("../../../harness/simulation/explore/explorer.
 for (const subject of JSON.parse(process.argv[2]!)) {
   const defects: Defect[] = [];
   const explorer = new Explorer(trueNowMs, { progress() {}, found: (defect) => defects.push(defect) });
-  const { tried, isRenewalKnown, doubt } = await explorer.explore(subject, {
+  const { tried, warnings, doubt } = await explorer.explore(subject, {
     seed: 1,
     timeMs: 1_500,
     schedule: undefined,
@@ -20,6 +20,6 @@ for (const subject of JSON.parse(process.argv[2]!)) {
     inherent ? [] : findings.map(({ message }) => message),
   );
   if (doubt) mistakes.push(doubt);
-  process.stdout.write(`${JSON.stringify({ mistakes, schedules: tried.schedules, isRenewalKnown })}\n`);
+  process.stdout.write(`${JSON.stringify({ mistakes, schedules: tried.schedules, warnings })}\n`);
 }
 trueExit();

@@ -26,6 +26,9 @@ test("what is no schedule is refused with the place of the mistake", () => {
 test("a search with a doubt, such as an error in a check, cannot pass", () => {
   const tried = { schedules: 1_000, takeOverOrders: 10, lastNewOrder: 10 };
   expect(statusOfSearch([], { tried, doubt: undefined }, undefined).status).toBe("passed");
+  expect(statusOfSearch([], { tried: { ...tried, takeOverOrders: 0 }, doubt: undefined }, undefined).status).toBe(
+    "unknown",
+  );
   for (const given of [undefined, schedule])
     expect(statusOfSearch([], { tried, doubt: "Why." }, given)).toEqual({
       status: "unknown",

@@ -93,6 +93,20 @@ describe("a job that was refused until the round gave up", () => {
     expect(found(threw)).toMatchObject([{ class: "never executed" }]);
   });
 
+  test("is lost where such a function throws from the start, and never runs any job", () => {
+    const tries = [100, 200].flatMap((atMs, index) => {
+      const who = { worker: 2, job: "j1", key: "k1", execution: `j1/${index + 1}@2.1` };
+      return [
+        event([atMs, "acquire", "invoke", who]),
+        event([atMs + 1, "acquire", "fail", { ...who, outcome: "failed", error: "r.sett is not a function" }]),
+      ];
+    });
+    const events = [ready(0, 2, { tellsLoss: false }), ...arrival("j1", 0), ...tries, milestone(300, "gave-up")];
+    expect(found(events)).toMatchObject([{ message: expect.stringContaining("r.sett is not a function") }]);
+    // After a fault, the first try may have left a key that keeps the others out.
+    expect(found([...events, fault(50, "inject", { name: "redis-pause", target: "node:1" })])).toEqual([]);
+  });
+
   test("is not lost either where its queue forgot it: BullMQ delays a job by the clock of the worker that gave it back", () => {
     const clock = fault(1, "inject", { name: "worker-clock", target: "worker:2", params: { offset: 60_000 } });
     expect(found([...round(4000), clock])).toEqual([]);
