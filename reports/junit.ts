@@ -182,15 +182,14 @@ function compareSuites(result: CompareResult): TestSuite[] {
     }
     return { name: metric.name };
   });
-  const correctness = result.correctness.map(
-    ({ group, what, change, base, head, fails }): TestCase =>
-      fails
-        ? {
-            name: `${group}: ${what}`,
-            outcome: { kind: "failure", type: change, message: `base: ${base}, head: ${head}` },
-          }
-        : { name: `${group}: ${what}` },
-  );
+  const correctness = result.correctness.map(({ group, what, change, base, head, fails }): TestCase => {
+    const name = `${group}: ${what}`;
+    if (!fails && change !== "unknown") return { name };
+    return {
+      name,
+      outcome: { kind: fails ? "failure" : "skipped", type: change, message: `base: ${base}, head: ${head}` },
+    };
+  });
   return [
     { name: "compare correctness", seconds: 0, cases: correctness },
     { name: "compare performance", seconds: 0, cases: metrics },

@@ -1,22 +1,10 @@
-import type { AppResult } from "../../harness/results/app-schema.ts";
-import type {
-  ComparedMetric,
-  ComparedSide,
-  CompareResult,
-  Correctness,
-  Difference,
-} from "../../harness/results/compare-schema.ts";
-import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
-import type { ExploreResult } from "../../harness/results/explore-schema.ts";
+import type { ComparedMetric, ComparedSide, CompareResult, Difference } from "../../harness/results/compare-schema.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
-import type { MatrixCell, MatrixResult } from "../../harness/results/matrix-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
-import { causeOfDefect } from "../documents/explore.ts";
-import { textOfFinding } from "../findings.ts";
-import { formatNumber, plural, visible } from "../format.ts";
-import { crdtVerdict, oracleTitle } from "../summary/converge.ts";
+import { plural, visible } from "../format.ts";
+import { brokenAndNotRun, compareCorrectness, exploreFailures } from "./correctness.ts";
 import { type CompareOptions, judgeMetrics, type MetricPair, type SameOption } from "./judge.ts";
-import { compareMargins, searchWarnings } from "./searches.ts";
+import { searchWarnings } from "./searches.ts";
 import { comparedArms, seriesOf } from "./series.ts";
 import { conclude } from "./verdict.ts";
 
@@ -45,7 +33,7 @@ export function compareResults(
   const differences = differencesOf(base, head, options.sameOption);
   const { metrics, rounds } = judgeMetrics(pairsOf(base, head), options);
   const correctness = compareCorrectness(base, head);
-  const conclusion = conclude({ metrics, correctness, rounds, base, head }, options);
+  const conclusion = conclude({ metrics, correctness, rounds, of: head.kind, head }, options);
   return {
     schema: "harness.result/1",
     kind: "compare",
@@ -221,177 +209,4 @@ function text(value: unknown): string {
 
 function major(version: string | undefined): string | undefined {
   return /\d+/.exec(version ?? "")?.[0];
-}
-
-interface Failure {
-  group: string;
-  what: string;
-  shown: string;
-}
-
-/**
- * Compares violations, lost jobs and divergences. If the base did not have one of them, the comparison fails. If one
- * has vanished, the report says so. No statistics are needed.
- */
-function compareCorrectness(base: RunResult, head: RunResult): Correctness[] {
-  if (base.kind === "lock" && head.kind === "lock")
-    return compareFailures(lockFailures(base, base), lockFailures(head, base));
-  if (base.kind === "app" && head.kind === "app") return compareFailures(appFailures(base), appFailures(head));
-  if (base.kind === "converge" && head.kind === "converge")
-    return compareFailures(convergeFailures(base), convergeFailures(head));
-  if (base.kind === "matrix" && head.kind === "matrix") return compareCells(base, head);
-  if (base.kind === "explore" && head.kind === "explore")
-    return [...compareFailures(exploreFailures(base), exploreFailures(head)), ...compareMargins(base, head)];
-  return [];
-}
-
-function compareFailures(base: Map<string, Failure>, head: Map<string, Failure>): Correctness[] {
-  const keys = [...new Set([...base.keys(), ...head.keys()])];
-  return keys.map((key) => {
-    const [before, after] = [base.get(key), head.get(key)];
-    const known = after ?? before;
-    const change = before === undefined ? "appeared" : after === undefined ? "vanished" : "remained";
-    return {
-      change,
-      group: known?.group ?? "",
-      what: known?.what ?? "",
-      base: before?.shown ?? "none",
-      head: after?.shown ?? "none",
-      fails: change === "appeared",
-    };
-  });
-}
-
-/**
- * The failures of a lock run. If both sides have one arm, the keys use its name in `names`, so that different locks can
- * be compared.
- */
-function lockFailures(result: LockResult, names: LockResult): Map<string, Failure> {
-  const found = new Map<string, Failure>();
-  const arms = comparedArms(result);
-  const group = (arm: string) => {
-    const place = arms.findIndex(({ name }) => name === arm);
-    const sole = arms.length === 1 && comparedArms(names).length === 1;
-    return sole && place === 0 ? (comparedArms(names)[0]?.name ?? arm) : arm;
-  };
-  for (const { arm, check, class: kind, count, inherent } of result.findings) {
-    if (inherent === true) continue;
-    found.set(`${group(arm)}\n${check}\n${kind}`, {
-      group: arm,
-      what: textOfFinding({ check, class: kind })?.title ?? `${check}: ${kind}`,
-      shown: count === 1 ? "once" : `${formatNumber(count)} times`,
-    });
-  }
-  for (const { name, jobs } of result.arms) {
-    const known = result.findings.some(({ arm, check }) => arm === name && check === "lost work");
-    if (jobs.lost > 0 && !known)
-      found.set(`${group(name)}\nlost work\n`, {
-        group: name,
-        what: "Jobs were lost",
-        shown: formatNumber(jobs.lost),
-      });
-  }
-  for (const { name, jobs } of arms) {
-    const harmful = jobs.duplicated - jobs.inherentDuplicates;
-    const known = result.findings.some(
-      ({ arm, check, inherent }) => arm === name && check === "duplicates" && inherent !== true,
-    );
-    const isLock = result.arms.find((arm) => arm.name === name)?.role === "lock";
-    if (isLock && harmful > 0 && !known) {
-      found.set(`${group(name)}\nduplicates\n`, {
-        group: name,
-        what: "Jobs ran twice or more",
-        shown: formatNumber(harmful),
-      });
-    }
-  }
-  return found;
-}
-
-function appFailures({ findings }: AppResult): Map<string, Failure> {
-  return new Map(
-    findings.map(({ check, class: kind, count }) => [
-      `${check}\n${kind}`,
-      { group: "app", what: `${check}: ${kind}`, shown: `${formatNumber(count)} ×` },
-    ]),
-  );
-}
-
-function exploreFailures(result: ExploreResult): Map<string, Failure> {
-  const own = result.defects.filter(({ inherent }) => !inherent);
-  return new Map(
-    own.map((defect) => [
-      defect.tag,
-      {
-        group: result.lock,
-        what: textOfFinding(causeOfDefect(result, defect).root)?.title ?? defect.tag,
-        shown: "found",
-      },
-    ]),
-  );
-}
-
-function convergeFailures({ crdts }: ConvergeResult): Map<string, Failure> {
-  const found = new Map<string, Failure>();
-  for (const crdt of crdts) {
-    const { name, failed, failures, mutant } = crdt;
-    if (mutant !== undefined) {
-      if (crdtVerdict(crdt) === "survived")
-        found.set(`${name}\nsurvived`, {
-          group: name,
-          what: "Broken on purpose, and not found",
-          shown: "survived",
-        });
-      continue;
-    }
-    for (const { oracle } of failures)
-      found.set(`${name}\n${oracle}`, { group: name, what: oracleTitle(oracle), shown: "found" });
-    for (const [oracle, count] of Object.entries(failed)) {
-      found.set(`${name}\n${oracle}`, {
-        group: name,
-        what: oracleTitle(oracle),
-        shown: `${formatNumber(count)} schedules`,
-      });
-    }
-  }
-  return found;
-}
-
-/** The cells that broke in the base and did not run in the head. */
-function brokenAndNotRun(base: RunResult, head: RunResult): string[] {
-  if (base.kind !== "matrix" || head.kind !== "matrix") return [];
-  const run = new Set(head.cells.map(({ lock, scenario }) => `${lock}\n${scenario}`));
-  return base.cells
-    .filter(({ lock, scenario, verdict }) => bad.has(verdict) && !run.has(`${lock}\n${scenario}`))
-    .map(({ lock, scenario }) => `${lock} in ${scenario}`);
-}
-
-const bad = new Set(["broke", "hung"]);
-
-function compareCells(base: MatrixResult, head: MatrixResult): Correctness[] {
-  const onPurpose = new Set(head.locks.filter(({ brokenOnPurpose }) => brokenOnPurpose).map(({ name }) => name));
-  const before = new Map(base.cells.map((cell) => [`${cell.lock}\n${cell.scenario}`, cell]));
-  const entries: Correctness[] = [];
-  for (const cell of head.cells) {
-    const old = before.get(`${cell.lock}\n${cell.scenario}`);
-    before.delete(`${cell.lock}\n${cell.scenario}`);
-    // A lock that is broken on purpose must still break.
-    const expectBreak = onPurpose.has(cell.lock);
-    const wrong = (one: MatrixCell | undefined) =>
-      one !== undefined &&
-      (expectBreak ? !bad.has(one.verdict) && bad.has(old?.verdict ?? "held") : bad.has(one.verdict));
-    const [was, is] = [expectBreak ? false : wrong(old), wrong(cell)];
-    const moved = old !== undefined && old.verdict !== cell.verdict;
-    if (!was && !is && !moved) continue;
-    const change = is && !was ? "appeared" : was && !is ? "vanished" : is ? "remained" : "vanished";
-    entries.push({
-      change,
-      group: cell.lock,
-      what: `${cell.scenario}${cell.checks.length > 0 ? ` (${cell.checks.join(", ")})` : ""}`,
-      base: old?.verdict ?? "not run",
-      head: cell.verdict,
-      fails: is && !was,
-    });
-  }
-  return entries;
 }

@@ -9,14 +9,17 @@ interface Compared {
   metrics: readonly ComparedMetric[];
   correctness: readonly Correctness[];
   rounds: CompareResult["rounds"];
-  base: Pick<RunResult, "status">;
+  of: RunResult["kind"];
   head: Pick<RunResult, "status">;
 }
 
 type Conclusion = Pick<CompareResult, "verdict" | "status" | "statusReason">;
 
-/** Judges correctness first, then the gated metrics. An inconclusive comparison passes, unless `strict` is set. */
-export function conclude({ metrics, correctness, rounds, head }: Compared, options: CompareOptions): Conclusion {
+/**
+ * Judges correctness first, then the gated metrics. An inconclusive comparison passes, unless `strict` is set. It never passes if
+ * the head was interrupted, or is a search without a verdict.
+ */
+export function conclude({ metrics, correctness, rounds, of, head }: Compared, options: CompareOptions): Conclusion {
   const having = (wanted: Correctness["change"]) => correctness.filter(({ change }) => change === wanted);
   const [broken, worseMargins, betterMargins] = [having("appeared"), having("worsened"), having("improved")];
   const gated = metrics.filter((metric) => metric.gated);
@@ -38,6 +41,15 @@ export function conclude({ metrics, correctness, rounds, head }: Compared, optio
       `${plural(regressed.length, "metric")} of ${gated.length} became worse by more than the threshold, and not by chance.`,
     );
   if (head.status === "interrupted") return outcome("inconclusive", "unknown", "The head was interrupted.");
+  // Rounds that run in turns measure speed. They are often too short for a verdict of their own.
+  if (head.status === "unknown" && !options.paired) {
+    // A busy machine can take the verdict from a run of real processes, although nothing is wrong with the code.
+    const status = of === "explore" || of === "converge" ? "unknown" : strictly(1, options);
+    return outcome("inconclusive", status, "The head has no verdict, so it may have failures that it did not see.");
+  }
+  const unknown = having("unknown").length;
+  if (unknown > 0)
+    return outcome("inconclusive", strictly(unknown, options), "The head did not test all that the base tested.");
   if (betterMargins.length > 0)
     return outcome(
       "improved",

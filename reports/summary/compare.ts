@@ -41,7 +41,7 @@ export function compareHeadline(result: CompareResult, withWord = true): string 
       if (looksWorse(result).length > 0)
         return `${withWord ? "Inconclusive: " : ""}${inBrief(looksWorse(result))}; ${result.paired ? "this looks worse, but it is not certain" : "but the rounds of both sides did not run in turns, so the machine may be the cause"}.`;
       if (nothingCompared(result)) return "Nothing was compared.";
-      return begin("Inconclusive", `${failuresNow(result)}, and ${unclearMetrics(result)}.`, withWord);
+      return begin("Inconclusive", `${failuresNow(result)}${unclearMetrics(result)}.`, withWord);
   }
 }
 
@@ -68,16 +68,20 @@ function nothingCompared({ status, rounds, metrics, correctness }: CompareResult
   return status === "interrupted" && rounds.base + rounds.head + metrics.length + correctness.length === 0;
 }
 
+/** The end of the headline. Empty if each metric has a clear result. */
 function unclearMetrics({ metrics }: CompareResult): string {
   const gated = metrics.filter((metric) => metric.gated);
-  if (gated.length === 0) return "there was no metric to judge";
+  if (gated.length === 0) return ", and there was no metric to judge";
   const open = gated.filter(({ verdict }) => verdict === "inconclusive");
+  if (open.length === 0) return "";
   const what = open.length === 1 ? visible(open[0]!.name, 80) : `${open.length} of ${plural(gated.length, "metric")}`;
-  return `${what} gave no clear result`;
+  return `, and ${what} gave no clear result`;
 }
 
 /** What became of the failures of the base. */
 function failuresNow({ correctness }: CompareResult): string {
+  const unknown = correctness.filter(({ change }) => change === "unknown").length;
+  if (unknown > 0) return `${plural(unknown, "result")} of the base could not be checked`;
   const mended = correctness.filter(({ change }) => change === "vanished").length;
   return mended === 0 ? "no new failure" : `${plural(mended, "failure")} of the base did not occur again`;
 }
@@ -157,6 +161,7 @@ const metricWords = { regressed: "Worse", improved: "Better", unchanged: "Same",
 const failureWords = {
   appeared: "New failure",
   vanished: "Mended",
+  unknown: "Unclear",
   remained: "In both",
   worsened: "Worse",
   improved: "Better",
@@ -170,7 +175,7 @@ export function changeRows(result: CompareResult): ChangeRow[] {
   const failures = result.correctness.map(
     ({ change, group, what, base, head, fails }): ChangeRow => ({
       word: failureWords[change],
-      tone: fails ? "bad" : change === "remained" ? "plain" : "good",
+      tone: fails ? "bad" : change === "remained" ? "plain" : change === "unknown" ? "quiet" : "good",
       what: `${visible(group, 60)}: ${visible(what, 120)}`,
       values: `${visible(base, 40)} → ${visible(head, 40)}`,
       change: "",

@@ -1,0 +1,205 @@
+import type { AppResult } from "../../harness/results/app-schema.ts";
+import { tagOf } from "../../harness/results/causes.ts";
+import type { Correctness } from "../../harness/results/compare-schema.ts";
+import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
+import type { ExploreResult } from "../../harness/results/explore-schema.ts";
+import type { LockResult } from "../../harness/results/lock-schema.ts";
+import type { MatrixCell, MatrixResult } from "../../harness/results/matrix-schema.ts";
+import type { RunResult } from "../../harness/results/result-schema.ts";
+import { causeOfDefect } from "../documents/explore.ts";
+import { textOfFinding } from "../findings.ts";
+import { formatNumber } from "../format.ts";
+import { crdtVerdict, oracleTitle } from "../summary/converge.ts";
+import { compareMargins } from "./searches.ts";
+import { comparedArms } from "./series.ts";
+
+interface Failure<Result> {
+  group: string;
+  what: string;
+  shown: string;
+  /** Whether another run went far enough to see this failure, if it has it. */
+  isReachedBy(other: Result): boolean;
+}
+
+/**
+ * Compares violations, lost jobs and divergences. If the base did not have one of them, the comparison fails. If one
+ * has vanished, the report says so. No statistics are needed.
+ */
+export function compareCorrectness(base: RunResult, head: RunResult): Correctness[] {
+  if (base.kind === "lock" && head.kind === "lock")
+    return compareFailures(base, head, (result) => lockFailures(result, base));
+  if (base.kind === "app" && head.kind === "app") return compareFailures(base, head, appFailures);
+  if (base.kind === "converge" && head.kind === "converge") return compareFailures(base, head, convergeFailures);
+  if (base.kind === "matrix" && head.kind === "matrix") return compareCells(base, head);
+  if (base.kind === "explore" && head.kind === "explore")
+    return [...compareFailures(base, head, exploreFailures), ...compareMargins(base, head)];
+  return [];
+}
+
+function compareFailures<Result extends RunResult>(
+  base: Result,
+  head: Result,
+  failuresOf: (result: Result) => Map<string, Failure<Result>>,
+): Correctness[] {
+  const [ofBase, ofHead] = [failuresOf(base), failuresOf(head)];
+  const hasVerdict = head.status === "passed" || head.status === "failed";
+  return [...new Map([...ofBase, ...ofHead])].map(([key, { group, what, shown, isReachedBy }]) => {
+    const row = { group, what, base: ofBase.get(key)?.shown ?? "none", head: shown, fails: false };
+    if (!ofBase.has(key)) return { ...row, change: "appeared", fails: true };
+    if (ofHead.has(key)) return { ...row, change: "remained" };
+    if (hasVerdict && isReachedBy(head)) return { ...row, change: "vanished", head: "none" };
+    return { ...row, change: "unknown", head: "unknown" };
+  });
+}
+
+/**
+ * The failures of a lock run. If both sides have one arm, the keys use its name in `names`, so that different locks can
+ * be compared.
+ */
+function lockFailures(result: LockResult, names: LockResult): Map<string, Failure<LockResult>> {
+  const found = new Map<string, Failure<LockResult>>();
+  const arms = comparedArms(result);
+  const nameIn = (other: LockResult, arm: string) => {
+    const sole = arms.length === 1 && comparedArms(other).length === 1;
+    return sole && arms[0]?.name === arm ? (comparedArms(other)[0]?.name ?? arm) : arm;
+  };
+  const group = (arm: string) => nameIn(names, arm);
+  const ranAsLong = (arm: string) => (other: LockResult) =>
+    roundsOf(other, nameIn(other, arm)) >= roundsOf(result, arm);
+  for (const { arm, check, class: kind, count, inherent } of result.findings) {
+    if (inherent === true) continue;
+    found.set(`${group(arm)}\n${check}\n${kind}`, {
+      group: arm,
+      what: textOfFinding({ check, class: kind })?.title ?? `${check}: ${kind}`,
+      shown: count === 1 ? "once" : `${formatNumber(count)} times`,
+      isReachedBy: ranAsLong(arm),
+    });
+  }
+  for (const { name, jobs } of result.arms) {
+    const known = result.findings.some(({ arm, check }) => arm === name && check === "lost work");
+    if (jobs.lost > 0 && !known)
+      found.set(`${group(name)}\nlost work\n`, {
+        group: name,
+        what: "Jobs were lost",
+        shown: formatNumber(jobs.lost),
+        isReachedBy: ranAsLong(name),
+      });
+  }
+  for (const { name, jobs } of arms) {
+    const harmful = jobs.duplicated - jobs.inherentDuplicates;
+    const known = result.findings.some(
+      ({ arm, check, inherent }) => arm === name && check === "duplicates" && inherent !== true,
+    );
+    const isLock = result.arms.find((arm) => arm.name === name)?.role === "lock";
+    if (isLock && harmful > 0 && !known) {
+      found.set(`${group(name)}\nduplicates\n`, {
+        group: name,
+        what: "Jobs ran twice or more",
+        shown: formatNumber(harmful),
+        isReachedBy: ranAsLong(name),
+      });
+    }
+  }
+  return found;
+}
+
+/** A long run in virtual time keeps the rounds of only one of its parts. */
+const roundsOf = ({ arms, parts }: LockResult, arm: string): number =>
+  (arms.find(({ name }) => name === arm)?.rounds.length ?? 0) * (parts?.done ?? 1);
+
+function appFailures({ findings }: AppResult): Map<string, Failure<AppResult>> {
+  return new Map(
+    findings.map(({ check, class: kind, count }) => [
+      `${check}\n${kind}`,
+      { group: "app", what: `${check}: ${kind}`, shown: `${formatNumber(count)} ×`, isReachedBy: () => true },
+    ]),
+  );
+}
+
+export function exploreFailures(result: ExploreResult): Map<string, Failure<ExploreResult>> {
+  const own = result.defects.filter(({ inherent }) => !inherent);
+  return new Map(
+    own.map((defect) => [
+      defect.tag,
+      {
+        group: result.lock,
+        what: textOfFinding(causeOfDefect(result, defect).root)?.title ?? defect.tag,
+        shown: "found",
+        // A search does not list a defect by itself if it has seen it as a part of another one.
+        isReachedBy: ({ tried, findings }) =>
+          tried.schedules >= defect.foundAfter && !findings.some((one) => !one.inherent && tagOf(one) === defect.tag),
+      },
+    ]),
+  );
+}
+
+function convergeFailures({ crdts }: ConvergeResult): Map<string, Failure<ConvergeResult>> {
+  const found = new Map<string, Failure<ConvergeResult>>();
+  for (const crdt of crdts) {
+    const { name, failed, failures, mutant } = crdt;
+    const played = (schedules: number) => (other: ConvergeResult) =>
+      other.crdts.some((one) => one.name === name && one.schedules >= schedules);
+    if (mutant !== undefined) {
+      if (crdtVerdict(crdt) === "survived")
+        found.set(`${name}\nsurvived`, {
+          group: name,
+          what: "Broken on purpose, and not found",
+          shown: "survived",
+          isReachedBy: played(0),
+        });
+      continue;
+    }
+    for (const oracle of new Set([...failures.map((failure) => failure.oracle), ...Object.keys(failed)])) {
+      const count = failed[oracle];
+      const foundAfter = failures.filter((failure) => failure.oracle === oracle).map(({ index }) => index + 1);
+      found.set(`${name}\n${oracle}`, {
+        group: name,
+        what: oracleTitle(oracle),
+        shown: count === undefined ? "found" : `${formatNumber(count)} schedules`,
+        isReachedBy: played(Math.min(crdt.schedules, ...foundAfter)),
+      });
+    }
+  }
+  return found;
+}
+
+/** The cells that broke in the base and did not run in the head. */
+export function brokenAndNotRun(base: RunResult, head: RunResult): string[] {
+  if (base.kind !== "matrix" || head.kind !== "matrix") return [];
+  const run = new Set(head.cells.map(({ lock, scenario }) => `${lock}\n${scenario}`));
+  return base.cells
+    .filter(({ lock, scenario, verdict }) => bad.has(verdict) && !run.has(`${lock}\n${scenario}`))
+    .map(({ lock, scenario }) => `${lock} in ${scenario}`);
+}
+
+const bad = new Set(["broke", "hung"]);
+const judged = new Set(["held", ...bad]);
+
+function compareCells(base: MatrixResult, head: MatrixResult): Correctness[] {
+  const onPurpose = new Set(head.locks.filter(({ brokenOnPurpose }) => brokenOnPurpose).map(({ name }) => name));
+  const before = new Map(base.cells.map((cell) => [`${cell.lock}\n${cell.scenario}`, cell]));
+  const entries: Correctness[] = [];
+  for (const cell of head.cells) {
+    const old = before.get(`${cell.lock}\n${cell.scenario}`);
+    before.delete(`${cell.lock}\n${cell.scenario}`);
+    // A lock that is broken on purpose must still break.
+    const expectBreak = onPurpose.has(cell.lock);
+    const wrong = (one: MatrixCell | undefined) =>
+      one !== undefined &&
+      (expectBreak ? !bad.has(one.verdict) && bad.has(old?.verdict ?? "held") : bad.has(one.verdict));
+    const [was, is] = [expectBreak ? false : wrong(old), wrong(cell)];
+    const lostVerdict = old !== undefined && judged.has(old.verdict) && !judged.has(cell.verdict);
+    const breaksAgain = expectBreak && old?.verdict === "held" && bad.has(cell.verdict);
+    if (!was && !is && !lostVerdict && !breaksAgain) continue;
+    const change = is ? (was ? "remained" : "appeared") : lostVerdict ? "unknown" : "vanished";
+    entries.push({
+      change,
+      group: cell.lock,
+      what: `${cell.scenario}${cell.checks.length > 0 ? ` (${cell.checks.join(", ")})` : ""}`,
+      base: old?.verdict ?? "not run",
+      head: cell.verdict,
+      fails: is && !was,
+    });
+  }
+  return entries;
+}
