@@ -1,5 +1,5 @@
 import { z } from "zod";
-import type { PlannedFault } from "./fault.ts";
+import { type PlannedFault, parseTargets } from "./fault.ts";
 import type { ChangedDefault } from "./lock-adapter.ts";
 
 const moduleRef = z.object({ name: z.string(), path: z.string() });
@@ -50,7 +50,7 @@ const plannedArrival = z.object({
 const plannedFault: z.ZodType<PlannedFault> = z.object({
   id: z.string(),
   name: z.string(),
-  targets: z.array(z.string()),
+  targets: z.array(z.string()).min(1),
   parameters: z.record(z.string(), z.union([z.number(), z.string()])),
   trigger: z.discriminatedUnion("kind", [
     z.object({ kind: z.literal("at"), atMs: z.number().nonnegative() }),
@@ -70,7 +70,7 @@ const plannedRound = z.object({
   /** From 1. */
   round: z.int().positive(),
   /** Indices into `arms`, in the order in which they run. */
-  order: z.array(z.int().nonnegative()).readonly(),
+  order: z.array(z.int().nonnegative()).min(1).readonly(),
   arrivals: z.array(plannedArrival).readonly(),
   faults: z.array(plannedFault).readonly(),
 });
@@ -117,8 +117,8 @@ const planWithoutTrials = z.object({
   ]),
   /** Length of the load of one round, ms. */
   roundMs: z.number().positive(),
-  arms: z.array(plannedArm).readonly(),
-  rounds: z.array(plannedRound).readonly(),
+  arms: z.array(plannedArm).min(1).readonly(),
+  rounds: z.array(plannedRound).min(1).readonly(),
   /** True: every node is reached through the fault proxy. */
   proxied: z.boolean(),
   /** Only for virtual time. True: a client that repeats a command without a pause gets its replies later, which saves processor time. */
@@ -163,8 +163,53 @@ export type PlannedArrival = z.infer<typeof plannedArrival>;
 export type PlannedRound = z.infer<typeof plannedRound>;
 export type PlannedTrial = z.infer<typeof plannedTrial>;
 
+interface Contradiction {
+  path: (string | number)[];
+  message: string;
+}
+
+/** Finds the fields that are valid one by one, but not together. People edit plans by hand. */
+function* contradictions(
+  { arms, rounds, workers, trials = [] }: LockPlan,
+  at: Contradiction["path"] = [],
+): Generator<Contradiction> {
+  const names = arms.map(({ name }) => name);
+  yield* repeated([...at, "arms"], "the name", names);
+  const numbers = [...rounds, ...trials.flatMap(({ plan }) => plan.rounds)].map(({ round }) => round);
+  yield* repeated([...at, "rounds"], "round", numbers);
+  for (const [index, { order, arrivals, faults }] of rounds.entries()) {
+    const path = (field: string) => [...at, "rounds", index, field];
+    const [jobs, ids] = [arrivals.map(({ job }) => job), faults.map(({ id }) => id)];
+    yield* repeated(path("order"), "arm", order);
+    yield* repeated(path("arrivals"), "job", jobs);
+    yield* repeated(path("faults"), "the id", ids);
+    for (const arm of order.filter((one) => one >= arms.length))
+      yield { path: path("order"), message: `there is no arm ${arm} (the plan has ${arms.length}, counted from 0)` };
+    const hit = parseTargets(faults.flatMap(({ targets }) => targets).join(" ")).workers;
+    for (const worker of hit.filter((one) => one < 1 || one > workers))
+      yield { path: path("faults"), message: `there is no worker ${worker} (the plan has ${workers}, counted from 1)` };
+  }
+  for (const [index, { plan }] of trials.entries()) yield* contradictions(plan, ["trials", index, "plan"]);
+}
+
+function* repeated(
+  path: Contradiction["path"],
+  what: string,
+  values: readonly (string | number)[],
+): Generator<Contradiction> {
+  const seen = new Set<string | number>();
+  for (const value of values) {
+    if (seen.has(value)) yield { path, message: `${what} ${value} is there twice` };
+    seen.add(value);
+  }
+}
+
+const consistentPlan = lockPlanSchema.loose().superRefine((plan, context) => {
+  for (const contradiction of contradictions(plan)) context.addIssue({ code: "custom", ...contradiction });
+});
+
 /**
  * Reads a plan that was parsed from JSON.
  * @throws ZodError
  */
-export const parseLockPlan = (value: unknown): LockPlan => lockPlanSchema.loose().parse(value);
+export const parseLockPlan = (value: unknown): LockPlan => consistentPlan.parse(value);

@@ -1,0 +1,22 @@
+import { expect, test } from "vitest";
+import { parseLockPlan } from "../../../../harness/contracts/lock-plan.ts";
+import { planOfCell } from "../../../../harness/lock/matrix/cell-plan.ts";
+import { cellOf, lockOf, scenarioOf, workloads } from "../lock/matrix/matrix-under-test.ts";
+
+const plan = planOfCell(cellOf(lockOf("a"), scenarioOf("s")), workloads);
+const round = plan.rounds[0]!;
+const inRound = (change: object) => ({ rounds: [{ ...round, ...change }] });
+const kill = { id: "f1", name: "worker-kill", targets: ["worker:1"], parameters: {}, trigger: { kind: "at", atMs: 0 } };
+
+test.each([
+  ["there is no arm 3", inRound({ order: [3] })],
+  ["arm 0 is there twice", inRound({ order: [0, 0] })],
+  ["job j1 is there twice", inRound({ arrivals: [...round.arrivals, ...round.arrivals] })],
+  ["the id f1 is there twice", inRound({ faults: [kill, kill] })],
+  ["there is no worker 9", inRound({ faults: [{ ...kill, targets: ["worker:9"] }] })],
+  ["the name a is there twice", { arms: [...plan.arms, ...plan.arms] }],
+  ["round 1 is there twice", { trials: [{ scenario: "s", plan }] }],
+  ["there is no arm 1", { trials: [{ scenario: "s", plan: { ...plan, ...inRound({ round: 2, order: [1] }) } }] }],
+])("a plan that contradicts itself is refused: %s", (message, change) => {
+  expect(() => parseLockPlan({ ...plan, ...change })).toThrow(message);
+});
