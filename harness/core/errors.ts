@@ -16,7 +16,7 @@ export class HarnessError extends Error {
   }
 }
 
-/** An option or the configuration is wrong, and nothing was started. Exit code 64. */
+/** An option or the configuration is wrong, and nothing was started. Or the user's code cannot be tested. Exit code 64. */
 export class UsageError extends HarnessError {
   constructor(message: string, { code = "USAGE", cause }: { code?: string; cause?: unknown } = {}) {
     super(message, { code, exitCode: 64, cause });

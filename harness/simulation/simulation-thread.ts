@@ -1,11 +1,11 @@
 import { Worker } from "node:worker_threads";
 import { Channel, threadPort } from "../core/channel.ts";
-import { UsageError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
+import { neverYields } from "./never-yields.ts";
 import type { SimulationListener, SimulationServer } from "./simulation-server.ts";
 
 /**
- * A thread in which lock plans are carried out in virtual time, one after the other. Its functions throw a `UsageError`
+ * A thread in which lock plans are carried out in virtual time, one after the other. Its functions throw a `HarnessError`
  * if the code under test blocks the thread for ever.
  */
 export interface SimulationThread extends Pick<SimulationServer, "run" | "judge" | "runCell"> {
@@ -54,7 +54,7 @@ export function startSimulationThread({
       if (pulse[0] === 0 || pulse[0] !== seen) since = process.cpuUsage();
       seen = pulse[0];
       // This is the processor time of the whole process, so it does not matter how busy the machine is.
-      if (process.cpuUsage(since).user > LONGEST_S * 1e6) end(new UsageError(NEVER_YIELDS, { code: "NEVER_YIELDS" }));
+      if (process.cpuUsage(since).user > LONGEST_S * 1e6) end(neverYields(LONGEST_S * 1_000));
     }, LOOK_EVERY_MS);
     return () => clearInterval(timer);
   }
@@ -69,7 +69,3 @@ export function startSimulationThread({
     },
   };
 }
-
-const NEVER_YIELDS =
-  `Nothing has happened in the simulation for ${LONGEST_S} s of processor time: code of the lock or the job does not give the ` +
-  "processor back. Look for a loop that waits for a time or a reply without `await`.";

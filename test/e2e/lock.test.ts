@@ -161,14 +161,18 @@ describe("a user's lock", () => {
   });
 
   test.each([
-    ["returns-true.ts", /acquire of .*returns-true\.ts returned true; it has to return \{ outcome: "granted"/],
-    ["works-twice.ts", /works-twice\.ts: The lock called the function of a job a second time/],
-    ["ends-its-process.ts", /ends-its-process\.ts crashes its workers: 5 of them .* last words: .*the pool is empty/],
-  ])("%s breaks the run off by its name, exit 64", async (file, reason) => {
+    ["returns-true.ts", 64, /acquire of .*returns-true\.ts returned true; it has to return \{ outcome: "granted"/],
+    ["works-twice.ts", 64, /works-twice\.ts: The lock called the function of a job a second time/],
+    [
+      "ends-its-process.ts",
+      1,
+      /ends-its-process\.ts crashes its workers: 5 of them .* last words: .*the pool is empty/,
+    ],
+  ])("%s breaks the run off by its name, exit %i", async (file, code, reason) => {
     const args = ["lock", "--duration", "1s", "--rounds", "1", "--faults", "none", "--workers", "2", "--no-control"];
     const { exitCode, stderr } = await startHarness([...args, "--lock", fixture(file)], folderForTest());
     expect(stderr).toMatch(reason);
-    expect(exitCode).toBe(64);
+    expect(exitCode).toBe(code);
   });
 
   test("a createLock that never resolves: its name within seconds, 64, nothing left", async () => {

@@ -1,5 +1,5 @@
 import { Channel, childProcessPort, type Port } from "../../core/channel.ts";
-import { lastErrorLine, messageOf, UsageError } from "../../core/errors.ts";
+import { HarnessError, lastErrorLine, messageOf, UsageError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
 import { untilProcess } from "../../core/process-state.ts";
 import { blankSecrets } from "../../core/secrets.ts";
@@ -394,10 +394,12 @@ export function createRoundWorkers({ assignments, reassign, startProcess }: Roun
     if (planned || unrecorded || fromOutside) return;
     crashes += 1;
     if (crashes >= MAX_CRASHES) {
+      // One crash is a finding that fails the run, so many crashes have the same exit code.
       breakWith(
-        new WorkerRefusal(
-          `the lock ${process.assignment.arm.lock.path} crashes its workers: ${crashes} of them ended by themselves in one round, ` +
+        new HarnessError(
+          `The lock ${process.assignment.arm.lock.path} crashes its workers: ${crashes} of them ended by themselves in one round, ` +
             `the last one with ${signal ?? `code ${code}`}; its last words: ${lastErrorLine(stderr) || "none"}`,
+          { code: "WORKERS_CRASHED", exitCode: 1 },
         ),
       );
       return;

@@ -1,8 +1,8 @@
 import { Channel, childProcessPort } from "../../core/channel.ts";
-import { HarnessError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
 import { processorTimeMs } from "../../core/process-state.ts";
 import { type Supervisor, spawnOwned } from "../../core/supervisor/parent.ts";
+import { neverYields } from "../never-yields.ts";
 import type { Explored, Explorer, ExplorerListener, Progress, WantedSearch } from "./explorer.ts";
 import type { Subject } from "./play.ts";
 import type { Defect } from "./search.ts";
@@ -84,15 +84,11 @@ function startExplorer({ supervisor, signal }: ExploreOptions, listener: Explore
     stdio: ["ignore", "ignore", "inherit", "ipc"],
     serialization: "advanced",
   });
-  const silent = new HarnessError(
-    `The lock kept its process busy for ${SILENT_MS / 1_000} s without a pause. Look for a loop that never awaits.`,
-    { code: "LOCK_NEVER_YIELDS", exitCode: 2 },
-  );
   let usedMs: number | undefined = 0;
   let usedAtMessageMs = 0;
   const watch = setInterval(async () => {
     usedMs = await processorTimeMs(child.pid!);
-    if (usedMs !== undefined && usedMs - usedAtMessageMs > SILENT_MS) channel.close(silent);
+    if (usedMs !== undefined && usedMs - usedAtMessageMs > SILENT_MS) channel.close(neverYields(SILENT_MS));
   }, LOOK_EVERY_MS);
   const channel = new Channel<Explorer, ExplorerListener>(childProcessPort(child, "The process that searches"), {
     progress(progress) {
