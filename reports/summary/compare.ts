@@ -161,12 +161,12 @@ const metricWords = { regressed: "Worse", improved: "Better", unchanged: "Same",
 const failureWords = {
   appeared: "New failure",
   vanished: "Mended",
-  unknown: "Unclear",
+  unknown: "Not checked",
   remained: "In both",
   worsened: "Worse",
   improved: "Better",
 } as const;
-const order = ["New failure", "Worse", "Looks worse", "In both", "Mended", "Better", "Unclear", "Same"];
+const order = ["New failure", "Worse", "Looks worse", "In both", "Not checked", "Mended", "Better", "Unclear", "Same"];
 
 /** Failures and metrics in one list, worst first. Metrics that were not judged are in it only if they look worse. */
 export function changeRows(result: CompareResult): ChangeRow[] {
