@@ -123,13 +123,16 @@ export function controlModule(): ModuleRef {
   return findWorkload("lock", "none", ".").ref;
 }
 
+const WRITE_AN_ADAPTER =
+  " A helper such as `withLock(name, work)` needs a small adapter: a file that exports `defineLock({ using })` (docs/writing-a-lock.md).";
+
 /**
  * Loads the module of a lock, to check it, and to learn what the lock can do.
  * @throws UsageError, or UnavailableError if a package must be installed
  */
 export async function loadLock(found: FoundWorkload): Promise<Pick<LockModule, "capabilities" | "changedDefaults">> {
   const module = await load("lock", found);
-  refuseUnless(() => exportedFunction(module, "createLock", found.ref.path), "lock");
+  refuseUnless(() => exportedFunction(module, "createLock", found.ref.path), "lock", WRITE_AN_ADAPTER);
   const { capabilities, changedDefaults, packages = [] } = module as Partial<LockModule>;
   refuseMissing("lock", found, packages);
   if (capabilities !== undefined && typeof capabilities?.nodes !== "number") {
@@ -248,11 +251,11 @@ function isMissingPackage(error: unknown): boolean {
   return false;
 }
 
-function refuseUnless(check: () => unknown, kind: WorkloadKind): void {
+function refuseUnless(check: () => unknown, kind: WorkloadKind, advice = ""): void {
   try {
     check();
   } catch (error) {
-    throw new UsageError(`--${kind}: ${messageOf(error)}.`, { code: "BAD_MODULE", cause: error });
+    throw new UsageError(`--${kind}: ${messageOf(error)}.${advice}`, { code: "BAD_MODULE", cause: error });
   }
 }
 

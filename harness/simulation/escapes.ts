@@ -200,7 +200,7 @@ function lookUpLocalNames(): void {
 }
 
 /**
- * Virtual time stands still during an `import()`, which asks the thread of the module hooks (see `load-copies.ts`). Node has no event for this.
+ * Virtual time stands still during an `import()`, which asks the thread of the module hooks (see `module-scopes.ts`). Node has no event for this.
  * But it calls `ref` of that thread when it begins to wait for answers, and `unref` when it has them all.
  */
 function waitForImports(): void {

@@ -50,7 +50,7 @@ function compile(file: string): Evaluate {
   return (module) => run.call(module.exports, module.exports, load, module, file, dirname(file));
 }
 
-function remembered<Key, Value>(
+export function remembered<Key, Value>(
   map: { get(key: Key): Value | undefined; set(key: Key, value: Value): unknown },
   key: Key,
   make: (key: Key) => Value,

@@ -1,6 +1,7 @@
 import type { AsyncLocalStorage } from "node:async_hooks";
 import TinyQueue from "tinyqueue";
 import type { ClockChange } from "../lock/faults/fault.ts";
+import { enterScope, type ModuleScope } from "./module-scopes.ts";
 
 /** Wall clock of every simulated process when virtual time begins: 2026-01-01T00:00:00Z, ms since the epoch. */
 export const EPOCH_MS = 1_767_225_600_000;
@@ -142,12 +143,17 @@ export class VirtualTime {
   /** Runs a function at once as code of another process. */
   as<Value>(process: VirtualProcess, run: () => Value): Value {
     const before = this.current;
-    this.current = process;
+    this.switchTo(process);
     try {
       return run();
     } finally {
-      this.current = before;
+      this.switchTo(before);
     }
+  }
+
+  private switchTo(process: VirtualProcess): void {
+    this.current = process;
+    enterScope(process.scope);
   }
 
   private runEvents(isOver = () => false): Promise<void> {
@@ -158,7 +164,7 @@ export class VirtualTime {
       const goOn = (): void => {
         while (!this.standstill) {
           if (this.failure || isOver() || !this.step()) {
-            this.current = orchestrator;
+            this.switchTo(orchestrator);
             resolve();
             return;
           }
@@ -186,7 +192,7 @@ export class VirtualTime {
       }
       event.run = undefined;
       this.nowNs = event.atNs;
-      this.current = process;
+      this.switchTo(process);
       pulse[0] = (pulse[0] as number) + 1;
       try {
         run();
@@ -223,6 +229,8 @@ export class VirtualProcess {
   readonly address: string;
   readonly time: VirtualTime;
   state: "running" | "stopped" | "ended" = "running";
+  /** The modules that it gets from `require` and `import`. Undefined: those of the harness. */
+  scope: ModuleScope | undefined;
   /** The events that became due while the process was stopped. */
   heldBack: VirtualEvent[] = [];
   /** Timers and connections that are open now, by the kind that `process.getActiveResourcesInfo` gives. */

@@ -12,7 +12,7 @@ import { WorkerRefusal } from "../lock/run/worker-process.ts";
 import type { KeyTemplate } from "../lock/trace/key-templates.ts";
 import { type ConnectedWorker, connectWorker, runSaturation } from "../lock/worker/connected-worker.ts";
 import { findKeyTemplates, lockFactsOf, tryLock, type Workloads } from "../lock/worker/lock-worker.ts";
-import { firstCopyOf } from "./load-copies.ts";
+import { firstCopyOf, type ProcessWorkloads } from "./load-copies.ts";
 import type { SimulatedQueue } from "./queue.ts";
 import type { VirtualNetwork } from "./sockets.ts";
 import { VirtualProcess, type VirtualTime } from "./virtual-time.ts";
@@ -26,7 +26,7 @@ export interface WorkerWorld {
   queue: SimulatedQueue | undefined;
   witness: SimulatedWitness;
   /** The modules of one process of this worker. Each process has its own module state. */
-  workloadsOf(worker: number, incarnation: number): Workloads;
+  workloadsOf(worker: number, incarnation: number): ProcessWorkloads;
   journalOf(process: VirtualProcess, worker: number, incarnation: number): Journal;
   /** The address by which the fault proxy knows the worker's connections. */
   addressOf(worker: number): string;
@@ -47,6 +47,8 @@ export function startSimulatedWorker(
   const { worker, incarnation } = assignment;
   const orchestrator = time.current;
   const process = new VirtualProcess(`worker:${worker}`, time, world.addressOf(worker));
+  const workloads = world.workloadsOf(worker, incarnation);
+  process.scope = workloads.scope;
   let connected: ConnectedWorker | undefined;
   let tellExit: (exit: WorkerExit) => void = () => {};
   const exited = new Promise<WorkerExit>((resolve) => {
@@ -72,7 +74,6 @@ export function startSimulatedWorker(
 
   async function connect(): Promise<readonly KeyTemplate[] | null> {
     const journal = world.journalOf(process, worker, incarnation);
-    const workloads = world.workloadsOf(worker, incarnation);
     connected = await connectWorker(
       assignment,
       queue ? { ...workloads, createConsumer: queue.createConsumer } : workloads,

@@ -109,6 +109,7 @@ describe("what is wrong is said, with 64, and nothing is started", () => {
   test.each([
     ["throws.ts", "throw new Error('no database');", "no database"],
     ["nothing.ts", "export {};", "must export a function `createLock`"],
+    ["with-lock.cjs", "module.exports = () => {};", "`defineLock({ using })` (docs/writing-a-lock.md)"],
     ["other.mjs", "export const create = () => {};", "It exports create"],
     [
       "null.cjs",

@@ -1,0 +1,69 @@
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { execa } from "execa";
+import { beforeAll, expect, test } from "vitest";
+import { bundleProgram } from "../bundle.ts";
+
+const COUNTER = "let calls = 0; exports.createLock = () => ++calls;";
+const ES_COUNTER = "let calls = 0; export const createLock = () => ++calls;";
+
+const helpers = {
+  "job.cjs": "exports.perform = () => {};",
+  "count.cjs": COUNTER,
+  "count.mjs": ES_COUNTER,
+  "count.ts": ES_COUNTER,
+  "count.json": '{ "calls": 0 }',
+  "node_modules/count/index.js": COUNTER,
+  "make.js": "module.exports = (calls) => ({ createLock: () => ++calls });",
+  "back.cjs": 'const { state } = require("./cycle.cjs"); exports.createLock = () => ++state.calls;',
+  "throws.cjs": 'throw new Error("no database");',
+};
+
+/** Each of them returns how often its process has called it. */
+const locks = {
+  "re-export.cjs": 'module.exports = require("./count.cjs");',
+  "spread.cjs": 'module.exports = { ...require("./re-export.cjs") };',
+  "call.js": 'module.exports = require("./make")(0);',
+  "json.cjs": 'const state = require("./count.json"); exports.createLock = () => ++state.calls;',
+  "cycle.cjs": 'exports.state = { calls: 0 }; module.exports = require("./back.cjs");',
+  "imported-and-required.mjs": 'export { createLock } from "./re-export.cjs"; import "./count.cjs";',
+  "re-export.ts": 'export { createLock } from "./re-export.cjs";',
+  "late-require.cjs": 'exports.createLock = () => require("./count.cjs").createLock();',
+  "late-package.cjs": 'exports.createLock = () => require("count").createLock();',
+  "early-and-late.cjs":
+    'const early = require("./count.cjs"); exports.createLock = () => require("./count.cjs") === early && early.createLock();',
+  "late-import.cjs": 'exports.createLock = async () => (await import("./count.mjs")).createLock();',
+  "late-import.mjs": 'export const createLock = async () => (await import("./re-export.cjs")).createLock();',
+  "late-import.ts": 'export const createLock = async () => (await import("./count.ts")).createLock();',
+  "late-es-module.ts": 'export const createLock = async () => (await import("./count.mjs")).createLock();',
+};
+
+const names = ["throws.cjs", ...Object.keys(locks)];
+let lines: string[] = [];
+const resultOf = (name: string): unknown => JSON.parse(lines[names.indexOf(name)]!);
+
+// Vitest has a loader of its own, so the modules load in another process.
+beforeAll(async () => {
+  const folder = mkdtempSync(join(tmpdir(), "holdfast-copies-"));
+  try {
+    for (const [name, text] of Object.entries({ ...helpers, ...locks })) {
+      mkdirSync(dirname(join(folder, name)), { recursive: true });
+      writeFileSync(join(folder, name), text);
+    }
+    const program = await bundleProgram("test/e2e/programs/count-in-copies.ts");
+    const files = ["job.cjs", ...names].map((name) => join(folder, name));
+    const { stdout } = await execa(process.execPath, [program, ...files], { env: { HOLDFAST_CACHE: folder } });
+    lines = stdout.split("\n");
+  } finally {
+    rmSync(folder, { recursive: true });
+  }
+});
+
+test.each(Object.keys(locks))("each simulated process has one copy of its own: %s", (name) => {
+  expect(resultOf(name)).toEqual({ counts: [1, 1, 1, 1, 2, 2, 2, 2], isRestored: true });
+});
+
+test("a module that throws leaves the simulation as it was", () => {
+  expect(resultOf("throws.cjs")).toEqual({ counts: expect.stringContaining("no database"), isRestored: true });
+});

@@ -1,0 +1,27 @@
+// Calls `createLock` of each given file twice in each of four simulated processes. Prints a line for each file, with what the calls returned.
+import { currentSimulation, setSimulation } from "../../../harness/simulation/current-simulation.ts";
+import { loadCopies } from "../../../harness/simulation/load-copies.ts";
+import { prepareThread } from "../../../harness/simulation/replace-globals.ts";
+import { VirtualProcess, VirtualTime } from "../../../harness/simulation/virtual-time.ts";
+
+async function count(lock: string, job: string): Promise<unknown[]> {
+  const { time } = currentSimulation();
+  const workers = await loadCopies({ lock, job, workers: 2 });
+  const counts: unknown[] = [];
+  for (const start of [...workers, ...workers]) {
+    const { createLock, scope } = await start();
+    const worker = Object.assign(new VirtualProcess("worker", time), { scope });
+    for (const atNs of [1, 2]) time.at(atNs, async () => counts.push(await createLock(undefined as never)), worker);
+  }
+  await time.run();
+  return counts;
+}
+
+await prepareThread();
+const [job, ...locks] = process.argv.slice(2);
+for (const lock of locks) {
+  const simulation = { ...currentSimulation(), time: new VirtualTime() };
+  setSimulation(simulation);
+  const counts = await count(lock, job!).catch(String);
+  console.log(JSON.stringify({ counts, isRestored: currentSimulation() === simulation }));
+}
