@@ -87,7 +87,7 @@ test.each([
     "nobody waits for this",
   ],
   ["process.exit", "process.exit(3);", "process.exit(3) was called"],
-])("%s ends its worker, and a lock that ends every worker is refused", async (_, line, said) => {
+])("%s ends its worker, and a lock that ends every worker fails", async (_, line, said) => {
   const cwd = folderForTest();
   const lock = join(cwd, "ends-workers.mjs");
   const text = readFileSync(ownLock, "utf8").replace(
@@ -97,8 +97,8 @@ test.each([
   writeFileSync(lock, text);
   symlinkSync(resolve("node_modules"), join(cwd, "node_modules"));
   const { exitCode, stderr } = await startHarness(["explore", "--lock", lock, "--time", "1s"], cwd);
-  expect(stderr).toContain(`its last words: Error: ${said}`);
-  expect(exitCode).toBe(64);
+  expect(stderr).toContain(`its last error: Error: ${said}`);
+  expect(exitCode).toBe(1);
 });
 
 test("the default run of a lock of one's own also tries it in virtual time, and says what was found there", async () => {

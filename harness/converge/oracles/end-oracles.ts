@@ -30,7 +30,7 @@ export function reloadRegion(copies: ReplicaCopies, region: number): LawViolatio
 
 const deltaFull: LawOracle = {
   name: "DELTA-FULL",
-  title: "the same operations give different results in different encodings",
+  title: "the same operations give another result in another encoding",
   fix: "Merge deltas and whole states by the same rules, and leave out of a delta only what the receiver is known to have.",
   tier: "deep",
   summary: "Copies of one replica get the same operations in different encodings, and differ afterwards",

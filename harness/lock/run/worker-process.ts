@@ -398,7 +398,7 @@ export function createRoundWorkers({ assignments, reassign, startProcess }: Roun
       breakWith(
         new HarnessError(
           `The lock ${process.assignment.arm.lock.path} crashes its workers: ${crashes} of them ended by themselves in one round, ` +
-            `the last one with ${signal ?? `code ${code}`}; its last words: ${lastErrorLine(stderr) || "none"}`,
+            `the last one with ${signal ?? `code ${code}`}; its last error: ${lastErrorLine(stderr) || "none"}`,
           { code: "WORKERS_CRASHED", exitCode: 1 },
         ),
       );

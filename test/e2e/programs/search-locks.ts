@@ -15,6 +15,7 @@ for (const subject of JSON.parse(process.argv[2]!)) {
     seed: 1,
     timeMs: 1_500,
     schedule: undefined,
+    isPartOfRun: true,
   });
   const mistakes = defects.flatMap(({ inherent, findings }) =>
     inherent ? [] : findings.map(({ message }) => message),
