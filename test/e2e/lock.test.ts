@@ -166,7 +166,7 @@ describe("a user's lock", () => {
     [
       "ends-its-process.ts",
       1,
-      /ends-its-process\.ts crashes its workers: 5 of them .* last words: .*the pool is empty/,
+      /ends-its-process\.ts crashes its workers: 5 of them .* last error: .*the pool is empty/,
     ],
   ])("%s breaks the run off by its name, exit %i", async (file, code, reason) => {
     const args = ["lock", "--duration", "1s", "--rounds", "1", "--faults", "none", "--workers", "2", "--no-control"];
