@@ -123,12 +123,18 @@ export const renewalOf = oncePerObject((index: RoundIndex): "auto" | "manual" | 
   const { renewal } = capabilitiesOf(index);
   if (renewal !== "none") return renewal;
   const atNs = carriedOutNs(index);
+  // A worker that takes over an expired key may send the old token together with its own.
+  const isTakeover = ({ detail }: HistoryEvent, { acquire: own }: Hold) =>
+    holdsOf(index).some(
+      ({ acquire: { end } }) =>
+        end.token && end.token !== own.end.token && (detail as CommandDetail).args.includes(end.token),
+    );
   const isExtended = holdsOf(index).some((hold) => {
     const commands = renewalCommandsOf(index)(hold).map(({ event }) => event);
     return storedKeysOf(index)(hold).some(
       ({ extensions, end }) =>
         extensions.some((event) => atNs(event) > hold.startNs && atNs(event) < hold.endNs) ||
-        (end?.how === "expired" && commands.some((event) => atNs(event) > end.event.atNs)),
+        (end?.how === "expired" && commands.some((event) => atNs(event) > end.event.atNs && !isTakeover(event, hold))),
     );
   });
   return isExtended ? "auto" : "none";

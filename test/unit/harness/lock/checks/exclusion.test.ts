@@ -598,3 +598,15 @@ test("a renewal of the first job is not the second job's value, if the second wr
   ];
   expect(classes(events)).toEqual(["broken promise"]);
 });
+
+test("a takeover that names the token of the expired holder is not a renewal by this holder", () => {
+  const events = [
+    ...execution({ worker: 1, acquire: [0, 10, { token: "token-one" }], release: [1500] }),
+    ...execution({ worker: 2, job: "j2", acquire: [1290, 1300, { token: "token-two" }], release: [1900] }),
+    command(5, "SET k1 token-one NX PX 1000"),
+    keyspace(1010, "expired"),
+    command(1295, "EVAL takeover 1 k1 token-one token-two"),
+    command(1295, "SET k1 token-two PX 1000", { by: "lua" }),
+  ];
+  expect(classes(events, { ttlMs: 1000 })).toEqual(["expired hold"]);
+});
