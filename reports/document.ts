@@ -50,7 +50,7 @@ export interface ShownCause extends Cause {
   example?: { picture: () => Markup; lines: (paint: Paint, width: number) => readonly string[] };
   /** The command that reproduces the failure. */
   replay?: string;
-  /** The file of a test that fails as long as this happens. */
+  /** The file of a test that plays the same steps. */
   test?: string | undefined;
 }
 

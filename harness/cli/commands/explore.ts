@@ -265,7 +265,7 @@ interface RegressionTest {
   schedule: Schedule;
 }
 
-/** A test file that plays one schedule, and fails as long as the defect is there. The same schedule gives the same bytes. */
+/** A test file that plays one schedule, and fails if it shows a defect. The same schedule gives the same bytes. */
 export function regressionTest({ runner, lock, title, schedule }: RegressionTest): string {
   const { jobs, faults, ...settings } = schedule;
   const given = Object.entries(settings).filter(([, value]) => value !== undefined);
