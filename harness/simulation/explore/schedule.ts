@@ -20,6 +20,8 @@ export const RENEW_EVERY_MS = 300;
 export const MAX_WORKERS = 3;
 /** A command that is this late comes after the lease of its sender, ms. */
 export const PAST_LEASE_MS = TTL_MS + 100;
+/** A lock is left unused this long, so that keys with a TTL of up to a minute expire. */
+export const IDLE_MS = 65_000;
 
 const scheduleSchema = z.strictObject({
   workers: z.int().min(1).max(MAX_WORKERS),
@@ -103,7 +105,7 @@ export const stepsOf = ({ ttlMs, commandTimeoutMs, concurrency, jobsThrow, jobs,
   ...(commandTimeoutMs ? [`Each command had a time limit of ${secondsOfMs(commandTimeoutMs)}.`] : []),
   ...(concurrency ? [`Each worker did up to ${concurrency} jobs at the same time.`] : []),
   ...(concurrency && jobs.some(outlivesLease) ? ["A job lasted longer than the lease."] : []),
-  ...(jobs.some(({ atMs }) => atMs > 60_000) ? ["Nobody used the lock for a minute."] : []),
+  ...(jobs.some(({ atMs }) => atMs >= IDLE_MS) ? ["Nobody used the lock for a minute."] : []),
   ...(jobsThrow ? ["Each job threw an error at its first try."] : []),
   ...faults.map(({ told }) => told),
 ];

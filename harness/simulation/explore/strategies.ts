@@ -17,6 +17,7 @@ import {
   stopOf,
 } from "./faults.ts";
 import {
+  IDLE_MS,
   LONGEST_WITHIN_LEASE_MS,
   MAX_WORKERS,
   outlivesLease,
@@ -83,8 +84,6 @@ export function* aimedAt(holder: Holder, schedule: Schedule, lock: ScenarioLock)
   if (fencing !== "none")
     yield { ...schedule, roundMs: IDLE_MS + 1_000, jobs: [0, 200, IDLE_MS].map((atMs) => jobAt(atMs, 50)) };
 }
-
-const IDLE_MS = 65_000;
 
 /** Right after the grant. */
 const SOON = after(50);
