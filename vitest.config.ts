@@ -2,8 +2,8 @@ import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 
 /**
- * Unit tests that get a process for each file: they need a Redis server, or replace modules or the clock. All other unit tests share
- * their processes, because loading the sources takes longer than the tests.
+ * Unit tests that get a process for each file: they need a Redis server, or replace modules or globals permanently. All other unit tests share
+ * their processes, so that they do not load the sources again for each file.
  */
 const isolated = ["workloads/locks", "workloads/queues", "harness/simulation", "harness/cli/commands"].map(
   (folder) => `test/unit/${folder}/**/*.test.ts`,
