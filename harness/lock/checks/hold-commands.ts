@@ -2,11 +2,12 @@ import type { CommandDetail, HistoryEvent, TraceDetail } from "../../contracts/h
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { groupBy, oncePerObject } from "./collections.ts";
 import { type Hold, holdsOf } from "./holds.ts";
+import { carries } from "./key-replay/commands.ts";
 import type { StoredKey } from "./key-replay/known-keys.ts";
 import { ttlOf, valuesOf, writeOf } from "./redis-commands.ts";
 import { capabilitiesOf, type RoundIndex } from "./round-index.ts";
 import { serverKeys } from "./server-keys.ts";
-import { ownerOfWrite } from "./trace-senders.ts";
+import { callerOfCommand, ownerOfWrite } from "./trace-senders.ts";
 import { carriedOutNs } from "./trace-times.ts";
 import { valueOwners } from "./value-owners.ts";
 
@@ -131,14 +132,35 @@ export const renewalOf = oncePerObject((index: RoundIndex): "auto" | "manual" | 
     );
   const isExtended = holdsOf(index).some((hold) => {
     const commands = renewalCommandsOf(index)(hold).map(({ event }) => event);
-    return storedKeysOf(index)(hold).some(
-      ({ extensions, end }) =>
-        extensions.some((event) => atNs(event) > hold.startNs && atNs(event) < hold.endNs) ||
-        (end?.how === "expired" && commands.some((event) => atNs(event) > end.event.atNs && !isTakeover(event, hold))),
-    );
+    const isDuring = (event: HistoryEvent) => atNs(event) > hold.startNs && atNs(event) < hold.endNs;
+    return storedKeysOf(index)(hold).some((stored) => {
+      const { extensions, end } = stored;
+      return (
+        extensions.some((event) => isDuring(event) && !isOfRival(index, event, hold, stored)) ||
+        (end?.how === "expired" && commands.some((event) => atNs(event) > end.event.atNs && !isTakeover(event, hold)))
+      );
+    });
   });
   return isExtended ? "auto" : "none";
 });
+
+/**
+ * Did another job send this command for the key of a hold? The connection does not show it if the job is of the same worker, or
+ * never got the lock. Then a command without the holder's token belongs to a job that asks for the key just then.
+ */
+function isOfRival(index: RoundIndex, event: HistoryEvent, { key, execution }: Hold, stored: StoredKey): boolean {
+  const caller = callerOfCommand(index, event);
+  if (caller !== undefined && caller !== execution.worker) return true;
+  if (carries(event.detail as CommandDetail, stored)) return false;
+  const atNs = carriedOutNs(index)(event);
+  return [...index.executions.values()].some(
+    (other) =>
+      other !== execution &&
+      other.key === key &&
+      (caller === undefined || caller === other.worker) &&
+      other.acquires.some(({ invoke, end }) => invoke && invoke.atNs <= atNs && (!end || end.atNs >= atNs)),
+  );
+}
 
 /**
  * The different TTLs in the trace, ms, for a lock that chooses its own. Undefined: the lock uses the TTL of the plan, or there is

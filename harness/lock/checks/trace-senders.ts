@@ -26,7 +26,7 @@ export function withSenders({ armRounds }: CheckedRun, finding: Finding): Findin
 }
 
 /** Like `senderOfCommand`. A command that a script ran belongs to the connection that called the script. */
-function callerOfCommand(index: RoundIndex, event: HistoryEvent): number | undefined {
+export function callerOfCommand(index: RoundIndex, event: HistoryEvent): number | undefined {
   const connection = connectionOf(event) ?? scriptCallers(index).get(event);
   return connection === undefined ? undefined : workersByConnection(index).get(connection);
 }

@@ -295,7 +295,7 @@ const isNearExpiry = ({ serverMs }: CommandDetail, { expiresServerMs }: StoredKe
 const writerIdOf = ({ keyId, command }: Step): string => `${keyId} ${command.client}`;
 
 /** Does the command, or the script that sent it, have the token or the value of this key among its arguments? */
-function carries(command: CommandDetail, { value, token }: Pick<StoredKey, "value" | "token">): boolean {
+export function carries(command: CommandDetail, { value, token }: Pick<StoredKey, "value" | "token">): boolean {
   return textsOf(command).some((text) => isSameToken(text, value) || isSameToken(text, token));
 }
 
