@@ -247,13 +247,9 @@ const brokenAssumptions = oncePerObject((index: RoundIndex): readonly BrokenAssu
     .sort((a, b) => a.startNs - b.startNs),
 );
 
-/** The first assumption that a fault broke between two moments. */
-export function brokenAssumptionBetween(
-  index: RoundIndex,
-  startNs: number,
-  endNs: number,
-): BrokenAssumption | undefined {
-  return brokenAssumptions(index).find((broken) => broken.startNs <= endNs && broken.endNs >= startNs);
+/** The assumptions that faults broke between two moments, on any server. */
+export function brokenAssumptionsBetween(index: RoundIndex, startNs: number, endNs: number): BrokenAssumption[] {
+  return brokenAssumptions(index).filter((broken) => broken.startNs <= endNs && broken.endNs >= startNs);
 }
 
 /** The first fault that moved the clock of this server between two moments. Its keys then expire earlier or later than planned. */
@@ -262,12 +258,8 @@ export function serverClockStep(
   node: number,
   { startNs, endNs }: Span,
 ): BrokenAssumption | undefined {
-  return brokenAssumptions(index).find(
-    (broken) =>
-      broken.name === "server clock step" &&
-      broken.startNs <= endNs &&
-      broken.endNs >= startNs &&
-      reachesNode(broken, node),
+  return brokenAssumptionsBetween(index, startNs, endNs).find(
+    (broken) => broken.name === "server clock step" && reachesNode(broken, node),
   );
 }
 

@@ -1,7 +1,7 @@
 import type { Check, CheckedRun } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { greatest, groupBy } from "./collections.ts";
-import { brokenAssumptionBetween } from "./fault-windows.ts";
+import { brokenAssumptionsBetween } from "./fault-windows.ts";
 import { type Case, excerpt, findingsOf, withArticle, worker } from "./findings.ts";
 import { renewalOf } from "./hold-commands.ts";
 import { type Hold, holdsOf, promiseOf } from "./holds.ts";
@@ -255,6 +255,6 @@ const calledNs = ({ acquire, startNs }: Hold) => acquire.invoke?.atNs ?? startNs
 
 function afterFaultText(index: RoundIndex, one: Hold, other: Hold): string {
   const [from, to] = [Math.min(calledNs(one), calledNs(other)), Math.max(one.startNs, other.startNs)];
-  const assumption = brokenAssumptionBetween(index, from, to);
+  const [assumption] = brokenAssumptionsBetween(index, from, to);
   return assumption ? `, after ${withArticle(assumption.name)}` : "";
 }

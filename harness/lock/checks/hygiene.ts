@@ -3,7 +3,7 @@ import { type CommandDetail, commandText, type HistoryEvent, type TraceDetail } 
 import { lastErrorLine } from "../../core/errors.ts";
 import { greatest, groupBy } from "./collections.ts";
 import {
-  brokenAssumptionBetween,
+  brokenAssumptionsBetween,
   faultWindows,
   interruptedNs,
   intersects,
@@ -246,7 +246,7 @@ function tokensUsedAgain(index: RoundIndex, holds: readonly Hold[]): Case[] {
       const token = first?.acquire.end.token;
       if (!first || !second || token === undefined) return [];
       // Some locks count their tokens up on the server. The count starts again when the server has lost its keys.
-      if (brokenAssumptionBetween(index, first.startNs, second.startNs)) return [];
+      if (brokenAssumptionsBetween(index, first.startNs, second.startNs).length > 0) return [];
       const [one, other] = [worker(first.execution), worker(second.execution)];
       return [
         {

@@ -2,7 +2,7 @@ import type { Check, CheckedRun, Evidence } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { oncePerObject } from "./collections.ts";
-import { brokenAssumptionBetween } from "./fault-windows.ts";
+import { brokenAssumptionsBetween } from "./fault-windows.ts";
 import { type Case, commandOf, duration, excerpt, findingsOf, withArticle, worker } from "./findings.ts";
 import { shortestTtlMs, storedKeysOfToken } from "./hold-commands.ts";
 import { isGranted } from "./holds.ts";
@@ -139,7 +139,7 @@ function describe(
   const kind = CLASS_OF[operation.kind];
   const holders = operations.filter((each) => each.kind === "acquire" && possible.includes(each.hold));
   const fromNs = Math.min(operation.calledNs, ...holders.map(({ calledNs }) => calledNs));
-  const assumption = brokenAssumptionBetween(index, fromNs, operation.returnedNs);
+  const [assumption] = brokenAssumptionsBetween(index, fromNs, operation.returnedNs);
   const execution = operation.source?.execution;
   const leftover =
     kind === "refused while free" && !assumption ? leftoverOf(index, key, operation.returnedNs) : undefined;

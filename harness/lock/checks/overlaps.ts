@@ -2,19 +2,29 @@ import type { CheckedRun } from "../../contracts/check.ts";
 import type { CommandDetail, HistoryEvent } from "../../contracts/history.ts";
 import {
   type BrokenAssumption,
-  brokenAssumptionBetween,
+  brokenAssumptionsBetween,
   type FaultWindow,
   faultWindows,
   makesServerUnreachable,
   pausesWorker,
+  reachesNode,
   reachesWorker,
   workerPauseAt,
 } from "./fault-windows.ts";
-import { commandsByToken, lastStoredKeyOf, renewalCommandsOf, renewalOf } from "./hold-commands.ts";
+import {
+  commandsByToken,
+  lastStoredKeyOf,
+  renewalCommandsOf,
+  renewalOf,
+  storedKeysOf,
+  storedKeysOfToken,
+} from "./hold-commands.ts";
 import { certainPart, type Hold, holdsOf, type PromiseOptions, promiseOf } from "./holds.ts";
+import type { StoredKey } from "./key-replay/known-keys.ts";
 import { findMistake, type Lease, type Mistake } from "./overlap-mistakes.ts";
 import { ttlOf } from "./redis-commands.ts";
 import { capabilitiesOf, type RoundIndex } from "./round-index.ts";
+import { serverKeys } from "./server-keys.ts";
 import { carriedOutNs } from "./trace-times.ts";
 
 // In an overlap, two workers believe at the same time that they hold a key:
@@ -34,7 +44,7 @@ type Cause =
   | Mistake
   | { class: "broken promise"; lease: Lease };
 
-type NamedEvent = Pick<BrokenAssumption, "name" | "event">;
+type NamedEvent = Pick<BrokenAssumption, "name" | "event" | "nodes">;
 
 /** A lock notices by a timer that a lease has ended, and notifies its job within this time, ns. */
 const NOTICES_WITHIN_NS = 25e6;
@@ -77,9 +87,7 @@ function causeOf(index: RoundIndex, run: CheckedRun, earlier: Hold, later: Hold)
   if (expired) return { class: "expired hold", lease: expired };
 
   // 2. The server lost the key, or a fault moved the clock of the server.
-  const assumption =
-    brokenAssumptionBetween(index, Math.min(askedNs(earlier), askedNs(later)), startNs) ??
-    lossInTrace(index, earlier, startNs);
+  const assumption = assumptionBehind(index, earlier, later);
   if (assumption) return { class: "broken assumption", assumption };
 
   // 3. The lock is wrong. The history may show which mistake it made.
@@ -91,6 +99,36 @@ function causeOf(index: RoundIndex, run: CheckedRun, earlier: Hold, later: Hold)
   );
 }
 
+/**
+ * The broken assumption that let the second worker in. With several servers, it must have hit a server on which the first worker had its key,
+ * and the second worker must have needed this server for its majority.
+ */
+function assumptionBehind(index: RoundIndex, earlier: Hold, later: Hold): NamedEvent | undefined {
+  const { nodes } = capabilitiesOf(index);
+  const fromNs = Math.min(askedNs(earlier), askedNs(later));
+  const ofEarlier = storedKeysOfToken(index)(earlier.key, earlier.acquire.end.token);
+  const broken = [
+    ...brokenAssumptionsBetween(index, fromNs, later.startNs),
+    ...(nodes > 1 ? ofEarlier : ofEarlier.slice(-1)).flatMap((stored) => lossInTrace(stored, later.startNs) ?? []),
+  ];
+  // If the trace does not show the majority of the first worker, any server may have belonged to it.
+  if (nodes === 1 || new Set(ofEarlier.map(({ node }) => node)).size <= nodes / 2) return broken[0];
+  const gaps = serverKeys(index).gaps.filter((gap) => gap.startNs <= later.startNs && gap.endNs >= fromNs);
+  const mayHaveHeld = [...ofEarlier, ...gaps].map(({ node }) => node);
+  const hitting = (node: number) => broken.find((one) => mayHaveHeld.includes(node) && reachesNode(one, node));
+  const taken = nodesHeldAtGrant(index, later);
+  if (taken.filter((node) => !hitting(node)).length > nodes / 2) return undefined;
+  return [...taken, ...mayHaveHeld].map(hitting).find((one) => one !== undefined);
+}
+
+/** The servers that certainly had the key of a hold when it was granted. */
+function nodesHeldAtGrant(index: RoundIndex, hold: Hold): number[] {
+  const isBefore = (event: HistoryEvent) => carriedOutNs(index)(event) <= hold.startNs;
+  return storedKeysOf(index)(hold)
+    .filter(({ set, end, doubtful }) => isBefore(set) && !doubtful && !(end && isBefore(end.event)))
+    .map(({ node }) => node);
+}
+
 const LOSSES: Readonly<Record<string, NamedEvent["name"]>> = {
   evicted: "eviction",
   flushed: "flush",
@@ -98,12 +136,11 @@ const LOSSES: Readonly<Record<string, NamedEvent["name"]>> = {
 };
 
 /** A server can also lose a key without a planned fault, such as when its memory is full. */
-function lossInTrace(index: RoundIndex, hold: Hold, untilNs: number): NamedEvent | undefined {
-  const { end, goneNotice } = lastStoredKeyOf(index, hold) ?? {};
+function lossInTrace({ node, end, goneNotice }: StoredKey, untilNs: number): NamedEvent | undefined {
   if (goneNotice?.detail?.kind === "evicted" && goneNotice.atNs <= untilNs)
-    return { name: "eviction", event: goneNotice };
+    return { name: "eviction", event: goneNotice, nodes: [node] };
   const name = end && LOSSES[end.how];
-  return name && end.event.atNs <= untilNs ? { name, event: end.event } : undefined;
+  return name && end.event.atNs <= untilNs ? { name, event: end.event, nodes: [node] } : undefined;
 }
 
 /** The earliest time at which the worker may have asked for the lock. */

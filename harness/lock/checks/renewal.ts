@@ -3,7 +3,7 @@ import { type CommandDetail, commandText, type HistoryEvent } from "../../contra
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { groupBy, oncePerObject } from "./collections.ts";
 import {
-  brokenAssumptionBetween,
+  brokenAssumptionsBetween,
   type FaultWindow,
   faultWindows,
   intersects,
@@ -327,7 +327,7 @@ function isDisturbed(index: RoundIndex, { execution }: Hold, { startNs, endNs }:
   // A fault without an effect only makes something a little slower.
   const disturbs = ({ effects }: FaultWindow) => Object.values(effects).some(Boolean);
   if (faultWindows(index).some((window) => intersects(window, startNs, endNs) && disturbs(window))) return true;
-  if (brokenAssumptionBetween(index, startNs, endNs)) return true;
+  if (brokenAssumptionsBetween(index, startNs, endNs).length > 0) return true;
   if (serverKeys(index).gaps.some((gap) => gap.startNs <= endNs && gap.endNs >= startNs)) return true;
   const blockedMs = maxBlockedMs(index, execution, { startNs, endNs });
   return blockedMs === undefined || blockedMs > Math.max(SMALL_DELAY_MS, ttlMs * LAST_MOMENT_PART);

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import { exclusion } from "../../../../../harness/lock/checks/exclusion.ts";
-import { command, event, execution, fault, keyspace, ready, runOf, worker } from "./hand-written.ts";
+import { blind, command, event, execution, fault, keyspace, ready, runOf, worker } from "./hand-written.ts";
 
 const found = (events: HistoryEvent[], plan = {}) => exclusion.check(runOf(events, plan));
 const classes = (events: HistoryEvent[], plan = {}) => found(events, plan).map((finding) => finding.class);
@@ -395,6 +395,36 @@ describe("broken assumption", () => {
     const flush = { name: "redis-flush", target: "node:1", lasts: false };
     expect(classes([...pair, fault(-5, "inject", { ...flush, doneAtNs: 50e6 })])).toEqual(["broken assumption"]);
     expect(classes([...pair, fault(-5, "inject", { ...flush, doneAtNs: -1e6 })])).toEqual(["broken promise"]);
+  });
+
+  describe("with five servers", () => {
+    const taking = (atMs: number, token: string, nodes: number[]) =>
+      nodes.map((node) => command(atMs, `SET k1 ${token} PX 1000`, { node, by: `127.0.0.1:${atMs}` }));
+    const held = (first: number[], second: number[]) => [
+      ready(0, 1, { nodes: 5 }),
+      ...execution({ worker: 1, acquire: [0, 10, { token: "token-one" }], release: [500] }),
+      ...execution({ worker: 2, attempt: 2, acquire: [290, 300, { token: "token-two" }], release: [400] }),
+      ...taking(5, "token-one", first),
+      ...taking(295, "token-two", second),
+    ];
+    const planned = (node: number) =>
+      fault(100, "inject", { id: `f${node}`, name: "redis-flush", target: `node:${node}`, lasts: false });
+    const unplanned = (node: number) => command(100, "FLUSHALL", { node });
+    const ALL = [1, 2, 3, 4, 5];
+
+    test.each([planned, unplanned])("a loss explains only a majority that needed this server (%#)", (flush) => {
+      const split = held([1, 2, 3], [3, 4, 5]);
+      expect(classes([...split, flush(3)])).toEqual(["broken assumption"]);
+      expect(classes([...split, flush(1)])).toEqual(["broken promise"]);
+      expect(classes([...split, flush(5)])).toEqual(["broken promise"]);
+      expect(classes([...held(ALL, ALL), flush(4), flush(5)])).toEqual(["broken promise"]);
+      expect(classes([...held(ALL, ALL), flush(1), flush(2), flush(3)])).toEqual(["broken assumption"]);
+    });
+
+    test("a key that the trace may have missed can be the lost one", () => {
+      expect(classes([...held([], []), planned(3)])).toEqual(["broken assumption"]);
+      expect(classes([...held([1, 2, 4], [3, 4, 5]), blind(50, 50, 3), planned(3)])).toEqual(["broken assumption"]);
+    });
   });
 
   test("pauses and stops take away nothing that a lock may rely on", () => {
