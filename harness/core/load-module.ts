@@ -2,7 +2,7 @@ import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
-import type { Jiti } from "jiti";
+import type { Jiti, JitiOptions } from "jiti";
 import { messageOf } from "./errors.ts";
 import { builtFile, lastingCacheFolder } from "./folders.ts";
 
@@ -16,15 +16,17 @@ export function reasonNotLoaded(error: unknown, path: string): string {
 /**
  * Loads a workload by its path. jiti loads TypeScript and CommonJS of users. Returns the exports of the module together with the members of its
  * default export. A built-in module can have several workloads: `/dist/workloads/locks/set-nx.js#set-nx-fenced` is one of them.
- * @param query is added to the URL of a built-in module. With another query, Node loads another copy of the module.
+ * @param load gives the exports of a file
  * @throws Error that names the file and what went wrong in it
  */
-export async function loadModule(path: string, query = ""): Promise<Record<string, unknown>> {
+export async function loadModule(
+  path: string,
+  load: (file: string) => Promise<unknown> = importFile,
+): Promise<Record<string, unknown>> {
   const [, file = path, member] = /^(.+\.js)#([^/\\]+)$/.exec(path) ?? [];
   let loaded: Record<string, unknown>;
   try {
-    const url = `${pathToFileURL(file).href}${query}`;
-    loaded = exportsOf(await (/\.m?js$/.test(file) ? import(url) : importTypeScript(file)));
+    loaded = exportsOf(await load(file));
   } catch (error) {
     const place = messageOf(error).includes(`${path}:`) ? undefined : placeOfError(error, path);
     const where = place === undefined ? "" : ` (${place})`;
@@ -35,14 +37,20 @@ export async function loadModule(path: string, query = ""): Promise<Record<strin
   return typeof inner === "object" && inner !== null ? { ...inner, ...loaded } : { ...loaded };
 }
 
+/** @param query is added to the URL of a JavaScript module. With another query, Node loads another copy of the module. */
+export const importFile = (file: string, query = ""): Promise<unknown> =>
+  /\.m?js$/.test(file) ? import(`${pathToFileURL(file).href}${query}`) : importTypeScript(file);
+
 /**
  * The loaders by their cache folder. They are kept, because creating a loader takes longer than loading a small module.
  */
 const loaders = new Map<string | false, Promise<Jiti>>();
 
-async function createLoader(fsCache: string | false): Promise<Jiti> {
+/** @param importer the file from which names are resolved */
+export async function createLoader(importer: string, options: JitiOptions): Promise<Jiti> {
   const { createJiti } = await import("jiti");
-  return createJiti(import.meta.url, { alias: { holdfast: builtFile("harness/cli/library.js") }, fsCache });
+  const alias = { holdfast: builtFile("harness/cli/library.js") };
+  return createJiti(importer, { alias, fsCache: translations(), ...options });
 }
 
 /** Recognises standard (TC39) decorators. Legacy decorators have no such context. */
@@ -60,7 +68,7 @@ async function importTypeScript(path: string): Promise<unknown> {
     );
   }
   const fsCache = translations();
-  const jiti = loaders.get(fsCache) ?? createLoader(fsCache);
+  const jiti = loaders.get(fsCache) ?? createLoader(import.meta.url, { fsCache });
   loaders.set(fsCache, jiti);
   try {
     return await (await jiti).import(path);

@@ -1,12 +1,19 @@
-import { sep } from "node:path";
 import type { CreateLock } from "../contracts/lock-adapter.ts";
 import { builtFile } from "../core/folders.ts";
-import { exportedFunction, loadModule } from "../core/load-module.ts";
+import { exportedFunction, importFile, loadModule } from "../core/load-module.ts";
 import { randomStream } from "../core/random-stream.ts";
 import { createLockOf, jobOf, type Workloads } from "../lock/worker/lock-worker.ts";
+import { importCompiled } from "./compiled-modules.ts";
 import { currentSimulation, setSimulation } from "./current-simulation.ts";
 import { CLIENTS, requireInProcess } from "./library-copies.ts";
-import { enterScope, installScopes, type ModuleCache, type ModuleScope } from "./module-scopes.ts";
+import {
+  enterScope,
+  installScopes,
+  isBuiltIn,
+  isPackage,
+  type ModuleCache,
+  type ModuleScope,
+} from "./module-scopes.ts";
 
 // Simulated processes get copies of their modules (see `module-scopes.ts`). Each copy takes time to load and to optimize. So there are as
 // few as possible:
@@ -32,19 +39,21 @@ export interface ProcessWorkloads extends Workloads {
 /** Gives what a new process of a worker has loaded. */
 export type StartProcess = () => Promise<ProcessWorkloads>;
 
-const BUILT = builtFile("") + sep;
-const isBuiltIn = (file: string): boolean => file.startsWith(BUILT);
-const isPackage = (file: string): boolean => file.includes(`${sep}node_modules${sep}`) || isBuiltIn(file);
-
 /** The last numbers that a scope had. */
 let copies = 0;
 let starts = 0;
 
+interface WantedCopies extends Paths {
+  workers: number;
+  /** True: there will be thousands of processes. See `compiled-modules.ts`. */
+  compilesOnce?: boolean;
+}
+
 /** Loads the lock, the job and the queue for each worker, with everything that they import. */
-export async function loadCopies({ workers, ...paths }: Paths & { workers: number }): Promise<StartProcess[]> {
+export async function loadCopies({ workers, compilesOnce = false, ...paths }: WantedCopies): Promise<StartProcess[]> {
   await copyLibrariesOfBuiltIns();
   if (filesOf(paths).every(isBuiltIn)) {
-    const shared = await load(paths);
+    const shared = await load(paths, loadModule);
     return Array.from({ length: workers }, () => async () => shared);
   }
   if (copies === 0) installScopes();
@@ -55,7 +64,7 @@ export async function loadCopies({ workers, ...paths }: Paths & { workers: numbe
       copies += 1;
       // Packages make ids while they load, too, and no two workers may get the same one.
       setSimulation({ ...simulation, random: randomStream(copies, "modules").float });
-      loaded.push(await loadForWorker(paths, copies));
+      loaded.push(await loadForWorker(paths, copies, compilesOnce));
     }
   } finally {
     setSimulation(simulation);
@@ -73,24 +82,30 @@ async function copyLibrariesOfBuiltIns(): Promise<void> {
 }
 
 /** Loads a copy of everything for one worker. The returned function loads the user's own modules again. */
-async function loadForWorker(paths: Paths, copy: number): Promise<StartProcess> {
+async function loadForWorker(paths: Paths, copy: number, compilesOnce: boolean): Promise<StartProcess> {
   const packages: ModuleCache = new Map();
   const scope = newScope(copy, packages);
   const first = await loadInScope(paths, scope);
   if (filesOf(paths).every(isPackage)) return async () => first;
 
   for (const [file, module] of scope.own) if (isPackage(file)) packages.set(file, module);
-  let stateless: ModuleCache | undefined;
+  const stateless = new Map([...packages].filter(([file]) => isBuiltIn(file) || CLIENTS.test(file)));
+  // The fastest way comes first. If a way throws an error, the next one is used from then on.
+  const ways: StartProcess[] = [
+    () => loadInScope(paths, newScope(copy, packages), first, importFast),
+    () => loadInScope(paths, newScope(copy, packages), first),
+    // A package has state, too. For example, it refuses a second metric of the same name.
+    () => loadInScope(paths, newScope(++copies, stateless), first),
+  ].slice(compilesOnce ? 0 : 1);
   return async () => {
-    if (!stateless) {
+    while (ways.length > 1) {
       try {
-        return await loadInScope(paths, newScope(copy, packages), first);
+        return await ways[0]!();
       } catch {
-        // A package has state, too. For example, it refuses a second metric of the same name.
-        stateless = new Map([...packages].filter(([file]) => isBuiltIn(file) || CLIENTS.test(file)));
+        ways.shift();
       }
     }
-    return await loadInScope(paths, newScope(++copies, stateless), first);
+    return await ways[0]!();
   };
 }
 
@@ -98,19 +113,34 @@ function newScope(copy: number, packages: ModuleCache): ModuleScope {
   return { copy, start: ++starts, own: new Map(), packages };
 }
 
-async function loadInScope(paths: Paths, scope: ModuleScope, first?: Workloads): Promise<ProcessWorkloads> {
+type ImportCopy = (file: string, scope: ModuleScope) => Promise<unknown>;
+
+const importCopy: ImportCopy = (file, scope) => importFile(file, queryOf(file, scope));
+
+const importFast: ImportCopy = async (file, scope) =>
+  (await importCompiled(file, scope))?.exports ?? (await importCopy(file, scope));
+
+async function loadInScope(
+  paths: Paths,
+  scope: ModuleScope,
+  first?: Workloads,
+  importWith = importCopy,
+): Promise<ProcessWorkloads> {
   enterScope(scope);
   try {
-    return { scope, ...(await load(paths, scope, first)) };
+    return { scope, ...(await load(paths, (path) => loadModule(path, (file) => importWith(file, scope)), first)) };
   } finally {
     enterScope();
   }
 }
 
 /** @param first the first copy of this worker. A workload that is itself a package is taken from there */
-async function load({ lock, job, queue }: Paths, scope?: ModuleScope, first?: Workloads): Promise<Workloads> {
+async function load(
+  { lock, job, queue }: Paths,
+  copyOf: (path: string) => ReturnType<typeof loadModule>,
+  first?: Workloads,
+): Promise<Workloads> {
   const kept = (path: string) => (isPackage(path) ? first : undefined);
-  const copyOf = (path: string) => loadModule(path, scope ? queryOf(path, scope) : "");
   const workloads: Workloads = {
     createLock: kept(lock)?.createLock ?? createLockOf(await copyOf(lock), lock),
     createConsumer:

@@ -1,4 +1,5 @@
 import type { Redis } from "ioredis";
+import type { NodeAddress } from "../core/redis-url.ts";
 import type { RedisNodeHandle } from "../lock/redis/node-handle.ts";
 import type { RedisServer } from "../lock/redis/server.ts";
 import { type CommandLine, RedisModel, type RedisModelOptions } from "./redis/model.ts";
@@ -137,42 +138,61 @@ export function floodDelay(): (line: CommandLine) => number {
   };
 }
 
+// The two wrappers below are classes because of their getters. V8 puts the getter of an object literal among the old objects, where it would
+// keep a whole round alive until the next full garbage collection.
+
 /** Wraps a simulated server as a `RedisServer`. It has only the members that the run and the unchanged server faults use. */
-export function ownedServer(server: SimulatedServer): RedisServer {
-  const owned: Pick<RedisServer, "name" | "host" | "port" | "version" | "alive" | "kill"> = {
-    name: server.name,
-    port: server.port,
-    host: "127.0.0.1",
-    version: SIMULATED_VERSION,
-    get alive() {
-      return server.isAlive;
-    },
-    kill: async () => server.kill(),
-  };
-  return owned as RedisServer;
+export const ownedServer = (server: SimulatedServer) => new OwnedServer(server) as unknown as RedisServer;
+
+class OwnedServer implements Pick<RedisServer, "name" | "host" | "port" | "version" | "alive" | "kill"> {
+  readonly name: string;
+  readonly host = "127.0.0.1";
+  readonly port: number;
+  readonly version = SIMULATED_VERSION;
+  private readonly server: SimulatedServer;
+
+  constructor(server: SimulatedServer) {
+    this.name = server.name;
+    this.port = server.port;
+    this.server = server;
+  }
+
+  get alive(): boolean {
+    return this.server.isAlive;
+  }
+
+  readonly kill = async () => this.server.kill();
 }
 
-/**
- * The server, as faults and the run see it.
- * @param clientPort the port for clients: the proxy's port, if there is a proxy
- * @param connectAdmin makes the client with which the run controls the server
- */
-export function nodeHandle(server: SimulatedServer, clientPort: number, connectAdmin: () => Redis): RedisNodeHandle {
-  const { name, port } = server;
-  const direct = { host: "127.0.0.1", port, db: 0 };
-  let admin: Redis | undefined;
-  return {
-    name,
-    owned: true,
-    version: SIMULATED_VERSION,
-    direct,
-    address: { ...direct, port: clientPort },
-    get admin() {
-      admin ??= connectAdmin();
-      return admin;
-    },
-    server: ownedServer(server),
-    pause: async () => server.process.stop(),
-    resume: async () => server.process.resume(),
-  };
+/** The server, as faults and the run see it. */
+export class SimulatedNode implements RedisNodeHandle {
+  readonly name: string;
+  readonly owned = true;
+  readonly version = SIMULATED_VERSION;
+  readonly direct: NodeAddress;
+  readonly address: NodeAddress;
+  readonly server: RedisServer;
+  readonly pause: () => Promise<void>;
+  readonly resume: () => Promise<void>;
+  private readonly connectAdmin: () => Redis;
+  private client: Redis | undefined;
+
+  /**
+   * @param clientPort the port for clients: the proxy's port, if there is a proxy
+   * @param connectAdmin makes the client with which the run controls the server
+   */
+  constructor(server: SimulatedServer, clientPort: number, connectAdmin: () => Redis) {
+    this.name = server.name;
+    this.direct = { host: "127.0.0.1", port: server.port, db: 0 };
+    this.address = { host: "127.0.0.1", port: clientPort, db: 0 };
+    this.server = ownedServer(server);
+    this.pause = async () => server.process.stop();
+    this.resume = async () => server.process.resume();
+    this.connectAdmin = connectAdmin;
+  }
+
+  get admin(): Redis {
+    this.client ??= this.connectAdmin();
+    return this.client;
+  }
 }

@@ -30,7 +30,7 @@ import { hasModel, SimulatedQueue } from "./queue.ts";
 import { ReplicatingNode } from "./replication.ts";
 import { startSentinels } from "./sentinels.ts";
 import { simulatedFault } from "./server-faults.ts";
-import { nodeHandle, SimulatedServer } from "./servers.ts";
+import { SimulatedNode, SimulatedServer } from "./servers.ts";
 import { VirtualNetwork } from "./sockets.ts";
 import { traceServers } from "./trace.ts";
 import { type VirtualEvent, VirtualProcess, VirtualTime } from "./virtual-time.ts";
@@ -266,7 +266,7 @@ async function topologyOf(
         client.on("error", () => {});
         return client;
       };
-      return nodeHandle(server, await portOf(server), connectAdmin);
+      return new SimulatedNode(server, await portOf(server), connectAdmin);
     }),
   );
   const unplannedExit = new Promise<never>(() => {});

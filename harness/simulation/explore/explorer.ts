@@ -6,7 +6,7 @@ import { serverKeys } from "../../lock/checks/server-keys.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { tagOf } from "../../results/causes.ts";
 import { findMargins, longLease, type Margin } from "./margins.ts";
-import { createPlayer, type Subject } from "./play.ts";
+import { createPlayer, type Player, type Subject } from "./play.ts";
 import { LONG_JOB, type Schedule } from "./schedule.ts";
 import { type Defect, type Example, type SearchOptions, search, type Tried } from "./search.ts";
 
@@ -50,6 +50,8 @@ const MAX_SLOWDOWN = 6;
 export class Explorer {
   private readonly trueNowMs: () => number;
   private readonly listener: ExplorerListener;
+  /** Has loaded the lock, but has not played a job yet. */
+  private prepared: Player | undefined;
 
   constructor(trueNowMs: () => number, listener: ExplorerListener) {
     this.trueNowMs = trueNowMs;
@@ -108,14 +110,24 @@ export class Explorer {
     return { tried, suspicions, margins: [...margins, ...longLease(leaseMs)], warnings, doubt };
   }
 
+  /** Loads the lock for the next `confirm`. */
+  async prepare(subject: Subject): Promise<void> {
+    this.prepared = freshPlayer(subject);
+    await this.prepared({ ...LONG_JOB, jobs: [] });
+  }
+
   /** Plays the schedule of a defect, and says whether the defect happens again. */
   async confirm(subject: Subject, { schedule, tag, inherent }: Defect): Promise<boolean> {
     // This resets the time limit by which the parent finds a stuck process.
     this.listener.progress({ played: 0, elapsedMs: 0 });
-    const played = await createPlayer(subject)(schedule);
+    const play = this.prepared ?? freshPlayer(subject);
+    this.prepared = undefined;
+    const played = await play(schedule);
     return (played?.findings ?? []).some((finding) => tagOf(finding) === tag && (inherent || !finding.inherent));
   }
 }
+
+const freshPlayer = (subject: Subject): Player => createPlayer(subject, { compilesOnce: false });
 
 const ownLeaseMs = (index: RoundIndex): number => (capabilitiesOf(index).choosesTtl ? (chosenTtlMs(index) ?? 0) : 0);
 

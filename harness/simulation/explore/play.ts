@@ -71,8 +71,11 @@ export interface Judged extends Played {
   checkError: string | undefined;
 }
 
-/** Plays schedules in virtual time. */
-export function createPlayer(subject: Subject): (schedule: Schedule) => Promise<Judged | undefined> {
+/** Plays a schedule in virtual time. Undefined: its faults get in each other's way. */
+export type Player = (schedule: Schedule) => Promise<Judged | undefined>;
+
+/** @param compilesOnce false: the lock is loaded as in a real worker, which is slower */
+export function createPlayer(subject: Subject, { compilesOnce = true } = {}): Player {
   let copies: Promise<StartProcess[]> | undefined;
   const jobsByPath = new Map<string, Promise<Job>>();
   // The jobs that ship have no state of their own, so all workers may share one.
@@ -85,7 +88,7 @@ export function createPlayer(subject: Subject): (schedule: Schedule) => Promise<
     const plan = planIfPossible(schedule, subject);
     if (!plan) return undefined;
     const { path } = plan.job;
-    copies ??= loadCopies({ lock: subject.lock.module.path, job: path, workers: MAX_WORKERS });
+    copies ??= loadCopies({ lock: subject.lock.module.path, job: path, workers: MAX_WORKERS, compilesOnce });
     const started = await copies;
     const job = await loadJob(path);
     const { armRounds, findings, notJudged } = await simulate({

@@ -43,7 +43,13 @@ export async function explore(subject: Subject, options: ExploreOptions): Promis
   const unconfirmed: string[] = [];
   let second: ExplorerProcess | undefined;
   let confirming = Promise.resolve();
-  const confirm = async (defect: Defect, { channel }: ExplorerProcess) => {
+  // The calls wait for each other, because a process has only one virtual time.
+  const inSecond = (call: (channel: ExplorerProcess["channel"]) => Promise<void>) => {
+    second ??= startExplorer(options, { progress() {}, found() {} });
+    confirming = confirming.then(() => call(second!.channel));
+    confirming.catch((error: Error) => first.channel.close(error));
+  };
+  const confirm = async (defect: Defect, channel: ExplorerProcess["channel"]) => {
     const known = defects.findIndex(({ tag, inherent }) => tag === defect.tag && inherent === defect.inherent);
     if (await channel.call("confirm", subject, defect)) {
       defects = known < 0 ? [...defects, defect] : defects.with(known, defect);
@@ -52,13 +58,10 @@ export async function explore(subject: Subject, options: ExploreOptions): Promis
   };
   const first = startExplorer(options, {
     progress: onProgress,
-    found(defect) {
-      second ??= startExplorer(options, { progress() {}, found() {} });
-      // The calls wait for each other, because a process has only one virtual time.
-      confirming = confirming.then(() => confirm(defect, second!));
-      confirming.catch((error: Error) => first.channel.close(error));
-    },
+    found: (defect) => inSecond((channel) => confirm(defect, channel)),
   });
+  // The start takes a second, and the user would wait for it. Beside a run, it would take the processor from the workers.
+  if (!isPartOfRun) inSecond((channel) => channel.call("prepare", subject));
   try {
     const explored = await first.channel.call("explore", subject, { seed, timeMs, schedule, isPartOfRun });
     await confirming;

@@ -6,7 +6,7 @@ import { VirtualProcess, VirtualTime } from "../../../harness/simulation/virtual
 
 async function count(lock: string, job: string): Promise<unknown[]> {
   const { time } = currentSimulation();
-  const workers = await loadCopies({ lock, job, workers: 2 });
+  const workers = await loadCopies({ lock, job, workers: 2, compilesOnce: way === "compiled" });
   const counts: unknown[] = [];
   for (const start of [...workers, ...workers]) {
     const { createLock, scope } = await start();
@@ -18,7 +18,7 @@ async function count(lock: string, job: string): Promise<unknown[]> {
 }
 
 await prepareThread();
-const [job, ...locks] = process.argv.slice(2);
+const [way, job, ...locks] = process.argv.slice(2);
 for (const lock of locks) {
   const simulation = { ...currentSimulation(), time: new VirtualTime() };
   setSimulation(simulation);
