@@ -285,6 +285,7 @@ function lockOperations(index: RoundIndex, plan: LockPlan): Map<string, LockOper
           until,
           ttlNs,
           errorNs,
+          quorum,
           tellsLoss: tellsLoss && !outlivesLease,
           mayHaveFailed: (release) => mayHaveFailed(index, release),
         };
@@ -321,6 +322,8 @@ interface HoldToDescribe {
   ttlNs: number;
   /** How far the times may be from the truth, ns. */
   errorNs: number;
+  /** True: the lock has several servers. */
+  quorum: boolean;
   /** False: a release that succeeded may have found that the hold was over. */
   tellsLoss: boolean;
   mayHaveFailed(release: RecordedCall): boolean;
@@ -364,14 +367,17 @@ function holdOperations(operations: LockOperation[], described: HoldToDescribe):
     // Some locks give the hold up when they could not extend it.
     else push("release", extension, true);
   }
+  const diedNs = described.endsWithProcessNs;
+  const expiresNs = diedNs === undefined ? renewedNs + ttlNs - WHOLE_MS_NS : diedNs - errorNs;
   for (const release of execution.releases.filter(own)) {
+    // The release may delete the key on some servers at once, and reach the others only after the lease.
+    if (described.quorum && wasNotOwner(release) && timesOf(release, errorNs).returnedNs >= expiresNs)
+      push("release", release, true);
     if (release.end?.phase === "ok" && described.tellsLoss) push("release", release, false);
     else if (release.end?.phase === "ok") push("leave", release, described.mayHaveFailed(release));
     else if (!release.end || release.end.phase === "info") push("release", release, true);
     else if (wasNotOwner(release)) push("not-owner", release, false);
   }
-  const diedNs = described.endsWithProcessNs;
-  const expiresNs = diedNs === undefined ? renewedNs + ttlNs - WHOLE_MS_NS : diedNs - errorNs;
   operations.push({ kind: "expire", hold, calledNs: expiresNs, returnedNs: Number.POSITIVE_INFINITY, optional: true });
 }
 

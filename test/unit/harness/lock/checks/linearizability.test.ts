@@ -109,6 +109,15 @@ describe("releases", () => {
     expect(classes(failed(late, "release", "not-owner"))).toEqual([]);
   });
 
+  test("on several servers, a release that lasts beyond the lease may free the key, and find too few keys in the end", () => {
+    const slow = (returnedMs: number) =>
+      failed(execution({ worker: 1, job: "a", acquire: [0, 10], release: [500, returnedMs] }), "release", "not-owner");
+    const next = execution({ worker: 2, acquire: [590, 600], release: [700, 710] });
+    expect(classes([ready(0, 1, { nodes: 5 }), ...slow(1_500), ...next])).toEqual([]);
+    expect(classes([ready(0, 1, { nodes: 5 }), ...slow(510)])).toEqual(["owner told it is not"]);
+    expect(classes([...slow(1_500), ...next])).toHaveLength(1);
+  });
+
   test("an extension of which nobody knows may have given the hold up, as redlock does when it fails", () => {
     const extended = execution({
       worker: 1,
