@@ -30,7 +30,11 @@ export async function soakDefects(args: string[]): Promise<number> {
   const { values, positionals: only } = parseArgs({
     args,
     allowPositionals: true,
-    options: { seed: { type: "string", default: "1" }, real: { type: "boolean", default: false } },
+    options: {
+      seed: { type: "string", default: "1" },
+      real: { type: "boolean", default: false },
+      "at-once": { type: "string", default: "3" },
+    },
   });
   const locks = lockRegistry
     .filter(({ family, queue }) => (family === "npm" || family === "broken") && queue === undefined)
@@ -41,15 +45,19 @@ export async function soakDefects(args: string[]): Promise<number> {
     if (stdout === "") throw new Error(`${name} could not be searched: ${stderr}`);
     const result = exploreResultSchema.parse(JSON.parse(stdout));
     console.log(`${name}: ${result.tried.schedules} schedules`);
-    for (const defect of result.defects.filter(({ inherent }) => !inherent)) {
-      const { steps, file, shrunkInMs = 0 } = defect;
-      const isReal = values.real && (await happensOnRealRedis(join(folder, result.id, file)));
+    const defects = result.defects.filter(({ inherent }) => !inherent);
+    const plans = values.real ? defects.map(({ file }) => join(folder, result.id, file)) : [];
+    const happens = await replayAll(plans, Number(values["at-once"]));
+    for (const [index, defect] of defects.entries()) {
+      const { steps, shrunkInMs = 0 } = defect;
+      const isReal = happens[index] === true;
       tally.defects += 1;
       tally.small += Number(steps.length <= 3 && shrunkInMs < 2_000);
       tally.real += Number(isReal);
       const mark = values.real && !isReal ? " NOT ON A REAL REDIS" : "";
       const timing = defect.needsExactTiming ? " (needs exact timing)" : "";
-      console.log(`  defect${mark}${timing}: ${tagsOf(defect, result).join(", ")}. ${steps.join(" ")}`);
+      const slow = shrunkInMs < 2_000 ? "" : ` (shrunk in ${Math.round(shrunkInMs)} ms)`;
+      console.log(`  defect${mark}${timing}${slow}: ${tagsOf(defect, result).join(", ")}. ${steps.join(" ")}`);
     }
     for (const { tag, steps } of result.suspicions ?? []) console.log(`  suspicion: ${tag}. ${steps.join(" ")}`);
     for (const known of KNOWN[name] ?? (caughtBy ? [caughtBy.check] : [])) {
@@ -79,6 +87,13 @@ function howFound(known: string, result: ExploreResult, isBroken: boolean): stri
 
 const tagsOf = (defect: ExploredDefect, { findings }: ExploreResult) =>
   defect.findings.map((at) => tagOf(findings[at]!));
+
+/** A replay mostly waits, so several run at the same time. */
+async function replayAll(plans: readonly string[], atOnce: number): Promise<boolean[]> {
+  if (plans.length === 0) return [];
+  const happens = await Promise.all(plans.slice(0, atOnce).map(happensOnRealRedis));
+  return [...happens, ...(await replayAll(plans.slice(atOnce), atOnce))];
+}
 
 async function happensOnRealRedis(plan: string): Promise<boolean> {
   const { stderr } = await harness("replay", plan, "--real");

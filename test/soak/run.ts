@@ -4,7 +4,7 @@
 // npm run soak -- virtual [--lock NAME] [--schedules N] [--seed N] [--twice [--node PATH]]
 // npm run soak -- matrix [--lock NAME] [--scenario NAME]
 // npm run soak -- known-bugs [yjs@13.2.0 ...]
-// npm run soak -- defects [npm|broken|LOCK ...] [--seed N] [--real]
+// npm run soak -- defects [npm|broken|LOCK ...] [--seed N] [--real [--at-once N]]
 // Long runs that look for what a test cannot: each file says what. All end with 1 when something is wrong.
 import { soakAccused } from "./accused.ts";
 import { soakDefects } from "./defects.ts";
