@@ -27,6 +27,7 @@ export const exclusion: Check = {
         "validity: no majority",
         "validity: another's key",
         "validity: dead grant",
+        "validity: long promise",
         "ownership: deleted",
         "ownership: replaced",
         "renewal: ran out",
@@ -36,7 +37,7 @@ export const exclusion: Check = {
       title: "Two workers held the same lock, because it was released while a job still ran",
       why: "The worker that had the lock deleted the key in Redis before its job had ended. So the next worker could take it.",
       fix: "Find the code that sends this command too early. If your lock runs a function, it must wait for it before the release: in a `try` block, write `return await work()`, not `return work()`. If another job of the same process sent it, keep the token with each hold, and not with the key.",
-      followsFrom: ["exclusion: same holder"],
+      followsFrom: ["exclusion: same holder", "ownership: deleted"],
     },
     "same holder": {
       title: "Two jobs of one worker held the same lock at the same time",

@@ -11,8 +11,9 @@ import {
   reachesWorker,
 } from "./fault-windows.ts";
 import { type Case, count, duration, excerpt, findingsOf, worker } from "./findings.ts";
-import { commandsByToken, commandsOfHold, type TracedCommand } from "./hold-commands.ts";
+import { commandsByToken, commandsOfHold, storedKeysOfToken, type TracedCommand } from "./hold-commands.ts";
 import { type Hold, holdsOf } from "./holds.ts";
+import type { StoredKey } from "./key-replay/known-keys.ts";
 import { isTry, keyChangeOf } from "./redis-commands.ts";
 import { capabilitiesOf, indexRound, lockRounds, type RoundIndex } from "./round-index.ts";
 import { mayHaveFailed } from "./taken-times.ts";
@@ -60,6 +61,7 @@ export const hygiene: Check = {
       title: "Two holders of a lock had the same token",
       why: "A late release or renewal by the first one also fits the key of the second.",
       fix: "Make a new random token for each acquire, such as crypto.randomUUID().",
+      followsFrom: ["exclusion: same holder"],
     },
     "forgotten script": {
       title: "The lock did not send its script again after Redis had forgotten it",
@@ -274,8 +276,8 @@ function traceCases(index: RoundIndex, { plan }: CheckedRun): Case[] {
     if (holdsOfToken.get(token)!.length > 1) return withoutToken(hold);
     // A worker may always use the same token. A later SET NX with this token belongs to its next acquire.
     const own = (commands.get(token) ?? []).filter(({ event }) => !isTry(event));
-    const late = renewedAfterRelease(index, hold, own);
-    return [...(late.length > 0 ? late : withoutToken(hold)), ...tooManyCommands(index, hold, plan.ttlMs)];
+    const late = [...renewedAfterRelease(index, hold, own), ...writtenAfterRelease(index, hold, own)];
+    return [...(late.length > 0 ? late.slice(0, 1) : withoutToken(hold)), ...tooManyCommands(index, hold, plan.ttlMs)];
   });
 }
 
@@ -376,6 +378,50 @@ function renewedAfterRelease(index: RoundIndex, hold: Hold, commands: readonly T
   if (isHeldUp && (renewalsAt(late.node, afterwards) < 2 || mayHaveFailed(index, release))) return [];
   const { event, node } = late;
   return [renewalAfterRelease(index, hold, { returned, late: event, node, what: "got a command with its token" })];
+}
+
+/**
+ * Finds a key with the token of a hold that was written after the release had reached its server, and that stayed. A renewal does
+ * this if it writes the key to servers that lack it. The order at the server shows it, however short the time between the two is.
+ */
+function writtenAfterRelease(index: RoundIndex, hold: Hold, commands: readonly TracedCommand[]): Case[] {
+  const { key, acquire, execution, startNs } = hold;
+  const { invoke: called } = releaseOf(hold) ?? {};
+  if (!called) return [];
+  const atNs = carriedOutNs(index);
+  const ofRelease = commands.filter(({ event }) => atNs(event) >= called.atNs);
+  // Commands that came together have the same time. So their place in the trace decides.
+  const isAfterRelease = ({ node, set }: StoredKey) =>
+    ofRelease.some(
+      ({ event, ...sent }) =>
+        sent.node === node && atNs(event) <= atNs(set) && index.trace.indexOf(event) < index.trace.indexOf(set),
+    );
+  const again = storedKeysOfToken(index)(key, acquire.end.token).find(
+    (stored) => isTry(stored.set) && stored.end?.how !== "deleted" && isAfterRelease(stored),
+  );
+  if (!again) return [];
+  // A worker may always use the same token. Then the key may belong to its next acquire.
+  const asksAgain = [...index.executions.values()].some(
+    (other) =>
+      other.key === key &&
+      other.worker === execution.worker &&
+      other.acquires.some(({ invoke }) => invoke && invoke.atNs > startNs && invoke.atNs <= again.set.atNs),
+  );
+  if (asksAgain) return [];
+  return [
+    {
+      index,
+      class: "renewal after release",
+      weight: 0,
+      message: `${worker(execution)} wrote its key of ${key} again on node ${again.node}, after its release had reached this node.`,
+      evidence: () =>
+        excerpt(
+          [acquire.end, `${worker(execution)} is granted ${key}`],
+          [called, "it releases the lock"],
+          [again.set, "the key is written again, and stays"],
+        ),
+    },
+  ];
 }
 
 /** Did another job of the same process wait for the key at the release? A lock may keep its key then, and hand it on. */

@@ -46,7 +46,7 @@ export const lateEffects: Check = {
       title: "A worker wrote after its lease had expired",
       why: "The job took longer than the lease, and the lease was not renewed in time.",
       fix: "Renew the lock while the job runs, or take a longer TTL. A fencing token that the resource checks stops the writes that are still late.",
-      followsFrom: ["exclusion: expired hold"],
+      followsFrom: ["exclusion: expired hold", "validity: dead grant"],
       outlivedLease: true,
       harmlessWhenFenced: true,
       timed: true,

@@ -88,7 +88,7 @@ interface DeadGrant {
 }
 
 /** All dead grants. The result counts the excused ones, which are no findings. */
-export function deadGrants(index: RoundIndex, { ttlMs }: LockPlan): DeadGrant[] {
+export function deadGrants(index: RoundIndex, { ttlMs }: Pick<LockPlan, "ttlMs">): DeadGrant[] {
   const { nodes, gaps } = serverKeys(index);
   if (nodes.size === 0) return [];
   const known = capabilitiesOf(index).nodes;

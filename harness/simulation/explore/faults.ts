@@ -21,6 +21,15 @@ export const after = (atMs: number): ScheduledFault => ({
   told: atMs === 0 ? "At the start" : `After ${secondsOfMs(atMs)}`,
 });
 
+/** The moment in the plan of a fault that waits for an event. */
+const EVENT = /on=[^,]+, nth=\d+(, after=\d+ms)?/;
+
+/** The same fault from the start, when it meets the same jobs in every run. Undefined: the fault waits for no event. */
+export function atTheStart({ plan, told }: ScheduledFault): ScheduledFault | undefined {
+  if (!EVENT.test(plan)) return undefined;
+  return { plan: plan.replace(EVENT, after(0).plan), told: told.replace(/^[^,]+/, after(0).told) };
+}
+
 type DrawFault = (draw: FaultDraw) => ScheduledFault;
 
 /** A worker that reaches only some of the servers: the first ones, or the last ones. */
@@ -108,6 +117,12 @@ export const lateRequest = command(
   (forMs) => `, delay=${forMs}ms`,
 );
 
+export const errorReply = command(
+  "error-reply",
+  () => "got an error in place of the reply",
+  () => "",
+);
+
 /** What can go wrong with one command. */
 export const commandFaults: readonly DrawCommandFault[] = [
   command(
@@ -116,11 +131,7 @@ export const commandFaults: readonly DrawCommandFault[] = [
     (forMs) => `, base=${forMs}ms`,
   ),
   lateRequest,
-  command(
-    "error-reply",
-    () => "got an error in place of the reply",
-    () => "",
-  ),
+  errorReply,
 ];
 
 /**
@@ -157,11 +168,13 @@ export function drawFault(random: RandomStream, { workers, kinds, commands }: To
   const isKnown = commands.length > 0 && random.float() < 0.5;
   const names = isKnown ? random.pick(commands) : random.pick(USUAL_COMMANDS);
   const ordinal = ORDINALS[nth - 1]!;
-  return random.pick(kinds)({
+  const kind = random.pick(kinds);
+  const isOfWorker = kind === stopOf || kind === deathOf;
+  return kind({
     random,
     worker: random.whole(1, workers),
     forMs: random.pick([200, 700, 1_300, 1_700, 2_400]),
-    when: drawMoment(random, { nth, atMs, ordinal, command: isKnown ? names : undefined }),
+    when: drawMoment(random, { nth, atMs, ordinal, isOfWorker, command: isKnown ? names : undefined }),
     command: {
       plan: `at=${atMs}ms, nth=${nth}, command='${names}'`,
       told: `its ${ordinal} ${names.replace(/\|(\w+)$/, " or $1").replaceAll("|", ", ")}${atMs === 0 ? "" : ` after ${secondsOfMs(atMs)}`}`,
@@ -173,15 +186,18 @@ interface Nth {
   nth: number;
   ordinal: string;
   atMs: number;
+  /** True: the worker stops itself at an event, so the fault can come at that very moment. */
+  isOfWorker: boolean;
   command: string | undefined;
 }
 
-function drawMoment(random: RandomStream, { nth, atMs, ordinal, command }: Nth): ScheduledFault {
+function drawMoment(random: RandomStream, { nth, atMs, ordinal, isOfWorker, command }: Nth): ScheduledFault {
   if (command !== undefined && random.float() < 0.5)
     return { plan: `on=command(${command}), nth=${nth}`, told: `At the ${ordinal} ${command}` };
   if (random.float() < 0.4) return after(atMs);
   const event = random.pick(["grant", "release", "effect"]);
-  const afterMs = random.pick([0, 0, 20, 150]);
+  // Any other fault races with the next command of the worker. It wins in virtual time, and loses on real processes.
+  const afterMs = random.pick(isOfWorker ? [0, 0, 20, 150] : [10, 10, 30, 150]);
   return {
     plan: `on=${event}, nth=${nth}${afterMs === 0 ? "" : `, after=${afterMs}ms`}`,
     told: `${afterMs === 0 ? "At" : `${afterMs} ms after`} the ${ordinal} ${event === "effect" ? "write of a job" : event}`,

@@ -1,7 +1,6 @@
 import { z } from "zod";
 import type { Scenario, ScenarioJob } from "../../contracts/scenario.ts";
 import { UsageError } from "../../core/errors.ts";
-import { randomStream } from "../../core/random-stream.ts";
 
 /** One situation that a lock is put into: some jobs that want the same key, and what goes wrong meanwhile. */
 export type Schedule = Readonly<z.infer<typeof scheduleSchema>>;
@@ -73,27 +72,6 @@ export const withOwnKeys = (schedule: Schedule): Schedule => ({
   ...schedule,
   jobs: schedule.jobs.map((job, index) => ({ ...job, key: `k${index + 1}` })),
 });
-
-/** Schedules that are a little smaller: without jobs, a fault, a worker, a setting. The jobs go first, since they take the most time. */
-export function* smallerThan(schedule: Schedule): Generator<Schedule> {
-  const { faults, jobs, workers } = schedule;
-  if (jobs.length > 3) yield { ...schedule, jobs: jobs.slice(0, Math.ceil(jobs.length / 2)) };
-  if (jobs.length > 1) for (const index of jobs.keys()) yield { ...schedule, jobs: jobs.toSpliced(-1 - index, 1) };
-  for (const index of faults.keys()) yield { ...schedule, faults: faults.toSpliced(index, 1) };
-  if (workers > 1) yield { ...schedule, workers: workers - 1 };
-  for (const name of ["commandTimeoutMs", "renewEveryMs", "jobsThrow", "concurrency", "ttlMs"] as const) {
-    const isNeeded = name === "renewEveryMs" && jobs.some(outlivesLease);
-    if (schedule[name] !== undefined && !isNeeded) yield { ...schedule, [name]: undefined };
-  }
-}
-
-/** The same schedule with other delays of packets, and with each job up to 5 ms late. Real runs differ from each other in this way. */
-export function withOtherTiming(schedule: Schedule, variant: number): Schedule {
-  const random = randomStream(schedule.seed, "timing", variant);
-  const lateMs = random.whole(0, 5);
-  const jobs = schedule.jobs.map((job) => ({ ...job, atMs: job.atMs + lateMs }));
-  return { ...schedule, jobs, seed: random.whole(0, 0x7fff_ffff) };
-}
 
 export const secondsOfMs = (ms: number): string => `${ms / 1_000} s`;
 

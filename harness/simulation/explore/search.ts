@@ -7,7 +7,9 @@ import { classOf, showHarm } from "../../lock/checks/registry.ts";
 import { indexRound } from "../../lock/checks/round-index.ts";
 import { senderOfCommand } from "../../lock/checks/trace-senders.ts";
 import { type Cause, groupByCause, tagOf } from "../../results/causes.ts";
-import { type Schedule, smallerThan, withOtherTiming, withOwnKeys } from "./schedule.ts";
+import { isSameMistake, mayHaveReason, type Seen } from "./same-mistake.ts";
+import { type Schedule, stepsOf, withOwnKeys } from "./schedule.ts";
+import { type FindAgain, hasFewSteps, isReliable, shrink, shrinkForReplay } from "./shrink.ts";
 import { aimedAt, contention, drawSchedule, type Holder, type Moment, provoke, varySchedule } from "./strategies.ts";
 
 /** What came of one schedule. */
@@ -57,11 +59,11 @@ export interface SearchOptions {
   play(schedule: Schedule): Promise<Played | undefined>;
   /** Called with the number of each schedule that counts as tried. Those that only shrink a defect do not count. */
   onTried?(schedules: number): void;
-  /** Called for each new defect. A defect that needs exact timing comes a second time if a reliable schedule is found for it. */
+  /** Called for each new defect. A defect comes again if a better schedule is found for it. */
   onDefect(defect: Defect): void;
   /** Called at the end, for each kind of command that looked wrong, but did no harm in any schedule. */
   onSuspicion?: ((suspicion: Example) => void) | undefined;
-  /** How long to search. To shrink what was found may take a quarter of this time more. */
+  /** How long to search. What was found is still shrunk after this time. */
   timeMs: number;
   elapsedMs(): number;
 }
@@ -70,10 +72,10 @@ export interface SearchOptions {
 const MAX_KEPT = 200;
 /** At most this many schedules test whether one suspicion leads to harm. */
 const MAX_PROVOCATIONS = 60;
-/** A schedule is reliable if it shows its defect with this many other timings, too. */
-const OTHER_TIMINGS = 4;
-/** For a defect that needs exact timing, at most this many later schedules are tested for reliability. */
-const MAX_CANDIDATES = 12;
+/** For a defect that needs exact timing or many steps, at most this many later schedules are tested as a replacement. Most of these tries are kept for short ones. */
+const MAX_CANDIDATES = 20;
+/** To shrink one defect takes far less than this, unless the lock floods Redis with commands, ms. */
+const MAX_SHRINK_MS = 3_000;
 
 /**
  * Plays one schedule after the other, and shrinks each that shows a defect of a new kind. The aimed schedules come first: each has
@@ -95,6 +97,7 @@ export async function search(options: SearchOptions): Promise<Tried> {
   for (let draws = 0; draws === 0 || (!only && elapsedMs() < timeMs); draws++) {
     const random = randomStream(seed, "schedule", draws);
     const aimed = first.shift();
+    if (!aimed) await found.reportWaiting();
     const provocation = !aimed && draws % 2 === 1 ? found.provocations.pop() : undefined;
     const next = aimed ?? provocation ?? nextSchedule(draws, random);
     const schedule = lock.capabilities.oncePerKey ? withOwnKeys(next) : next;
@@ -116,21 +119,34 @@ export async function search(options: SearchOptions): Promise<Tried> {
     if (!aimed) kept.push(schedule);
     if (kept.length > MAX_KEPT) kept.shift();
   }
+  await found.reportWaiting();
   await found.reportSuspicions();
   return tried;
 }
 
+/** A proven cause, and when it was found. */
+interface Found extends Seen, Pick<Defect, "inherent" | "foundAfter" | "foundAfterMs"> {
+  kind: string;
+}
+
+/** A defect that was reported. */
+interface Told {
+  defect: Defect;
+  seen: Seen;
+  /** How many later schedules were tested as a replacement. */
+  candidates: number;
+}
+
 /** What a search has found so far. */
 class Findings {
-  /** Schedules that are still to show whether a suspicion leads to harm. */
+  /** Schedules that are still to show whether a suspicion leads to harm, or whether a defect has a better schedule. */
   readonly provocations: Schedule[] = [];
   private readonly options: SearchOptions;
-  private readonly defects = new Set<string>();
-  /** The defects that need exact timing, by their kind, and how many other schedules have shown them. */
-  private readonly unreliable = new Map<string, { defect: Defect; candidates: number }>();
-  /** The checks and tags of all findings that belong to a defect. */
-  private readonly reported = new Set<string>();
-  private readonly suspicions = new Map<string, Example>();
+  /** By kind. */
+  private readonly told = new Map<string, Told>();
+  /** Harm without a known reason waits for the end of the aimed schedules, since one of them may show the reason. Undefined: they are over. */
+  private waiting: Found[] | undefined = [];
+  private readonly suspicions = new Map<string, Seen>();
   /** How many provocations each tag has had. */
   private readonly provoked = new Map<string, number>();
 
@@ -140,37 +156,61 @@ class Findings {
 
   /** Reports the new defects of a schedule, and remembers its new suspicions. */
   async collect(schedule: Schedule, played: Played, foundAfter: number): Promise<void> {
-    const { elapsedMs, onDefect } = this.options;
     for (const cause of groupByCause(played.findings, classOf)) {
-      const { root, inherent } = cause;
-      const seen = { tag: tagOf(root), schedule, findings: findingsOf(cause, played) };
-      if (!isProvenBy(cause, played)) {
-        if (!this.suspicions.has(seen.tag)) this.suspicions.set(seen.tag, seen);
+      const seen = seenOf(cause, schedule, played);
+      if (!this.isProven(cause, played)) {
+        if (!showHarm(seen.findings) && !this.suspicions.has(seen.tag)) this.suspicions.set(seen.tag, seen);
         continue;
       }
-      const kind = kindOf(cause);
-      const findAgain = this.finderOf((one, of) => kindOf(one) === kind && isProvenBy(one, of));
-      await this.replaceUnreliable(kind, seen, findAgain);
-      if (this.defects.has(kind) || (!inherent && this.isExplained(root))) continue;
-      this.defects.add(kind);
-      const foundAfterMs = elapsedMs();
-      const small = await this.shrinkForReplay(seen, findAgain);
-      const shrunkInMs = elapsedMs() - foundAfterMs;
-      const defect = { ...small, inherent, faultsBefore: schedule.faults.length, foundAfter, foundAfterMs, shrunkInMs };
-      onDefect(defect);
-      if (inherent) continue;
-      for (const finding of small.findings) this.reported.add(finding.check).add(tagOf(finding));
-      if (small.needsExactTiming) this.unreliable.set(kind, { defect, candidates: 0 });
+      const { inherent } = cause;
+      const found = { kind: kindOf(cause), inherent, foundAfter, foundAfterMs: this.options.elapsedMs(), ...seen };
+      if (this.waiting && !inherent && mayHaveReason(seen)) this.waiting.push(found);
+      else await this.report(found);
     }
   }
 
-  /** Reports a defect again, if it needed exact timing so far and this schedule shows it reliably. */
-  private async replaceUnreliable(kind: string, seen: Example, findAgain: FindAgain): Promise<void> {
-    const known = this.unreliable.get(kind);
-    if (!known || ++known.candidates > MAX_CANDIDATES || !(await isReliable(seen, findAgain))) return;
-    this.unreliable.delete(kind);
-    const small = await this.shrinkForReplay(seen, findAgain);
-    this.options.onDefect({ ...known.defect, ...small, faultsBefore: seen.schedule.faults.length });
+  async reportWaiting(): Promise<void> {
+    const { waiting = [] } = this;
+    this.waiting = undefined;
+    for (const found of waiting.sort((a, b) => rankOf(a) - rankOf(b))) await this.report(found);
+  }
+
+  /** Reports a new defect, or a better schedule for a defect that needed exact timing or many steps. */
+  private async report({ kind, inherent, foundAfter, foundAfterMs, ...seen }: Found): Promise<void> {
+    const { schedule: given, elapsedMs, onDefect } = this.options;
+    const known = this.told.get(kind);
+    const isRetold = (one: Seen) => !inherent && this.mistakes(kind).some((other) => isSameMistake(one, other));
+    if ((known && (inherent || !isWeak(known.defect))) || isRetold(seen)) return;
+    const findAgain = this.finderOf((cause, played) => kindOf(cause) === kind && this.isProven(cause, played));
+    if (known && known.candidates >= (hasFewSteps(seen) ? MAX_CANDIDATES : MAX_CANDIDATES / 4)) return;
+    if (known) known.candidates += 1;
+    if (known && !(await isReliable(seen, findAgain))) return;
+    const startedMs = elapsedMs();
+    const { round, ...small } = given
+      ? { ...seen, needsExactTiming: false }
+      : await shrinkForReplay(seen, findAgain, () => elapsedMs() > startedMs + MAX_SHRINK_MS);
+    const shrunkInMs = elapsedMs() - startedMs;
+    const first = known?.defect ?? { inherent, foundAfter, foundAfterMs };
+    const defect = { ...first, ...small, faultsBefore: seen.schedule.faults.length, shrunkInMs };
+    const shrunk = { round, ...small };
+    if (known ? !isBetter(defect, known.defect) : isRetold(shrunk)) return;
+    this.told.set(kind, { defect, seen: shrunk, candidates: known?.candidates ?? 0 });
+    onDefect(defect);
+  }
+
+  /** The defects so far that count against the lock, except one. */
+  private mistakes(exceptKind?: string): Seen[] {
+    return [...this.told].flatMap(([kind, { defect, seen }]) => (defect.inherent || kind === exceptKind ? [] : [seen]));
+  }
+
+  /** A suspicion counts as a defect only if it led to harm. Harm that a known defect in the same schedule explains proves nothing. */
+  private isProven(cause: Cause, played: Played): boolean {
+    if (cause.inherent) return true;
+    const others = played.findings.filter((finding) => finding !== cause.root);
+    const explained = groupByCause(others, classOf)
+      .filter((other) => this.told.has(kindOf(other)) && !cause.findings.includes(other.root))
+      .flatMap(({ findings }) => findings);
+    return showHarm(findingsOf(cause, played).filter((finding) => !explained.includes(finding)));
   }
 
   /** Harm may still come of a suspicion, and of a limit that all locks have: if another worker had wanted the key, the lock might have let it in. */
@@ -178,7 +218,9 @@ class Findings {
     for (const cause of groupByCause(played.findings, classOf)) {
       const tag = tagOf(cause.root);
       const count = this.provoked.get(tag) ?? 0;
-      if (count >= MAX_PROVOCATIONS || (!cause.inherent && this.defects.has(kindOf(cause)))) continue;
+      const known = cause.inherent ? undefined : this.told.get(kindOf(cause));
+      const isSettled = known ? !isWeak(known.defect) : !cause.inherent && this.isProven(cause, played);
+      if (count >= MAX_PROVOCATIONS || isSettled) continue;
       const moments = momentsOf(findingsOf(cause, played), played.round);
       const provoking = moments.flatMap((moment) => provoke(schedule, moment, random));
       this.provoked.set(tag, count + provoking.length);
@@ -188,66 +230,49 @@ class Findings {
     }
   }
 
-  /** True for a consequence of a known defect. Two holders of one key are never left out: a lock can have several reasons for them. */
-  private isExplained(root: Cause["root"]): boolean {
-    const reasons = classOf(root)?.followsFrom ?? [];
-    return root.check !== "exclusion" && [tagOf(root), ...reasons].some((name) => this.reported.has(name));
-  }
-
   async reportSuspicions(): Promise<void> {
+    const { schedule: given, timeMs, elapsedMs, onSuspicion } = this.options;
+    if (!onSuspicion) return;
+    const checks = this.mistakes().flatMap(({ findings }) => findings.map(({ check }) => check));
+    const endsMs = elapsedMs() + timeMs / 4;
     for (const [tag, seen] of this.suspicions) {
       // A defect says more than a suspicion of the same check.
-      if (seen.findings.some(({ check }) => this.reported.has(check))) continue;
+      if (seen.findings.some(({ check }) => checks.includes(check))) continue;
       const findAgain = this.finderOf(({ root }) => tagOf(root) === tag);
-      this.options.onSuspicion?.(await this.shrink(seen, findAgain));
+      const { schedule, findings } = await shrink(seen, async (smaller) =>
+        given || elapsedMs() > endsMs ? undefined : await findAgain(smaller),
+      );
+      onSuspicion({ tag, schedule, findings });
     }
   }
 
-  private finderOf(isSame: (cause: Cause, played: Played) => boolean): FindAgain {
+  private finderOf(isSame: (cause: Cause, played: Played) => boolean): FindAgain<Seen> {
     return async (schedule) => {
       const played = await this.options.play(schedule);
       const same = played && groupByCause(played.findings, classOf).find((cause) => isSame(cause, played));
-      return same && { tag: tagOf(same.root), schedule, findings: findingsOf(same, played) };
+      return same && seenOf(same, schedule, played);
     };
   }
-
-  /** Leaves out whatever the findings do not need. A schedule that the user gave stays as it is. */
-  private async shrink(found: Example, findAgain: FindAgain): Promise<Example> {
-    const { schedule: given, timeMs, elapsedMs } = this.options;
-    if (given) return found;
-    for (const schedule of smallerThan(found.schedule)) {
-      if (elapsedMs() > 1.25 * timeMs) return found;
-      const smaller = await findAgain(schedule);
-      if (smaller) return await this.shrink(smaller, findAgain);
-    }
-    return found;
-  }
-
-  /** The smallest schedule may show a defect only by luck. Then a larger one that shows it reliably is better for a real run. */
-  private async shrinkForReplay(
-    found: Example,
-    findAgain: FindAgain,
-  ): Promise<Example & Pick<Defect, "needsExactTiming">> {
-    const smallest = await this.shrink(found, findAgain);
-    if (this.options.schedule || (await isReliable(smallest, findAgain)))
-      return { ...smallest, needsExactTiming: false };
-    if (!(await isReliable(found, findAgain))) return { ...smallest, needsExactTiming: true };
-    const reliable = await this.shrink(found, async (schedule) => {
-      const smaller = await findAgain(schedule);
-      return smaller && (await isReliable(smaller, findAgain)) ? smaller : undefined;
-    });
-    return { ...reliable, needsExactTiming: false };
-  }
 }
 
-/** Plays a schedule, and looks for one known cause in it. Undefined: the schedule does not show this cause. */
-type FindAgain = (schedule: Schedule) => Promise<Example | undefined>;
+const seenOf = (cause: Cause, schedule: Schedule, played: Played): Seen => ({
+  tag: tagOf(cause.root),
+  findings: findingsOf(cause, played),
+  schedule,
+  round: played.round,
+});
 
-async function isReliable({ schedule }: Example, findAgain: FindAgain): Promise<boolean> {
-  for (let variant = 1; variant <= OTHER_TIMINGS; variant++)
-    if (!(await findAgain(withOtherTiming(schedule, variant)))) return false;
-  return true;
-}
+const isWeak = (defect: Defect): boolean => defect.needsExactTiming || !hasFewSteps(defect);
+
+const isBetter = (one: Defect, other: Defect): boolean =>
+  !one.needsExactTiming && (other.needsExactTiming || stepsOf(one.schedule).length < stepsOf(other.schedule).length);
+
+/**
+ * Which schedule tells a defect best: the lowest. Right after a worker
+ * stood still, the checks excuse more on a busy machine than in virtual time.
+ */
+const rankOf = ({ schedule }: Seen): number =>
+  stepsOf(schedule).length + (schedule.faults.some(({ plan }) => plan.startsWith("worker-stop")) ? 0.5 : 0);
 
 /** The same finding is a limit of all locks under some faults, and a defect under others. The limit must not hide the defect. */
 const kindOf = ({ root, inherent }: Cause): string => `${tagOf(root)} ${inherent}`;
@@ -282,9 +307,6 @@ function holderIn(round: ArmRound): Holder | undefined {
   }));
   return { worker, commands };
 }
-
-/** A suspicion counts as a defect only if it led to harm. */
-const isProvenBy = (cause: Cause, played: Played): boolean => cause.inherent || showHarm(findingsOf(cause, played));
 
 /** The moments at which another worker should ask for the key: the end of the lease, or else the last two events of the evidence. */
 function momentsOf([finding]: readonly Finding[], { events }: ArmRound): Moment[] {

@@ -7,6 +7,7 @@ import {
   cutOff,
   deathOf,
   drawFault,
+  errorReply,
   faultKindsOf,
   lateRequest,
   ORDINALS,
@@ -60,12 +61,11 @@ export function* aimedAt(holder: Holder, schedule: Schedule, lock: ScenarioLock)
   if (nodes > 1) yield* withFewerServers(holder, schedule, nodes);
   if (schedule.jobs.some(outlivesLease)) yield* withRenewals(holder, schedule, nodes);
   const rival = (holder.worker % schedule.workers) + 1;
-  const others = [
-    clockStep(rival, "+60s", SOON),
-    clockStep(holder.worker, "-60s", SOON),
-    refusedWrites({ forMs: 2 * TTL_MS, when: after(0) }),
-  ];
+  const refusals = refusedWrites({ forMs: 2 * TTL_MS, when: after(0) });
+  const others = [clockStep(rival, "+60s", SOON), clockStep(holder.worker, "-60s", SOON), refusals];
   for (const fault of others) yield { ...schedule, faults: [fault] };
+  // One worker gets all the errors, and no other one does its jobs if it gives up.
+  yield { ...schedule, workers: 1, jobs: [jobAt(0, 300), jobAt(100, 300)], faults: [refusals] };
   // A lock that rounds down to whole seconds loses half of this lease.
   yield { ...schedule, ttlMs: 1_900 };
   // A command times out, but Redis carries it out.
@@ -143,7 +143,11 @@ function* withRenewals({ worker, commands }: Holder, schedule: Schedule, nodes: 
   if (renewalMs === undefined) return;
   const slow = (forMs: number) => slowReplies({ worker, forMs, when: after(renewalMs - 20) });
   // The job ends while the reply to its first renewal is on its way.
-  yield { ...schedule, jobs: [jobAt(0, renewalMs + 30), jobAt(renewalMs + 400, 300)], faults: [slow(100)] };
+  const ending = { ...schedule, jobs: [jobAt(0, renewalMs + 30), jobAt(renewalMs + 400, 300)] };
+  yield { ...ending, faults: [slow(100)] };
+  // The same, but one server lacks the key. A renewal may write it there, and must not do so after the release.
+  const first = { plan: `at=0ms, nth=1, command='${commands[0]!.name}'`, told: `its first ${commands[0]!.name}` };
+  if (nodes > 1) yield { ...ending, faults: [errorReply({ worker, forMs: 0, command: first }), slow(100)] };
   // No further renewal arrives. The holder must learn of its loss in time: also after a late reply, after a step of its clock, and beside other jobs.
   const cut = (afterMs: number) =>
     cutOff({ worker, from: 1, to: nodes, forMs: 2 * TTL_MS, when: after(renewalMs + afterMs) });

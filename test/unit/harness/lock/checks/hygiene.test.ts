@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import { hygiene } from "../../../../../harness/lock/checks/hygiene.ts";
-import { command, event, execution, fault, ready, runOf, worker } from "./hand-written.ts";
+import { attempt, command, event, execution, fault, ready, runOf, worker } from "./hand-written.ts";
 
 const found = (events: HistoryEvent[]) => hygiene.check(runOf(events));
 const classes = (events: HistoryEvent[]) => found(events).map((finding) => finding.class);
@@ -57,7 +57,21 @@ test("commands with the token of a hold after its release returned, other than t
   expect(classes([...hold, set, ...whole("e4612211")])).toEqual([]);
   expect(classes([...hold, set, ...whole("aed6f382")])).toEqual(["renewal after release"]);
   // The next acquire of a worker that always has the same token.
-  expect(classes([...hold, set, script(505, "release"), command(600, "SET k1 t1 NX PX 1000")])).toEqual([]);
+  const again = [...attempt(1, [595, 605], { job: "j2" }), command(600, "SET k1 t1 NX PX 1000")];
+  expect(classes([...hold, set, script(505, "release"), ...again])).toEqual([]);
+});
+
+test("a key that is written again after the release has reached its server", () => {
+  const hold = execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [500, 510] });
+  const set = (atMs: number, node: number) => command(atMs, "SET k1 t1 NX PX 1000", { node });
+  const release = (atMs: number, node: number) => command(atMs, "EVALSHA release 1 k1 t1", { node });
+  const held = [...hold, set(5, 1), release(502, 1)];
+  expect(classes([...held, release(502, 2), set(503, 2)])).toEqual(["renewal after release"]);
+  // The SET of the acquire came late, and the release behind it failed.
+  expect(classes([...held, set(503, 2)])).toEqual([]);
+  // The server did not know the script, and got it whole.
+  const whole = [release(504, 2), command(504, "DEL k1", { node: 2, by: "lua", scriptArgs: ["t1"] })];
+  expect(classes([...held, release(502, 2), set(503, 2), ...whole])).toEqual([]);
 });
 
 test("a process that hands its key on to its next job goes on renewing it", () => {

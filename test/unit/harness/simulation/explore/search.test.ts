@@ -2,8 +2,9 @@ import { expect, test } from "vitest";
 import type { Finding } from "../../../../../harness/contracts/check.ts";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import type { ScenarioLock } from "../../../../../harness/contracts/scenario.ts";
-import type { Schedule } from "../../../../../harness/simulation/explore/schedule.ts";
+import { type Schedule, stepsOf } from "../../../../../harness/simulation/explore/schedule.ts";
 import { type Defect, type Played, search } from "../../../../../harness/simulation/explore/search.ts";
+import { execution } from "../../lock/checks/hand-written.ts";
 
 const lock: ScenarioLock = {
   name: "my-lock",
@@ -15,14 +16,14 @@ const finding = (check: string, kind: string): Finding => ({
   ...{ check, class: kind, arm: "my-lock", count: 1, message: "", evidence: [] },
 });
 
-async function searched(findingsOf: (schedule: Schedule) => Finding[], timeMs = 300) {
+async function searched(findingsOf: (schedule: Schedule) => Finding[], timeMs = 300, events: HistoryEvent[] = []) {
   const defects: Defect[] = [];
   const suspicions: string[] = [];
   const counts: number[] = [];
   let played = 0;
   const play = async (schedule: Schedule): Promise<Played> => {
     played += 1;
-    return { findings: findingsOf(schedule), round: { arm: "my-lock", round: 1, events: [] } };
+    return { findings: findingsOf(schedule), round: { arm: "my-lock", round: 1, events } };
   };
   const tried = await search({
     // Each schedule takes a millisecond here.
@@ -33,6 +34,9 @@ async function searched(findingsOf: (schedule: Schedule) => Finding[], timeMs = 
   });
   return { tried, defects, suspicions, counts, played };
 }
+
+/** With a hold in the first schedule, the search has aimed schedules. */
+const HOLD = execution({ worker: 1, acquire: [0, 10], release: [300, 310] });
 
 const has = (name: string) => (schedule: Schedule) => schedule.faults.some(({ plan }) => plan.startsWith(`${name}(`));
 
@@ -93,16 +97,55 @@ test("a schedule that is given is played once, and judged as it is", async () =>
   expect(defects).toMatchObject([{ tag: "exclusion: broken promise", schedule }]);
 });
 
-test("shrinking ends soon after the time is up", async () => {
-  let [stillThere, played] = [0, 0];
-  await searched((schedule) => {
-    played += 1;
-    // Found with the last schedule only, and there however small it becomes.
-    if (played < 40) return [];
-    stillThere += 1;
-    return schedule.jobs.length > 0 ? [finding("exclusion", `kind ${played}`)] : [];
-  }, 40);
-  expect(stillThere).toBeLessThanOrEqual(12);
+test("a defect that the last schedule shows is still shrunk to the end", async () => {
+  let played = 0;
+  const { defects } = await searched(() => (++played < 5 ? [] : [finding("exclusion", "broken promise")]), 5);
+  expect(defects).toMatchObject([
+    { needsExactTiming: false, schedule: { workers: 1, jobs: { length: 1 }, faults: [] } },
+  ]);
+});
+
+test("a defect with many steps is reported again when a later schedule shows it with few", async () => {
+  let played = 0;
+  const { defects } = await searched((schedule) => {
+    const isShown = ++played > 1_000 || stepsOf(schedule).length > 3;
+    return isShown && schedule.faults.length > 0 ? [finding("exclusion", "broken promise")] : [];
+  }, 1_200);
+  expect(defects.map(({ schedule }) => stepsOf(schedule).length)).toEqual([4, 1]);
+});
+
+test("harm that an aimed schedule shows first is told by the reason that a later one shows", async () => {
+  const { defects } = await searched(
+    ({ workers, concurrency }) => [
+      ...(workers > 1 ? [finding("hygiene", "token used again")] : []),
+      ...(concurrency ? [finding("exclusion", "same holder")] : []),
+    ],
+    300,
+    HOLD,
+  );
+  expect(defects.map(({ tag }) => tag)).toEqual(["exclusion: same holder"]);
+});
+
+test("a known mistake explains two holders only in a schedule that has its kind of trouble", async () => {
+  const tagsWith = async (name: string) => {
+    const { defects } = await searched((schedule) => [
+      ...(has("worker-clock")(schedule) ? [finding("exclusion", "worker's clock")] : []),
+      ...(has(name)(schedule) ? [finding("exclusion", "broken promise")] : []),
+    ]);
+    return defects.map(({ tag }) => tag).sort();
+  };
+  expect(await tagsWith("worker-clock")).toEqual(["exclusion: worker's clock"]);
+  expect(await tagsWith("worker-stop")).toEqual(["exclusion: broken promise", "exclusion: worker's clock"]);
+});
+
+test("harm that a known defect explains does not prove a suspicion of the same schedule", async () => {
+  let played = 0;
+  const { defects } = await searched(() => [
+    ...(++played > 100 ? [{ ...finding("ownership", "extended"), count: 2 }] : []),
+    finding("orphan lock", "no TTL"),
+    finding("liveness", "no grant"),
+  ]);
+  expect(defects.map(({ tag }) => tag)).toEqual(["orphan lock: no TTL"]);
 });
 
 test("what follows from a defect is no defect of its own", async () => {

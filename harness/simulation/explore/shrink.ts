@@ -1,0 +1,117 @@
+import { randomStream } from "../../core/random-stream.ts";
+import { atTheStart } from "./faults.ts";
+import { outlivesLease, type Schedule, type ScheduledFault, stepsOf } from "./schedule.ts";
+
+/** A schedule, with what it showed. */
+interface Shown {
+  schedule: Schedule;
+}
+
+/** Plays a schedule, and looks for one known cause in it. Undefined: the schedule does not show this cause, or the time is over. */
+export type FindAgain<Found> = (schedule: Schedule) => Promise<Found | undefined>;
+
+/** A reader can follow three steps. For a schedule with more, the search looks longer for a smaller one. */
+export const hasFewSteps = ({ schedule }: Shown): boolean => stepsOf(schedule).length <= 3;
+
+/** A schedule is reliable if it shows its defect with this many other timings, too. */
+const OTHER_TIMINGS = 6;
+
+/** Leaves out whatever the findings do not need. It ends when no single change keeps them. */
+export async function shrink<Found extends Shown>(found: Found, findAgain: FindAgain<Found>): Promise<Found> {
+  let smallest = found;
+  let candidates = [...smallerThan(found.schedule)];
+  // After a success it goes on at the same place, because the changes before that place will mostly fail again.
+  for (let at = 0, failed = 0; failed < candidates.length; ) {
+    at %= candidates.length;
+    const smaller = await findAgain(candidates[at]!);
+    if (smaller) [smallest, candidates, failed] = [smaller, [...smallerThan(smaller.schedule)], 0];
+    else [at, failed] = [at + 1, failed + 1];
+  }
+  return smallest;
+}
+
+/** The smallest schedule may show a defect only by luck. Then a larger one that shows it reliably is better for a real run. */
+export async function shrinkForReplay<Found extends Shown>(
+  found: Found,
+  findAgain: FindAgain<Found>,
+  isTimeOver: () => boolean,
+): Promise<Found & { needsExactTiming: boolean }> {
+  const inTime: FindAgain<Found> = async (schedule) => (isTimeOver() ? undefined : await findAgain(schedule));
+  const smallest = await shrink(found, inTime);
+  if (await isReliable(smallest, findAgain)) return { ...smallest, needsExactTiming: false };
+  if (!(await isReliable(found, inTime))) return { ...smallest, needsExactTiming: true };
+  const reliable = await shrink(found, async (schedule) => {
+    const smaller = await inTime(schedule);
+    return smaller && (await isReliable(smaller, inTime)) ? smaller : undefined;
+  });
+  return { ...reliable, needsExactTiming: false };
+}
+
+export async function isReliable<Found>({ schedule }: Shown, findAgain: FindAgain<Found>): Promise<boolean> {
+  for (let variant = 1; variant <= OTHER_TIMINGS; variant++)
+    if (!(await findAgain(withOtherTiming(schedule, variant)))) return false;
+  return true;
+}
+
+/** On real processes, a job may come this much earlier or later, compared with a fault or another job, ms. */
+const JITTER_MS = 8;
+
+/** The same schedule with other delays of packets, and with jobs that are not on time. Real runs differ from each other in this way. */
+function withOtherTiming(schedule: Schedule, variant: number): Schedule {
+  const random = randomStream(schedule.seed, "timing", variant);
+  let lastMs = 0;
+  const jobs = schedule.jobs.map((job) => {
+    // One process sends all jobs, so they keep their order.
+    lastMs = Math.max(lastMs, job.atMs + random.whole(-JITTER_MS, JITTER_MS));
+    // A job that ends earlier is like a fault that comes later. A longer job could outlive its lease.
+    return { key: job.key, atMs: lastMs, forMs: Math.max(1, job.forMs - random.whole(0, JITTER_MS)) };
+  });
+  return { ...schedule, jobs, seed: random.whole(0, 0x7fff_ffff) };
+}
+
+/** Schedules that are a little smaller. Steps go before jobs: with many jobs, there are more ways to do without a step. */
+function* smallerThan(schedule: Schedule): Generator<Schedule> {
+  const { faults, jobs, workers } = schedule;
+  const shorter = [...withFewerSteps(schedule)];
+  yield* shorter;
+  if (jobs.length > 3) yield { ...schedule, jobs: jobs.slice(0, Math.ceil(jobs.length / 2)) };
+  if (jobs.length > 1) for (const index of jobs.keys()) yield { ...schedule, jobs: jobs.toSpliced(-1 - index, 1) };
+  if (workers > 1) for (let worker = workers; worker >= 1; worker--) yield* withoutWorker(schedule, worker);
+  for (const [index, fault] of faults.entries()) {
+    const simpler = atTheStart(fault);
+    if (simpler) yield { ...schedule, faults: faults.with(index, simpler) };
+  }
+  // A step may only give the right job to the right worker. Chance can do that, too.
+  if (!hasFewSteps({ schedule }))
+    for (const variant of [1, 2, 3]) yield* shorter.map((one) => ({ ...one, seed: one.seed + variant }));
+}
+
+function* withFewerSteps(schedule: Schedule): Generator<Schedule> {
+  const { faults, jobs, concurrency, renewEveryMs } = schedule;
+  for (const index of faults.keys()) yield { ...schedule, faults: faults.toSpliced(index, 1) };
+  for (const name of ["commandTimeoutMs", "renewEveryMs", "jobsThrow", "concurrency", "ttlMs"] as const) {
+    const isNeeded = name === "renewEveryMs" && jobs.some(outlivesLease);
+    if (schedule[name] !== undefined && !isNeeded) yield { ...schedule, [name]: undefined };
+  }
+  if ((concurrency || renewEveryMs) && jobs.some(outlivesLease))
+    yield { ...schedule, jobs: jobs.map((job) => (outlivesLease(job) ? { ...job, forMs: SHORT_JOB_MS } : job)) };
+}
+
+const SHORT_JOB_MS = 300;
+
+/** The number of a worker in the plan of a fault, or in its sentence. */
+const WORKER_NUMBER = /(?<=\b(?:worker|client)[: ])\d+/gi;
+
+/** The schedule without one worker and its faults. The workers after it move up. */
+function* withoutWorker(schedule: Schedule, worker: number): Generator<Schedule> {
+  const workersOf = ({ plan }: ScheduledFault) => (plan.match(WORKER_NUMBER) ?? []).map(Number);
+  // Workers without faults are alike, so only the last of them is tried.
+  const hasFault = (one: number) => schedule.faults.some((fault) => workersOf(fault).includes(one));
+  if (worker < schedule.workers && !hasFault(worker) && !hasFault(worker + 1)) return;
+  const movedUp = (text: string) =>
+    text.replace(WORKER_NUMBER, (other) => String(Number(other) > worker ? Number(other) - 1 : other));
+  const faults = schedule.faults
+    .filter((fault) => !workersOf(fault).includes(worker))
+    .map(({ plan, told }) => ({ plan: movedUp(plan), told: movedUp(told) }));
+  yield { ...schedule, workers: schedule.workers - 1, faults };
+}

@@ -1,0 +1,56 @@
+import { expect, test } from "vitest";
+import type { Finding } from "../../../../../harness/contracts/check.ts";
+import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
+import { isSameMistake, type Seen } from "../../../../../harness/simulation/explore/same-mistake.ts";
+import type { Schedule } from "../../../../../harness/simulation/explore/schedule.ts";
+import { command, execution, runOf } from "../../lock/checks/hand-written.ts";
+
+/** @param tags of the findings, with the root first */
+function seen(tags: string[], faults: string[], settings: Partial<Schedule> = {}, events: HistoryEvent[] = []): Seen {
+  const findings = tags.map((tag): Finding => {
+    const [check = "", kind = ""] = tag.split(": ");
+    return { check, class: kind, arm: "set-nx", count: 1, message: "", evidence: events };
+  });
+  const planned = faults.map((name) => ({ plan: `${name}(at=0ms)`, told: "" }));
+  const schedule = { workers: 2, jobs: [], faults: planned, seed: 0, ...settings };
+  return { tag: tags[0]!, findings, schedule, round: runOf(events).armRounds[0]! };
+}
+
+const TWO_HOLDERS = "exclusion: broken promise";
+
+test("a late grant explains two holders only if one of them got the lock late", () => {
+  const known = seen(["validity: dead grant", "exclusion: expired hold"], ["delay-reply"]);
+  const grantedAt = (atMs: number) =>
+    seen([TWO_HOLDERS], ["worker-stop"], {}, [
+      ...execution({ worker: 1, acquire: [0, atMs, { token: "token-one" }] }),
+      command(5, "SET k1 token-one NX PX 1200"),
+    ]);
+  expect(isSameMistake(grantedAt(1_300), known)).toBe(true);
+  expect(isSameMistake(grantedAt(10), known)).toBe(false);
+});
+
+test("a grant after an error is one mistake, and a renewal that stops after an error is another", () => {
+  const known = seen(["validity: no key", TWO_HOLDERS], ["error-reply"]);
+  expect(isSameMistake(seen(["validity: another's key", TWO_HOLDERS], ["redis-oom"]), known)).toBe(true);
+  expect(isSameMistake(seen([TWO_HOLDERS, "linearizability: granted while held"], ["error-reply"]), known)).toBe(true);
+  expect(isSameMistake(seen([TWO_HOLDERS], ["error-reply"]), known)).toBe(false);
+  expect(isSameMistake(seen(["validity: no majority", TWO_HOLDERS], ["partition"]), known)).toBe(false);
+});
+
+test("one token for all jobs of a worker explains nothing that happens with one job at a time", () => {
+  const known = seen(["exclusion: same holder"], [], { concurrency: 3 });
+  expect(isSameMistake(seen(["exclusion: released early"], ["worker-stop"], { concurrency: 3 }), known)).toBe(true);
+  expect(isSameMistake(seen(["exclusion: released early"], []), known)).toBe(false);
+});
+
+test("calls that wait for silent servers are one mistake, and a call that waits for a dead worker is another", () => {
+  const release = seen(["hang: release"], ["partition"]);
+  expect(isSameMistake(release, seen(["hang: acquire"], ["redis-pause"]))).toBe(true);
+  expect(isSameMistake(release, seen(["hang: acquire"], ["worker-kill"]))).toBe(false);
+});
+
+test("harm without any fault does not follow from a mistake that needs a fault", () => {
+  const known = seen(["orphan lock: no TTL"], ["worker-kill"]);
+  expect(isSameMistake(seen(["liveness: left by a release"], ["error-reply"]), known)).toBe(true);
+  expect(isSameMistake(seen(["liveness: left by a release"], []), known)).toBe(false);
+});
