@@ -3,7 +3,7 @@ import { existsSync, mkdirSync } from "node:fs";
 import { availableParallelism, loadavg } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { endsOf, type PlannedFault } from "../contracts/fault.ts";
+import type { PlannedFault } from "../contracts/fault.ts";
 import { UsageError } from "../core/errors.ts";
 import { endForeign, type Supervisor } from "../core/supervisor/parent.ts";
 import { sleepUnlessAborted, unlessAborted } from "../core/waiting.ts";
@@ -173,8 +173,10 @@ async function runWork(
     journal,
     roundMs: troubleMs,
     signal: ending,
-    fulfilled: ({ name, parameters, targets: [target = ""] }) =>
-      endsStops && stopsACopy(name, parameters) ? live.takenOver(endsOf(target)[0].number) : undefined,
+    fulfilled: ({ name, parameters, targets: [target] }) =>
+      endsStops && stopsACopy(name, parameters)
+        ? live.takenOver(1 + copies.workers.findIndex((copy) => copy.name === target))
+        : undefined,
     definitionOf,
   });
   const mark = (outcome: string, detail?: Record<string, unknown>) =>

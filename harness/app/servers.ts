@@ -4,7 +4,7 @@ import type { NodeAddress } from "../core/redis-url.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
 import type { Exchange } from "../lock/faults/proxy/connection/connection.ts";
 import { type FaultProxy, startFaultProxy } from "../lock/faults/proxy/fault-proxy.ts";
-import { sourceEnvironment } from "../lock/faults/proxy/links.ts";
+import { sourceEnvironment } from "../lock/faults/proxy/sources.ts";
 import type { RedisInstallation } from "../lock/redis/find-system.ts";
 import { adminClient, type NodeNetwork, type RedisNodeHandle } from "../lock/redis/node-handle.ts";
 import { connectExternal } from "../lock/redis/topologies/external.ts";

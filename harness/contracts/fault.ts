@@ -32,7 +32,7 @@ export interface FaultParameter {
   max?: number;
 }
 
-export type FaultTargetKind = "node" | "worker" | "client" | "link" | "queue" | "run";
+export type FaultTargetKind = "node" | "worker" | "client" | "link";
 
 /** The values of the parameters: durations in ms, sizes in bytes, rates in bytes per second. */
 export type FaultParameters = Readonly<Record<string, number | string>>;
@@ -130,7 +130,7 @@ export interface PlannedFault {
   /** Unique within the round: `f1`, `f2`, ... */
   id: string;
   name: string;
-  /** The targets: `worker:2`, `node:1`, `client:1-node:3`. Never `any`. */
+  /** The names of the targets: `worker:2`, `node:1`, `client:1-node:3`. Never `any`. A run looks them up among its own names. */
   targets: readonly string[];
   parameters: FaultParameters;
   trigger: FaultTrigger;
@@ -138,7 +138,11 @@ export interface PlannedFault {
   forMs?: number;
 }
 
-/** One end of a link, or the only end of another target: `client:1`. `run` and `queue` have no number. */
+/** The names of the first processes of a kind: `node:1`, `node:2`. */
+export const numbered = (kind: string, count: number): string[] =>
+  Array.from({ length: count }, (_, index) => `${kind}:${index + 1}`);
+
+/** One end of a link, or the only end of another target: `client:1`. */
 export interface TargetEnd {
   name: string;
   kind: string;
@@ -147,7 +151,7 @@ export interface TargetEnd {
 
 export type Target = [TargetEnd, TargetEnd?];
 
-/** Reads a target of a plan or a history: `client:1-node:3` has two ends, and `worker:2` has one. */
+/** Reads a target of a stored plan or a history: `client:1-node:3` has two ends, and `worker:2` has one. */
 export const endsOf = (target: string): Target =>
   target.split("-").map((name) => {
     const [kind = "", number] = name.split(":");

@@ -8,7 +8,7 @@ import { type Supervisor, startSupervisor } from "../../harness/core/supervisor/
 import type { SystemUnderTest } from "../../harness/lock/faults/fault.ts";
 import { withDefaults } from "../../harness/lock/faults/plan-language/parse.ts";
 import { startFaultProxy } from "../../harness/lock/faults/proxy/fault-proxy.ts";
-import { sourceAddress } from "../../harness/lock/faults/proxy/links.ts";
+import { sourceAddress } from "../../harness/lock/faults/proxy/sources.ts";
 import { faultNamed } from "../../harness/lock/faults/registry.ts";
 import { faketimeEnvironment } from "../../harness/lock/redis/faketime.ts";
 import { findRedis } from "../../harness/lock/redis/find.ts";

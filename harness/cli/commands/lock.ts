@@ -2,7 +2,7 @@ import { randomInt } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { relative, resolve } from "node:path";
 import { trialScenarios } from "../../../workloads/scenarios/registry.ts";
-import { awaitsCommand, type TopologyName } from "../../contracts/fault.ts";
+import { awaitsCommand, numbered, type TopologyName } from "../../contracts/fault.ts";
 import type { JobTime, LockPlan } from "../../contracts/lock-plan.ts";
 import { isGiven, type Resolved } from "../../core/config/option.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
@@ -367,7 +367,7 @@ function refuseOnToxiproxy(
   const socket = redisUrls.find((url) => parseRedisUrl(url).path !== undefined);
   if (socket !== undefined)
     throw impossible("--toxiproxy cannot reach a unix socket: name the server by host and port.");
-  const names = Array.from({ length: nodes }, (_, index) => `node:${index + 1}`);
+  const names = numbered("node", nodes);
   for (const fault of plan.rounds.flatMap(({ faults }) => faults)) {
     const { name } = fault;
     if (awaitsCommand(fault)) {

@@ -1,7 +1,6 @@
 import type { FaultDescription, FaultEffects, FaultParameters, PlannedFault } from "../../contracts/fault.ts";
 import type { RedisNodeHandle } from "../redis/node-handle.ts";
 import type { RunningTopology } from "../redis/topologies/topology.ts";
-import type { LinkSelector } from "./proxy/links.ts";
 
 /** A worker, as faults see it. When its process ends, a new process takes over its name. */
 export interface FaultWorker {
@@ -59,8 +58,8 @@ export interface CommandWatch {
   /** Pattern that one of the command's keys matches. */
   key?: string | undefined;
   nth: number;
-  /** None: every link. */
-  links: readonly LinkSelector[];
+  /** The commands on the links of these targets count. None: those on every link. */
+  targets: readonly string[];
   /** True: from the nth command on, the client gets no replies to such commands until the watch ends. */
   holds: boolean;
 }

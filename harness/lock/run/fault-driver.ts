@@ -1,11 +1,10 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { awaitsCommand, endsOf, type FaultEffects, type PlannedFault, type Target } from "../../contracts/fault.ts";
+import { awaitsCommand, type FaultEffects, type PlannedFault } from "../../contracts/fault.ts";
 import type { FaultDetail } from "../../contracts/history.ts";
 import { messageOf } from "../../core/errors.ts";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
-import type { CommandWatch, FaultDefinition, FaultNetwork, Injection, SystemUnderTest } from "../faults/fault.ts";
+import type { FaultDefinition, Injection, SystemUnderTest } from "../faults/fault.ts";
 import { withDefaults } from "../faults/plan-language/parse.ts";
-import { type LinkSelector, linksOf } from "../faults/proxy/links.ts";
 import type { Journal } from "../journal.ts";
 import type { ArmedTrigger, TriggerEvent, TriggerLine } from "../messages.ts";
 
@@ -48,7 +47,6 @@ interface FaultDriverOptions {
 /** A fault that waits for an event. */
 interface Waiting {
   fault: PlannedFault;
-  targets: readonly Target[];
   aimsAtWorkers: boolean;
   seen: number;
   fire(): void;
@@ -68,7 +66,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
   const begun = new Set<PlannedFault>();
   const initial = new Map<PlannedFault, Promise<void>>();
   const running: Promise<void>[] = [];
-  const onEvents = faults.filter(({ trigger }) => trigger.kind === "on").map(waitingFor);
+  const onEvents = faults.filter(({ trigger }) => trigger.kind === "on").map((fault) => waitingFor(fault, system));
   const waiting = new Map(onEvents.map((entry) => [entry.fault.id, entry]));
   const watches = new Map<PlannedFault, CommandTrigger>();
   let loadStart = 0;
@@ -172,7 +170,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
   }
 
   async function watch(entry: Waiting): Promise<void> {
-    watches.set(entry.fault, await watchForCommand(system.network, entry, effectsOf(entry.fault)));
+    watches.set(entry.fault, await watchForCommand(system, entry, effectsOf(entry.fault)));
   }
 
   async function unwatch(fault: PlannedFault): Promise<void> {
@@ -221,14 +219,13 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
   };
 }
 
-function waitingFor(fault: PlannedFault): Waiting {
+function waitingFor(fault: PlannedFault, { workers }: SystemUnderTest): Waiting {
   let fire = () => {};
   const event = new Promise<"fired">((resolve) => {
     fire = () => resolve("fired");
   });
-  const targets = fault.targets.map(endsOf);
-  const aimsAtWorkers = targets.every(([{ kind }]) => kind === "worker");
-  return { fault, targets, aimsAtWorkers, seen: 0, fire, event };
+  const aimsAtWorkers = fault.targets.every((target) => workers.some(({ name }) => name === target));
+  return { fault, aimsAtWorkers, seen: 0, fire, event };
 }
 
 function eventText({ trigger }: PlannedFault): string {
@@ -268,29 +265,23 @@ interface CommandTrigger {
  * force by then, unless the fault is to start some time later.
  */
 async function watchForCommand(
-  network: FaultNetwork | undefined,
+  system: SystemUnderTest,
   entry: Waiting,
   effects: FaultEffects,
 ): Promise<CommandTrigger> {
   const { fault, fire } = entry;
   const { trigger } = fault;
+  const { network } = system;
   if (trigger.kind !== "on") throw new Error(`${fault.name} waits for no command`);
   if (!network?.onCommand) throw new Error("waiting for a command takes the harness's own proxy");
   const { event, command, keyPattern, nth, afterMs } = trigger;
   // A worker that is told to end finishes its jobs first, and needs the replies for this.
   const holds = afterMs === 0 && effects.worker !== "told to end";
-  const watched = {
-    nth,
-    holds,
-    extension: event === "extend",
-    command,
-    key: keyPattern,
-  };
+  const watched = { nth, holds, extension: event === "extend", command, key: keyPattern };
   const ends = await Promise.all(
-    linkGroupsOf(entry).map((links, index) => {
-      const watch: CommandWatch = { ...watched, links };
-      return network.onCommand?.(`${fault.id}-watch${index + 1}`, watch, fire);
-    }),
+    countedTogether(entry, system).map((targets, index) =>
+      network.onCommand?.(`${fault.id}-watch${index + 1}`, { ...watched, targets }, fire),
+    ),
   );
   return {
     async end() {
@@ -299,11 +290,10 @@ async function watchForCommand(
   };
 }
 
-/** The links on which commands are counted together. Each worker has a count of its own. */
-function linkGroupsOf({ targets, aimsAtWorkers }: Waiting): LinkSelector[][] {
-  if (aimsAtWorkers) return targets.map((target) => [linksOf(target)]);
-  // Clients send no commands on links between servers. A queue, or the run as a whole, is no link.
-  const isClientLink = ([{ kind }, node]: Target) =>
-    ["client", "worker"].includes(kind) || (kind === "node" && node === undefined);
-  return [targets.filter(isClientLink).map(linksOf)];
+/** The targets whose commands are counted together. Each worker has a count of its own. */
+function countedTogether({ fault, aimsAtWorkers }: Waiting, { nodes, topology }: SystemUnderTest): string[][] {
+  if (aimsAtWorkers) return fault.targets.map((target) => [target]);
+  // Clients send no commands on the links of servers.
+  const servers = [...nodes, ...(topology.sentinelGroup?.sentinels ?? [])];
+  return [fault.targets.filter((target) => !servers.some(({ name }) => target.startsWith(`${name}-`)))];
 }

@@ -1,11 +1,13 @@
+import { numbered, type PlannedFault, type TopologyName } from "../../contracts/fault.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { FaultNetwork } from "../faults/fault.ts";
 import { type FaultProxy, startFaultProxy } from "../faults/proxy/fault-proxy.ts";
-import { canComeFrom, isAboutServerLinks, sourceAddress } from "../faults/proxy/links.ts";
+import { canComeFrom, sourceAddress } from "../faults/proxy/sources.ts";
 import { ToxiproxyNetwork } from "../faults/toxiproxy-api/toxiproxy-network.ts";
 import type { ClientMark } from "../messages.ts";
+import { topologyNamed } from "../plan/topologies.ts";
 import type { NodeNetwork, Upstream } from "../redis/node-handle.ts";
 
 /** The proxy between the workers and the lock's nodes. */
@@ -20,7 +22,7 @@ export interface RunNetwork {
 }
 
 interface RunNetworkOptions {
-  plan: Pick<LockPlan, "seed" | "workers" | "rounds">;
+  plan: Pick<LockPlan, "seed" | "workers" | "topology" | "rounds">;
   runId: string;
   supervisor: Supervisor;
   /** A Toxiproxy server that takes the place of the harness's own proxy. */
@@ -37,7 +39,7 @@ export function openNetwork(options: RunNetworkOptions): Promise<RunNetwork> {
 export const CLIENTS_AT_LEAST = 8;
 
 async function ownProxy({ plan, supervisor }: RunNetworkOptions): Promise<RunNetwork> {
-  const clients = Array.from({ length: Math.max(plan.workers, CLIENTS_AT_LEAST) }, (_, index) => `client:${index + 1}`);
+  const clients = numbered("client", Math.max(plan.workers, CLIENTS_AT_LEAST));
   const hasAddresses = await canComeFrom([...clients, "node:1", "node:2", "sentinel:1"].map(sourceAddress));
   if (!hasAddresses) refuseServerLinks(plan);
   const proxy = await startFaultProxy({ supervisor, seed: plan.seed });
@@ -92,8 +94,20 @@ function byListeners(proxy: FaultProxy, clients: readonly string[]): Pick<RunNet
   };
 }
 
-function refuseServerLinks({ rounds }: Pick<LockPlan, "rounds">): void {
-  const fault = rounds.flatMap(({ faults }) => faults).find(isAboutServerLinks);
+/** True if the fault is about connections that servers make: of a replica to its primary, of a sentinel to any server. */
+export function isAboutServerLinks(
+  { name, targets }: Pick<PlannedFault, "name" | "targets">,
+  topology: TopologyName,
+): boolean {
+  // A failover cuts the replication link by itself.
+  if (name === "redis-failover") return true;
+  const { nodes = 0, sentinels = 0 } = topologyNamed(topology) ?? {};
+  const servers = [...numbered("node", nodes), ...numbered("sentinel", sentinels)];
+  return servers.some((from) => servers.some((to) => targets.includes(`${from}-${to}`)));
+}
+
+function refuseServerLinks({ rounds, topology }: RunNetworkOptions["plan"]): void {
+  const fault = rounds.flatMap(({ faults }) => faults).find((one) => isAboutServerLinks(one, topology));
   if (!fault) return;
   throw new UnavailableError(
     `This system has one loopback address alone (127.0.0.1, as on macOS), so that the proxy cannot tell the connections of ` +

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { AbstractConnector, Redis, type RedisOptions } from "ioredis";
 import { type FaultProxy, startFaultProxy } from "../../../harness/lock/faults/proxy/fault-proxy.ts";
-import { sourceAddress } from "../../../harness/lock/faults/proxy/links.ts";
+import { sourceAddress } from "../../../harness/lock/faults/proxy/sources.ts";
 import { findRedis } from "../../../harness/lock/redis/find.ts";
 import { freePort } from "../../../harness/lock/redis/server.ts";
 

@@ -421,7 +421,7 @@ function drawOccurrence(
 /** Replaces "all targets" by one random target, such as `node:any` for `node:all`. */
 const anyOf = (term: TargetTerm): TargetTerm => ({
   ...term,
-  ends: term.ends.map((end) => (end.kind === "run" || end.kind === "queue" ? end : { ...end, index: "any" })),
+  ends: term.ends.map((end) => ({ ...end, index: "any" })),
 });
 
 /** Knows when each target has each fault, and refuses overlaps. */

@@ -5,6 +5,7 @@ import {
   type FaultParameters,
   type FaultTargetKind,
   type FaultTrigger,
+  numbered,
   type PlannedFault,
   parseTargets,
   type Target,
@@ -225,7 +226,11 @@ export function readEndpoints(token: Token, counts: TargetCounts): Endpoint[] {
     const end = readEndpoint(written.trim(), token, ["client:1", "node:1"]);
     refuseMissing(end, token, counts);
     if (end.index === "any") throw planError(token, "a side is named, not drawn: write client:1 or client:all.");
-    return numbersOf(end, counts)?.map((number) => ({ kind: end.kind, index: { from: number, to: number } })) ?? [end];
+    const { from, to } = end.index === "all" ? { from: 1, to: countOf(end.kind, counts) } : end.index;
+    return Array.from({ length: to - from + 1 }, (_, at) => ({
+      kind: end.kind,
+      index: { from: from + at, to: from + at },
+    }));
   });
 }
 
@@ -244,7 +249,7 @@ export function defaultTargets(fault: FaultDescription, counts: TargetCounts): T
     const source = { name: fault.name, text: defaultTarget };
     return readTargets(tokenAt(source, 0, defaultTarget.length), fault, counts);
   }
-  const kind = fault.targets[0] ?? "run";
+  const kind = fault.targets[0] ?? "node";
   if (kind === "link") {
     const ends: Endpoint[] = [
       { kind: "client", index: "all" },
@@ -281,12 +286,10 @@ function readTerm(written: string, token: Token, fault: FaultDescription, counts
 }
 
 function example(kind: FaultTargetKind): string {
-  if (kind === "link") return "client:1-node:1";
-  return kind === "run" || kind === "queue" ? kind : `${kind}:1`;
+  return kind === "link" ? "client:1-node:1" : `${kind}:1`;
 }
 
 function readEndpoint(written: string, token: Token, examples: readonly string[]): Endpoint {
-  if (written === "run" || written === "queue") return { kind: written, index: "all" };
   const [, kind = "", index = "", last] = /^([a-z]+)(?::(any|all|(?:\d+)(?:\.\.(\d+))?))?$/.exec(written) ?? [];
   const kinds = ["node", "worker", "client", "sentinel"];
   if (!kinds.includes(kind)) {
@@ -305,29 +308,22 @@ function readEndpoint(written: string, token: Token, examples: readonly string[]
 
 function refuseMissing({ kind, index }: Endpoint, token: Token, counts: TargetCounts): void {
   const most = countOf(kind, counts);
-  if (typeof index === "string" || most === undefined) return;
+  if (typeof index === "string") return;
   const missing = index.from < 1 ? index.from : index.to > most ? Math.max(index.from, most + 1) : undefined;
   if (missing === undefined) return;
   const range = most === 0 ? `this run has no ${kind}` : `there is ${kind}:1${most > 1 ? ` to ${kind}:${most}` : ""}`;
   throw planError(token, `there is no ${kind}:${missing}; ${range}.`);
 }
 
-export function namesOf(end: Endpoint, counts: TargetCounts): string[] {
-  return numbersOf(end, counts)?.map((number) => `${end.kind}:${number}`) ?? [end.kind];
+export function namesOf({ kind, index }: Endpoint, counts: TargetCounts): string[] {
+  return typeof index === "string"
+    ? numbered(kind, countOf(kind, counts))
+    : numbered(kind, index.to).slice(index.from - 1);
 }
 
-/** Undefined: targets of this kind have no numbers. */
-function numbersOf({ kind, index }: Endpoint, counts: TargetCounts): number[] | undefined {
-  const count = countOf(kind, counts);
-  if (count === undefined) return undefined;
-  const { from, to } = typeof index === "string" ? { from: 1, to: count } : index;
-  return Array.from({ length: to - from + 1 }, (_, position) => from + position);
-}
-
-function countOf(kind: string, counts: TargetCounts): number | undefined {
+function countOf(kind: string, counts: TargetCounts): number {
   if (kind === "node") return counts.nodes;
-  if (kind === "worker" || kind === "client") return counts.workers;
-  return kind === "sentinel" ? (counts.sentinels ?? 0) : undefined;
+  return kind === "sentinel" ? (counts.sentinels ?? 0) : counts.workers;
 }
 
 /**

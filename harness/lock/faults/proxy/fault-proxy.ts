@@ -5,7 +5,7 @@ import { builtFile } from "../../../core/folders.ts";
 import { type Supervisor, spawnOwned } from "../../../core/supervisor/parent.ts";
 import type { CommandWatch, FaultNetwork, NetworkFault } from "../fault.ts";
 import type { Exchange } from "./connection/connection.ts";
-import { linkSelectors } from "./links.ts";
+import { linkSelectors } from "./network-fault.ts";
 import type {
   Applied,
   FaultOptions,
@@ -24,9 +24,9 @@ interface FaultProxyOptions {
 }
 
 /** A watch as the proxy's fault `watch`. */
-export function watchFault({ command = "", key = "", nth, extension, holds, links }: CommandWatch): FaultOptions {
+export function watchFault({ command = "", key = "", nth, extension, holds, targets }: CommandWatch): FaultOptions {
   const parameters = { command, key, nth, extension: extension ? "yes" : "no", holds: holds ? "yes" : "no" };
-  return { name: "watch", parameters, links };
+  return { name: "watch", parameters, links: linkSelectors(targets) };
 }
 
 /** Starts the proxy in a process of its own. */

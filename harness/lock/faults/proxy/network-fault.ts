@@ -1,7 +1,7 @@
 import type { FaultParameter, FaultParameters } from "../../../contracts/fault.ts";
 import type { FaultDefinition } from "../fault.ts";
-import { type LinkSelector, selectsLink } from "./links.ts";
 import type { Command } from "./resp/command.ts";
+import { UNNAMED } from "./sources.ts";
 
 /** The shortest delay that can matter to a lease, ms. */
 export const longLatencyMs = 50;
@@ -86,12 +86,31 @@ export interface ReplyFault {
   readonly action: ReplyAction;
 }
 
+/** The proxy knows `worker:1` as `client:1`. Apart from this, the targets of a fault are the names of its links. */
+export const linkSelectors = (targets: readonly string[]): string[] =>
+  targets.map((target) => target.replaceAll("worker:", "client:"));
+
+/**
+ * True if one of the names selects the link. No names at all select every link. `node:3` is every link to that node, `client:1`
+ * every link of that client, `client:1-node:3` one link, `node:2-node:1` that of a replica.
+ */
+export function selectsLink(links: readonly string[], { source, node }: Pick<Link, "source" | "node">): boolean {
+  if (selectsWholeNode(links, node)) return true;
+  if (source === UNNAMED) return false;
+  // The name of a node alone means the links to it, and not those from it.
+  return links.includes(`${source}-${node}`) || (!source.startsWith("node:") && links.includes(source));
+}
+
+/** True if every link to the node is selected, whatever its source. */
+export const selectsWholeNode = (links: readonly string[], node: string): boolean =>
+  links.length === 0 || links.includes(node);
+
 /** A fault that is set on the proxy. It applies to all its links, present and to come. */
 export class ActiveFault {
   readonly id: string;
   readonly behaviour: ProxyBehaviour;
   /** None: every link. */
-  readonly links: readonly LinkSelector[];
+  readonly links: readonly string[];
   isOver = false;
   /** Number of connections that the fault was attached to. */
   connections = 0;
@@ -100,7 +119,7 @@ export class ActiveFault {
   private readonly toxicity: number;
   private readonly attach: (link: Link) => LinkFault;
 
-  constructor(id: string, behaviour: ProxyBehaviour, parameters: FaultParameters, links: readonly LinkSelector[]) {
+  constructor(id: string, behaviour: ProxyBehaviour, parameters: FaultParameters, links: readonly string[]) {
     this.id = id;
     this.behaviour = behaviour;
     this.links = behaviour.choosesLinks?.(parameters) ? [] : links;

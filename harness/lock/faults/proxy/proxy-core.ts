@@ -5,10 +5,10 @@ import { withDefaults } from "../plan-language/parse.ts";
 import { BusyPoll } from "./connection/busy-poll.ts";
 import { Connection, type Exchange, type SharedState, type Upstream } from "./connection/connection.ts";
 import { type DelayErrors, DelayLine, PreciseTimer } from "./connection/delay-line.ts";
-import { type LinkSelector, STRANGER, selectsWholeNode, sourceAt, sourceOfProcess } from "./links.ts";
 import { proxyBehaviourNamed } from "./network/registry.ts";
-import { ActiveFault } from "./network-fault.ts";
+import { ActiveFault, selectsWholeNode } from "./network-fault.ts";
 import { KnownScripts } from "./resp/command.ts";
+import { STRANGER, sourceAt, sourceOfProcess } from "./sources.ts";
 
 export interface NodeOptions {
   /** `node:1`. */
@@ -39,7 +39,8 @@ export interface FaultOptions {
   /** `latency`, `partition`, ..., or `watch` or `timeout`. */
   name: string;
   parameters: FaultParameters;
-  links: readonly LinkSelector[];
+  /** See `selectsLink`. */
+  links: readonly string[];
 }
 
 /** A change has taken effect at this time, monotonic, ns. */

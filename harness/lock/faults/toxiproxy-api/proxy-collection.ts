@@ -184,7 +184,7 @@ export class ProxyCollection {
 
   private async apply(proxy: Proxy, toxic: Toxic): Promise<void> {
     const fault = toxic.kind.fault(toxic.attributes, toxic.stream, toxic.toxicity);
-    await this.driver.setFaultOn(faultId(proxy.name, toxic.name), { ...fault, links: [{ node: proxy.name }] });
+    await this.driver.setFaultOn(faultId(proxy.name, toxic.name), { ...fault, links: [proxy.name] });
   }
 }
 

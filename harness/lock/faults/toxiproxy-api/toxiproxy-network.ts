@@ -1,5 +1,5 @@
 import { z } from "zod";
-import type { FaultParameters } from "../../../contracts/fault.ts";
+import { type FaultParameters, numbered } from "../../../contracts/fault.ts";
 import { describeIssues, messageOf, UnavailableError, UsageError } from "../../../core/errors.ts";
 import { type FaultNetwork, type NetworkFault, nowNs } from "../fault.ts";
 import { withDefaults } from "../plan-language/parse.ts";
@@ -235,7 +235,7 @@ function wholeNodes(
   run: { nodes: readonly string[]; clients: number },
 ): string[] {
   if (targets.length === 0) return [...run.nodes];
-  const clients = Array.from({ length: run.clients }, (_, index) => `client:${index + 1}`);
+  const clients = numbered("client", run.clients);
   const isWhole = (node: string) =>
     targets.includes(node) ||
     clients.every((client) => targets.includes(client) || targets.includes(`${client}-${node}`));

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import type { RedisNodeHandle } from "../node-handle.ts";
-import { arrangeReplication, roleOf, untilInStep } from "../node-handle.ts";
+import { numbered } from "../../../contracts/fault.ts";
+import { arrangeReplication, type RedisNodeHandle, roleOf, untilInStep } from "../node-handle.ts";
 import { type RedisServer, startRedisServer } from "../server.ts";
 import {
   type Failover,
@@ -86,7 +86,7 @@ function running(nodes: readonly RedisNodeHandle[], sentinels: readonly Sentinel
 
 async function startSentinels(context: TopologyContext): Promise<Sentinel[]> {
   const { redis, supervisor, folder, network } = context;
-  const names = Array.from({ length: SENTINELS }, (_, index) => `sentinel:${index + 1}`);
+  const names = numbered("sentinel", SENTINELS);
   const start = (name: string) =>
     startRedisServer({
       redis,

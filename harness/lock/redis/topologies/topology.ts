@@ -1,3 +1,4 @@
+import { numbered } from "../../../contracts/fault.ts";
 import type { Supervisor } from "../../../core/supervisor/parent.ts";
 import type { RedisInstallation } from "../find-system.ts";
 import { type NodeNetwork, ownedNode, type RedisNodeHandle } from "../node-handle.ts";
@@ -61,7 +62,7 @@ export type StartTopology = (context: TopologyContext) => Promise<RunningTopolog
 
 /** Starts servers `node:1` to `node:N` at the same time. If one fails, all are stopped. */
 export async function startNodes(context: TopologyContext, count: number): Promise<RedisNodeHandle[]> {
-  const names = Array.from({ length: count }, (_, index) => `node:${index + 1}`);
+  const names = numbered("node", count);
   const servers = await startTogether(
     names.map((name) => startRedisServer({ ...context, name, sourceAddress: context.network?.sourceAddress?.(name) })),
   );

@@ -1,11 +1,11 @@
 import type { FaultParameter, FaultParameters } from "../../../../contracts/fault.ts";
 import { delayParameters, randomDelays } from "../delay-distribution.ts";
-import { sourcesIn } from "../links.ts";
 import {
   directionParameter,
   inDirections,
   type Link,
   type LinkFault,
+  linkSelectors,
   longLatencyMs,
   networkFault,
   type Shaper,
@@ -179,7 +179,8 @@ function cutOff(parameters: FaultParameters): (link: Link) => LinkFault {
   const mode = parameters.mode as "hold" | "lose";
   if (!namesSides(parameters)) return () => ({ gate: inDirections(parameters, () => mode) });
   const { way } = parameters;
-  const [a, b] = [sourcesIn(String(parameters.a)), sourcesIn(String(parameters.b))];
+  const sideOf = (name: string) => linkSelectors(String(parameters[name]).split("+"));
+  const [a, b] = [sideOf("a"), sideOf("b")];
   const isBlocked = (from: string, to: string) =>
     (way !== "b-to-a" && a.includes(from) && b.includes(to)) ||
     (way !== "a-to-b" && b.includes(from) && a.includes(to));

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import type { PlannedFault } from "../../../../../harness/contracts/fault.ts";
+import { numbered, type PlannedFault } from "../../../../../harness/contracts/fault.ts";
 import type { CommandWatch, FaultDefinition, FaultNetwork } from "../../../../../harness/lock/faults/fault.ts";
 import type { Journal, JournalEntry } from "../../../../../harness/lock/journal.ts";
 import type { RunningTopology } from "../../../../../harness/lock/redis/topologies/topology.ts";
@@ -18,6 +18,9 @@ const nowNs = () => Number(process.hrtime.bigint() - startNs);
 function planned(fault: Partial<PlannedFault> & Pick<PlannedFault, "trigger">): PlannedFault {
   return { id: "f1", name: "test-fault", targets: ["worker:1"], parameters: {}, ...fault };
 }
+
+/** The driver needs only the names of nodes and workers. */
+const named = (kind: string) => numbered(kind, 4).map((name) => ({ name })) as never[];
 
 /** A driver over a fault that writes down what is done with it. */
 function driver(
@@ -77,7 +80,7 @@ function driver(
     roundMs: 60,
     signal: abort.signal,
     definitionOf: () => definition,
-    system: { nodes: [], topology, workers: [], network: more.network },
+    system: { nodes: named("node"), topology, workers: named("worker"), network: more.network },
     isControl: more.isControl ?? false,
   });
   return { driven, log, events, abort };
@@ -241,7 +244,7 @@ describe("a fault that waits for a command", () => {
         command: "SET NX",
         key: "lock:*",
         nth: 2,
-        links: [{ source: "client:2" }],
+        targets: ["worker:2"],
         holds: true,
       }),
     ]);
@@ -255,15 +258,14 @@ describe("a fault that waits for a command", () => {
 
   test("counts for each worker apart, and on a link or node for all of it", async () => {
     const { watches, network } = watchedNetwork();
-    const targets = [["worker:1", "worker:2"], ["node:3"], ["client:1-node:2"], ["node:2-node:1"], ["run"]];
+    const targets = [["worker:1", "worker:2"], ["node:3"], ["client:1-node:2"], ["node:2-node:1"]];
     const faults = targets.map((each, index) => planned({ id: `f${index}`, trigger: onSet, targets: each }));
     await driver(faults, { network }).driven.injectInitial();
-    expect(watches.map((watch) => watch.links)).toEqual([
-      [{ source: "client:1" }],
-      [{ source: "client:2" }],
-      [{ node: "node:3" }],
-      [{ source: "client:1", node: "node:2" }],
-      [],
+    expect(watches.map((watch) => watch.targets)).toEqual([
+      ["worker:1"],
+      ["worker:2"],
+      ["node:3"],
+      ["client:1-node:2"],
       [],
     ]);
   });

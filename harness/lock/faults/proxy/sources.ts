@@ -1,6 +1,6 @@
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { createServer } from "node:net";
-import { endsOf, type PlannedFault, parseTargets, type Target, type TargetEnd } from "../../../contracts/fault.ts";
+import { endsOf } from "../../../contracts/fault.ts";
 
 /**
  * The loopback address of a source of connections. The proxy recognises a source by it: each process binds its
@@ -21,14 +21,17 @@ export function sourceAddress(source: string): string {
   return `127.${block}.${kindNumber}.${1 + ((index - 1) % perBlock)}`;
 }
 
-/** The source with this address; `other` for all other addresses. */
+/** The source of connections from an address that has no name. */
+export const UNNAMED = "other";
+
+/** The source with this address. */
 export function sourceAt(address: string | undefined): string {
   const [first, block, kindNumber, host] = (address ?? "")
     .replace(/^::ffff:/, "")
     .split(".")
     .map(Number);
   const kind = kinds[kindNumber ?? 0];
-  if (first !== 127 || !kind || !host || host > perBlock) return "other";
+  if (first !== 127 || !kind || !host || host > perBlock) return UNNAMED;
   return `${kind}:${(block ?? 0) * perBlock + host}`;
 }
 
@@ -51,61 +54,6 @@ function canListenAt(host: string): Promise<boolean> {
     server.once("error", () => resolve(false));
     server.listen({ host, port: 0 }, () => server.close(() => resolve(true)));
   });
-}
-
-/** Selects links by their source and their node. An absent part stands for any. */
-export interface LinkSelector {
-  source?: string;
-  node?: string | undefined;
-}
-
-/**
- * The links of a target. `node:3` is every link to that node, `client:1` every link of that client,
- * `client:1-node:3` one link, `node:2-node:1` that of a replica.
- */
-export function linksOf([first, second]: Target): LinkSelector {
-  return first.kind === "node" && second === undefined
-    ? { node: first.name }
-    : { source: sourceName(first), node: second?.name };
-}
-
-export const linkSelectors = (targets: readonly string[]): LinkSelector[] => targets.map(endsOf).map(linksOf);
-
-/** The sources on one side of a partition, such as `worker:1+node:2`. */
-export const sourcesIn = (side: string): string[] => parseTargets(side).targets.map(([end]) => sourceName(end));
-
-/** The proxy knows `worker:1` as `client:1`. */
-const sourceName = ({ name, kind, number }: TargetEnd): string => (kind === "worker" ? `client:${number}` : name);
-
-/** True if one of the selectors selects the link. No selectors at all select every link. */
-export function selectsLink(selectors: readonly LinkSelector[], link: { source: string; node: string }): boolean {
-  return (
-    selectors.length === 0 ||
-    selectors.some(({ source = link.source, node = link.node }) => source === link.source && node === link.node)
-  );
-}
-
-/** True if every link to the node is selected, whatever its source. */
-export function selectsWholeNode(selectors: readonly LinkSelector[], wanted: string): boolean {
-  return (
-    selectors.length === 0 || selectors.some(({ source, node = wanted }) => source === undefined && node === wanted)
-  );
-}
-
-/**
- * True if the fault is about connections that servers make: of a replica to its primary, of a sentinel to any server.
- */
-export function isAboutServerLinks({
-  name,
-  targets,
-  parameters: { a, b },
-}: Pick<PlannedFault, "name" | "targets" | "parameters">): boolean {
-  // A failover cuts the replication link by itself.
-  if (name === "redis-failover") return true;
-  const isServer = ([{ kind }]: Target) => kind === "node" || kind === "sentinel";
-  if (typeof a === "string" && typeof b === "string")
-    return [a, b].every((side) => parseTargets(side).targets.some(isServer));
-  return targets.map(endsOf).some((target) => isServer(target) && linksOf(target).source !== undefined);
 }
 
 const VARIABLE = "HOLDFAST_SOURCE";
