@@ -15,9 +15,9 @@ import type { Entry } from "./job-trail.ts";
 import { lockName } from "./locks.ts";
 
 export interface AppServerOptions {
-  /** Undefined: the run uses the server of `redisUrl`. */
+  /** Undefined: the run uses the server of `externalServer`. */
   redis: RedisInstallation | undefined;
-  redisUrl: string | undefined;
+  externalServer: NodeAddress | undefined;
   supervisor: Supervisor;
   temporaryFolder: string;
   runId: string;
@@ -76,12 +76,12 @@ export interface AppServers {
 }
 
 export async function openAppServers(options: AppServerOptions): Promise<AppServers> {
-  const { redis, redisUrl, supervisor, temporaryFolder, runId, workers, seed } = options;
+  const { redis, externalServer, supervisor, temporaryFolder, runId, workers, seed } = options;
   const proxy = await startFaultProxy({ supervisor, seed });
   const network: NodeNetwork = { addNode: (node) => proxy.addNode(node) };
   const topology = await (redis
     ? startTopology.single({ redis, supervisor, folder: temporaryFolder, network })
-    : connectExternal({ urls: [redisUrl ?? ""], keyPrefix: `${runId}:`, network })
+    : connectExternal({ addresses: externalServer ? [externalServer] : [], keyPrefix: `${runId}:`, network })
   ).catch(async (error: unknown) => {
     await proxy.close();
     throw error;

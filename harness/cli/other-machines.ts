@@ -10,7 +10,7 @@ import type { Bullmq } from "../converge/agents/messages.ts";
 import type { CrdtRef } from "../converge/plan.ts";
 import { messageOf, UnavailableError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
-import { parseRedisUrl, printableAddress } from "../core/redis-url.ts";
+import { type NodeAddress, printableAddress } from "../core/redis-url.ts";
 import type { WorkerAssignment } from "../lock/messages.ts";
 import { adminClient } from "../lock/redis/node-handle.ts";
 import { clientOptions } from "../lock/redis/topologies/external.ts";
@@ -83,8 +83,7 @@ interface AgentsQueue {
  * Loads BullMQ, and checks that the Redis of the queue answers.
  * @throws UnavailableError when the package is not installed or the server does not answer
  */
-export async function openAgentsQueue(url: string): Promise<AgentsQueue> {
-  const address = parseRedisUrl(url);
+export async function openAgentsQueue(address: NodeAddress): Promise<AgentsQueue> {
   const options = clientOptions(address);
   const bullmq = loadBullmq();
   await tryServer(options, printableAddress(address));

@@ -307,7 +307,7 @@ const rules: readonly Rule[] = [
       ? "--rate max measures cost, and the way to another host would be part of it: leave out --remote-workers, or give a rate."
       : undefined,
   ({ remoteWorkers, redis }) =>
-    remoteWorkers > 0 && redis.some((url) => /^(rediss|valkeys):/i.test(url.trim()))
+    remoteWorkers > 0 && redis.some(({ tls }) => tls)
       ? "--remote-workers reach servers through the run's own port, where a certificate would be of the wrong name: use a server without TLS."
       : undefined,
   ({ redis, redisBin, runtime }) =>

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { Redis } from "ioredis";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest";
 import { UnavailableError, UsageError } from "../../harness/core/errors.ts";
+import { parseRedisUrl } from "../../harness/core/redis-url.ts";
 import { makeOwnedFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { findRedis } from "../../harness/lock/redis/find.ts";
 import type { RedisInstallation } from "../../harness/lock/redis/find-system.ts";
@@ -41,7 +42,11 @@ async function foreign(
 }
 
 async function connect(...urls: string[]) {
-  const topology = await connectExternal({ urls, keyPrefix, connectTimeoutMs: 2_000 });
+  const topology = await connectExternal({
+    addresses: urls.map((url) => parseRedisUrl(url)),
+    keyPrefix,
+    connectTimeoutMs: 2_000,
+  });
   onTestFinished(() => topology.stop());
   return topology;
 }
@@ -113,7 +118,7 @@ describe("a server of somebody else", () => {
       },
     };
     const urls = [`redis://127.0.0.1:${server.port}/2`, `unix://${join(folder, "n.sock")}`];
-    const topology = await connectExternal({ urls, keyPrefix, network });
+    const topology = await connectExternal({ addresses: urls.map((url) => parseRedisUrl(url)), keyPrefix, network });
     onTestFinished(() => topology.stop());
     expect(asked).toEqual([
       { name: "node:1", upstream: { host: "127.0.0.1", port: server.port } },

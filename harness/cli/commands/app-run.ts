@@ -18,8 +18,8 @@ import type { AppRequest } from "./app.ts";
 /** Runs `harness app`, stores the result, and makes the reports. Returns the exit code. */
 export async function runApp(request: AppRequest, io: CommandIo): Promise<number> {
   return await recordAndReport({ kind: "app", request, io }, async (run) => {
-    const { plan, redisUrl, config, replay } = request;
-    const redis = redisUrl === undefined ? await run.findRedis(request) : undefined;
+    const { plan, externalServer, config, replay } = request;
+    const redis = externalServer === undefined ? await run.findRedis(request) : undefined;
     const { folder } = run;
     let faults: readonly PlannedFault[] = [];
     let faultsReason: string | null = null;
@@ -37,7 +37,7 @@ export async function runApp(request: AppRequest, io: CommandIo): Promise<number
       const outcome = await runAppExperiment({
         plan,
         redis,
-        redisUrl,
+        externalServer,
         startedAtMonotonicNs,
         cwd: io.cwd,
         environment: io.environment,

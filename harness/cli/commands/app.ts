@@ -7,7 +7,7 @@ import type { PlannedFault } from "../../contracts/fault.ts";
 import { type Resolved, shellQuote } from "../../core/config/option.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
-import { parseRedisUrl } from "../../core/redis-url.ts";
+import type { NodeAddress } from "../../core/redis-url.ts";
 import { expandFaults, type PlanContext } from "../../lock/faults/plan-language/fault-plan.ts";
 import { faultRegistry } from "../../lock/faults/registry.ts";
 import { defineCommand } from "../command.ts";
@@ -59,7 +59,7 @@ export interface AppRequest extends ResolvedRequest {
   given: { faults: readonly PlannedFault[]; lastsMs: number } | undefined;
   expand(trouble: Trouble): Promise<readonly PlannedFault[]>;
   showOutput: boolean;
-  redisUrl: string | undefined;
+  externalServer: NodeAddress | undefined;
   listen: number | undefined;
   redisBin?: string | undefined;
 }
@@ -86,7 +86,7 @@ async function makeAppRequest(
     work: readWork(values),
     effects: readEffects(values, pathOf(values.effectFile, origins.effectFile, context), command),
   };
-  if (values.redis !== undefined && parseRedisUrl(values.redis).tls) {
+  if (values.redis?.tls) {
     throw impossible(
       "--redis: this does not work with a server that needs TLS. Use a server without TLS for the test.",
     );
@@ -116,7 +116,7 @@ async function makeAppRequest(
         : { faults: await expand(values.faults, values.duration), lastsMs: values.duration },
     expand: ({ faults, lastsMs }) => expand([faults], lastsMs),
     showOutput: values.showOutput,
-    redisUrl: values.redis,
+    externalServer: values.redis,
     listen: values.listen,
     redisBin: pathOf(values.redisBin, origins.redisBin, context),
   };

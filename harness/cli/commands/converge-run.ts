@@ -245,7 +245,7 @@ export async function runConvergeOnAgents(
   agents: NonNullable<ConvergeRequest["agents"]>,
   io: CommandIo,
 ): Promise<number> {
-  const { bullmq, connection } = await openAgentsQueue(agents.url);
+  const { bullmq, connection } = await openAgentsQueue(agents.address);
   const modules = moduleHashes(request.plan.crdts);
   const { threads: _, ...campaign } = request.plan;
   const { schedules } = campaign;

@@ -12,6 +12,7 @@ import {
   withoutOverridden,
 } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
+import type { NodeAddress } from "../../core/redis-url.ts";
 import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
 import { commonOptions } from "../config/common-options.ts";
@@ -50,7 +51,7 @@ export const command = defineCommand({
 export interface ConvergeRequest extends ResolvedRequest {
   plan: ConvergePlan;
   /** The queue of the agents. Undefined: this machine runs everything. */
-  agents?: { url: string; shards: number; queue: string } | undefined;
+  agents?: { address: NodeAddress; shards: number; queue: string } | undefined;
   /** The test file for the counterexamples. */
   emitTest?: string | undefined;
 }
@@ -84,14 +85,14 @@ export async function makeConvergeRequest(asked: ConvergeFlags, context: Request
     journal: pathOf(values.journal, origins.journal, context),
   };
   const request = await resolveRequest("converge", convergeTable, options, context, { seed });
-  const { agents: url, shards = convergeDefaults.shards, agentQueue: queue } = values;
+  const { agents: address, shards = convergeDefaults.shards, agentQueue: queue } = values;
   const emitTest = pathOf(values.emitTest, origins.emitTest, context);
   checkTestFile(emitTest);
   return {
     ...request,
     plan,
     config: { ...request.config, threads: String(plan.threads) },
-    agents: url === undefined ? undefined : { url, shards, queue },
+    agents: address && { address, shards, queue },
     emitTest,
   };
 }

@@ -5,6 +5,7 @@ import { createColors } from "picocolors";
 import { flag, listOption, shellQuote } from "../../core/config/option.ts";
 import { redisUrl, text } from "../../core/config/value-types.ts";
 import { impossible, messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
+import type { NodeAddress } from "../../core/redis-url.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { findRedis } from "../../lock/redis/find.ts";
 import { findLeftoverRuns, isRunName, type LeftoverSearch, removeLeftoverRun } from "../../lock/redis/leftover-keys.ts";
@@ -51,7 +52,7 @@ export const command = defineCommand({
     const findings = [
       examineNode(),
       await examineRedis(values.redisBin, (line) => io.progress.note(line)),
-      ...(await Promise.all(redis.map((url) => examineExternal(url, { removeKeysOf })))),
+      ...(await Promise.all(redis.map((server) => examineExternal(server, { removeKeysOf })))),
       await examinePorts(),
       examineMachine(),
       await examineTimers(),
@@ -64,7 +65,7 @@ export const command = defineCommand({
   },
 });
 
-function refuseUnknownRuns(runs: readonly string[], redis: readonly string[]): void {
+function refuseUnknownRuns(runs: readonly string[], redis: readonly NodeAddress[]): void {
   const unknown = runs.find((run) => !isRunName(run));
   if (unknown !== undefined) {
     throw new UsageError(
@@ -100,11 +101,11 @@ const MAX_SHOWN = 5;
  * @param options.removeKeysOf the runs whose keys are removed
  */
 async function examineExternal(
-  url: string,
+  server: NodeAddress,
   { removeKeysOf }: { removeKeysOf: readonly string[] },
 ): Promise<DoctorFinding> {
   try {
-    return await withExternalServer(url, async ({ version, address, client }) => {
+    return await withExternalServer(server, async ({ version, address, client }) => {
       let removed = 0;
       for (const run of removeKeysOf) removed += await removeLeftoverRun(client, run);
       const said = [

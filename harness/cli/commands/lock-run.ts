@@ -178,7 +178,7 @@ async function runAndStoreHistory(
   request: LockRequest,
   { run, redis, environment, io, search }: ExperimentOptions,
 ): Promise<{ error?: unknown; hadServers: boolean }> {
-  const { plan, redisUrls, toxiproxyUrl } = request;
+  const { plan, externalServers, toxiproxyUrl } = request;
   const { folder, startedAt } = run;
   const hosts = await remoteHosts(request, io);
   const startedAtMonotonicNs = String(process.hrtime.bigint());
@@ -193,7 +193,7 @@ async function runAndStoreHistory(
       supervisor: await run.supervisor(),
       redis,
       environment,
-      redisUrls,
+      externalServers,
       toxiproxyUrl,
       hosts,
       startedAtMonotonicNs,

@@ -8,7 +8,7 @@ import { isGiven, type Resolved } from "../../core/config/option.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
-import { parseRedisUrl } from "../../core/redis-url.ts";
+import type { NodeAddress } from "../../core/redis-url.ts";
 import { type FaultPlan, type PlanContext, resolveEntries } from "../../lock/faults/plan-language/fault-plan.ts";
 import { type FaultEntry, parseEntries } from "../../lock/faults/plan-language/parse.ts";
 import { faultNamed, faultRegistry } from "../../lock/faults/registry.ts";
@@ -80,9 +80,9 @@ export interface LockRequest extends ResolvedRequest {
   /** The user's own locks. They are also searched in virtual time, beside the rounds. */
   ownLocks: readonly MatrixLock[];
   /** The servers of --redis. Empty: the run starts its own. */
-  redisUrls: readonly string[];
+  externalServers: readonly NodeAddress[];
   /** A Toxiproxy server, which is used instead of the built-in fault proxy. */
-  toxiproxyUrl?: string | undefined;
+  toxiproxyUrl?: URL | undefined;
   redisBin?: string | undefined;
   runtime?: "process" | "docker";
   /** The address at which other hosts join, and how many workers run there. */
@@ -100,7 +100,7 @@ export async function makeLockRequest(options: LockOptions, context: RequestCont
   const request = await resolveRequest("lock", lockTable, options, context, { seed });
   const { remoteWorkers, joinHost: host, joinPort: port, joinToken: token } = values;
   if (values.toxiproxy !== undefined) {
-    refuseOnToxiproxy(plan, { nodes: shapeOf(values).nodes, redisUrls: values.redis });
+    refuseOnToxiproxy(plan, { nodes: shapeOf(values).nodes, externalServers: values.redis });
   }
   return {
     ...request,
@@ -109,7 +109,7 @@ export async function makeLockRequest(options: LockOptions, context: RequestCont
     virtual: values.virtual,
     parts,
     ownLocks: values.virtual ? [] : tried.filter(({ family }) => family === "own"),
-    redisUrls: values.redis,
+    externalServers: values.redis,
     toxiproxyUrl: values.toxiproxy,
     redisBin: pathOf(values.redisBin, origins.redisBin, context),
     runtime: values.runtime,
@@ -183,7 +183,7 @@ async function loadWorkloads(
   const found = values.lock.map((text) => findWorkload("lock", text, folderOf("lock")));
   refuseSharedKeys(values, found);
   const job = findWorkload("job", values.job, folderOf("job"));
-  const queue = findWorkload("queue", queueText(options, found), folderOf("queue"));
+  const queue = findQueue(options, found, folderOf("queue"));
   const ack = acknowledgement(options, queue);
   const { idempotent = false, needsFencing = false } = await loadJob(job);
   const locks = await Promise.all(
@@ -220,17 +220,17 @@ function shapeOf({ topology, redis }: LockValues): Shape {
 }
 
 /** The queue that the user named, or the queue to which the lock belongs. */
-function queueText({ values, origins }: LockOptions, locks: readonly FoundWorkload[]): string {
-  for (const lock of locks) {
+function findQueue({ values, origins }: LockOptions, locks: readonly FoundWorkload[], folder: string): FoundWorkload {
+  const ofLocks = isGiven(origins.queue) ? undefined : locks.map(queueOfLock).find((name) => name !== undefined);
+  const queue = findWorkload("queue", ofLocks ?? values.queue, folder);
+  for (const lock of ofLocks === undefined ? locks : []) {
     const needed = queueOfLock(lock);
-    if (needed === undefined) continue;
-    if (!isGiven(origins.queue)) return needed;
-    if (values.queue === needed || values.queue.startsWith(`${needed}(`)) continue;
+    if (needed === undefined || needed === queue.entry?.name) continue;
     throw impossible(
       `--lock ${lock.ref.name} is the lock inside the queue ${needed}: use --queue ${needed}, or leave --queue out.`,
     );
   }
-  return values.queue;
+  return queue;
 }
 
 /** The lock of a queue locks a job, and not a key. So two jobs with the same key can run at the same time. */
@@ -339,8 +339,8 @@ function decidedValues({ claimIntervalMs, ack, queueOn, topology }: LockPlan): L
  * Refuses faults that need to read commands, if the server uses TLS. The proxy cannot read commands then.
  * @throws UsageError that names the fault
  */
-function refuseEncrypted(plan: LockPlan, redisUrls: readonly string[]): void {
-  if (!redisUrls.some((url) => parseRedisUrl(url).tls)) return;
+function refuseEncrypted(plan: LockPlan, externalServers: readonly NodeAddress[]): void {
+  if (!externalServers.some(({ tls }) => tls)) return;
   const blind = plan.rounds
     .flatMap(({ faults }) => faults)
     .find((fault) => awaitsCommand(fault) || faultNamed(fault.name)?.readsCommands);
@@ -357,15 +357,14 @@ function refuseEncrypted(plan: LockPlan, redisUrls: readonly string[]): void {
  */
 function refuseOnToxiproxy(
   plan: LockPlan,
-  { nodes, redisUrls }: { nodes: number; redisUrls: readonly string[] },
+  { nodes, externalServers }: { nodes: number; externalServers: readonly NodeAddress[] },
 ): void {
   if (plan.topology === "replicated" || plan.topology === "sentinel") {
     throw impossible(
       `--toxiproxy cannot tell replicas and sentinels from clients. So --topology ${plan.topology} needs the built-in proxy.`,
     );
   }
-  const socket = redisUrls.find((url) => parseRedisUrl(url).path !== undefined);
-  if (socket !== undefined)
+  if (externalServers.some(({ path }) => path !== undefined))
     throw impossible("--toxiproxy cannot reach a unix socket: name the server by host and port.");
   const names = numbered("node", nodes);
   for (const fault of plan.rounds.flatMap(({ faults }) => faults)) {

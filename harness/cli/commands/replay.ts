@@ -18,8 +18,7 @@ import { tagOf } from "../../results/causes.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { defectFile, PLAN_FILE, readResult, serializePlan } from "../../results/store.ts";
 import { kindOfPlan, readStoredPlan } from "../../results/stored-document.ts";
-import type { CommandIo } from "../command.ts";
-import { defineCommand } from "../command.ts";
+import { type CommandIo, defineCommand } from "../command.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { pathOf } from "../config/config-file.ts";
 import { outputRequest } from "../request.ts";
@@ -98,7 +97,7 @@ export const command = defineCommand({
       config: { plan: path, seed: String(plan.seed) },
       virtual: values.virtual,
       ownLocks: [],
-      redisUrls: values.redis,
+      externalServers: values.redis,
       redisBin: pathOf(values.redisBin, origins.redisBin, context),
       runtime: values.runtime,
     };

@@ -1,4 +1,4 @@
-import { parseRedisUrl } from "../redis-url.ts";
+import { type NodeAddress, parseRedisUrl } from "../redis-url.ts";
 import { keepSecret } from "../secrets.ts";
 import { didYouMean } from "./nearest.ts";
 import type { ValueType } from "./option.ts";
@@ -91,23 +91,16 @@ export const rate: ValueType<Rate> = { argument: "RATE", parse: parseRate };
 /** The seed of everything random: a whole number of 32 bits, so that it is short to paste. */
 export const seed: ValueType<number> = whole({ min: 0, max: 0xffff_ffff });
 
-/** The address of a Redis server, checked and kept as text. Messages name the option. */
-export const redisUrl = redisUrlOf("--redis");
+/** The address of a Redis server. Messages name the option. */
+export const redisUrl: ValueType<NodeAddress> = { argument: "URL", parse: (written) => parseRedisUrl(written) };
 
-export const agentsUrl = redisUrlOf("--agents");
-
-function redisUrlOf(flag: string): ValueType<string> {
-  return {
-    argument: "URL",
-    parse(written) {
-      parseRedisUrl(written, flag);
-      return written.trim();
-    },
-  };
-}
+export const agentsUrl: ValueType<NodeAddress> = {
+  argument: "URL",
+  parse: (written) => parseRedisUrl(written, "--agents"),
+};
 
 /** The address of an HTTP server; without a scheme, http. */
-export const httpUrl: ValueType<string> = {
+export const httpUrl: ValueType<URL> = {
   argument: "URL",
   parse(written) {
     const text = written.trim();
@@ -118,7 +111,7 @@ export const httpUrl: ValueType<string> = {
     if (!isAddress || !URL.canParse(address)) {
       throw new UnitError(`"${written}" is no address; write one such as http://127.0.0.1:8474.`);
     }
-    return new URL(address).origin;
+    return new URL("/", address);
   },
 };
 

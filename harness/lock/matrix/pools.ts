@@ -106,7 +106,7 @@ export function createServerPool(
         temporaryFolder: folder,
         runId: `servers-${count}`,
         keyPrefix: "",
-        redisUrls: [],
+        externalServers: [],
       });
       servers.broken.catch(() => broken.add(servers));
       kinds.set(servers, kind);

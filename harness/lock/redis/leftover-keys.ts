@@ -2,6 +2,7 @@ import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Redis } from "ioredis";
 import { builtFile } from "../../core/folders.ts";
+import type { NodeAddress } from "../../core/redis-url.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 
 /** A run that has keys on a server. The keys do not show whether the run is over. */
@@ -82,8 +83,8 @@ export function escapePattern(text: string): string {
   return text.replace(/[\\*?[\]^-]/g, "\\$&");
 }
 
-interface LeftoverKeys {
-  urls: readonly string[];
+export interface LeftoverKeys {
+  addresses: readonly NodeAddress[];
   keyPrefix: string;
   /** A folder of the run, for the addresses. They may contain passwords, which must not stand on a command line. */
   folder: string;
@@ -94,9 +95,9 @@ interface LeftoverKeys {
  * Tells the supervisor to remove the run's keys from servers of the user if this process is killed. Gives the function that
  * cancels this.
  */
-export function removeKeysAfterDeath({ urls, keyPrefix, folder, supervisor }: LeftoverKeys): () => void {
+export function removeKeysAfterDeath({ addresses, keyPrefix, folder, supervisor }: LeftoverKeys): () => void {
   const file = join(folder, "external-servers.json");
-  writeFileSync(file, JSON.stringify({ urls, keyPrefix }), { mode: 0o600 });
+  writeFileSync(file, JSON.stringify({ addresses, keyPrefix }), { mode: 0o600 });
   const command = [process.execPath, builtFile("harness/lock/redis/leftover-keys/entry.js"), file];
   supervisor.ownCommand(command);
   return () => {

@@ -26,7 +26,7 @@ interface RunNetworkOptions {
   runId: string;
   supervisor: Supervisor;
   /** A Toxiproxy server that takes the place of the harness's own proxy. */
-  toxiproxyUrl?: string | undefined;
+  toxiproxyUrl?: URL | undefined;
 }
 
 /** Starts the fault proxy, or connects to a Toxiproxy server. */
@@ -116,7 +116,7 @@ function refuseServerLinks({ rounds, topology }: RunNetworkOptions["plan"]): voi
   );
 }
 
-async function toxiproxy(url: string, { plan, runId, supervisor }: RunNetworkOptions): Promise<RunNetwork> {
+async function toxiproxy(url: URL, { plan, runId, supervisor }: RunNetworkOptions): Promise<RunNetwork> {
   const network = await ToxiproxyNetwork.connect({ url, prefix: runId, clients: plan.workers });
   const undoing: (readonly string[])[] = [];
   return {

@@ -8,7 +8,7 @@ import type { MachineNeed } from "../../contracts/fault.ts";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
-import { type NodeAddress, parseRedisUrl } from "../../core/redis-url.ts";
+import type { NodeAddress } from "../../core/redis-url.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { FaultNetwork } from "../faults/fault.ts";
 import { faultNamed } from "../faults/registry.ts";
@@ -58,9 +58,9 @@ interface RunServersOptions {
   temporaryFolder: string;
   keyPrefix: string;
   /** Redis servers of the user, which run already. They are then the lock's nodes. */
-  redisUrls: readonly string[];
+  externalServers: readonly NodeAddress[];
   /** A Toxiproxy server to use in place of the harness's own proxy. */
-  toxiproxyUrl?: string | undefined;
+  toxiproxyUrl?: URL | undefined;
   runId: string;
 }
 
@@ -71,10 +71,10 @@ const FAILOVER_LIMIT_MS = 20_000;
 
 /** Starts every server of a plan, or connects to those of the user, and starts the proxy in front of the lock's nodes. */
 export async function startRunServers(options: RunServersOptions): Promise<RunServers> {
-  const { plan, redis, supervisor, temporaryFolder, redisUrls } = options;
+  const { plan, redis, supervisor, temporaryFolder, externalServers } = options;
   const start = (name: string) => startRedisServer({ redis, supervisor, folder: temporaryFolder, name });
   // Clients get a host and a port. So a server on a Unix socket needs the proxy, also without faults.
-  const needsProxy = plan.proxied || redisUrls.some((url) => parseRedisUrl(url).path !== undefined);
+  const needsProxy = plan.proxied || externalServers.some(({ path }) => path !== undefined);
   const network = needsProxy ? await openNetwork(options) : undefined;
   const [topology, witness, ownQueue, mutex] = await Promise.all([
     openTopology(options, network),
@@ -120,11 +120,16 @@ export async function startRunServers(options: RunServersOptions): Promise<RunSe
 }
 
 async function openTopology(options: RunServersOptions, runNetwork: RunNetwork | undefined): Promise<RunningTopology> {
-  const { plan, redis, environment, supervisor, temporaryFolder, keyPrefix, redisUrls } = options;
+  const { plan, redis, environment, supervisor, temporaryFolder, keyPrefix, externalServers } = options;
   const network = runNetwork?.nodes;
   if (plan.topology === "external") {
-    const running = await connectExternal({ urls: redisUrls, keyPrefix, network });
-    const cancelRemoval = removeKeysAfterDeath({ urls: redisUrls, keyPrefix, folder: temporaryFolder, supervisor });
+    const running = await connectExternal({ addresses: externalServers, keyPrefix, network });
+    const cancelRemoval = removeKeysAfterDeath({
+      addresses: externalServers,
+      keyPrefix,
+      folder: temporaryFolder,
+      supervisor,
+    });
     return {
       ...running,
       async stop() {

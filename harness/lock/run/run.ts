@@ -6,6 +6,7 @@ import type { LockPlan, PlannedArm, PlannedRound, PlannedTrial } from "../../con
 import { MUTEX_SERVER } from "../../contracts/mutex-server.ts";
 import type { QueueModule, QueueProducer } from "../../contracts/queue.ts";
 import { exportedFunction, loadModule } from "../../core/load-module.ts";
+import type { NodeAddress } from "../../core/redis-url.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { unlessAborted } from "../../core/waiting.ts";
@@ -57,9 +58,9 @@ interface LockRunOptions {
   environment: ServerEnvironment;
   supervisor: Supervisor;
   /** Redis servers of the user, which run already. Empty: the run starts its own. */
-  redisUrls: readonly string[];
+  externalServers: readonly NodeAddress[];
   /** A Toxiproxy server that takes the place of the harness's own proxy. */
-  toxiproxyUrl?: string | undefined;
+  toxiproxyUrl?: URL | undefined;
   /** Hosts that have joined, and run some of the workers. */
   hosts?: RemoteHosts | undefined;
   /** CLOCK_MONOTONIC at the start, ns, decimal. The times in the journals count from it. */
@@ -105,11 +106,11 @@ export async function startServersAndRun(options: LockRunOptions): Promise<void>
 }
 
 /** Can a round begin while the queue of the round before drains? This takes a second set of servers. */
-function canOverlap({ plan, redisUrls, toxiproxyUrl, hosts }: LockRunOptions): boolean {
-  return plan.load.kind === "open" && redisUrls.length === 0 && toxiproxyUrl === undefined && hosts === undefined;
+function canOverlap({ plan, externalServers, toxiproxyUrl, hosts }: LockRunOptions): boolean {
+  return plan.load.kind === "open" && externalServers.length === 0 && toxiproxyUrl === undefined && hosts === undefined;
 }
 
-interface PlayTurnsOptions extends Omit<LockRunOptions, "redis" | "redisUrls" | "environment"> {
+interface PlayTurnsOptions extends Omit<LockRunOptions, "redis" | "externalServers" | "environment"> {
   /** Servers and network that fit the plan. They are emptied before each round. The caller closes them. */
   servers: RunServers;
   /** A second set of servers. Then the load of a round begins while the queue of the round before drains. */

@@ -251,7 +251,7 @@ describe("runProxyServer", () => {
 
 describe("a Toxiproxy server as the network of a run", () => {
   it("does what it can, and puts everything back", async () => {
-    const network = await ToxiproxyNetwork.connect({ url: server.url, prefix: "run-1", clients: 2 });
+    const network = await ToxiproxyNetwork.connect({ url: new URL(server.url), prefix: "run-1", clients: 2 });
     const address = await network.addNode({
       name: "node:1",
       upstream: { host: "127.0.0.1", port: redis.directPorts[0] as number },
@@ -283,6 +283,8 @@ describe("a Toxiproxy server as the network of a run", () => {
 
   it("tells that no server answers", async () => {
     const url = "http://127.0.0.1:1";
-    await expect(ToxiproxyNetwork.connect({ url, prefix: "x", clients: 1 })).rejects.toMatchObject({ exitCode: 69 });
+    await expect(ToxiproxyNetwork.connect({ url: new URL(url), prefix: "x", clients: 1 })).rejects.toMatchObject({
+      exitCode: 69,
+    });
   });
 });

@@ -8,7 +8,7 @@ import { inDirections, numberParameter, textParameter } from "../proxy/network-f
 
 interface ToxiproxyOptions {
   /** `http://127.0.0.1:8474`. */
-  url: string;
+  url: URL;
   /** The prefix of the names of the run's proxies. It keeps them apart from other proxies on the server. */
   prefix: string;
   /**
@@ -53,7 +53,7 @@ export class ToxiproxyNetwork implements FaultNetwork {
     });
     const version = (versionSchema.safeParse(text).data?.version ?? String(text)).trim();
     if (/^[01]\./.test(version)) {
-      throw new UnavailableError(`Toxiproxy ${version} at ${options.url} is too old: version 2 is needed.`);
+      throw new UnavailableError(`Toxiproxy ${version} at ${options.url.origin} is too old: version 2 is needed.`);
     }
     return network;
   }
@@ -65,7 +65,7 @@ export class ToxiproxyNetwork implements FaultNetwork {
 
   /** Makes a proxy for a node, on the server's host. Resolves with the address that clients use. */
   async addNode({ name, upstream }: { name: string; upstream: { host: string; port: number } }) {
-    const { hostname } = new URL(this.options.url);
+    const { hostname } = this.options.url;
     const upstreamHost = upstream.host.includes(":") ? `[${upstream.host}]` : upstream.host;
     const body = {
       name: this.proxyName(name),
@@ -135,7 +135,7 @@ export class ToxiproxyNetwork implements FaultNetwork {
       });
     } catch (error) {
       throw new UnavailableError(
-        `No Toxiproxy answers at ${url}: ${messageOf(error)}. Start one, or leave out --toxiproxy.`,
+        `No Toxiproxy answers at ${url.origin}: ${messageOf(error)}. Start one, or leave out --toxiproxy.`,
         { cause: error },
       );
     }
@@ -263,9 +263,9 @@ function unable(name: string, why: string): UsageError {
   );
 }
 
-function noToxiproxy(url: string, why: string): UnavailableError {
+function noToxiproxy(url: URL, why: string): UnavailableError {
   return new UnavailableError(
-    `What answers at ${url} is no Toxiproxy server (${why}). Name one, or leave out --toxiproxy.`,
+    `What answers at ${url.origin} is no Toxiproxy server (${why}). Name one, or leave out --toxiproxy.`,
   );
 }
 

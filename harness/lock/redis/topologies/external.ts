@@ -1,6 +1,6 @@
 import { Redis } from "ioredis";
 import { messageOf, UnavailableError, UsageError } from "../../../core/errors.ts";
-import { type NodeAddress, parseRedisUrl, printableAddress } from "../../../core/redis-url.ts";
+import { type NodeAddress, printableAddress } from "../../../core/redis-url.ts";
 import { isAccepted, OLDEST_VERSION } from "../find-system.ts";
 import { deleteOwnKeys } from "../leftover-keys.ts";
 import { adminClient, externalNode, field, type NodeNetwork, type RedisNodeHandle } from "../node-handle.ts";
@@ -11,7 +11,7 @@ const CONNECT_TIMEOUT_MS = 5_000;
 
 interface ExternalOptions {
   /** As given by `--redis`: one server, or the members of a quorum. */
-  urls: readonly string[];
+  addresses: readonly NodeAddress[];
   /** Prefix of every key of this run. Other keys are never changed. */
   keyPrefix: string;
   network?: NodeNetwork | undefined;
@@ -21,12 +21,11 @@ interface ExternalOptions {
 
 /**
  * Connects to servers of the user, which run already. They are never flushed, stopped or reconfigured.
- * @throws UsageError for an address that cannot be right
+ * @throws UsageError for a server that is named twice
  * @throws UnavailableError for a server that cannot be used, and why; without passwords
  */
 export async function connectExternal(options: ExternalOptions): Promise<RunningTopology> {
-  const { urls, keyPrefix, network, connectTimeoutMs = CONNECT_TIMEOUT_MS } = options;
-  const addresses = urls.map((url) => parseRedisUrl(url));
+  const { addresses, keyPrefix, network, connectTimeoutMs = CONNECT_TIMEOUT_MS } = options;
   refuseRepeated(addresses);
   const versions = await Promise.all(addresses.map((address) => inspect(address, connectTimeoutMs)));
   const nodes = await Promise.all(
@@ -55,10 +54,9 @@ export async function connectExternal(options: ExternalOptions): Promise<Running
 
 /** Connects to one server of the user while `use` runs. Throws like `connectExternal`. */
 export async function withExternalServer<Value>(
-  url: string,
+  direct: NodeAddress,
   use: (server: { version: string; address: string; client: Redis }) => Promise<Value>,
 ): Promise<Value> {
-  const direct = parseRedisUrl(url);
   const version = await inspect(direct, CONNECT_TIMEOUT_MS);
   const client = adminClient({ ...clientOptions(direct), enableReadyCheck: false });
   try {
