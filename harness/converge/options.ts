@@ -2,8 +2,8 @@ import { availableParallelism } from "node:os";
 import { flag, listOption, option, type ValueType } from "../core/config/option.ts";
 import { formatDurationMs, UnitError } from "../core/config/units.ts";
 import { agentsUrl, duration, oneOf, seed, shard, text, whole, word } from "../core/config/value-types.ts";
-import type { CrdtRun } from "./crdt-run.ts";
 import type { ConvergePlan, CrdtRef } from "./plan.ts";
+import type { CrdtRun } from "./run-converge.ts";
 
 /** The bounds of the numbers in a plan. */
 export const convergeBounds = {

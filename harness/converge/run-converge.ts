@@ -2,7 +2,6 @@ import { builtFile } from "../core/folders.ts";
 import type { Status } from "../results/common-schema.ts";
 import type { ConvergeCrdt } from "../results/converge-schema.ts";
 import { installVersions } from "./adapter/load-adapter.ts";
-import { type CrdtRun, cutShortWarnings, describeFailures, type RunContext } from "./crdt-run.ts";
 import { share } from "./merge-shards.ts";
 import { type ConvergeOptions, convergeDefaults, type DecidedPlan, decidePlan } from "./options.ts";
 import type { CrdtRef } from "./plan.ts";
@@ -10,8 +9,8 @@ import type { CounterexampleFile, ReplayContent } from "./replay-file.ts";
 import { runExhaustive } from "./run-exhaustive.ts";
 import type { Counterexample } from "./search/counterexample.ts";
 import { Campaign, type CampaignReport } from "./threads/campaign.ts";
+import { cutShortWarnings, describeFailures } from "./threads/failures.ts";
 import {
-  BrokenThread,
   patientDeadlineMs,
   type ReplicaThread,
   type StartThread,
@@ -20,6 +19,7 @@ import {
 } from "./threads/replica-thread.ts";
 import { MAX_REGIONS } from "./threads/replica-worker.ts";
 import { judgeOutcome } from "./verdict.ts";
+import { BrokenThread } from "./world/heartbeat.ts";
 import { REGION_IDS } from "./world/region.ts";
 
 /** What was run and found: the converge part of a result, and the replay files that belong to it. */
@@ -34,6 +34,26 @@ export interface ConvergeRun {
   durationMs: number;
   /** The replay files, by the name in `file` of a failure. */
   files: Record<string, CounterexampleFile>;
+}
+
+/** The outcome for one CRDT. */
+export interface CrdtRun {
+  crdt: ConvergeCrdt;
+  files: Record<string, ReplayContent>;
+  warnings: string[];
+  interrupted: boolean;
+  /** True: the machine was too busy for a verdict. */
+  wasStarved?: boolean;
+}
+
+/** What the runs of all CRDTs have in common. */
+export interface RunContext {
+  plan: DecidedPlan;
+  startThread: StartThread;
+  /** Aborted: what was found so far is kept. */
+  signal: AbortSignal | undefined;
+  onProgress: ConvergeOptions["onProgress"];
+  onDone?: ConvergeOptions["onDone"];
 }
 
 /**
@@ -114,11 +134,9 @@ async function runFuzz(
 
 /** Turns the report of a campaign into its part of the result. */
 function crdtRunOf(ref: CrdtRef, plan: DecidedPlan, report: CampaignReport): CrdtRun {
-  const { coverage, found, broken, elapsedMs, speeds } = report;
+  const { coverage, counts, broken, elapsedMs, speeds } = report;
   const regions = plan.regions ?? MAX_REGIONS;
-  const schedules = coverage.schedules + broken.length;
-  const counts = found.counts();
-  if (broken.length > 0) counts.CRASH = (counts.CRASH ?? 0) + broken.length;
+  const schedules = coverage.schedules + broken;
   const { failed, failures, files } = describeFailures(ref, plan, report.failures, counts);
   return {
     crdt: {
@@ -154,8 +172,8 @@ function warningsOf({ name, path }: CrdtRef, { broken, interrupted, readsClock }
           `${name} reads the clock of this machine (Date.now), which is the same for all replicas. So clocks that go wrong were not tested. Use context.clock.now().`,
         ]
       : [];
-  if (broken.length === 0 || interrupted) return clock;
-  const what = `${broken.length} schedule${broken.length === 1 ? "" : "s"}`;
+  if (broken === 0 || interrupted) return clock;
+  const what = `${broken} schedule${broken === 1 ? "" : "s"}`;
   return [
     ...clock,
     `${name}: ${what} hung or ended their thread; what else such a schedule would have shown is unknown.`,

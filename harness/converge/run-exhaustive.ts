@@ -1,22 +1,22 @@
 import { UsageError } from "../core/errors.ts";
 import type { ConvergeCrdt } from "../results/converge-schema.ts";
-import { sum } from "../statistics/sums.ts";
-import { type CrdtRun, cutShortWarnings, describeFailures, type RunContext } from "./crdt-run.ts";
+import { addCountsByName, sum } from "../statistics/sums.ts";
 import type { CrdtRef } from "./plan.ts";
-import { eventCount } from "./schedule/schedule.ts";
+import type { CrdtRun, RunContext } from "./run-converge.ts";
 import type { Estimate, ExhaustiveOptions, ExhaustiveReport } from "./search/exhaustive-search.ts";
-import { BrokenThread, type PooledThread, type ReplicaThread, ThreadPool } from "./threads/replica-thread.ts";
-import type { AdapterFacts } from "./threads/replica-worker.ts";
 import {
   crashOf,
-  type FoundFailure,
+  cutShortWarnings,
+  describeFailures,
   MAX_BROKEN,
   type ReportedFailure,
-  reportInTime,
+  reportFailures,
   shrinkTimeMs,
-} from "./threads/report-failures.ts";
+} from "./threads/failures.ts";
+import { type PooledThread, type ReplicaThread, ThreadPool } from "./threads/replica-thread.ts";
+import type { AdapterFacts } from "./threads/replica-worker.ts";
 import { Coverage } from "./world/coverage.ts";
-import { absoluteNowMs } from "./world/heartbeat.ts";
+import { absoluteNowMs, BrokenThread } from "./world/heartbeat.ts";
 import { REGION_IDS } from "./world/region.ts";
 
 /** A search that would take longer is refused, unless it has a limit of time. */
@@ -43,8 +43,9 @@ export async function runExhaustive(ref: CrdtRef, number: number, context: RunCo
     const startedMs = performance.now();
     const searched = await searchAll(pool, search, { ref, number, context, untilMs, estimate });
     const elapsedMs = performance.now() - startedMs;
-    const found = [...foundIn(searched.reports, search), ...searched.broken.map((thread) => crashIn(thread, search))];
-    const reported = await reportInTime(pool, found, {
+    const crashes = searched.broken.map((thread) => ({ ...crashOf(thread), schedule: thread.schedule }));
+    const found = [...searched.reports.flatMap(({ failures }) => failures), ...crashes];
+    const reported = await reportFailures(pool, found, {
       signal,
       untilMs: untilMs === undefined ? undefined : untilMs + shrinkTimeMs(timeMs!),
     });
@@ -82,30 +83,6 @@ function refuseEndless({ schedules, schedulesPerSecond }: Estimate, search: Exha
 
 const readable = (count: number): string => (count < 1e6 ? String(Math.round(count)) : count.toExponential(1));
 
-function foundIn(reports: readonly ExhaustiveReport[], { regions, allOracles }: ExhaustiveOptions): FoundFailure[] {
-  return reports
-    .flatMap(({ failures }) => failures)
-    .map(({ oracle, about, index, schedule }) => {
-      const request = { regions, arguments: "unit" as const, deep: allOracles, allOracles, schedule: [...schedule] };
-      return {
-        oracle,
-        about,
-        index,
-        eventsBefore: eventCount(Int32Array.from(schedule)),
-        shrink: (thread, untilMs, minRuns) => thread.call("shrinkSchedule", request, oracle, untilMs, minRuns),
-        asFound: (thread) => thread.call("describeSchedule", request),
-      } satisfies FoundFailure;
-    });
-}
-
-function crashIn(
-  { index, event, message, schedule }: BrokenThread,
-  { regions, allOracles }: ExhaustiveOptions,
-): FoundFailure {
-  const request = { regions, arguments: "unit" as const, deep: allOracles, allOracles, schedule: [...schedule] };
-  return crashOf({ index, event, reason: message, request });
-}
-
 interface Findings extends Searched {
   facts: AdapterFacts;
   estimate: Estimate | undefined;
@@ -121,12 +98,8 @@ function crdtRunOf(
   { facts, reports, partsWhole, broken, estimate, elapsedMs, reported }: Findings,
 ): CrdtRun {
   const coverage = new Coverage();
-  const counts: Record<string, number> = {};
-  for (const report of reports) {
-    coverage.take(report.coverage);
-    for (const [oracle, count] of Object.entries(report.failed)) counts[oracle] = (counts[oracle] ?? 0) + count;
-  }
-  if (broken.length > 0) counts.CRASH = (counts.CRASH ?? 0) + broken.length;
+  for (const report of reports) coverage.take(report.coverage);
+  const counts = addCountsByName([...reports.map(({ failed }) => failed), ...broken.map(() => ({ CRASH: 1 }))]);
   const { failed, failures, files } = describeFailures(ref, plan, reported, counts);
   const schedules = sum(reports, (report) => report.schedules) + broken.length;
   const pruned = sum(reports, ({ prunedNames, prunedOrders }) => prunedNames + prunedOrders);

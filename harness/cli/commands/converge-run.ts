@@ -1,7 +1,6 @@
 import { mkdirSync } from "node:fs";
 import { dirname, join, relative, sep } from "node:path";
 import { type AnsweredShard, runOnAgents } from "../../converge/agents/campaign.ts";
-import type { CrdtRun } from "../../converge/crdt-run.ts";
 import { mergeRuns } from "../../converge/merge-shards.ts";
 import { type ConvergeProgress, decidePlan } from "../../converge/options.ts";
 import { ORACLES } from "../../converge/oracles/registry.ts";
@@ -14,7 +13,7 @@ import {
   emitTests,
   placeReplayFile,
 } from "../../converge/replay-file.ts";
-import { type ConvergeRun, runConverge } from "../../converge/run-converge.ts";
+import { type ConvergeRun, type CrdtRun, runConverge } from "../../converge/run-converge.ts";
 import { findingsOf } from "../../converge/verdict.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import { builtFile } from "../../core/folders.ts";

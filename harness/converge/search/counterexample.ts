@@ -18,18 +18,6 @@ export type Counterexample = Omit<ConvergeFailure, "seed" | "index" | "replay" |
   recording?: Recording | undefined;
 };
 
-/** A schedule that cannot be generated from a seed, and the options for running it. */
-export interface ScheduleRequest {
-  regions: number;
-  /** `unit`: increments are +1 and values fresh, as in an exhaustive search. */
-  arguments: "any" | "unit";
-  /** Whether the deep oracles run. */
-  deep: boolean;
-  /** True: every oracle runs after every step. */
-  allOracles: boolean;
-  schedule: readonly number[];
-}
-
 /** A shrunk counterexample runs this many more times: a type with its own random numbers may fail in one run, and pass in the next. */
 const REPEATS = 5;
 
@@ -213,16 +201,6 @@ export function unfinished(
     values,
     recording: recorded && { ...recordingOf(runner, described), steps: recorded },
   };
-}
-
-/** A runner for one schedule. */
-export function runnerFor(
-  adapter: CrdtAdapter,
-  { regions, schedule, arguments: kind, allOracles }: ScheduleRequest,
-  heartbeat?: Int32Array,
-): Runner {
-  const maxEvents = Math.max(1, eventCount(Int32Array.from(schedule)));
-  return new Runner(adapter, { regions, maxEvents, arguments: kind, allOracles, heartbeat });
 }
 
 /**

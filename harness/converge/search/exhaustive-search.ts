@@ -3,13 +3,13 @@ import { impossible } from "../../core/errors.ts";
 import { Random } from "../../core/random-stream.ts";
 import { causeOf } from "../../results/converge-schema.ts";
 import { HEAD, HEADER, KIND, STRIDE } from "../schedule/schedule.ts";
+import { FAILURES_PER_CAUSE, type FoundIn } from "../threads/failures.ts";
 import type { CoverageNumbers } from "../world/coverage.ts";
 import { possibleKinds } from "../world/events.ts";
 import { HEARTBEAT } from "../world/heartbeat.ts";
 import { Runner } from "../world/runner.ts";
 import type { Failure, World } from "../world/world.ts";
 import { type Alphabet, type AlphabetSize, type Candidate, laterEvents, ownEvents, poolOf } from "./alphabet.ts";
-import { FAILURES_PER_CAUSE } from "./best-failures.ts";
 
 export interface ExhaustiveOptions {
   regions: number;
@@ -39,12 +39,7 @@ export interface ExhaustiveReport {
   coverage: CoverageNumbers;
   failed: Readonly<Record<string, number>>;
   /** The first few of each cause. */
-  failures: readonly FailedSchedule[];
-}
-
-interface FailedSchedule extends Pick<Failure, "oracle" | "about"> {
-  index: number;
-  schedule: readonly number[];
+  failures: readonly FoundIn[];
 }
 
 /** The branches at this depth are distributed among the parts. */
@@ -79,7 +74,7 @@ export class Search {
   private prunedOrders = 0;
   private prunedNames = 0;
   private readonly failed: Record<string, number> = {};
-  private readonly failures: FailedSchedule[] = [];
+  private readonly failures: FoundIn[] = [];
   private readonly watcher: { before(event: number): void };
 
   constructor(adapter: CrdtAdapter, part: ExhaustivePart, heartbeat: Int32Array = new Int32Array(HEARTBEAT.length)) {
@@ -203,7 +198,7 @@ export class Search {
     const { oracle, about } = failure;
     this.failed[oracle] = (this.failed[oracle] ?? 0) + 1;
     if (this.failures.filter((kept) => causeOf(kept) === causeOf(failure)).length >= FAILURES_PER_CAUSE) return;
-    this.failures.push({ oracle, about, index, schedule: Array.from(this.views[events]!) });
+    this.failures.push({ oracle, about, index, eventsBefore: events, schedule: Array.from(this.views[events]!) });
   }
 
   /** Number of the schedule that runs, among those of all parts. */

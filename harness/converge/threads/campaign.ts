@@ -1,25 +1,21 @@
 import { schedulerTimesMs } from "../../core/process-state.ts";
+import { addCountsByName, sum } from "../../statistics/sums.ts";
 import type { DecidedPlan } from "../options.ts";
 import type { CrdtRef } from "../plan.ts";
-import { FailureCounts } from "../search/best-failures.ts";
 import { Coverage } from "../world/coverage.ts";
-import { absoluteNowMs } from "../world/heartbeat.ts";
+import { absoluteNowMs, BrokenThread, OUT_OF_MEMORY } from "../world/heartbeat.ts";
 import {
-  BrokenThread,
-  OUT_OF_MEMORY,
-  type PooledThread,
-  type ReplicaThread,
-  type StartThread,
-  ThreadPool,
-} from "./replica-thread.ts";
-import type { AdapterFacts, Chunk, ChunkReport } from "./replica-worker.ts";
-import {
-  type BrokenSchedule,
+  addFailures,
+  countFailures,
+  crashOf,
+  type FoundIn,
   MAX_BROKEN,
   type ReportedFailure,
   reportFailures,
   shrinkTimeMs,
-} from "./report-failures.ts";
+} from "./failures.ts";
+import { type PooledThread, type ReplicaThread, type StartThread, ThreadPool } from "./replica-thread.ts";
+import type { AdapterFacts, Chunk, ChunkReport } from "./replica-worker.ts";
 
 interface CampaignOptions {
   startThread: StartThread;
@@ -41,8 +37,10 @@ interface CampaignProgress {
 export interface CampaignReport {
   facts: AdapterFacts;
   coverage: Coverage;
-  found: FailureCounts;
-  broken: readonly BrokenSchedule[];
+  /** How many schedules failed by each oracle, with those that broke their thread. */
+  counts: Record<string, number>;
+  /** How many schedules hung or ended their thread. */
+  broken: number;
   elapsedMs: number;
   /** The schedules per second, measured about once a second. */
   speeds: readonly number[];
@@ -74,8 +72,8 @@ export class Campaign {
   private readonly plan: DecidedPlan;
   private readonly options: CampaignOptions;
   private readonly coverage = new Coverage();
-  private readonly found = new FailureCounts();
-  private readonly brokenSchedules: BrokenSchedule[] = [];
+  private found = countFailures([]);
+  private readonly brokenSchedules: FoundIn[] = [];
   private readonly waiting: Chunk[] = [];
   /** How many schedules of the shard were handed out. */
   private handedOut = 0;
@@ -110,14 +108,14 @@ export class Campaign {
       return {
         facts: this.facts!,
         coverage: this.coverage,
-        found: this.found,
-        broken,
+        counts: addCountsByName([this.found.counts, countFailures(broken).counts]),
+        broken: broken.length,
         elapsedMs,
         speeds: this.speeds,
         wasStarved,
         readsClock: this.readsClock,
         interrupted: signal?.aborted ?? false,
-        failures: await reportFailures(pool, this.found, broken, {
+        failures: await reportFailures(pool, [...this.found.best, ...broken], {
           signal,
           untilMs: this.untilMs === undefined ? undefined : this.untilMs + shrinkTimeMs(timeMs!),
           onReported: () => this.noteProgress("shrink"),
@@ -134,8 +132,7 @@ export class Campaign {
     const before = schedulerTimesMs();
     for (;;) {
       await Promise.all(threads.map((thread) => this.work(thread)));
-      const hasFailed = this.found.total + this.brokenSchedules.length > 0;
-      if (!waitsForProcessor || hasFailed || this.options.signal?.aborted) return false;
+      if (!waitsForProcessor || this.failed > 0 || this.options.signal?.aborted) return false;
       const now = schedulerTimesMs();
       const elapsedMs = performance.now() - this.startedMs;
       // A replica in another language uses little processor time of this process, also on a quiet machine.
@@ -144,6 +141,10 @@ export class Campaign {
       if (elapsedMs >= LONGEST_MS) return true;
       this.untilMs = absoluteNowMs() + EXTENSION_MS;
     }
+  }
+
+  private get failed(): number {
+    return sum(Object.values(this.found.counts), (count) => count) + this.brokenSchedules.length;
   }
 
   private async open(thread: ReplicaThread): Promise<void> {
@@ -190,7 +191,7 @@ export class Campaign {
 
   private take(report: ChunkReport): void {
     this.coverage.take(report.coverage);
-    this.found.take(report.found);
+    this.found = addFailures([this.found, report.found]);
     this.readsClock ||= report.readsClock === true;
     if (report.elapsedMs > 0) this.speed = report.ran / report.elapsedMs;
     if (this.options.stopAt?.some((oracle) => oracle in report.found.counts)) this.stopped = true;
@@ -214,13 +215,14 @@ export class Campaign {
       elapsedMs,
       schedules: this.coverage.schedules,
       schedulesPerSecond: Math.round((this.coverage.schedules / elapsedMs) * 1_000),
-      failed: this.found.total + this.brokenSchedules.length,
+      failed: this.failed,
     });
   }
 
   /** The results of the chunk were lost with the thread. So the chunk runs again, without the schedule that broke the thread. */
-  private noteBroken({ first, stride, count }: Chunk, { index, event, message }: BrokenThread): void {
-    this.brokenSchedules.push({ index, event, reason: message });
+  private noteBroken({ first, stride, count }: Chunk, broken: BrokenThread): void {
+    const { index, message } = broken;
+    this.brokenSchedules.push(crashOf(broken));
     // A type that ran out of memory would do so again, and filling the memory takes seconds each time.
     if (this.brokenSchedules.length >= MAX_BROKEN || message === OUT_OF_MEMORY) this.stopped = true;
     const ran = (index - first) / stride;

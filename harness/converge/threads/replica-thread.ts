@@ -4,8 +4,7 @@ import { Worker } from "node:worker_threads";
 import { Channel, threadPort } from "../../core/channel.ts";
 import { UsageError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
-import { HEADER, STRIDE } from "../schedule/schedule.ts";
-import { HEARTBEAT } from "../world/heartbeat.ts";
+import { BrokenThread, HEAP_LIMIT_MB, HEARTBEAT, OUT_OF_MEMORY, ranLast } from "../world/heartbeat.ts";
 import { ReplicaWorker } from "./replica-worker.ts";
 
 /** Calls a function of `ReplicaWorker`, one at a time. */
@@ -29,35 +28,8 @@ export type StartThread = (isPatient?: boolean) => Promise<ReplicaThread>;
 /** The time that a step has in a patient thread. On a busy machine, the first step of a new thread can take half a second. */
 export const patientDeadlineMs = (stepDeadlineMs: number): number => Math.max(2 * stepDeadlineMs, 2_000);
 
-/** What a thread did when it was last seen. */
-type RanLast = Pick<BrokenThread, "index" | "event" | "schedule">;
-
-/** A thread hung or ended during a call. Another thread must be started. */
-export class BrokenThread extends Error {
-  /** Index of the schedule that ran, and the event in it. */
-  readonly index: number;
-  readonly event: number;
-  /** The schedule itself, in an exhaustive search. */
-  readonly schedule: readonly number[];
-  /** True: the thread was terminated because it did not react to `stop`. This is not a failure of the schedule. */
-  readonly wasStopped: boolean;
-
-  /** @param reason completes the sentence "it ...", such as `did not return within 5000 ms` */
-  constructor(reason: string, { index, event, schedule }: RanLast, wasStopped = false) {
-    super(reason);
-    this.name = "BrokenThread";
-    this.index = index;
-    this.event = event;
-    this.schedule = schedule;
-    this.wasStopped = wasStopped;
-  }
-}
-
 /** The deadline for loading a module, which may take longer than a step. `createAdapter` has the same limit. */
 const LOAD_DEADLINE_MS = 20_000;
-const HEAP_LIMIT_MB = 512;
-/** The reason of a `BrokenThread` whose replicas needed more than `HEAP_LIMIT_MB`. */
-export const OUT_OF_MEMORY = `ran out of memory (${HEAP_LIMIT_MB} MB of heap)`;
 /** After `stop`, a thread has this long to return from its call. Then it is terminated. */
 const STOP_GRACE_MS = 1_500;
 
@@ -219,16 +191,6 @@ export class Stall {
 function endReason(error: NodeJS.ErrnoException): string {
   if (error.code === "ERR_WORKER_OUT_OF_MEMORY") return OUT_OF_MEMORY;
   return `ended its thread: ${error.message}`;
-}
-
-function ranLast(heartbeat: Int32Array): RanLast {
-  const { indexHigh, indexLow, event, events, schedule } = HEARTBEAT;
-  const end = schedule + HEADER + heartbeat[events]! * STRIDE;
-  return {
-    index: heartbeat[indexHigh]! * 2 ** 32 + (heartbeat[indexLow]! >>> 0),
-    event: heartbeat[event]!,
-    schedule: Array.from(heartbeat.subarray(schedule, end)),
-  };
 }
 
 /** Kills the replicas' process. A thread that is blocked in reading from this process cannot be terminated before. */

@@ -8,14 +8,11 @@ import type { DecidedPlan } from "../options.ts";
 import type { CrdtRef } from "../plan.ts";
 import { POOLS } from "../schedule/pool.ts";
 import { EVENT_KINDS, eventCount, Generator, HEAD, HEADER, STRIDE } from "../schedule/schedule.ts";
-import { FailureCounts, type FailureNumbers } from "../search/best-failures.ts";
 import {
   type Counterexample,
   describeSchedule,
   failingOracle,
   replayRecording,
-  runnerFor,
-  type ScheduleRequest,
   shrinkAndDescribe,
   unfinished,
 } from "../search/counterexample.ts";
@@ -34,7 +31,7 @@ import { absoluteNowMs, HEARTBEAT } from "../world/heartbeat.ts";
 import type { Recording } from "../world/recorded-steps.ts";
 import { AsyncAdapterError } from "../world/region.ts";
 import { Runner, type Watcher } from "../world/runner.ts";
-import type { BrokenSchedule } from "./report-failures.ts";
+import { countFailures, type FailureCounts, type FoundIn } from "./failures.ts";
 
 /** What the main thread needs to know about an adapter that only another thread has loaded. */
 export interface AdapterFacts {
@@ -92,25 +89,18 @@ export class ReplicaWorker {
     return { ...report, readsClock: this.clockReads() > before };
   }
 
-  /** Shrinks the schedule with this index. Undefined: it does not fail by this oracle any more. */
-  shrinkIndex(index: number, oracle: string, untilMs: number | undefined, minRuns: number): Counterexample | undefined {
-    return this.opened.shrinkAndDescribe(index, oracle, this.shrinkLimit(untilMs, minRuns));
+  /** Undefined: the schedule does not fail by this oracle any more. */
+  shrink(failure: FoundIn, untilMs: number | undefined, minRuns: number): Counterexample | undefined {
+    return this.opened.shrinkAndDescribe(failure, this.shrinkLimit(untilMs, minRuns));
   }
 
-  /** Describes the schedule with this index, without shrinking. */
-  describeIndex(index: number): Counterexample {
-    const schedule = this.opened.schedule(index);
-    return describeSchedule(this.opened.runnerOf(schedule), schedule, this.opened.isDeep(schedule));
-  }
-
-  /** Describes a schedule in which an event hung or ended the thread. */
-  describeUnfinished({ index, event, reason, request }: BrokenSchedule): Counterexample {
-    if (request !== undefined) {
-      const runner = runnerFor(this.adapter!, request, this.heartbeat);
-      return unfinished(runner, Int32Array.from(request.schedule), request.deep, event, reason);
-    }
-    const schedule = this.opened.schedule(index);
-    return unfinished(this.opened.runnerOf(schedule), schedule, this.opened.isDeep(schedule), event, reason);
+  /** Describes a failure without shrinking. */
+  describe(failure: FoundIn): Counterexample {
+    const { runner, schedule, deep } = this.opened.runOf(failure);
+    const { isBroken, eventsBefore, about = "" } = failure;
+    return isBroken
+      ? unfinished(runner, schedule, deep, eventsBefore - 1, about)
+      : describeSchedule(runner, schedule, deep);
   }
 
   estimateSearch(options: ExhaustiveOptions, longestMs: number | undefined): Estimate {
@@ -125,24 +115,6 @@ export class ReplicaWorker {
     if (!goesOn || this.search === undefined) this.search = new Search(this.adapter!, part, this.heartbeat);
     const isDone = this.search.advance(() => this.isOver(untilMs));
     return { ...this.search.report(), isDone };
-  }
-
-  /** Shrinks the given schedule. Undefined: it does not fail by this oracle any more. */
-  shrinkSchedule(
-    request: ScheduleRequest,
-    oracle: string,
-    untilMs: number | undefined,
-    minRuns: number,
-  ): Counterexample | undefined {
-    const schedule = Int32Array.from(request.schedule);
-    const runner = runnerFor(this.adapter!, request, this.heartbeat);
-    return shrinkAndDescribe(runner, schedule, oracle, request.deep, this.shrinkLimit(untilMs, minRuns));
-  }
-
-  /** Describes the given schedule, without shrinking. */
-  describeSchedule(request: ScheduleRequest): Counterexample {
-    const runner = runnerFor(this.adapter!, request, this.heartbeat);
-    return describeSchedule(runner, Int32Array.from(request.schedule), request.deep);
   }
 
   replayRecording(recording: Recording): Counterexample {
@@ -233,7 +205,7 @@ export interface ChunkReport {
   ran: number;
   elapsedMs: number;
   coverage: CoverageNumbers;
-  found: FailureNumbers;
+  found: FailureCounts;
   /** True: the type asked for the time of the machine, and not for that of its region. */
   readsClock?: boolean;
 }
@@ -294,7 +266,7 @@ export class ChunkRunner {
   run({ first, stride, count, untilMs, stopAt }: Chunk, onSchedule?: OnSchedule, watcher?: Watcher): ChunkReport {
     const { generator } = this;
     const { coverage } = this.runner.world;
-    const found = new FailureCounts();
+    const found: FoundIn[] = [];
     const startedMs = performance.now();
     coverage.reset();
     let ran = 0;
@@ -311,7 +283,7 @@ export class ChunkRunner {
       if (isLong) this.longMs += performance.now() - beforeMs;
       if (failure !== undefined) {
         const { oracle, about, event } = failure;
-        found.add({ oracle, about, index, eventsBefore: Math.min(event + 1, eventCount(schedule)) });
+        found.push({ oracle, about, index, eventsBefore: Math.min(event + 1, eventCount(schedule)) });
         if (stopAt?.includes(failure.oracle)) {
           ran++;
           break;
@@ -333,7 +305,7 @@ export class ChunkRunner {
     }
     const elapsedMs = performance.now() - startedMs;
     this.elapsedMs += elapsedMs;
-    return { ran, elapsedMs, coverage: coverage.numbers(), found: found.numbers() };
+    return { ran, elapsedMs, coverage: coverage.numbers(), found: countFailures(found) };
   }
 
   /**
@@ -363,10 +335,22 @@ export class ChunkRunner {
     return schedule[HEAD.deep]! % this.deepEvery === 0;
   }
 
-  /** Shrinks the failure of a schedule by an oracle, and describes it. */
-  shrinkAndDescribe(index: number, oracle: string, isOver?: IsOver): Counterexample | undefined {
-    const schedule = this.schedule(index);
-    return shrinkAndDescribe(this.runnerOf(schedule), schedule, oracle, this.isDeep(schedule), isOver);
+  /** The schedule of a failure, and how it ran. */
+  runOf({ index, schedule: searched }: Pick<FoundIn, "index" | "schedule">) {
+    if (searched === undefined) {
+      const schedule = this.schedule(index);
+      return { runner: this.runnerOf(schedule), schedule, deep: this.isDeep(schedule) };
+    }
+    const { world, allOracles } = this.runner;
+    const schedule = Int32Array.from(searched);
+    const size = { regions: world.regions.length, maxEvents: Math.max(1, eventCount(schedule)) };
+    const runner = new Runner(world.adapter, { ...size, arguments: "unit", allOracles, heartbeat: this.heartbeat });
+    return { runner, schedule, deep: allOracles };
+  }
+
+  shrinkAndDescribe(failure: FoundIn, isOver?: IsOver): Counterexample | undefined {
+    const { runner, schedule, deep } = this.runOf(failure);
+    return shrinkAndDescribe(runner, schedule, failure.oracle, deep, isOver);
   }
 }
 

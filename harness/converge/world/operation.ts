@@ -1,3 +1,4 @@
+import { ABSENT } from "../../contracts/crdt-adapter.ts";
 import { DEFAULT_VALUES, OPERATION_KINDS, type Operation, type OperationKind } from "../../contracts/crdt-fields.ts";
 import { checkClock } from "../oracles/clock-oracles.ts";
 import { judgePlace, liveOperations, noteTyped } from "../oracles/judge-lists.ts";
@@ -7,9 +8,8 @@ import { asItems, asPairs, pathUp, readView } from "../oracles/views.ts";
 import type { Cell, OperationTemplate } from "../schedule/pool.ts";
 import { fingerprint, same, show, valueNumber } from "../values.ts";
 import { SITUATION } from "./coverage.ts";
-import { recordOperation, replacedBy } from "./record-operation.ts";
 import { type Region, refusePromise } from "./region.ts";
-import { noteUndoable, performUndo } from "./undo.ts";
+import { applyUndo, judgeReturn, noteUndoable } from "./undo.ts";
 import type { World } from "./world.ts";
 
 /** Chooses a local operation: a is the region, b the template, and c chooses the arguments. */
@@ -78,6 +78,22 @@ export function performOperation(world: World): boolean {
   return true;
 }
 
+/** The ground truth records an undo as the operation with the same effect. */
+function performUndo(world: World, region: Region, operation: Operation): true {
+  const { truth } = world;
+  const applied = applyUndo(world, region, operation);
+  if (applied === undefined) return true;
+  const { made, cell, undone } = applied;
+  world.undos++;
+  const number = recordOperation(world, region, cell, made);
+  world.operations[number] = operation;
+  for (const each of replacedBy(world, region, cell, made.kind, made.value)) truth.noteDominates(number, each);
+  if (world.hasGaps && !truth.isCertain(region.index)) truth.noteUnsure(region.index, number);
+  truth.learnOne(region.index, number);
+  if (judge(world, region) && undone?.group.field.type === "list") judgeReturn(world, region, undone);
+  return true;
+}
+
 /** Applies a copy of the operation, because the truth and the reports need the original. INPUT-MUTATED: the replica changed the copy. */
 function applyTo(world: World, region: Region, operation: Operation): string | undefined {
   const given = { ...operation };
@@ -90,6 +106,80 @@ function applyTo(world: World, region: Region, operation: Operation): string | u
     world.fail("INPUT-MUTATED", region.index, expected, `apply() changed it to ${show(given[name])}`);
   }
   return refusal;
+}
+
+/** Adds an accepted operation to the ground truth. Returns its number there. */
+function recordOperation(world: World, region: Region, cell: Cell | undefined, operation: Operation): number {
+  const { truth, written, operations } = world;
+  const cellIndex = cell === undefined ? truth.cells - 1 : cell.index;
+  const number = truth.add(region.index, cellIndex, deltaOf(operation));
+  truth.author[number] = region.context.number;
+  operations[number] = operation;
+  written[number] = undefined;
+  switch (operation.kind) {
+    case "set":
+    case "delete":
+      written[number] = operation.kind === "delete" ? ABSENT : canonical(world, operation.value);
+      truth.noteDominatesSeen(number, truth.effects, cellIndex);
+      truth.noteEffect(number, cellIndex);
+      break;
+    case "add":
+      truth.noteDominatesSeen(number, truth.removals, cellIndex);
+      truth.noteEffect(number, cellIndex);
+      break;
+    case "remove":
+    case "reset":
+      truth.noteDominatesSeen(number, truth.effects, cellIndex);
+      truth.noteRemoval(number, cellIndex);
+      break;
+    case "insert":
+    case "move":
+      written[number] = canonical(world, operation.value);
+      truth.noteEffect(number, cellIndex);
+      break;
+    case "erase":
+      truth.noteRemoval(number, cellIndex);
+      break;
+    case "claim":
+      written[number] = operation.value;
+      truth.noteEffect(number, cellIndex);
+      break;
+    case "increment":
+    case "decrement":
+      truth.noteEffect(number, cellIndex);
+      break;
+  }
+  region.own[region.ownCount++] = number;
+  return number;
+}
+
+function deltaOf({ kind, amount }: Operation): number {
+  return kind === "increment" ? amount : kind === "decrement" ? -amount : 0;
+}
+
+function canonical({ adapter }: World, value: unknown): unknown {
+  return adapter.canon === undefined ? value : refusePromise(adapter.canon(value), "canon", adapter);
+}
+
+const NONE: readonly number[] = [];
+
+/** The operations that placed an item or a node. They lose their effect when it is erased or moved. */
+function replacedBy(
+  world: World,
+  region: Region,
+  cell: Cell | undefined,
+  kind: OperationKind,
+  item: unknown,
+): readonly number[] {
+  if (cell === undefined || (kind !== "erase" && kind !== "move")) return NONE;
+  const isPlaced = (each: number) => same(world.written[each], item);
+  const placed = liveOperations(world, region.index, cell).filter(isPlaced);
+  // The region shows the item. So it has an insert of the item, even if this was open so far.
+  if (placed.length === 0) return world.truth.openOperations(region.index, [cell]).filter(isPlaced);
+  const { field } = cell.group;
+  if (field.type !== "list" || field.moves || placed.length < 2) return placed;
+  // Undos restored the item twice. Only one of the two copies is erased.
+  return [placed.find((each) => world.truth.region[each] === region.index) ?? placed[0]!];
 }
 
 /** Notes that this kind of operation was accepted. A removal counts only if it removed something. */

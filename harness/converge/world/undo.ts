@@ -1,11 +1,9 @@
 import { ABSENT } from "../../contracts/crdt-adapter.ts";
 import type { Operation } from "../../contracts/crdt-fields.ts";
 import { liveOperations } from "../oracles/judge-lists.ts";
-import { judge } from "../oracles/judge-values.ts";
 import { asItems, readView } from "../oracles/views.ts";
 import type { Cell, Group } from "../schedule/pool.ts";
 import { same, show } from "../values.ts";
-import { recordOperation, replacedBy } from "./record-operation.ts";
 import { type Region, refusePromise } from "./region.ts";
 import type { World } from "./world.ts";
 
@@ -78,10 +76,14 @@ function without(items: readonly unknown[], others: readonly unknown[]): unknown
 
 /**
  * Undoes the last operation of a region. UNDO: the undo must revert the region's newest operation that can still be
- * undone. The ground truth records an undo as the operation with the same effect, such as an erase for an insert.
+ * undone. Returns the operation with the same effect, such as an erase for an insert. Undefined: the undo was refused, or wrong.
  */
-export function performUndo(world: World, region: Region, operation: Operation): true {
-  const { truth, adapter, action } = world;
+export function applyUndo(
+  world: World,
+  region: Region,
+  operation: Operation,
+): { made: Operation; cell: Cell | undefined; undone: Change | undefined } | undefined {
+  const { adapter, action } = world;
   const before = region.view ?? refusePromise(region.replica.value(), "value", adapter);
   const refusal = refusePromise(region.replica.apply(operation), "apply", adapter);
   action.refusal = typeof refusal === "string" ? refusal : undefined;
@@ -102,19 +104,11 @@ export function performUndo(world: World, region: Region, operation: Operation):
       : undefined);
   if (wrong !== undefined) {
     world.fail("UNDO", region.index, wrong, describe(changes), changes[0]?.group.field.name);
-    return true;
+    return undefined;
   }
-  if (refusal !== undefined) return true;
-  world.undos++;
+  if (refusal !== undefined) return undefined;
   const made = change === undefined ? operation : asOperation(change, operation);
-  const cell = change?.group.cells.find(({ element }) => element === made.element);
-  const number = recordOperation(world, region, cell, made);
-  world.operations[number] = operation;
-  for (const each of replacedBy(world, region, cell, made.kind, made.value)) truth.noteDominates(number, each);
-  if (world.hasGaps && !truth.isCertain(region.index)) truth.noteUnsure(region.index, number);
-  truth.learnOne(region.index, number);
-  if (judge(world, region) && undone?.group.field.type === "list") judgeReturn(world, region, undone);
-  return true;
+  return { made, cell: change?.group.cells.find(({ element }) => element === made.element), undone };
 }
 
 /** Removes an undone operation from `region.undoable`. If the undo was wrong, returns what was expected. */
@@ -148,7 +142,7 @@ function expectedOf({ id, undoable }: Region, newest: Change | undefined): strin
  * UNDO: an undone erase puts an item of a list back between its neighbours. This is certain if nobody else has touched the three, and the
  * neighbours still show.
  */
-function judgeReturn(world: World, region: Region, erase: Change): void {
+export function judgeReturn(world: World, region: Region, erase: Change): void {
   const { group, gone, among } = erase;
   if (gone === ABSENT || !mustBeTakenBack(world, region, erase)) return;
   const shown = readView(region.view, group);

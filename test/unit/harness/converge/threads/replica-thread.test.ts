@@ -1,12 +1,12 @@
 import { describe, expect, it, test } from "vitest";
 import { decidePlan } from "../../../../../harness/converge/options.ts";
 import {
-  BrokenThread,
   ClosedPool,
   type ReplicaThread,
   Stall,
   ThreadPool,
 } from "../../../../../harness/converge/threads/replica-thread.ts";
+import { BrokenThread } from "../../../../../harness/converge/world/heartbeat.ts";
 
 it("grows while nothing moves, and begins anew when something does", () => {
   const stall = new Stall(100);

@@ -5,7 +5,6 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { findWorkload } from "../../../../../harness/cli/workloads.ts";
 import { decidePlan } from "../../../../../harness/converge/options.ts";
 import { eventCount } from "../../../../../harness/converge/schedule/schedule.ts";
-import { FailureCounts } from "../../../../../harness/converge/search/best-failures.ts";
 import { ChunkRunner, Journal, ReplicaWorker } from "../../../../../harness/converge/threads/replica-worker.ts";
 import { loadAdapter } from "../../../workloads/crdts/fixture.ts";
 
@@ -36,10 +35,8 @@ test("the first attempts to shrink are made however long ago the deadline was", 
   const { ref } = findWorkload("crdt", "row-lww", "/");
   const worker = new ReplicaWorker(new Int32Array(16));
   await worker.open(ref, decidePlan({ crdts: [ref], seed: 7 }));
-  const found = new FailureCounts();
-  found.take(worker.runChunk({ first: 0, stride: 1, count: 20 }).found);
-  const { index, oracle } = found.best()[0]!;
-  const stepsBy = (untilMs: number | undefined) => worker.shrinkIndex(index, oracle, untilMs, 400)?.recording?.steps;
+  const [first] = worker.runChunk({ first: 0, stride: 1, count: 20 }).found.best;
+  const stepsBy = (untilMs: number | undefined) => worker.shrink(first!, untilMs, 400)?.recording?.steps;
   expect(stepsBy(0)).toHaveLength(stepsBy(undefined)!.length);
 });
 
@@ -52,7 +49,7 @@ test("the limit of time for a long schedule ends with its run: its failure can b
   expect(found.counts).toEqual({ "DOUBLE-COUNT": 1 });
   const now = vi.spyOn(performance, "now").mockReturnValue(performance.now() + 3_600_000);
   onTestFinished(() => now.mockRestore());
-  const shrunk = chunks.shrinkAndDescribe(first, "DOUBLE-COUNT")!;
+  const shrunk = chunks.shrinkAndDescribe(found.best[0]!)!;
   expect(shrunk.steps.length).toBeGreaterThan(0);
   expect(shrunk.steps.length).toBeLessThan(10);
 });

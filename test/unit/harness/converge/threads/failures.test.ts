@@ -1,18 +1,16 @@
+import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Counterexample } from "../../../../../harness/converge/search/counterexample.ts";
 import {
-  BrokenThread,
-  OUT_OF_MEMORY,
-  type PooledThread,
-  ThreadPool,
-} from "../../../../../harness/converge/threads/replica-thread.ts";
-import {
+  addFailures,
+  countFailures,
   crashOf,
-  type FoundFailure,
-  reportInTime,
+  type FoundIn,
+  reportFailures,
   shrinkTimeMs,
-} from "../../../../../harness/converge/threads/report-failures.ts";
-import { absoluteNowMs } from "../../../../../harness/converge/world/heartbeat.ts";
+} from "../../../../../harness/converge/threads/failures.ts";
+import { type PooledThread, ThreadPool } from "../../../../../harness/converge/threads/replica-thread.ts";
+import { absoluteNowMs, BrokenThread, OUT_OF_MEMORY } from "../../../../../harness/converge/world/heartbeat.ts";
 
 const told = (oracle: string, eventsAfter: number): Counterexample => ({
   oracle,
@@ -24,6 +22,12 @@ const told = (oracle: string, eventsAfter: number): Counterexample => ({
   expected: "",
   actual: "",
 });
+
+/** A failure that says itself what a thread answers about it. */
+interface FoundFailure extends FoundIn {
+  shrink?(untilMs: number | undefined, minRuns: number): Promise<Counterexample | undefined>;
+  asFound(): Promise<Counterexample>;
+}
 
 interface Call {
   what: "shrink" | "as found";
@@ -38,7 +42,7 @@ function failures(list: readonly (readonly [string, number])[], calls: Call[], o
     oracle,
     index,
     eventsBefore: index,
-    async shrink(_member: PooledThread, untilMs: number | undefined, minRuns: number) {
+    async shrink(untilMs: number | undefined, minRuns: number) {
       calls.push({ what: "shrink", index, untilMs, minRuns });
       onShrink();
       return told(oracle, 3);
@@ -50,7 +54,9 @@ function failures(list: readonly (readonly [string, number])[], calls: Call[], o
   }));
 }
 
-async function pool(call = async (): Promise<never> => expect.unreachable()): Promise<ThreadPool> {
+async function pool(answer = async (): Promise<never> => expect.unreachable()): Promise<ThreadPool> {
+  const call = ((name: string, failure: Partial<FoundFailure>, untilMs: number | undefined, minRuns: number) =>
+    (name === "shrink" ? failure.shrink?.(untilMs, minRuns) : failure.asFound?.()) ?? answer()) as PooledThread["call"];
   const started = new ThreadPool(
     async () => ({ call, stop: () => {}, close: async () => {} }),
     async () => {},
@@ -70,7 +76,7 @@ const some = [
 describe("failures are told", () => {
   test("without a limit of time: each is shrunk as far as it goes, the first of each oracle first", async () => {
     const calls: Call[] = [];
-    const result = await reportInTime(await pool(), failures(some, calls));
+    const result = await reportFailures(await pool(), failures(some, calls));
     expect(calls.map(({ what, index, untilMs }) => [what, index, untilMs])).toEqual(
       [1, 9, 2, 12, 3].map((index) => ["shrink", index, undefined]),
     );
@@ -87,14 +93,14 @@ describe("failures are told", () => {
       asFound: async () => told("", 60),
     });
     for (const shrunk of [told("", 49), undefined]) {
-      const [one] = await reportInTime(await pool(), [drifting("A", shrunk)]);
+      const [one] = await reportFailures(await pool(), [drifting("A", shrunk)]);
       expect(one?.counterexample).toMatchObject({
         oracle: "NOT-REPEATABLE",
         expected: "the same schedule fails by A again",
         actual: "it passed",
       });
     }
-    const [other] = await reportInTime(await pool(), [drifting("A", told("B", 3))]);
+    const [other] = await reportFailures(await pool(), [drifting("A", told("B", 3))]);
     expect(other?.counterexample.actual).toContain("it failed by B");
   });
 
@@ -107,9 +113,9 @@ describe("failures are told", () => {
       shrink: async () => ({ ...told("A", 3), recording }),
       asFound: async () => expect.unreachable(),
     };
-    const [kept] = await reportInTime(await pool(async () => "A" as never), [failure]);
+    const [kept] = await reportFailures(await pool(async () => "A" as never), [failure]);
     expect(kept?.counterexample).toMatchObject({ oracle: "A", recording });
-    const [one] = await reportInTime(await pool(async () => "" as never), [failure]);
+    const [one] = await reportFailures(await pool(async () => "" as never), [failure]);
     expect(one?.counterexample).toMatchObject({
       oracle: "NOT-REPEATABLE",
       actual: expect.stringMatching(/^it passed in a new thread.*the module keeps state/),
@@ -128,9 +134,9 @@ describe("failures are told", () => {
         if (answer instanceof Error) throw answer;
         return answer as never;
       });
-      const reported = await reportInTime(
+      const reported = await reportFailures(
         started,
-        schedules.map((index) => crashOf({ index, event: 2, reason })),
+        schedules.map((index) => crashOf(new BrokenThread(reason, { index, event: 2, schedule: [] }))),
       );
       return reported.map(({ counterexample }) => counterexample);
     };
@@ -153,8 +159,8 @@ describe("failures are told", () => {
   });
 
   test("one that ran out of memory is a crash without steps: what ran before it has its share", async () => {
-    const schedule = { index: 4, event: 2, reason: OUT_OF_MEMORY };
-    const [failure] = await reportInTime(await pool(), [crashOf(schedule)]);
+    const schedule = new BrokenThread(OUT_OF_MEMORY, { index: 4, event: 2, schedule: [] });
+    const [failure] = await reportFailures(await pool(), [crashOf(schedule)]);
     expect(failure!.counterexample).toMatchObject({ oracle: "CRASH", steps: [] });
     expect(failure!.counterexample.actual).toMatch(/^the adapter ran out of memory \(\d+ MB of heap\)\. /);
   });
@@ -171,19 +177,19 @@ describe("failures are told", () => {
         return told("A", 60);
       },
     };
-    expect(await reportInTime(await pool(), [slow])).toMatchObject([{ counterexample: { oracle: "A" } }]);
+    expect(await reportFailures(await pool(), [slow])).toMatchObject([{ counterexample: { oracle: "A" } }]);
   });
 
   test("with time left: one after the other, each with all that is left", async () => {
     const calls: Call[] = [];
     const untilMs = absoluteNowMs() + 60_000;
-    await reportInTime(await pool(), failures(some, calls), { untilMs });
+    await reportFailures(await pool(), failures(some, calls), { untilMs });
     expect(calls.every((call) => call.what === "shrink" && call.untilMs === untilMs)).toBe(true);
   });
 
   test("when there is no time left: the first of each oracle is shrunk all the same, by a number of runs", async () => {
     const calls: Call[] = [];
-    await reportInTime(await pool(), failures(some, calls), { untilMs: absoluteNowMs() - 60_000 });
+    await reportFailures(await pool(), failures(some, calls), { untilMs: absoluteNowMs() - 60_000 });
     expect(calls.map(({ what, index }) => [what, index])).toEqual([
       ["shrink", 1],
       ["shrink", 9],
@@ -196,18 +202,19 @@ describe("failures are told", () => {
       oracle: "A",
       index,
       eventsBefore: index,
+      shrink: async () => undefined,
       asFound: async () => ({
         ...told("A", texts.length),
         steps: texts.map((text) => ({ kind: "operation", region: 0, text })),
       }),
     });
     const list = [found(1, ["x", "y", "z"]), found(2, ["x"]), found(3, ["x"]), found(4, ["u", "v"])];
-    expect((await reportInTime(await pool(), list)).map(({ index }) => index)).toEqual([2, 4, 1, 3]);
+    expect((await reportFailures(await pool(), list)).map(({ index }) => index)).toEqual([2, 4, 1, 3]);
   });
 
   test("after a signal: only the first of each oracle is shrunk, within a second", async () => {
     const calls: Call[] = [];
-    await reportInTime(await pool(), failures(some, calls), { signal: AbortSignal.abort() });
+    await reportFailures(await pool(), failures(some, calls), { signal: AbortSignal.abort() });
     expect(calls.filter(({ what }) => what === "shrink").map(({ index }) => index)).toEqual([1, 9]);
     expect(calls[0]!.untilMs! - absoluteNowMs()).toBeLessThanOrEqual(1_000);
   });
@@ -216,7 +223,7 @@ describe("failures are told", () => {
     const calls: Call[] = [];
     const controller = new AbortController();
     const list = failures(some, calls, () => controller.abort());
-    await reportInTime(await pool(), list, { signal: controller.signal });
+    await reportFailures(await pool(), list, { signal: controller.signal });
     expect(calls.filter(({ what }) => what === "shrink")).toHaveLength(1);
     expect(calls.filter(({ what }) => what === "as found").map(({ index }) => index)).toContain(9);
   });
@@ -224,4 +231,38 @@ describe("failures are told", () => {
 
 test("shrinking may take a quarter of the time of a run beyond it, within bounds", () => {
   expect([1_000, 6_000, 20_000, 600_000].map(shrinkTimeMs)).toEqual([2_000, 2_000, 5_000, 10_000]);
+});
+
+const failure = fc.record({
+  oracle: fc.constantFrom("A", "B"),
+  about: fc.constantFrom("stock", "price", undefined),
+  index: fc.nat(1_000),
+  eventsBefore: fc.nat(60),
+});
+
+test("what is found does not depend on who found it, nor in which order", () => {
+  fc.assert(
+    fc.property(fc.uniqueArray(failure, { selector: ({ index }) => index }), fc.nat(), (failures, cut) => {
+      const whole = countFailures(failures);
+      const one = countFailures(failures.filter((_, at) => at % 3 === cut % 3));
+      const other = countFailures(failures.filter((_, at) => at % 3 !== cut % 3));
+      expect(JSON.stringify(addFailures([other, one]))).toBe(JSON.stringify(whole));
+      expect(Object.values(whole.counts).reduce((sum, count) => sum + count, 0)).toBe(failures.length);
+    }),
+  );
+});
+
+test("of each field the five are kept that took the fewest events", () => {
+  const found = countFailures(
+    Array.from({ length: 30 }, (_, index) => ({
+      oracle: "LOST-UPDATE",
+      about: index % 2 === 0 ? "price" : "stock",
+      index,
+      eventsBefore: 60 - index,
+    })),
+  );
+  const prices = found.best.filter(({ about }) => about === "price");
+  expect(prices.map(({ index }) => index)).toEqual([28, 26, 24, 22, 20]);
+  expect(found.best).toHaveLength(10);
+  expect(found.counts).toEqual({ "LOST-UPDATE": 30 });
 });

@@ -1,0 +1,363 @@
+import { shellQuote } from "../../core/config/option.ts";
+import { type ConvergeCrdt, type ConvergeFailure, causeOf } from "../../results/converge-schema.ts";
+import { addCountsByName } from "../../statistics/sums.ts";
+import { convergeDefaults, type DecidedPlan } from "../options.ts";
+import { NOT_REPEATABLE } from "../oracles/registry.ts";
+import type { CrdtRef } from "../plan.ts";
+import { crdtOf, type ReplayContent } from "../replay-file.ts";
+import type { Counterexample } from "../search/counterexample.ts";
+import { absoluteNowMs, BrokenThread, OUT_OF_MEMORY } from "../world/heartbeat.ts";
+import type { PooledThread, ThreadPool } from "./replica-thread.ts";
+
+/** How many failures of each cause are reported. */
+export const FAILURES_PER_CAUSE = 5;
+
+/** A failure as a search finds it. */
+export interface FoundIn {
+  oracle: string;
+  about?: string | undefined;
+  /** Number of the schedule. */
+  index: number;
+  /** Events up to the failure. */
+  eventsBefore: number;
+  /** The schedule of an exhaustive search. Absent: the seed can make the schedule again. */
+  schedule?: readonly number[];
+  /** True: the last event hung or ended its thread, and `about` says how. Such a schedule cannot be shrunk. */
+  isBroken?: boolean;
+}
+
+/** The failure of a schedule that hung or ended its thread. */
+export const crashOf = ({ index, event, message }: BrokenThread): FoundIn => ({
+  oracle: "CRASH",
+  about: message,
+  index,
+  eventsBefore: event + 1,
+  isBroken: true,
+});
+
+/** After this many hangs or crashes, the campaign of a type stops. */
+export const MAX_BROKEN = 10;
+
+/** How many schedules failed by each oracle, and the shortest few of each cause. */
+export interface FailureCounts {
+  counts: Readonly<Record<string, number>>;
+  best: readonly FoundIn[];
+}
+
+export function countFailures(failures: readonly FoundIn[]): FailureCounts {
+  const counts: Record<string, number> = {};
+  for (const { oracle } of failures) counts[oracle] = (counts[oracle] ?? 0) + 1;
+  return addFailures([{ counts, best: failures }]);
+}
+
+/** The sum does not depend on the order of the parts. */
+export function addFailures(parts: readonly FailureCounts[]): FailureCounts {
+  return {
+    counts: Object.fromEntries(Object.entries(addCountsByName(parts.map(({ counts }) => counts))).sort()),
+    best: bestOfEachCause(parts.flatMap(({ best }) => best)).map(({ failure }) => failure),
+  };
+}
+
+/** The failure with fewer events comes first, because there is less to shrink. */
+const byLength = (a: FoundIn, b: FoundIn): number => a.eventsBefore - b.eventsBefore || a.index - b.index;
+
+/**
+ * The shortest failures of each cause. `rank` is the position within the cause, from 0. If a campaign runs in parts, this function chooses
+ * again among the shortest failures of all parts.
+ */
+export function bestOfEachCause<Failure extends FoundIn>(
+  failures: readonly Failure[],
+): { failure: Failure; rank: number }[] {
+  const counts = new Map<string, number>();
+  return failures
+    .toSorted(byLength)
+    .map((failure) => {
+      const cause = causeOf(failure);
+      const rank = counts.get(cause) ?? 0;
+      counts.set(cause, rank + 1);
+      return { failure, rank };
+    })
+    .filter(({ rank }) => rank < FAILURES_PER_CAUSE);
+}
+
+/** The order in the report: fewest steps first. Failures with the same steps as an earlier one come last. */
+export function bestFirst<Failure extends Pick<ConvergeFailure, "oracle" | "eventsAfter" | "index" | "steps">>(
+  failures: readonly Failure[],
+): Failure[] {
+  const sorted = failures.toSorted((a, b) => a.eventsAfter - b.eventsAfter || a.index - b.index);
+  const seen = new Set<string>();
+  const repeats = new Set<Failure>();
+  for (const failure of sorted) {
+    const steps = `${failure.oracle}: ${failure.steps.map(({ text }) => text).join("; ")}`;
+    if (seen.has(steps)) repeats.add(failure);
+    seen.add(steps);
+  }
+  return [...sorted.filter((failure) => !repeats.has(failure)), ...repeats];
+}
+
+export interface ReportedFailure {
+  index: number;
+  counterexample: Counterexample;
+}
+
+interface ReportOptions {
+  /** The deadline for shrinking, as a time of `absoluteNowMs`. Absent: there is no time limit, and the result is deterministic. */
+  untilMs?: number | undefined;
+  /**
+   * If the signal came earlier, the first failures of the causes get one second together. If it comes during shrinking, shrinking ends at
+   * once. The remaining failures are reported unshrunk.
+   */
+  signal?: AbortSignal | undefined;
+  /** Called after each failure. */
+  onReported?: () => void;
+}
+
+const AFTER_SIGNAL_MS = 1_000;
+/** After the deadline, failures are still described for this long, without shrinking. The first failure of each cause is always described. */
+const DESCRIBING_MS = 500;
+/** The first failure of each cause gets this many attempts, even after the deadline. They shrink a hundred events to a few. */
+const MIN_RUNS = 400;
+
+/**
+ * Shrinks and describes failures on the threads of a pool. The shortest failure of each cause comes first, then the second of each cause,
+ * and so on. The result does not depend on which thread did what.
+ */
+export async function reportFailures(
+  pool: ThreadPool,
+  failures: readonly FoundIn[],
+  { untilMs, signal, onReported }: ReportOptions = {},
+): Promise<ReportedFailure[]> {
+  const waiting = bestOfEachCause(failures).sort((a, b) => a.rank - b.rank);
+  const wasAborted = signal?.aborted ?? false;
+  let endMs = wasAborted ? absoluteNowMs() + AFTER_SIGNAL_MS : untilMs;
+  const onAbort = () => {
+    endMs = Math.min(endMs ?? Number.POSITIVE_INFINITY, absoluteNowMs());
+  };
+  const reported: (ReportedFailure & { cause: string })[] = [];
+  const work = async (thread: PooledThread) => {
+    for (let next = waiting.shift(); next !== undefined; next = waiting.shift()) {
+      const { failure, rank } = next;
+      const lateMs = endMs === undefined ? Number.NEGATIVE_INFINITY : absoluteNowMs() - endMs;
+      if (rank > 0 && lateMs >= DESCRIBING_MS) continue;
+      const isSure = rank === 0 && !signal?.aborted;
+      const mayShrink = isSure || (lateMs < 0 && !(wasAborted && rank > 0));
+      const described = mayShrink
+        ? await shrunk(pool, thread, failure, endMs, isSure ? MIN_RUNS : 0)
+        : await asFound(pool, thread, failure);
+      const isChecked = rank === 0 && !signal?.aborted;
+      const counterexample = isChecked ? await onNewThread(pool, failure, described) : described;
+      reported.push({ index: failure.index, counterexample, cause: causeOf(failure) });
+      onReported?.();
+    }
+  };
+  signal?.addEventListener("abort", onAbort);
+  try {
+    await Promise.all(pool.threads.map(work));
+  } finally {
+    signal?.removeEventListener("abort", onAbort);
+  }
+  // If a failure cannot be repeated, the other failures of the same cause are not reliable.
+  const isUnrepeatable = ({ counterexample }: ReportedFailure) => counterexample.oracle === NOT_REPEATABLE;
+  const unreliable = new Set(reported.filter(isUnrepeatable).map(({ cause }) => cause));
+  const kept = reported.filter((each) => isUnrepeatable(each) || !unreliable.has(each.cause));
+  const order = bestFirst(kept.map(({ index, counterexample }) => ({ ...counterexample, index, counterexample })));
+  return order.map(({ index, counterexample }) => ({ index, counterexample }));
+}
+
+async function shrunk(
+  pool: ThreadPool,
+  thread: PooledThread,
+  failure: FoundIn,
+  untilMs: number | undefined,
+  minRuns: number,
+): Promise<Counterexample> {
+  if (failure.isBroken) return await asFound(pool, thread, failure);
+  try {
+    const small = (await thread.call("shrink", failure, untilMs, minRuns)) ?? (await thread.call("describe", failure));
+    return small.oracle === failure.oracle ? small : notRepeated(failure, small);
+  } catch (error) {
+    if (!(error instanceof BrokenThread)) throw error;
+    // A smaller schedule hangs or crashes. So the report has the one that was found.
+    return await asFound(pool, thread, failure);
+  }
+}
+
+/** Describes a failure without shrinking. If the thread breaks, a new thread tries again with a longer step deadline. */
+async function asFound(pool: ThreadPool, thread: PooledThread, failure: FoundIn): Promise<Counterexample> {
+  if (failure.isBroken && failure.about === OUT_OF_MEMORY) return tooMuchMemory(failure.eventsBefore - 1);
+  try {
+    const described = await thread.call("describe", failure).catch((error: unknown) => {
+      if (error instanceof BrokenThread && !error.wasStopped) return pool.callOnNewThread("describe", failure);
+      throw error;
+    });
+    if (described.oracle !== failure.oracle) return notRepeated(failure, described);
+    return failure.isBroken ? described : { ...described, shrinkingCutShort: true };
+  } catch (error) {
+    return brokeAgain(failure, error);
+  }
+}
+
+/** All schedules of a thread filled its memory together, so the steps of the last one explain nothing. */
+const tooMuchMemory = (event: number): Counterexample =>
+  withoutSteps(
+    "CRASH",
+    event,
+    "a replica that is not used any more leaves no memory behind",
+    `the adapter ${OUT_OF_MEMORY}. Either the module keeps what earlier schedules made, or one schedule needs too much`,
+  );
+
+/**
+ * Runs a counterexample once more in a thread where no schedule has run before, and where a step has more time. A module with state of its
+ * own can fail only because of what earlier schedules did, and a slow step looks as if it hung.
+ */
+async function onNewThread(pool: ThreadPool, failure: FoundIn, described: Counterexample): Promise<Counterexample> {
+  const { recording } = described;
+  if (recording === undefined) return described;
+  const { isBroken } = failure;
+  try {
+    const oracle = await pool.callOnNewThread("failingOracle", recording);
+    if (oracle === described.oracle && !isBroken) return described;
+    if (oracle !== "") return notRepeatable(failure, `it failed by ${oracle} in a new thread`);
+    return notRepeatable(failure, isBroken ? PASSED_WITH_TIME : PASSED_ON_NEW_THREAD);
+  } catch (error) {
+    const isSameStep = error instanceof BrokenThread && error.event >= recording.steps.length - 1;
+    return isBroken && isSameStep ? described : brokeAgain(failure, error);
+  }
+}
+
+const PASSED_ON_NEW_THREAD =
+  "it passed in a new thread, where no schedule had run before. So the module keeps state between schedules, or uses random numbers of its own";
+const PASSED_WITH_TIME =
+  "it passed in a new thread with more time. So the module keeps state or timers between schedules, or a step is slow (see --step-deadline)";
+
+/** A failure that does not occur again in the same schedule. */
+const notRepeated = (failure: FoundIn, { oracle }: Counterexample): Counterexample =>
+  notRepeatable(failure, oracle === "" ? "it passed" : `it failed by ${oracle}`);
+
+/**
+ * Describes a failure whose schedule broke the thread when it ran again.
+ * @throws the error, unless it is a `BrokenThread`
+ */
+function brokeAgain(failure: FoundIn, error: unknown): Counterexample {
+  if (!(error instanceof BrokenThread)) throw error;
+  if (!error.wasStopped) return notRepeatable(failure, `it ${error.message}`);
+  const { oracle, eventsBefore } = failure;
+  return withoutSteps(oracle, eventsBefore - 1, "no failure", "the run was ended before its steps could be described");
+}
+
+/** @param actual what the schedule did when it ran again */
+function notRepeatable({ oracle, about, eventsBefore, isBroken }: FoundIn, actual: string): Counterexample {
+  const first = isBroken ? `the adapter ${about}, but ` : "";
+  return withoutSteps(
+    NOT_REPEATABLE,
+    eventsBefore - 1,
+    `the same schedule fails by ${oracle} again`,
+    `${first}${actual}`,
+  );
+}
+
+/** For a schedule that does not run to its failure a second time. */
+function withoutSteps(oracle: string, event: number, expected: string, actual: string): Counterexample {
+  const events = { eventsBefore: event + 1, eventsAfter: event + 1 };
+  return { oracle, expected, actual, ...events, steps: [], failedAt: 0, region: 0 };
+}
+
+const SHARE = 1 / 4;
+const MIN_MS = 2_000;
+const MAX_MS = 10_000;
+
+/**
+ * The extra time for shrinking after a run with a time limit: a quarter of the limit, between 2 s and 10 s. Other runs shrink without a time
+ * limit, so that the same seed gives the same bytes.
+ */
+export function shrinkTimeMs(timeMs: number): number {
+  return Math.min(MAX_MS, Math.max(MIN_MS, timeMs * SHARE));
+}
+
+/**
+ * Makes the failures of a result, and the content of their replay files.
+ * @param counts how many schedules failed by each oracle
+ */
+export function describeFailures(
+  ref: CrdtRef,
+  plan: DecidedPlan,
+  reported: readonly ReportedFailure[],
+  counts: Readonly<Record<string, number>>,
+): Pick<ConvergeCrdt, "failed" | "failures"> & { files: Record<string, ReplayContent> } {
+  const notRepeated = reported.find(({ counterexample }) => counterexample.oracle === NOT_REPEATABLE);
+  if (notRepeated) return describeUnrepeatable(ref, plan, reported, notRepeated, counts);
+  const files: Record<string, ReplayContent> = {};
+  const failures = reported.map(({ index, counterexample }) => {
+    const { recording, ...rest } = counterexample;
+    const { seed } = plan;
+    const ran = { ...rest, seed, index };
+    const file = `counterexamples/${fileName(ref.name)}-${fileName(rest.oracle)}-${index}.json`;
+    const replay = plan.mode === "exhaustive" ? `npx harness replay ${file}` : replayCommand(ref, plan, index);
+    // This schedule could not run again, so the report has only its number.
+    if (recording === undefined) return { ...ran, replay } satisfies ConvergeFailure;
+    files[file] = {
+      crdt: crdtOf(ref),
+      seed,
+      index,
+      oracle: rest.oracle,
+      expected: rest.expected,
+      actual: rest.actual,
+      ...recording,
+    };
+    return { ...ran, replay, file } satisfies ConvergeFailure;
+  });
+  return { failed: { ...counts }, failures, files };
+}
+
+/** The failures of a type that is not deterministic. They get no files: a replay or a test could pass although the fault is there. */
+function describeUnrepeatable(
+  ref: CrdtRef,
+  plan: DecidedPlan,
+  reported: readonly ReportedFailure[],
+  first: ReportedFailure,
+  counts: Readonly<Record<string, number>>,
+): ReturnType<typeof describeFailures> {
+  const shown = [first, ...reported.filter(({ counterexample }) => counterexample.oracle !== NOT_REPEATABLE)];
+  const failures = shown.map(({ index, counterexample: { recording: _, ...rest } }) => ({
+    ...rest,
+    seed: plan.seed,
+    index,
+    replay: replayCommand(ref, plan, undefined),
+  }));
+  const failed: Record<string, number> = {};
+  for (const [oracle, count] of Object.entries(counts)) {
+    const shownAs = failures.some((failure) => failure.oracle === oracle) ? oracle : NOT_REPEATABLE;
+    failed[shownAs] = (failed[shownAs] ?? 0) + count;
+  }
+  return { failed: { [NOT_REPEATABLE]: 1, ...failed }, failures, files: {} };
+}
+
+/** A note for the report: some counterexamples could be shorter. */
+export function cutShortWarnings({ name }: CrdtRef, failures: readonly ConvergeFailure[]): string[] {
+  const count = failures.filter(({ shrinkingCutShort }) => shrinkingCutShort).length;
+  if (count === 0) return [];
+  const what = count === 1 ? "one counterexample" : `${count} counterexamples`;
+  return [
+    `${name}: ${what} could be smaller: shrinking was cut short. The command of a failure runs its schedule again without a limit of time.`,
+  ];
+}
+
+/**
+ * A command line that finds the same failure again.
+ * @param index the schedule that it runs. Undefined: all
+ */
+function replayCommand(ref: CrdtRef, plan: DecidedPlan, index: number | undefined): string {
+  const { seed, regions, ops, oracles } = plan;
+  const words = ["npx harness converge", `--crdt ${shellQuote(ref.argument ?? ref.name)}`];
+  if (ref.options !== undefined && Object.keys(ref.options).length > 0) {
+    words.push(`--crdt-args ${shellQuote(JSON.stringify(ref.options))}`);
+  }
+  if (regions !== undefined) words.push(`--regions ${regions}`);
+  words.push(`--seed ${seed}`);
+  if (index !== undefined) words.push(`--index ${index}`);
+  if (ops !== convergeDefaults.ops) words.push(`--ops ${ops}`);
+  if (oracles === "all") words.push("--oracles all");
+  return words.join(" ");
+}
+
+const fileName = (text: string): string => text.replaceAll(/[^\w.-]+/g, "-");
