@@ -3,7 +3,7 @@ import type { CompareResult } from "../harness/results/compare-schema.ts";
 import type { ConvergeResult } from "../harness/results/converge-schema.ts";
 import type { MatrixResult } from "../harness/results/matrix-schema.ts";
 import type { Result } from "../harness/results/result-schema.ts";
-import { causesOf } from "./findings.ts";
+import { causesOf } from "./evidence/describe.ts";
 import { plural, visible } from "./format.ts";
 import type { BuiltInReporter } from "./registry.ts";
 import { metricWithEffect } from "./summary/compare.ts";

@@ -8,13 +8,14 @@ import type { MatrixCell, MatrixResult } from "../harness/results/matrix-schema.
 import type { Result } from "../harness/results/result-schema.ts";
 import { groupsOf, ratioText } from "./documents/bench.ts";
 import { exampleOf } from "./documents/converge.ts";
-import { causesOf, textOfFinding } from "./findings.ts";
+import { causesOf, textOfFinding } from "./evidence/describe.ts";
 import { escapeXml, formatFigure, visible } from "./format.ts";
 import type { BuiltInReporter } from "./registry.ts";
 import { effectText, metricsToShow } from "./summary/compare.ts";
 import { crdtVerdict } from "./summary/converge.ts";
 import { type CellWeight, cellWeights } from "./summary/matrix.ts";
-import { createPaint, renderCauses } from "./terminal/text.ts";
+import { renderCauses } from "./terminal/reporter.ts";
+import { createPaint } from "./terminal/text.ts";
 
 export const junit: BuiltInReporter = {
   name: "junit",

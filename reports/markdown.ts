@@ -13,7 +13,8 @@ import { documentOf } from "./documents/registry.ts";
 import { escapeMarkdown, formatNumber, visible } from "./format.ts";
 import type { BuiltInReporter } from "./registry.ts";
 import { spokenVerdict } from "./summary/verdict.ts";
-import { createPaint, proofLines } from "./terminal/text.ts";
+import { proofLines } from "./terminal/reporter.ts";
+import { createPaint } from "./terminal/text.ts";
 
 export const markdown: BuiltInReporter = {
   name: "markdown",

@@ -1,7 +1,18 @@
-import { closeSync, openSync, writeSync } from "node:fs";
-import type { HistoryEvent } from "../contracts/history.ts";
+import { closeSync, existsSync, openSync, readdirSync, rmSync, writeSync } from "node:fs";
+import { type FileHandle, open, rename, rm } from "node:fs/promises";
+import { join } from "node:path";
+import TinyQueue from "tinyqueue";
+import type { HistoryEvent, HistoryHeader } from "../contracts/history.ts";
 import { blankSecrets } from "../core/secrets.ts";
 import { storageErrorOf, writing } from "../core/storage-error.ts";
+
+export const HISTORY_FILE = "history.ndjson";
+export const JOURNALS_FOLDER = "journals";
+
+/** Journals of a run: one file per process and round, merged into the history at the end. */
+export function journalPath(folder: string, round: number, armIndex: number, who: string): string {
+  return join(folder, JOURNALS_FOLDER, `round${round}-arm${armIndex + 1}-${who}.ndjson`);
+}
 
 /** An event without what the journal fills in by itself. Fields that are undefined are not written. */
 export type JournalEntry = Pick<HistoryEvent, "op" | "phase"> & {
@@ -126,4 +137,269 @@ function wholeWriter(descriptor: number): (text: string) => void {
     let bytes = fits ? buffer.subarray(0, buffer.write(text)) : Buffer.from(text);
     while (bytes.length > 0) bytes = bytes.subarray(writeSync(descriptor, bytes));
   };
+}
+
+/**
+ * Merges the journals of a run into its history, and deletes them. A run that ended before its servers started has none.
+ * @throws StorageError when the history cannot be written. The journals stay, and can be read in its place
+ */
+export async function storeHistory(folder: string, header: Omit<HistoryHeader, "schema">): Promise<void> {
+  const to = join(folder, HISTORY_FILE);
+  await mergeJournals(journalsOf(folder), { to, header: { schema: "harness.history/1", ...header } });
+  rmSync(join(folder, JOURNALS_FOLDER), { recursive: true, force: true });
+}
+
+/** The journals of a run folder, by name. */
+export function journalsOf(folder: string): string[] {
+  const journals = join(folder, JOURNALS_FOLDER);
+  if (!existsSync(journals)) return [];
+  const names = readdirSync(journals, { recursive: true, encoding: "utf8" });
+  return names
+    .filter((name) => name.endsWith(".ndjson"))
+    .sort()
+    .map((name) => join(journals, name));
+}
+
+/** A line that was cut off by a kill or a full disk. In a history this is the last line; in a journal it may be any line. */
+export interface TornLine {
+  file: string;
+  line: number;
+  text: string;
+}
+
+interface MergeOutcome {
+  events: number;
+  torn: TornLine[];
+}
+
+/**
+ * Merges the journals of all processes into one history, in the order of time. Events of the same time keep the order of
+ * `files`. A journal is open only while its events are merged. The history gets its name only when it is complete. Last
+ * lines that were cut off are left out and reported. The header says how many events there are.
+ * @throws StorageError when it cannot be written; the journals are as they were
+ */
+export async function mergeJournals(
+  files: readonly string[],
+  options: { to: string; header: HistoryHeader },
+): Promise<MergeOutcome> {
+  try {
+    return await merge(files, options);
+  } catch (error) {
+    await rm(`${options.to}.partial`, { force: true });
+    throw storageErrorOf(error, options.to);
+  }
+}
+
+async function merge(
+  files: readonly string[],
+  { to, header }: { to: string; header: HistoryHeader },
+): Promise<MergeOutcome> {
+  const torn: TornLine[] = [];
+  const waiting: Cursor[] = [];
+  for (const [order, file] of files.entries()) {
+    const firstNs = await firstTime(file);
+    if (firstNs !== undefined)
+      waiting.push({ order, atNs: firstNs - HELD_BACK_NS, lines: [], next: 0, source: orderedLines(file, torn) });
+  }
+  waiting.sort(byTime).reverse();
+
+  const partial = `${to}.partial`;
+  const out = await open(partial, "w");
+  const heap = new TinyQueue<Cursor>([], byTime);
+  let events = 0;
+  try {
+    const write = bufferedWriter(out);
+    await write(headerLine(header, 0));
+    for (;;) {
+      const soonest = heap.peek();
+      const unopened = waiting.at(-1);
+      if (unopened && (!soonest || unopened.atNs <= soonest.atNs)) {
+        waiting.pop();
+        if (await refill(unopened)) heap.push(unopened);
+        continue;
+      }
+      if (!soonest) break;
+      const pending = write(soonest.lines[soonest.next]!.text);
+      if (pending) await pending;
+      events += 1;
+      heap.pop();
+      soonest.next += 1;
+      if (soonest.next < soonest.lines.length || (await refill(soonest))) {
+        soonest.atNs = soonest.lines[soonest.next]!.atNs;
+        heap.push(soonest);
+      }
+    }
+    await write.flush();
+    await out.write(headerLine(header, events), 0);
+    await out.sync();
+  } finally {
+    await out.close();
+  }
+  await rename(partial, to);
+  return { events, torn };
+}
+
+/** The header, padded to a fixed length, so that the number of events can be filled in at the end. */
+const headerLine = (header: HistoryHeader, events: number): string =>
+  JSON.stringify({ ...header, events }).padEnd(JSON.stringify({ ...header, events: Number.MAX_SAFE_INTEGER }).length);
+
+interface TimedLine {
+  atNs: number;
+  text: string;
+}
+
+interface Cursor {
+  order: number;
+  atNs: number;
+  lines: TimedLine[];
+  next: number;
+  source: AsyncGenerator<TimedLine[]>;
+}
+
+const byTime = (a: Cursor, b: Cursor): number => a.atNs - b.atNs || a.order - b.order;
+
+async function refill(cursor: Cursor): Promise<boolean> {
+  for (;;) {
+    const { value, done } = await cursor.source.next();
+    if (done) return false;
+    if (value.length === 0) continue;
+    cursor.lines = value;
+    cursor.next = 0;
+    cursor.atNs = value[0]!.atNs;
+    return true;
+  }
+}
+
+/**
+ * A process takes the time of an event before it writes the event. Its lines may be out of order by the time in between,
+ * ns.
+ */
+const HELD_BACK_NS = 30e9;
+const JOURNAL_CHUNK = 1 << 18;
+
+async function* orderedLines(file: string, torn: TornLine[]): AsyncGenerator<TimedLine[]> {
+  let held: TimedLine[] = [];
+  let latestNs = Number.NEGATIVE_INFINITY;
+  let ordered = true;
+  const hold = (text: string, line: number) => {
+    if (text.trim() === "") return;
+    const atNs = timeOf(text);
+    if (atNs === undefined) {
+      torn.push({ file, line, text });
+      return;
+    }
+    if (atNs >= latestNs) latestNs = atNs;
+    else ordered = false;
+    held.push({ atNs, text });
+  };
+  for await (const { text, firstLine, tail } of readLines(file, JOURNAL_CHUNK)) {
+    let line = firstLine;
+    for (const each of text.split("\n")) hold(each, line++);
+    if (tail !== undefined) hold(tail, firstLine);
+    if (!ordered) held.sort((a, b) => a.atNs - b.atNs);
+    ordered = true;
+    const ready = held.findIndex(({ atNs }) => atNs > latestNs - HELD_BACK_NS);
+    // Lines are passed on only in large batches, because the remaining lines are copied each time.
+    if (ready > held.length / 4) {
+      yield held.slice(0, ready);
+      held = held.slice(ready);
+    }
+  }
+  yield held;
+}
+
+/**
+ * The time of a line, if the line is complete JSON. The merge needs nothing else, so it does not parse the event.
+ * Most lines begin with the time and end with a brace, which is quick to see. A second time in the line means
+ * that its beginning was cut off by a crash, and the next line follows on it.
+ */
+function timeOf(text: string): number | undefined {
+  const leading = /^\{"atNs":(-?\d+),.*\}$/.exec(text)?.[1];
+  if (leading !== undefined && !text.includes('{"atNs":', 1)) return Number(leading);
+  try {
+    const { atNs } = JSON.parse(text) as { atNs?: unknown };
+    return typeof atNs === "number" ? atNs : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+async function firstTime(file: string): Promise<number | undefined> {
+  for await (const { text, tail } of readLines(file, 4096)) {
+    const line = text === "" ? tail : text.slice(0, text.indexOf("\n") >>> 0);
+    if (line !== undefined && line.trim() !== "") return timeOf(line) ?? 0;
+  }
+  return undefined;
+}
+
+interface BufferedWriter {
+  (line: string): Promise<void> | undefined;
+  flush(): Promise<void>;
+}
+
+function bufferedWriter(out: FileHandle): BufferedWriter {
+  let pending: string[] = [];
+  let size = 0;
+  const flush = async () => {
+    if (pending.length === 0) return;
+    const text = `${pending.join("\n")}\n`;
+    pending = [];
+    size = 0;
+    await out.writeFile(text);
+  };
+  const write = (line: string) => {
+    pending.push(line);
+    size += line.length;
+    return size >= 1 << 20 ? flush() : undefined;
+  };
+  return Object.assign(write, { flush });
+}
+
+/** Whole lines of a file, in batches. Text after the last newline is the last batch's `tail`. */
+interface LineBatch {
+  /** Complete lines, joined by newlines, without the last newline. May be empty. */
+  text: string;
+  /** Number of its first line, from 1. */
+  firstLine: number;
+  /** What stands after the last newline of the file. Only in the last batch. */
+  tail?: string | undefined;
+}
+
+/** Reads a file by chunks of about `chunkBytes`, cut at newlines. A line longer than a chunk is read whole. */
+export async function* readLines(file: string, chunkBytes = 4 << 20): AsyncGenerator<LineBatch> {
+  const handle = await open(file, "r");
+  try {
+    let buffer = Buffer.allocUnsafe(chunkBytes);
+    let kept = 0;
+    let firstLine = 1;
+    for (;;) {
+      if (kept === buffer.length) buffer = Buffer.concat([buffer], buffer.length * 2);
+      const { bytesRead } = await handle.read(buffer, kept, buffer.length - kept, null);
+      const filled = kept + bytesRead;
+      if (bytesRead === 0) {
+        yield { text: "", firstLine, tail: filled > 0 ? buffer.toString("utf8", 0, filled) : undefined };
+        return;
+      }
+      const end = buffer.lastIndexOf(NEWLINE, filled - 1);
+      if (end >= 0) {
+        const text = buffer.toString("utf8", 0, end);
+        yield { text, firstLine };
+        firstLine += countLines(buffer, end) + 1;
+        buffer.copyWithin(0, end + 1, filled);
+        kept = filled - end - 1;
+      } else {
+        kept = filled;
+      }
+    }
+  } finally {
+    await handle.close();
+  }
+}
+
+const NEWLINE = 0x0a;
+
+function countLines(buffer: Buffer, end: number): number {
+  let newlines = 0;
+  for (let at = buffer.indexOf(NEWLINE); at >= 0 && at < end; at = buffer.indexOf(NEWLINE, at + 1)) newlines += 1;
+  return newlines;
 }

@@ -6,7 +6,7 @@ import type { HistoryEvent, HistoryHeader } from "../contracts/history.ts";
 import type { LockPlan, PlannedArm } from "../contracts/lock-plan.ts";
 import { Channel, threadPort } from "../core/channel.ts";
 import { styleOfFault } from "../lock/faults/registry.ts";
-import { HISTORY_FILE } from "../lock/history/stored.ts";
+import { HISTORY_FILE } from "../lock/journal.ts";
 import type { CellOutcome } from "../lock/matrix/cells.ts";
 import { judgeCell } from "../lock/matrix/judge-cell.ts";
 import type { JudgeOrder } from "../lock/matrix/judge-process.ts";

@@ -1,6 +1,6 @@
 import type { AppResult } from "../../harness/results/app-schema.ts";
 import type { ReportDocument } from "../document.ts";
-import { causesOf } from "../findings.ts";
+import { causesOf } from "../evidence/describe.ts";
 import { formatDuration, formatLength, formatNumber, interruptedHeadline, plural, visible } from "../format.ts";
 import { runOverTime } from "../html/charts/over-time.ts";
 import type { Markup } from "../html/markup.ts";

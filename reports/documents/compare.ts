@@ -1,7 +1,7 @@
 import { scaleLinear } from "d3-scale";
 import type { ComparedMetric, ComparedSide, CompareResult } from "../../harness/results/compare-schema.ts";
 import type { Block, Cell, ReportDocument, Table } from "../document.ts";
-import { causesOf } from "../findings.ts";
+import { causesOf } from "../evidence/describe.ts";
 import { formatChange, formatInstant, formatNumber, formatShare, plural, visible } from "../format.ts";
 import { areaSwatch, drawing, figure, type Size } from "../html/charts/figure.ts";
 import { percentileSpectrum } from "../html/charts/percentiles.ts";

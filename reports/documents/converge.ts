@@ -7,7 +7,7 @@ import type {
 } from "../../harness/results/converge-schema.ts";
 import { addCountsByName } from "../../harness/statistics/sums.ts";
 import type { Block, Cell, ReportDocument, ShownCause, Table } from "../document.ts";
-import { causesOf } from "../findings.ts";
+import { causesOf } from "../evidence/describe.ts";
 import { formatDuration, formatNumber, nothing, plural, visible } from "../format.ts";
 import { countBars } from "../html/charts/bars.ts";
 import { clip, html, type Markup, name } from "../html/markup.ts";

@@ -1,6 +1,6 @@
 import type { ExploredDefect, ExploreResult } from "../../harness/results/explore-schema.ts";
 import type { ReportDocument, ShownCause } from "../document.ts";
-import { causesOf } from "../findings.ts";
+import { causesOf } from "../evidence/describe.ts";
 import { formatDuration, formatNumber, interruptedHeadline, plural, visible } from "../format.ts";
 
 /** The report of `harness explore`: each defect with its steps, and the faults that the lock tolerates. */

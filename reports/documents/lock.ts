@@ -1,8 +1,8 @@
 import type { Status } from "../../harness/results/common-schema.ts";
 import type { ArmResult, FaultRecord, Latency, LockResult } from "../../harness/results/lock-schema.ts";
 import type { Block, Cell, ReportDocument, Section, ShownCause, Table } from "../document.ts";
+import { causesOf } from "../evidence/describe.ts";
 import { faultsNear } from "../evidence/lanes.ts";
-import { causesOf } from "../findings.ts";
 import {
   formatChange,
   formatDuration,

@@ -1,8 +1,8 @@
 import type { Cause } from "../../harness/results/causes.ts";
 import type { MatrixCell, MatrixResult } from "../../harness/results/matrix-schema.ts";
 import type { Block, ReportDocument, ShownCause, Table } from "../document.ts";
+import { causesOf } from "../evidence/describe.ts";
 import { cellFaultsNear } from "../evidence/lanes.ts";
-import { causesOf } from "../findings.ts";
 import { enumerate, formatDuration, formatNumber, visible } from "../format.ts";
 import { causeCards, command, disclosure, folded, scrolling } from "../html/components.ts";
 import { html, type Markup, name } from "../html/markup.ts";

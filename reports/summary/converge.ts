@@ -6,7 +6,7 @@ import {
   type ConvergeStep,
   firstOfEachCause,
 } from "../../harness/results/converge-schema.ts";
-import { textOfOracle } from "../findings.ts";
+import { textOfOracle } from "../evidence/describe.ts";
 import { enumerate, formatDuration, formatNumber, interruptedHeadline, plural, visible } from "../format.ts";
 
 type CrdtVerdict = "held" | "broke" | "killed" | "survived";

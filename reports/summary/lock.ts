@@ -1,6 +1,6 @@
 import { type Cause, capital, tagOf, timesText } from "../../harness/results/causes.ts";
 import type { ArmResult, Bounds, ExploredLock, LockResult, TrialResult } from "../../harness/results/lock-schema.ts";
-import { causesOf } from "../findings.ts";
+import { causesOf } from "../evidence/describe.ts";
 import {
   enumerate,
   formatDuration,

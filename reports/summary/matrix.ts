@@ -1,6 +1,6 @@
 import { type Cause, tagOf } from "../../harness/results/causes.ts";
 import type { CellVerdict, MatrixCell, MatrixResult } from "../../harness/results/matrix-schema.ts";
-import { causesOf } from "../findings.ts";
+import { causesOf } from "../evidence/describe.ts";
 import { enumerate, formatDuration, interruptedHeadline, plural, visible } from "../format.ts";
 
 export const verdictWords: Record<

@@ -1,10 +1,13 @@
+import type { Evidence } from "../../harness/contracts/check.ts";
+import { tagOf, timesText } from "../../harness/results/causes.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
-import type { Block, ReportDocument, Section } from "../document.ts";
+import { type Block, type ReportDocument, type Section, type ShownCause, says } from "../document.ts";
 import { documentOf } from "../documents/registry.ts";
-import { shownFolder, visible } from "../format.ts";
+import { describeEvidence } from "../evidence/describe.ts";
+import { formatMs, formatNumber, shownFolder, visible } from "../format.ts";
 import type { BuiltInReporter } from "../registry.ts";
 import { type SpokenVerdict, spokenVerdict } from "../summary/verdict.ts";
-import { columns, createPaint, type Paint, paragraph, renderCauses, renderTable } from "./text.ts";
+import { columns, createPaint, type Paint, padEnd, padStart, paragraph, renderTable } from "./text.ts";
 
 export const terminal: BuiltInReporter = {
   name: "terminal",
@@ -80,4 +83,79 @@ function renderEnding(
       ? []
       : [`Report:  ${paint.link(visible(`${folder.replace(/\/$/, "")}/report.html`, 1000))}`]),
   ].join("\n");
+}
+
+const maxEvents = 40;
+const maxCauses = 10;
+
+interface Shown {
+  /** What the verdict says. It is not repeated. */
+  verdictText?: string | undefined;
+  /** Without the events that prove it. */
+  brief?: boolean;
+}
+
+/** What went wrong, a block for each cause with the excerpt of the history that proves it. */
+export function renderCauses(causes: readonly ShownCause[], paint: Paint, width: number, shown: Shown = {}): string {
+  const left = causes.length - maxCauses;
+  return [
+    ...causes.slice(0, maxCauses).map((cause) => renderCause(cause, paint, width, shown)),
+    ...(left > 0 ? [paint.quiet(`${formatNumber(left)} more findings are in the report.`)] : []),
+  ].join("\n\n");
+}
+
+function renderCause(cause: ShownCause, paint: Paint, width: number, { verdictText, brief = false }: Shown): string {
+  const { arm, why, fix, inherent, findings, steps, example, replay, test } = cause;
+  const [{ message }] = findings;
+  const sign = inherent ? paint.quiet("•") : paint.tone("bad", "✗");
+  const limit = inherent ? " Every lock has this limit, and it does not fail the run." : "";
+  const title = paragraph(
+    paint.strong(`${visible(arm, 60)}: ${visible(cause.title)}${timesText(cause)}`),
+    width,
+    "  ",
+    `${sign} `,
+  );
+  const again = replay === undefined ? [] : [`  Again: ${paint.link(visible(replay, 1000))}`];
+  // A brief counterexample has no steps and no fix. The page has them.
+  if (brief && example !== undefined) return [title, paragraph(visible(why, 1500), width, "  "), ...again].join("\n");
+  const said = [
+    ...(steps ?? []),
+    ...(verdictText === undefined ? [`${why}${limit}`] : []),
+    ...(says(verdictText ?? why, message) ? [] : [message]),
+    ...(verdictText !== undefined || fix === undefined ? [] : [`Fix: ${fix}`]),
+    ...(test === undefined ? [] : [`A regression test with these steps: ${test}, beside the report.`]),
+  ];
+  return [
+    title,
+    ...said.map((sentence) => paragraph(visible(sentence, 1500), width, "  ")),
+    // If several defects have steps, only the first defect also shows its events.
+    ...(brief ? [] : proofLines(cause, paint, width, verdictText !== undefined)),
+    paint.quiet(paragraph(`Seen by ${findings.map((found) => visible(tagOf(found))).join(", ")}`, width, "  ")),
+    ...again,
+  ].join("\n");
+}
+
+/** The steps of an example, or the events of the first finding in order. They are indented by four spaces. */
+export function proofLines(
+  { findings, steps, example }: ShownCause,
+  paint: Paint,
+  width: number,
+  isFirst = false,
+): readonly string[] {
+  if (example) return example.lines(paint, width);
+  if (steps && !isFirst) return [];
+  const evidence = findings[0].evidence as readonly Evidence[];
+  const { common, events: described } = describeEvidence(evidence.slice(0, maxEvents));
+  const times = described.map(({ sinceFirstMs }, index) => (index === 0 ? "0 ms" : `+${formatMs(sinceFirstMs)}`));
+  const timeWidth = Math.max(...times.map(columns), 0);
+  const actorWidth = Math.max(...described.map(({ actor }) => columns(actor)), 0);
+  const indent = " ".repeat(4 + timeWidth + 2 + actorWidth + 2);
+  const lines = described.flatMap(({ actor, what, facts, note }, index) => {
+    const lead = `    ${padStart(times[index] ?? "", timeWidth)}  ${padEnd(actor, actorWidth)}  `;
+    const line = paragraph([what, ...facts].join(", "), width, indent, paint.quiet(lead));
+    return note === undefined ? [line] : [line, paint.strong(paragraph(`← ${note}`, width, indent))];
+  });
+  if (common.length > 0) lines.unshift(paint.quiet(`    ${common.join(", ")}`));
+  const more = evidence.length - maxEvents;
+  return more > 0 ? [...lines, paint.quiet(`    ... ${formatNumber(more)} more events in the result file`)] : lines;
 }

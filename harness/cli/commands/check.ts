@@ -6,7 +6,7 @@ import { appPlanSchema } from "../../app/plan.ts";
 import { flag } from "../../core/config/option.ts";
 import { impossible, UsageError } from "../../core/errors.ts";
 import { styleOfFault } from "../../lock/faults/registry.ts";
-import { readStoredHistory, whatIsMissing } from "../../lock/history/stored.ts";
+import { readStoredHistory, whatIsMissing } from "../../lock/history/read.ts";
 import { assembleMatrixResult } from "../../lock/matrix/assemble-matrix.ts";
 import { recheckCells } from "../../lock/matrix/judge-stored.ts";
 import { recheck } from "../../lock/result/recheck.ts";

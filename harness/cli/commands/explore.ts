@@ -1,7 +1,7 @@
 import { randomInt } from "node:crypto";
 import { createRequire } from "node:module";
 import { join, relative, sep } from "node:path";
-import { causesOf } from "../../../reports/findings.ts";
+import { causesOf } from "../../../reports/evidence/describe.ts";
 import { plural } from "../../../reports/format.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { type Resolved, shellQuote } from "../../core/config/option.ts";

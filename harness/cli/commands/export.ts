@@ -5,7 +5,7 @@ import { listOption, option } from "../../core/config/option.ts";
 import { text } from "../../core/config/value-types.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { exportFormats } from "../../lock/history/export/registry.ts";
-import { readStoredHistory } from "../../lock/history/stored.ts";
+import { readStoredHistory } from "../../lock/history/read.ts";
 import { defineCommand } from "../command.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { findRunFolder, runFolderArgument } from "../stored-run.ts";

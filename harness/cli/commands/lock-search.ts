@@ -1,4 +1,4 @@
-import { causesOf } from "../../../reports/findings.ts";
+import { causesOf } from "../../../reports/evidence/describe.ts";
 import type { PlannedTrial } from "../../contracts/lock-plan.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import { messageOf } from "../../core/errors.ts";

@@ -1,9 +1,10 @@
 import { exampleOf } from "../../../reports/documents/converge.ts";
 import { causeOfDefect, exploreHeadline } from "../../../reports/documents/explore.ts";
-import { causesOf } from "../../../reports/findings.ts";
+import { causesOf } from "../../../reports/evidence/describe.ts";
 import { shownFolder } from "../../../reports/format.ts";
 import { headline } from "../../../reports/summary/lock.ts";
-import { createPaint, renderCauses } from "../../../reports/terminal/text.ts";
+import { renderCauses } from "../../../reports/terminal/reporter.ts";
+import { createPaint } from "../../../reports/terminal/text.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import type { ShownFinding } from "../../results/causes.ts";
 import type { ConvergeResult } from "../../results/converge-schema.ts";

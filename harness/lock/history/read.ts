@@ -1,14 +1,130 @@
-import { open } from "node:fs/promises";
-import { basename } from "node:path";
-import type { HistoryEvent, HistoryHeader } from "../../contracts/history.ts";
+import { existsSync, readFileSync } from "node:fs";
+import { basename, join } from "node:path";
+import type { ArmRound } from "../../contracts/check.ts";
+import type { FaultDetail, HistoryEvent, HistoryHeader } from "../../contracts/history.ts";
 import { historyHeaderSchema, OPERATIONS, PHASES } from "../../contracts/history-schema.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
+import { faultNamed } from "../faults/registry.ts";
+import { HISTORY_FILE, JOURNALS_FOLDER, journalsOf, readLines, type TornLine } from "../journal.ts";
+import { binary, decodeHistory } from "./export/binary.ts";
 
-/** A line that was cut off by a kill or a full disk. In a history this is the last line; in a journal it may be any line. */
-export interface TornLine {
-  file: string;
-  line: number;
-  text: string;
+export interface StoredHistory {
+  armRounds: ArmRound[];
+  header?: HistoryHeader | undefined;
+  torn: TornLine[];
+  /** False: the events come from the journals, since the run ended before they were merged. */
+  merged: boolean;
+  events: number;
+}
+
+/** Reads the history of a run folder. If the run was interrupted, it reads the journals. */
+export async function readStoredHistory(folder: string): Promise<StoredHistory> {
+  const file = join(folder, HISTORY_FILE);
+  const merged = existsSync(file);
+  if (!merged && existsSync(join(folder, binary.file))) return readBinary(join(folder, binary.file));
+  const files = merged ? [file] : journalsOf(folder);
+  if (files.length === 0) {
+    throw new UsageError(`There is no history in ${folder}: neither ${HISTORY_FILE} nor ${JOURNALS_FOLDER}/*.ndjson.`, {
+      code: "NO_HISTORY",
+    });
+  }
+  const rounds = collectRounds();
+  const torn: TornLine[] = [];
+  let header: HistoryHeader | undefined;
+  let events = 0;
+  for (const each of files) {
+    const notes: ReadNotes = { torn };
+    for await (const batch of readEvents(each, notes, { lenient: !merged })) {
+      events += batch.length;
+      addMissingEffects(batch, each);
+      rounds.add(batch);
+    }
+    header ??= notes.header;
+  }
+  return { armRounds: rounds.rounds(), header, torn, merged, events };
+}
+
+/**
+ * Says what is missing from the history of a run that came to its end. Otherwise the checks would conclude that the missing events did not
+ * happen. undefined: nothing is missing.
+ */
+export function whatIsMissing({ header, torn, events }: StoredHistory): string | undefined {
+  if (events === 0) return "The history is empty, so this run cannot be judged again";
+  const incomplete = "The history is incomplete";
+  if (!header) return `${incomplete}: its first line is missing`;
+  if (torn.length > 0) return `${incomplete}: its last line was cut off`;
+  if (header.events === undefined || events >= header.events) return undefined;
+  return `${incomplete}: it has ${events} of the ${header.events} events of the run`;
+}
+
+/** Reads the file of `harness export --format binary`, for a run whose history was deleted to save space. */
+function readBinary(file: string): StoredHistory {
+  const { header, events } = decodeHistory(readFileSync(file), file);
+  addMissingEffects(events, file);
+  const rounds = collectRounds();
+  rounds.add(events);
+  return { armRounds: rounds.rounds(), header, torn: [], merged: true, events: events.length };
+}
+
+/**
+ * Adds the effects of faults to a history of an older version, which did not record them.
+ * @throws UsageError for a fault that this version does not have: its effects are not known, so the run cannot be judged
+ */
+function addMissingEffects(events: readonly HistoryEvent[], file: string): void {
+  for (const { op, detail } of events) {
+    if (op !== "fault" || detail === undefined || detail.effects !== undefined) continue;
+    const { name = "", params = {} }: Partial<FaultDetail> = detail;
+    const fault = faultNamed(name);
+    if (!fault) {
+      throw new UsageError(
+        `${file} names the fault ${JSON.stringify(name)}, which this version does not have. Use the version of holdfast that wrote it.`,
+        { code: "BAD_HISTORY" },
+      );
+    }
+    detail.effects = fault.effects(params);
+  }
+}
+
+/** Groups events by round and arm. Batches may come in any order, since each group is sorted by time at the end. */
+interface RoundCollector {
+  add(events: readonly HistoryEvent[]): void;
+  /** By round, and within a round in the order in which the arms ran. */
+  rounds(): ArmRound[];
+}
+
+function collectRounds(): RoundCollector {
+  const groups = new Map<string, { arm: string; round: number; events: HistoryEvent[] }>();
+  let group: { arm: string; round: number; events: HistoryEvent[] } | undefined;
+  return {
+    add(events) {
+      for (const event of events) {
+        if (!group || group.round !== event.round || group.arm !== event.arm) {
+          const name = `${event.round}\n${event.arm}`;
+          group = groups.get(name);
+          if (!group) {
+            group = { arm: event.arm, round: event.round, events: [] };
+            groups.set(name, group);
+          }
+        }
+        group.events.push(event);
+      }
+    },
+    rounds() {
+      // Events with round 0, or without the name of an arm, belong to the run as a whole.
+      const rounds = [...groups.values()].filter(({ round, arm }) => round > 0 && arm !== "");
+      for (const { events } of rounds) if (!inOrder(events)) events.sort((a, b) => a.atNs - b.atNs);
+      return rounds.sort((a, b) => a.round - b.round || (a.events[0]?.atNs ?? 0) - (b.events[0]?.atNs ?? 0));
+    },
+  };
+}
+
+function inOrder(events: readonly HistoryEvent[]): boolean {
+  let before = Number.NEGATIVE_INFINITY;
+  for (const { atNs } of events) {
+    if (atNs < before) return false;
+    before = atNs;
+  }
+  return true;
 }
 
 export interface ReadNotes {
@@ -103,55 +219,6 @@ function broken(file: string, line: number, problem: string): UsageError {
   return new UsageError(`${basename(file)} cannot be read: line ${line}: ${problem} (${file}).`, {
     code: "BAD_HISTORY",
   });
-}
-
-/** Whole lines of a file, in batches. Text after the last newline is the last batch's `tail`. */
-interface LineBatch {
-  /** Complete lines, joined by newlines, without the last newline. May be empty. */
-  text: string;
-  /** Number of its first line, from 1. */
-  firstLine: number;
-  /** What stands after the last newline of the file. Only in the last batch. */
-  tail?: string | undefined;
-}
-
-/** Reads a file by chunks of about `chunkBytes`, cut at newlines. A line longer than a chunk is read whole. */
-export async function* readLines(file: string, chunkBytes = 4 << 20): AsyncGenerator<LineBatch> {
-  const handle = await open(file, "r");
-  try {
-    let buffer = Buffer.allocUnsafe(chunkBytes);
-    let kept = 0;
-    let firstLine = 1;
-    for (;;) {
-      if (kept === buffer.length) buffer = Buffer.concat([buffer], buffer.length * 2);
-      const { bytesRead } = await handle.read(buffer, kept, buffer.length - kept, null);
-      const filled = kept + bytesRead;
-      if (bytesRead === 0) {
-        yield { text: "", firstLine, tail: filled > 0 ? buffer.toString("utf8", 0, filled) : undefined };
-        return;
-      }
-      const end = buffer.lastIndexOf(NEWLINE, filled - 1);
-      if (end >= 0) {
-        const text = buffer.toString("utf8", 0, end);
-        yield { text, firstLine };
-        firstLine += countLines(buffer, end) + 1;
-        buffer.copyWithin(0, end + 1, filled);
-        kept = filled - end - 1;
-      } else {
-        kept = filled;
-      }
-    }
-  } finally {
-    await handle.close();
-  }
-}
-
-const NEWLINE = 0x0a;
-
-function countLines(buffer: Buffer, end: number): number {
-  let newlines = 0;
-  for (let at = buffer.indexOf(NEWLINE); at >= 0 && at < end; at = buffer.indexOf(NEWLINE, at + 1)) newlines += 1;
-  return newlines;
 }
 
 /**

@@ -3,14 +3,8 @@ import { join } from "node:path";
 import type { ArmRound } from "../../contracts/check.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { loadModule } from "../../core/load-module.ts";
-import {
-  HISTORY_FILE,
-  JOURNALS_FOLDER,
-  journalsOf,
-  mergeJournals,
-  readStoredHistory,
-  whatIsMissing,
-} from "../history/stored.ts";
+import { readStoredHistory, whatIsMissing } from "../history/read.ts";
+import { HISTORY_FILE, JOURNALS_FOLDER, journalsOf, mergeJournals } from "../journal.ts";
 import { readPlan } from "../result/recheck.ts";
 import { isFenced } from "./cell-plan.ts";
 import type { Cell, CellOutcome, MatrixWorkloads } from "./cells.ts";

@@ -7,7 +7,7 @@ import { makeFolders, StorageError, writing } from "../../core/storage-error.ts"
 import { SUPERVISOR_LOST, type Supervisor } from "../../core/supervisor/parent.ts";
 import { sleepUnlessAborted, unlessAborted } from "../../core/waiting.ts";
 import { PLAN_FILE, serializePlan, writeAtomically } from "../../results/store.ts";
-import { HISTORY_FILE, JOURNALS_FOLDER } from "../history/stored.ts";
+import { HISTORY_FILE, JOURNALS_FOLDER } from "../journal.ts";
 import type { RedisInstallation } from "../redis/find-system.ts";
 import { playTurns } from "../run/run.ts";
 import type { RunServers } from "../run/run-servers.ts";

@@ -1,7 +1,6 @@
 import { join } from "node:path";
 import type { ArmRound, Check, CheckedRun } from "../../contracts/check.ts";
-import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { parseLockPlan } from "../../contracts/lock-plan.ts";
+import { type LockPlan, parseLockPlan } from "../../contracts/lock-plan.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { UsageError } from "../../core/errors.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
@@ -9,7 +8,7 @@ import type { Result } from "../../results/result-schema.ts";
 import { PLAN_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
 import type { CheckOutcome } from "../checks/registry.ts";
-import { readStoredHistory, type StoredHistory, whatIsMissing } from "../history/stored.ts";
+import { readStoredHistory, type StoredHistory, whatIsMissing } from "../history/read.ts";
 import { type JudgedRun, judgeRun } from "../judge-run.ts";
 import { assembleLockResult, CHECK_ERROR } from "./assemble-result.ts";
 import type { StyleOf } from "./fault-records.ts";

@@ -1,4 +1,3 @@
-import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { FaultDetail } from "../../contracts/history.ts";
 import type { LockPlan, PlannedArm, PlannedRound } from "../../contracts/lock-plan.ts";
@@ -7,7 +6,6 @@ import { messageOf } from "../../core/errors.ts";
 import { sleepUnlessAborted, unlessAborted } from "../../core/waiting.ts";
 import type { FaultDefinition, SystemUnderTest } from "../faults/fault.ts";
 import { redisFailover } from "../faults/redis/restarts.ts";
-import { JOURNALS_FOLDER } from "../history/stored.ts";
 import type { Journal } from "../journal.ts";
 import { type RedisNodeHandle, roleOf } from "../redis/node-handle.ts";
 import type { RunningTopology } from "../redis/topologies/topology.ts";
@@ -167,11 +165,6 @@ function mark(journal: Journal, outcome: string, atNs?: number, detail?: DrainRe
     atNs,
     detail: detail && { ...detail },
   });
-}
-
-/** Journals of a run: one file per process and round, merged into the history at the end. */
-export function journalPath(folder: string, round: number, armIndex: number, who: string): string {
-  return join(folder, JOURNALS_FOLDER, `round${round}-arm${armIndex + 1}-${who}.ndjson`);
 }
 
 interface DrainResult {

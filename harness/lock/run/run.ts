@@ -11,15 +11,14 @@ import { makeFolders, writing } from "../../core/storage-error.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { unlessAborted } from "../../core/waiting.ts";
 import { definitionOf } from "../faults/registry.ts";
-import { JOURNALS_FOLDER } from "../history/stored.ts";
-import { openJournal } from "../journal.ts";
+import { JOURNALS_FOLDER, journalPath, openJournal } from "../journal.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import type { RedisInstallation } from "../redis/find-system.ts";
 import { keyPrefixOf } from "../redis/leftover-keys.ts";
 import type { RedisNodeHandle } from "../redis/node-handle.ts";
 import type { RemoteHosts } from "../remote/hosts.ts";
 import { startTrace, type TraceRecorder } from "../trace/node-trace.ts";
-import { type ArmRoundPhase, type ArmRoundTrace, journalPath, runArmRound } from "./arm-round.ts";
+import { type ArmRoundPhase, type ArmRoundTrace, runArmRound } from "./arm-round.ts";
 import { type RunServers, type ServerEnvironment, startRunServers } from "./run-servers.ts";
 import { readWitness, type WitnessReader } from "./witness.ts";
 import {

@@ -3,7 +3,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { runChecks } from "../../../harness/lock/checks/registry.ts";
-import { readStoredHistory } from "../../../harness/lock/history/stored.ts";
+import { readStoredHistory } from "../../../harness/lock/history/read.ts";
 import { assembleLockResult } from "../../../harness/lock/result/assemble-result.ts";
 import { htmlReporter } from "../../../reports/html/page.ts";
 import { syntheticPlan } from "../synthetic-history.ts";

@@ -7,7 +7,7 @@ import type { HistoryEvent, HistoryHeader } from "../../../../../harness/contrac
 import { OPERATIONS, PHASES } from "../../../../../harness/contracts/history-schema.ts";
 import { decodeHistory, encodeHistory } from "../../../../../harness/lock/history/export/binary.ts";
 import { csv, jepsen, json } from "../../../../../harness/lock/history/export/registry.ts";
-import { readStoredHistory } from "../../../../../harness/lock/history/stored.ts";
+import { readStoredHistory } from "../../../../../harness/lock/history/read.ts";
 import { syntheticHistory, syntheticPlan } from "../../../../bench/synthetic-history.ts";
 
 const header: HistoryHeader = {

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import { UsageError } from "../../../../../harness/core/errors.ts";
-import { readStoredHistory } from "../../../../../harness/lock/history/stored.ts";
+import { readStoredHistory } from "../../../../../harness/lock/history/read.ts";
 
 let folder: string;
 beforeEach(() => {

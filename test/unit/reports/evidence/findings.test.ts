@@ -1,6 +1,6 @@
 import { describe, expect, it, test } from "vitest";
-import { type ShownFinding, timesText } from "../../../harness/results/causes.ts";
-import { causesOf, textOfFinding } from "../../../reports/findings.ts";
+import { type ShownFinding, timesText } from "../../../../harness/results/causes.ts";
+import { causesOf, textOfFinding } from "../../../../reports/evidence/describe.ts";
 
 const found = (check: string, kind: string, count = 1, more: Partial<ShownFinding> = {}): ShownFinding => ({
   check,

@@ -3,8 +3,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import fc from "fast-check";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import type { HistoryHeader } from "../../../../../harness/contracts/history.ts";
-import { mergeJournals } from "../../../../../harness/lock/history/stored.ts";
+import type { HistoryHeader } from "../../../../harness/contracts/history.ts";
+import { mergeJournals } from "../../../../harness/lock/journal.ts";
 
 let folder: string;
 beforeEach(() => {
