@@ -3,13 +3,12 @@ import { existsSync, mkdirSync } from "node:fs";
 import { availableParallelism, loadavg } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { endsOf, type PlannedFault } from "../contracts/fault.ts";
+import type { PlannedFault } from "../contracts/fault.ts";
 import { UsageError } from "../core/errors.ts";
 import { endForeign, type Supervisor } from "../core/supervisor/parent.ts";
 import { sleepUnlessAborted, unlessAborted } from "../core/waiting.ts";
 import { definitionOf } from "../lock/faults/registry.ts";
-import { type Journal, openJournal } from "../lock/journal.ts";
-import { journalPath } from "../lock/run/arm-round.ts";
+import { type Journal, journalPath, openJournal } from "../lock/journal.ts";
 import { driveFaults } from "../lock/run/fault-driver.ts";
 import { type Copies, quotedLines, startCopies } from "./copies.ts";
 import type { EffectWatch } from "./effects.ts";
@@ -173,8 +172,10 @@ async function runWork(
     journal,
     roundMs: troubleMs,
     signal: ending,
-    fulfilled: ({ name, parameters, targets: [target = ""] }) =>
-      endsStops && stopsACopy(name, parameters) ? live.takenOver(endsOf(target)[0].number) : undefined,
+    fulfilled: ({ name, parameters, targets: [target] }) =>
+      endsStops && stopsACopy(name, parameters)
+        ? live.takenOver(1 + copies.workers.findIndex((copy) => copy.name === target))
+        : undefined,
     definitionOf,
   });
   const mark = (outcome: string, detail?: Record<string, unknown>) =>

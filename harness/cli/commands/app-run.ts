@@ -8,7 +8,8 @@ import type { ArmRound } from "../../contracts/check.ts";
 import type { PlannedFault } from "../../contracts/fault.ts";
 import { HarnessError } from "../../core/errors.ts";
 import { styleOfFault } from "../../lock/faults/registry.ts";
-import { JOURNALS_FOLDER, readStoredHistory, storeHistory } from "../../lock/history/stored.ts";
+import { readStoredHistory } from "../../lock/history/read.ts";
+import { JOURNALS_FOLDER, storeHistory } from "../../lock/journal.ts";
 import { faultRecordsOf } from "../../lock/result/fault-records.ts";
 import type { FaultRecord } from "../../results/lock-schema.ts";
 import type { CommandIo } from "../command.ts";
@@ -18,8 +19,8 @@ import type { AppRequest } from "./app.ts";
 /** Runs `harness app`, stores the result, and makes the reports. Returns the exit code. */
 export async function runApp(request: AppRequest, io: CommandIo): Promise<number> {
   return await recordAndReport({ kind: "app", request, io }, async (run) => {
-    const { plan, redisUrl, config, replay } = request;
-    const redis = redisUrl === undefined ? await run.findRedis(request) : undefined;
+    const { plan, externalServer, config, replay } = request;
+    const redis = externalServer === undefined ? await run.findRedis(request) : undefined;
     const { folder } = run;
     let faults: readonly PlannedFault[] = [];
     let faultsReason: string | null = null;
@@ -37,7 +38,7 @@ export async function runApp(request: AppRequest, io: CommandIo): Promise<number
       const outcome = await runAppExperiment({
         plan,
         redis,
-        redisUrl,
+        externalServer,
         startedAtMonotonicNs,
         cwd: io.cwd,
         environment: io.environment,

@@ -7,7 +7,8 @@ import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
 import { StorageError } from "../../core/storage-error.ts";
 import { faultRegistry, styleOfFault } from "../../lock/faults/registry.ts";
-import { HISTORY_FILE, JOURNALS_FOLDER, readStoredHistory, storeHistory } from "../../lock/history/stored.ts";
+import { readStoredHistory } from "../../lock/history/read.ts";
+import { HISTORY_FILE, JOURNALS_FOLDER, storeHistory } from "../../lock/journal.ts";
 import { resultOfRun } from "../../lock/judge-run.ts";
 import { faultsText, planNotes } from "../../lock/plan/make-lock-plan.ts";
 import type { RedisInstallation } from "../../lock/redis/find-system.ts";
@@ -178,7 +179,7 @@ async function runAndStoreHistory(
   request: LockRequest,
   { run, redis, environment, io, search }: ExperimentOptions,
 ): Promise<{ error?: unknown; hadServers: boolean }> {
-  const { plan, redisUrls, toxiproxyUrl } = request;
+  const { plan, externalServers, toxiproxyUrl } = request;
   const { folder, startedAt } = run;
   const hosts = await remoteHosts(request, io);
   const startedAtMonotonicNs = String(process.hrtime.bigint());
@@ -193,7 +194,7 @@ async function runAndStoreHistory(
       supervisor: await run.supervisor(),
       redis,
       environment,
-      redisUrls,
+      externalServers,
       toxiproxyUrl,
       hosts,
       startedAtMonotonicNs,

@@ -6,19 +6,19 @@ import type { LockPlan, PlannedArm, PlannedRound, PlannedTrial } from "../../con
 import { MUTEX_SERVER } from "../../contracts/mutex-server.ts";
 import type { QueueModule, QueueProducer } from "../../contracts/queue.ts";
 import { exportedFunction, loadModule } from "../../core/load-module.ts";
+import type { NodeAddress } from "../../core/redis-url.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { unlessAborted } from "../../core/waiting.ts";
 import { definitionOf } from "../faults/registry.ts";
-import { JOURNALS_FOLDER } from "../history/stored.ts";
-import { openJournal } from "../journal.ts";
+import { JOURNALS_FOLDER, journalPath, openJournal } from "../journal.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import type { RedisInstallation } from "../redis/find-system.ts";
 import { keyPrefixOf } from "../redis/leftover-keys.ts";
 import type { RedisNodeHandle } from "../redis/node-handle.ts";
 import type { RemoteHosts } from "../remote/hosts.ts";
 import { startTrace, type TraceRecorder } from "../trace/node-trace.ts";
-import { type ArmRoundPhase, type ArmRoundTrace, journalPath, runArmRound } from "./arm-round.ts";
+import { type ArmRoundPhase, type ArmRoundTrace, runArmRound } from "./arm-round.ts";
 import { type RunServers, type ServerEnvironment, startRunServers } from "./run-servers.ts";
 import { readWitness, type WitnessReader } from "./witness.ts";
 import {
@@ -57,9 +57,9 @@ interface LockRunOptions {
   environment: ServerEnvironment;
   supervisor: Supervisor;
   /** Redis servers of the user, which run already. Empty: the run starts its own. */
-  redisUrls: readonly string[];
+  externalServers: readonly NodeAddress[];
   /** A Toxiproxy server that takes the place of the harness's own proxy. */
-  toxiproxyUrl?: string | undefined;
+  toxiproxyUrl?: URL | undefined;
   /** Hosts that have joined, and run some of the workers. */
   hosts?: RemoteHosts | undefined;
   /** CLOCK_MONOTONIC at the start, ns, decimal. The times in the journals count from it. */
@@ -105,11 +105,11 @@ export async function startServersAndRun(options: LockRunOptions): Promise<void>
 }
 
 /** Can a round begin while the queue of the round before drains? This takes a second set of servers. */
-function canOverlap({ plan, redisUrls, toxiproxyUrl, hosts }: LockRunOptions): boolean {
-  return plan.load.kind === "open" && redisUrls.length === 0 && toxiproxyUrl === undefined && hosts === undefined;
+function canOverlap({ plan, externalServers, toxiproxyUrl, hosts }: LockRunOptions): boolean {
+  return plan.load.kind === "open" && externalServers.length === 0 && toxiproxyUrl === undefined && hosts === undefined;
 }
 
-interface PlayTurnsOptions extends Omit<LockRunOptions, "redis" | "redisUrls" | "environment"> {
+interface PlayTurnsOptions extends Omit<LockRunOptions, "redis" | "externalServers" | "environment"> {
   /** Servers and network that fit the plan. They are emptied before each round. The caller closes them. */
   servers: RunServers;
   /** A second set of servers. Then the load of a round begins while the queue of the round before drains. */
