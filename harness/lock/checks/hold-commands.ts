@@ -132,13 +132,18 @@ export const renewalOf = oncePerObject((index: RoundIndex): "auto" | "manual" | 
     );
   const isExtended = holdsOf(index).some((hold) => {
     const commands = renewalCommandsOf(index)(hold).map(({ event }) => event);
-    const isDuring = (event: HistoryEvent) => atNs(event) > hold.startNs && atNs(event) < hold.endNs;
     return storedKeysOf(index)(hold).some((stored) => {
       const { extensions, end } = stored;
-      return (
-        extensions.some((event) => isDuring(event) && !isOfRival(index, event, hold, stored)) ||
-        (end?.how === "expired" && commands.some((event) => atNs(event) > end.event.atNs && !isTakeover(event, hold)))
-      );
+      const isRenewal = (event: HistoryEvent) =>
+        atNs(event) > hold.startNs &&
+        atNs(event) < hold.endNs &&
+        !isOfRival(index, event, hold, carries(event.detail as CommandDetail, stored));
+      const isLateRenewal = (event: HistoryEvent) =>
+        end?.how === "expired" &&
+        atNs(event) > end.event.atNs &&
+        !isTakeover(event, hold) &&
+        !isOfRival(index, event, hold, false);
+      return extensions.some(isRenewal) || commands.some(isLateRenewal);
     });
   });
   return isExtended ? "auto" : "none";
@@ -146,12 +151,13 @@ export const renewalOf = oncePerObject((index: RoundIndex): "auto" | "manual" | 
 
 /**
  * Did another job send this command for the key of a hold? The connection does not show it if the job is of the same worker, or
- * never got the lock. Then a command without the holder's token belongs to a job that asks for the key just then.
+ * never got the lock. Then the command belongs to a job that asks for the key just then.
+ * @param showsOwner true: the command extended the key with the token of the holder, which no job does while it asks
  */
-function isOfRival(index: RoundIndex, event: HistoryEvent, { key, execution }: Hold, stored: StoredKey): boolean {
+function isOfRival(index: RoundIndex, event: HistoryEvent, { key, execution }: Hold, showsOwner: boolean): boolean {
   const caller = callerOfCommand(index, event);
   if (caller !== undefined && caller !== execution.worker) return true;
-  if (carries(event.detail as CommandDetail, stored)) return false;
+  if (showsOwner) return false;
   const atNs = carriedOutNs(index)(event);
   return [...index.executions.values()].some(
     (other) =>

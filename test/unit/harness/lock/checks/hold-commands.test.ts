@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import { renewalOf } from "../../../../../harness/lock/checks/hold-commands.ts";
 import { indexRound } from "../../../../../harness/lock/checks/round-index.ts";
-import { attempt, command, execution, ready, runOf } from "./hand-written.ts";
+import { attempt, command, execution, keyspace, ready, runOf } from "./hand-written.ts";
 
 const [HOLDER, OTHER] = [{ by: "127.0.0.1:1" }, { by: "127.0.0.1:2" }];
 
@@ -43,4 +43,20 @@ test("a rival that extends the key of the holder does not renew it", () => {
   expect(renewalWith(...script, ...later)).toBe("none");
   // The rival is another job of the same worker.
   expect(renewalWith(...attempt(1, [290, 310], { job: "j2" }), command(300, "PEXPIRE k1 1000", HOLDER))).toBe("none");
+});
+
+test("a command with the token of an expired key is a late renewal, unless a job that asks for the key sends it", () => {
+  const renewalWithLate = (...events: HistoryEvent[]) => {
+    const overdue = [
+      ready(0, 1, { renewal: "none" }),
+      ...execution({ worker: 1, acquire: [0, 10, { token: "token-one" }], release: [1_900, 1_910] }),
+      command(5, "SET k1 token-one NX PX 1000", HOLDER),
+      keyspace(1_010, "expired"),
+      command(1_300, "EVALSHA script 1 k1 token-one", HOLDER),
+    ];
+    return renewalOf(indexRound(runOf([...overdue, ...events]).armRounds[0]!));
+  };
+  expect(renewalWithLate()).toBe("auto");
+  expect(renewalWithLate(...attempt(2, [1_290, 1_310], { job: "j2" }))).toBe("auto");
+  expect(renewalWithLate(...attempt(1, [1_290, 1_310], { job: "j2" }))).toBe("none");
 });
