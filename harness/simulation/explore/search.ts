@@ -185,10 +185,14 @@ class Findings {
     if (known && known.candidates >= (hasFewSteps(seen) ? MAX_CANDIDATES : MAX_CANDIDATES / 4)) return;
     if (known) known.candidates += 1;
     if (known && !(await isReliable(seen, findAgain))) return;
+    const findSmaller: FindAgain<Seen> = async (schedule) => {
+      const again = await findAgain(schedule);
+      return again && showsAsMuch(again, seen) ? again : undefined;
+    };
     const startedMs = elapsedMs();
     const { round, ...small } = given
       ? { ...seen, needsExactTiming: false }
-      : await shrinkForReplay(seen, findAgain, () => elapsedMs() > startedMs + MAX_SHRINK_MS);
+      : await shrinkForReplay(seen, findSmaller, () => elapsedMs() > startedMs + MAX_SHRINK_MS);
     const shrunkInMs = elapsedMs() - startedMs;
     const first = known?.defect ?? { inherent, foundAfter, foundAfterMs };
     const defect = { ...first, ...small, faultsBefore: seen.schedule.faults.length, shrunkInMs };
@@ -261,6 +265,13 @@ const seenOf = (cause: Cause, schedule: Schedule, played: Played): Seen => ({
   schedule,
   round: played.round,
 });
+
+/** Two holders of one key show a late grant better than a late write does. That is worth a job more, but no step more. */
+function showsAsMuch(smaller: Seen, first: Seen): boolean {
+  const has = ({ findings }: Seen, name: string) => findings.some(({ check }) => check === name);
+  const hasOnlyLateWrite = has(first, "exclusion") && !has(smaller, "exclusion") && has(smaller, "late effects");
+  return !hasOnlyLateWrite || stepsOf(smaller.schedule).length < stepsOf(first.schedule).length;
+}
 
 const isWeak = (defect: Defect): boolean => defect.needsExactTiming || !hasFewSteps(defect);
 
