@@ -1,5 +1,6 @@
 import { z } from "zod";
 import { envelopeShape } from "./common-schema.ts";
+import { cellFaultSchema } from "./matrix-schema.ts";
 
 /** A mistake of the lock, with the smallest schedule that shows it. */
 const defectSchema = z.object({
@@ -11,6 +12,8 @@ const defectSchema = z.object({
   findings: z.array(z.int()),
   /** What had to go wrong before the mistake happened, one sentence each. */
   steps: z.array(z.string()),
+  /** When these faults lasted, for the picture. */
+  faults: z.array(cellFaultSchema).optional(),
   /** How many faults the first schedule with this mistake had. */
   faultsBefore: z.int(),
   /** The number of this schedule, and the time since the start of the search, in ms. */

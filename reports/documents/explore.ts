@@ -1,6 +1,10 @@
+import type { Finding } from "../../harness/contracts/check.ts";
+import { isTheft } from "../../harness/lock/checks/registry.ts";
+import type { Cause } from "../../harness/results/causes.ts";
 import type { ExploredDefect, ExploreResult } from "../../harness/results/explore-schema.ts";
 import type { ReportDocument, ShownCause } from "../document.ts";
-import { causesOf } from "../evidence/describe.ts";
+import { causesOf, textOfFinding } from "../evidence/describe.ts";
+import { cellFaultsNear } from "../evidence/lanes.ts";
 import { formatDuration, formatNumber, interruptedHeadline, plural, visible } from "../format.ts";
 
 /** The report of `harness explore`: each defect with its steps, and the faults that the lock tolerates. */
@@ -72,9 +76,28 @@ const NOT_TRIED = "Not tried: restarts, failovers and broken connections. `harne
 
 /** The one cause that the findings of a defect have. */
 export function causeOfDefect({ findings }: ExploreResult, defect: ExploredDefect): ShownCause {
-  const [cause] = causesOf(defect.findings.map((place) => findings[place]!));
-  const { inherent, steps, replay, test } = defect;
-  return { ...cause!, steps: [...steps, foundSentence(defect)], replay, test: inherent ? undefined : test };
+  const cause = causeInSchedule(defect.findings.map((place) => findings[place] as Finding));
+  const { inherent, steps, faults = [], replay, test } = defect;
+  return {
+    ...cause,
+    steps: [...steps, foundSentence(defect)],
+    faults: cellFaultsNear(faults, cause.findings[0]),
+    replay,
+    test: inherent ? undefined : test,
+  };
+}
+
+/** The findings of a schedule are about one event. So its title can say more than a title for all events of a run. */
+export function causeInSchedule(findings: readonly Finding[]): Cause {
+  const cause = causesOf(findings)[0]!;
+  const root = findings.find((finding) => finding === cause.root)!;
+  const text = textOfFinding(root);
+  if (!text || root.check === "exclusion") return cause;
+  const mistake = isTheft(root) ? `A worker ${root.class} the lock of another worker` : text.title;
+  if (cause.told === root) return { ...cause, title: mistake };
+  if (cause.told.check !== "exclusion") return cause;
+  const because = mistake.replace(/^(The|An?) /, (article) => article.toLowerCase());
+  return { ...cause, title: `Two workers held the same lock, because ${because}`, why: text.why };
 }
 
 /** Says how many faults the defect needs, and how long the search took. */

@@ -1,7 +1,7 @@
 import { randomInt } from "node:crypto";
 import { createRequire } from "node:module";
 import { join, relative, sep } from "node:path";
-import { causesOf } from "../../../reports/evidence/describe.ts";
+import { causeInSchedule } from "../../../reports/documents/explore.ts";
 import { plural } from "../../../reports/format.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { type Resolved, shellQuote } from "../../core/config/option.ts";
@@ -12,9 +12,8 @@ import type { ExploredDefect, ExploreResult } from "../../results/explore-schema
 import { defectFile, serializePlan } from "../../results/store.ts";
 import type { Explored } from "../../simulation/explore/explorer.ts";
 import { planOf, type Subject } from "../../simulation/explore/play.ts";
-import { explore } from "../../simulation/explore/process.ts";
+import { type ConfirmedDefect, explore } from "../../simulation/explore/process.ts";
 import { parseSchedule, type Schedule, stepsOf, TTL_MS } from "../../simulation/explore/schedule.ts";
-import type { Defect } from "../../simulation/explore/search.ts";
 import { type CommandIo, defineCommand } from "../command.ts";
 import { exploreOptions } from "../config/command-options.ts";
 import { commonOptions } from "../config/common-options.ts";
@@ -113,7 +112,7 @@ export async function recordExploreRun(request: ExploreRequest, io: CommandIo): 
 
 async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io: CommandIo): Promise<ExploreResult> {
   const { subject, seed, timeMs, schedule } = request;
-  let defects: readonly Defect[] = [];
+  let defects: readonly ConfirmedDefect[] = [];
   let stored = storeDefects(defects, request, run, io.cwd);
   const unfinished = (statusReason: string): ExploreResult => ({
     schema: "harness.result/1",
@@ -146,7 +145,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
       stored = storeDefects(defects, request, run, io.cwd);
       if (!defect || defect.inherent) return;
       io.progress.announce(
-        `Found: ${causesOf(defect.findings)[0]!.title}. ${stepsOf(defect.schedule).join(" ")}`.trim(),
+        `Found: ${causeInSchedule(defect.findings).title}. ${stepsOf(defect.schedule).join(" ")}`.trim(),
       );
     },
     onProgress: ({ played, elapsedMs }) =>
@@ -198,15 +197,16 @@ export function statusOfSearch(
   return { status: "passed", statusReason: "No schedule showed a defect of the lock." } as const;
 }
 
-export function gravestDefectsFirst(defects: readonly Defect[]): Defect[] {
+export function gravestDefectsFirst(defects: readonly ConfirmedDefect[]): ConfirmedDefect[] {
   const ranked = gravestFirst(defects.map(({ findings }) => findings[0]!));
-  const rank = ({ inherent, findings }: Defect) => ranked.indexOf(findings[0]!) + (inherent ? ranked.length : 0);
+  const rank = ({ inherent, findings }: ConfirmedDefect) =>
+    ranked.indexOf(findings[0]!) + (inherent ? ranked.length : 0);
   return defects.toSorted((a, b) => rank(a) - rank(b));
 }
 
 /** Writes the files of all defects. The gravest one has the number 1. */
 function storeDefects(
-  defects: readonly Defect[],
+  defects: readonly ConfirmedDefect[],
   request: ExploreRequest,
   run: Run<"explore">,
   cwd: string,
@@ -221,19 +221,25 @@ function storeDefects(
 
 /** Writes the plan of the smallest schedule into the run's folder, and a test that plays it. */
 function store(
-  { findings, schedule, ...defect }: Defect,
+  { findings, schedule, ...defect }: ConfirmedDefect,
   {
     number,
     findings: all,
     request: { subject, lockInTests, testRunner },
     run,
     cwd,
-  }: { number: number; findings: Defect["findings"]; request: ExploreRequest; run: Run<"explore">; cwd: string },
+  }: {
+    number: number;
+    findings: ConfirmedDefect["findings"];
+    request: ExploreRequest;
+    run: Run<"explore">;
+    cwd: string;
+  },
 ): ExploredDefect {
   const file = defectFile(number);
   // With this name, no test runner runs it until the user copies it into the tests of the project.
   const test = `defect-${number}.regression.mjs`;
-  const title = `${subject.lock.name}: ${causesOf(findings)[0]!.title}`;
+  const title = `${subject.lock.name}: ${causeInSchedule(findings).title}`;
   run.storing(() => {
     run.folder.writeFile(test, regressionTest({ runner: testRunner, lock: lockInTests, title, schedule }));
   });
@@ -285,7 +291,7 @@ ${given.map(([name, value]) => `    ${name}: ${value},`).join("\n")}
 }
 
 const VITEST = [
-  `import { explore } from "holdfast";
+  `import { type ConfirmedDefect, explore } from "holdfast";
 import { expect, test } from "vitest";
 import "holdfast/vitest";
 `,
@@ -294,7 +300,7 @@ import "holdfast/vitest";
 
 const NODE_TEST = [
   `import { test } from "node:test";
-import { explore } from "holdfast";
+import { type ConfirmedDefect, explore } from "holdfast";
 import { assertHolds } from "holdfast/assert";
 `,
   (call: string) => `assertHolds(${call});`,

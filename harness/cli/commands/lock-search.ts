@@ -1,4 +1,4 @@
-import { causesOf } from "../../../reports/evidence/describe.ts";
+import { causeInSchedule } from "../../../reports/documents/explore.ts";
 import type { PlannedTrial } from "../../contracts/lock-plan.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import { messageOf } from "../../core/errors.ts";
@@ -125,7 +125,7 @@ async function exploreShortly(
   });
   const mistakes = new Map<string, PlannedTrial>();
   for (const { inherent, tag, findings, schedule } of gravestDefectsFirst(defects)) {
-    const { title } = causesOf(findings)[0]!;
+    const { title } = causeInSchedule(findings);
     if (inherent || mistakes.has(title)) continue;
     mistakes.set(title, { scenario: "virtual-time", plan: planOf(schedule, subject), defect: { tag, title } });
   }

@@ -44,7 +44,7 @@ export const exclusion: Check = {
       fix: "Make a new random value for each acquire, not one for each process. If a job may acquire a lock that it already has, tell the jobs of a process apart, such as with AsyncLocalStorage.",
     },
     "expired hold": {
-      title: "Two workers held the same lock, because a lease ran out too early",
+      title: "Two workers held the same lock, because a lease had ended",
       why: "One worker went on working after its lease had ended. The key was free by then, and another worker took it.",
       fix: "Renew the lock while the job runs, or take a TTL that is longer than the longest job. If the renewals fail, stop the job before the lease ends. A worker that stands still cannot renew: only a fencing token that the resource checks helps then.",
       followsFrom: ["renewal: ran out", "renewal: shortened lease", "validity: short lease", "validity: dead grant"],
@@ -186,7 +186,7 @@ function eventsOfCause(overlap: Overlap): NotedEvent[] {
   switch (overlap.class) {
     case "expired hold": {
       const { hold, promise } = overlap.lease;
-      const holder = hold === overlap.earlier ? "the first" : "the second";
+      const holder = worker(hold.execution);
       const leftNs = promise.endNs - promise.from.atNs;
       const note =
         leftNs >= 0 ? endsAfter(`the lease of ${holder}`, leftNs) : `${holder} got the lock after its lease had ended`;

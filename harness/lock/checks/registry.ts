@@ -69,7 +69,7 @@ const isSuspicion = (finding: Kind): boolean =>
   checkRegistry.some(({ name, suspicions }) => suspicions === true && name === finding.check);
 
 /** One worker took away the key of another, which had the lock and went on as if it still did. */
-function isTheft({ check, evidence }: Finding): boolean {
+export function isTheft({ check, evidence }: Finding): boolean {
   const holder = evidence.find(({ op, phase }) => op === "acquire" && phase === "ok")?.worker;
   const thief = evidence.at(-1)?.detail?.worker;
   return check === "ownership" && holder !== undefined && thief !== undefined && holder !== thief;

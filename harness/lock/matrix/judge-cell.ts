@@ -35,7 +35,7 @@ export function judgeCell({ plan, scenario, armRounds, fenced, durationMs }: Cel
     checks,
     durationMs,
     findings: counted,
-    ...(counted.length === 0 ? {} : { faults: faultsOf(armRounds, plan) }),
+    ...(counted.length === 0 ? {} : { faults: faultsToShow(armRounds, plan.roundMs) }),
   });
   if (counted.length > 0) return outcome(hung ? "hung" : "broke", describeFindings(counted));
   if (notJudged[0])
@@ -98,7 +98,8 @@ const MAX_FAULTS = 40;
 /** A fault that lasts for a larger part of the round than this explains no single moment, and is not shown. */
 const NEARLY_ALL = 0.8;
 
-function faultsOf(armRounds: readonly ArmRound[], { roundMs }: LockPlan): CellFault[] {
+/** The faults that a report draws beside the events of a finding. */
+export function faultsToShow(armRounds: readonly ArmRound[], roundMs: number): CellFault[] {
   return armRounds
     .flatMap((round) => faultWindows(indexRound(round)))
     .filter(({ startNs, endNs }) => endNs - startNs <= NEARLY_ALL * roundMs * 1e6)

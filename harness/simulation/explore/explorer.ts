@@ -4,7 +4,9 @@ import { holdsOf } from "../../lock/checks/holds.ts";
 import { capabilitiesOf, indexRound, type RoundIndex } from "../../lock/checks/round-index.ts";
 import { serverKeys } from "../../lock/checks/server-keys.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
+import { faultsToShow } from "../../lock/matrix/judge-cell.ts";
 import { tagOf } from "../../results/causes.ts";
+import type { CellFault } from "../../results/matrix-schema.ts";
 import { findMargins, longLease, type Margin } from "./margins.ts";
 import { createPlayer, type Player, type Subject } from "./play.ts";
 import { LONG_JOB, type Schedule } from "./schedule.ts";
@@ -116,14 +118,16 @@ export class Explorer {
     await this.prepared({ ...LONG_JOB, jobs: [] });
   }
 
-  /** Plays the schedule of a defect, and says whether the defect happens again. */
-  async confirm(subject: Subject, { schedule, tag, inherent }: Defect): Promise<boolean> {
+  /** Plays the schedule of a defect, and says when its faults lasted. Undefined: the defect did not happen again. */
+  async confirm(subject: Subject, { schedule, tag, inherent }: Defect): Promise<CellFault[] | undefined> {
     // This resets the time limit by which the parent finds a stuck process.
     this.listener.progress({ played: 0, elapsedMs: 0 });
     const play = this.prepared ?? freshPlayer(subject);
     this.prepared = undefined;
     const played = await play(schedule);
-    return (played?.findings ?? []).some((finding) => tagOf(finding) === tag && (inherent || !finding.inherent));
+    if (!played?.findings.some((finding) => tagOf(finding) === tag && (inherent || !finding.inherent)))
+      return undefined;
+    return faultsToShow([played.round], Number.POSITIVE_INFINITY);
   }
 }
 

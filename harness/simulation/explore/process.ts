@@ -2,6 +2,7 @@ import { Channel, childProcessPort } from "../../core/channel.ts";
 import { builtFile } from "../../core/folders.ts";
 import { processorTimeMs } from "../../core/process-state.ts";
 import { type Supervisor, spawnOwned } from "../../core/supervisor/parent.ts";
+import type { CellFault } from "../../results/matrix-schema.ts";
 import { neverYields } from "../never-yields.ts";
 import type { Explored, Explorer, ExplorerListener, Progress, WantedSearch } from "./explorer.ts";
 import type { Subject } from "./play.ts";
@@ -23,12 +24,17 @@ export const FOR_SHORT_RUNS = [
   "--no-allocation-site-pretenuring",
 ];
 
+/** A defect that has happened again in a fresh process. */
+export interface ConfirmedDefect extends Defect {
+  faults: CellFault[];
+}
+
 export interface ExploreOptions extends WantedSearch {
   supervisor: Supervisor;
   signal: AbortSignal;
   onProgress?(progress: Progress): void;
   /** Called with all defects so far, when a defect is confirmed or gets a better schedule. A new defect is the last one. */
-  onDefects?(defects: readonly Defect[]): void;
+  onDefects?(defects: readonly ConfirmedDefect[]): void;
 }
 
 /**
@@ -36,10 +42,13 @@ export interface ExploreOptions extends WantedSearch {
  * not happen there is left out, but the lock cannot pass then.
  * @throws HarnessError when the lock's code keeps the process busy for ever
  */
-export async function explore(subject: Subject, options: ExploreOptions): Promise<Explored & { defects: Defect[] }> {
+export async function explore(
+  subject: Subject,
+  options: ExploreOptions,
+): Promise<Explored & { defects: ConfirmedDefect[] }> {
   const { seed, timeMs, schedule, isPartOfRun, signal, onProgress = () => {}, onDefects } = options;
   signal.throwIfAborted();
-  let defects: Defect[] = [];
+  let defects: ConfirmedDefect[] = [];
   const unconfirmed: string[] = [];
   let second: ExplorerProcess | undefined;
   let confirming = Promise.resolve();
@@ -51,8 +60,10 @@ export async function explore(subject: Subject, options: ExploreOptions): Promis
   };
   const confirm = async (defect: Defect, channel: ExplorerProcess["channel"]) => {
     const known = defects.findIndex(({ tag, inherent }) => tag === defect.tag && inherent === defect.inherent);
-    if (await channel.call("confirm", subject, defect)) {
-      defects = known < 0 ? [...defects, defect] : defects.with(known, defect);
+    const faults = await channel.call("confirm", subject, defect);
+    if (faults) {
+      const confirmed = { ...defect, faults };
+      defects = known < 0 ? [...defects, confirmed] : defects.with(known, confirmed);
       onDefects?.(defects);
     } else if (!defect.inherent) unconfirmed.push(defect.tag);
   };

@@ -260,7 +260,7 @@ describe("correctness", () => {
     const result = brokenComparison();
     expect(result).toMatchObject({ verdict: "broke", status: "failed" });
     expect(result.correctness.filter(({ fails }) => fails).map(({ what }) => what)).toEqual([
-      "Two workers held the same lock, because a lease ran out too early",
+      "Two workers held the same lock, because a lease had ended",
       "Jobs ran twice or more",
     ]);
     expect(result.findings).toHaveLength(1);

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import { causeOfDefect } from "../../../../reports/documents/explore.ts";
+import type { Evidence, Finding } from "../../../../harness/contracts/check.ts";
+import { causeInSchedule, causeOfDefect } from "../../../../reports/documents/explore.ts";
 import { exploreResult } from "../../../fixtures/results/explore-result.ts";
 
 test.each([
@@ -11,4 +12,48 @@ test.each([
   const result = exploreResult();
   const defect = { ...result.defects[0]!, faultsBefore, steps: Array<string>(needed).fill("A worker died.") };
   expect(causeOfDefect(result, defect).steps?.at(-1)).toContain(sentence);
+});
+
+test("the picture of a defect has its faults, from the first event on", () => {
+  const result = exploreResult();
+  const firstNs = result.findings[0]!.evidence[0]!.atNs;
+  const faults = [{ name: "worker-stop", target: "worker:2", fromNs: firstNs + 1e6, toNs: firstNs + 3e6 }];
+  expect(causeOfDefect(result, { ...result.defects[0]!, faults }).faults).toEqual([
+    { name: "worker-stop", target: "worker:2", worker: 2, fromMs: 1, toMs: 3 },
+  ]);
+});
+
+const finding = (check: string, kind: string, evidence: Partial<Evidence>[] = []): Finding => ({
+  check,
+  class: kind,
+  arm: "my-lock",
+  count: 1,
+  message: "",
+  evidence: evidence as Evidence[],
+});
+
+const deletedBy = (worker: number | undefined) =>
+  finding("ownership", "deleted", [
+    { op: "acquire", phase: "ok", worker: 1 },
+    { op: "trace", detail: { worker } },
+  ]);
+
+test.each([
+  ["A worker deleted the lock of another worker", [deletedBy(2)]],
+  ["A worker deleted a lock that may belong to another worker", [deletedBy(undefined)]],
+  [
+    "Two workers held the same lock, because a worker deleted the lock of another worker",
+    [finding("exclusion", "broken promise"), deletedBy(2)],
+  ],
+  [
+    "Two workers held the same lock, because the lock was granted after its lease had already ended",
+    [finding("exclusion", "expired hold"), finding("validity", "dead grant")],
+  ],
+  [
+    "Two workers held the same lock, because Redis got a shorter lease than the worker had asked for",
+    [finding("exclusion", "expired hold"), finding("validity", "short lease")],
+  ],
+  ["Two workers held the same lock at the same time", [finding("exclusion", "broken promise")]],
+])("the title of a defect: %s", (title, findings) => {
+  expect(causeInSchedule(findings).title).toBe(title);
 });

@@ -29,7 +29,7 @@ describe("the terminal report of a lock run", () => {
         .slice(-23)
         .join("\n");
     const text = window(failed);
-    expect(text).toContain("FAILED  Two workers held the same lock, because a lease ran out too early");
+    expect(text).toContain("FAILED  Two workers held the same lock, because a lease had ended");
     expect(text).toContain("One worker went on working after its lease had ended");
     expect(text).toMatch(/Fix: +Renew the lock while the job runs[\s\S]+Report: .*report\.html\n$/);
     expect(window(lockResult())).toMatch(/PASSED {2}set-nx held: no job ran twice[\s\S]+Report: /);

@@ -111,7 +111,7 @@ describe("the verdict of a cell", () => {
     const outcome = judge(overlong, { scenario: scenarioOf("s", { reach: reach(false) }) });
     expect(outcome).toMatchObject({ verdict: "broke", checks: ["exclusion", "late effects"] });
     expect(outcome.reason).toMatch(
-      /^Two workers held the same lock, because a lease ran out too early\. Worker 1 and worker 2 both held/,
+      /^Two workers held the same lock, because a lease had ended\. Worker 1 and worker 2 both held/,
     );
   });
 
