@@ -30,25 +30,45 @@ export async function shrink<Found extends Shown>(found: Found, findAgain: FindA
   return smallest;
 }
 
-/** The smallest schedule may show a defect only by luck. Then a larger one that shows it reliably is better for a real run. */
+/**
+ * The smallest schedule may show a defect only by luck. Then a larger one that shows it reliably is better for a real run. To test
+ * each change with all timings takes long. So the schedule is first shrunk with none of them, and then with a few.
+ */
 export async function shrinkForReplay<Found extends Shown>(
   found: Found,
-  findAgain: FindAgain<Found>,
+  play: FindAgain<Found>,
   isTimeOver: () => boolean,
 ): Promise<Found & { needsExactTiming: boolean }> {
-  const inTime: FindAgain<Found> = async (schedule) => (isTimeOver() ? undefined : await findAgain(schedule));
-  const smallest = await shrink(found, inTime);
-  if (await isReliable(smallest, findAgain)) return { ...smallest, needsExactTiming: false };
-  if (!(await isReliable(found, inTime))) return { ...smallest, needsExactTiming: true };
-  const reliable = await shrink(found, async (schedule) => {
-    const smaller = await inTime(schedule);
-    return smaller && (await isReliable(smaller, inTime)) ? smaller : undefined;
-  });
-  return { ...reliable, needsExactTiming: false };
+  const findAgain = remembering(play);
+  let smallest: Found | undefined;
+  for (const timings of [0, 2, OTHER_TIMINGS]) {
+    if (!(await isReliable(found, findAgain, timings))) break;
+    const small = await shrink(found, async (schedule) => {
+      const smaller = isTimeOver() ? undefined : await findAgain(schedule);
+      return smaller && (await isReliable(smaller, findAgain, timings)) ? smaller : undefined;
+    });
+    if (await isReliable(small, findAgain)) return { ...small, needsExactTiming: false };
+    smallest ??= small;
+  }
+  return { ...smallest!, needsExactTiming: true };
 }
 
-export async function isReliable<Found>({ schedule }: Shown, findAgain: FindAgain<Found>): Promise<boolean> {
-  for (let variant = 1; variant <= OTHER_TIMINGS; variant++)
+/** The same schedule always shows the same, so it is played only once. */
+function remembering<Found>(findAgain: FindAgain<Found>): FindAgain<Found> {
+  const known = new Map<string, Promise<Found | undefined>>();
+  return (schedule) => {
+    const text = JSON.stringify(schedule);
+    if (!known.has(text)) known.set(text, findAgain(schedule));
+    return known.get(text)!;
+  };
+}
+
+export async function isReliable<Found>(
+  { schedule }: Shown,
+  findAgain: FindAgain<Found>,
+  timings = OTHER_TIMINGS,
+): Promise<boolean> {
+  for (let variant = 1; variant <= timings; variant++)
     if (!(await findAgain(withOtherTiming(schedule, variant)))) return false;
   return true;
 }
@@ -87,13 +107,13 @@ function* smallerThan(schedule: Schedule): Generator<Schedule> {
 }
 
 function* withFewerSteps(schedule: Schedule): Generator<Schedule> {
-  const { faults, jobs, concurrency, renewEveryMs } = schedule;
+  const { faults, jobs, concurrency } = schedule;
   for (const index of faults.keys()) yield { ...schedule, faults: faults.toSpliced(index, 1) };
   for (const name of ["commandTimeoutMs", "renewEveryMs", "jobsThrow", "concurrency", "ttlMs"] as const) {
     const isNeeded = name === "renewEveryMs" && jobs.some(outlivesLease);
     if (schedule[name] !== undefined && !isNeeded) yield { ...schedule, [name]: undefined };
   }
-  if ((concurrency || renewEveryMs) && jobs.some(outlivesLease))
+  if (concurrency && jobs.some(outlivesLease))
     yield { ...schedule, jobs: jobs.map((job) => (outlivesLease(job) ? { ...job, forMs: SHORT_JOB_MS } : job)) };
 }
 
@@ -102,7 +122,7 @@ const SHORT_JOB_MS = 300;
 /** The number of a worker in the plan of a fault, or in its sentence. */
 const WORKER_NUMBER = /(?<=\b(?:worker|client)[: ])\d+/gi;
 
-/** The schedule without one worker and its faults. The workers after it move up. */
+/** The schedule without one worker and its faults, unless no fault is left then. The workers after it move up. */
 function* withoutWorker(schedule: Schedule, worker: number): Generator<Schedule> {
   const workersOf = ({ plan }: ScheduledFault) => (plan.match(WORKER_NUMBER) ?? []).map(Number);
   // Workers without faults are alike, so only the last of them is tried.
@@ -113,5 +133,5 @@ function* withoutWorker(schedule: Schedule, worker: number): Generator<Schedule>
   const faults = schedule.faults
     .filter((fault) => !workersOf(fault).includes(worker))
     .map(({ plan, told }) => ({ plan: movedUp(plan), told: movedUp(told) }));
-  yield { ...schedule, workers: schedule.workers - 1, faults };
+  if (faults.length > 0 || schedule.faults.length === 0) yield { ...schedule, workers: schedule.workers - 1, faults };
 }

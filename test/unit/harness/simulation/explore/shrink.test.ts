@@ -27,9 +27,9 @@ test("a fault that need not wait for an event comes at the start", async () => {
   expect(small.faults).toEqual(pause(after(0)));
 });
 
-test("a job that need not outlive its lease gets short, and is no longer renewed", async () => {
-  const schedule = { workers: 1, renewEveryMs: 300, jobs: [job(0, 3_000)], faults: [], seed: 0 };
-  expect(await shrunk(schedule, () => true)).toEqual({ ...schedule, renewEveryMs: undefined, jobs: [job(0)] });
+test("a job that need not outlive its lease beside other jobs gets short", async () => {
+  const schedule = { workers: 1, concurrency: 3, jobs: [job(0, 3_000)], faults: [], seed: 0 };
+  expect(await shrunk(schedule, ({ concurrency }) => concurrency === 3)).toEqual({ ...schedule, jobs: [job(0)] });
 });
 
 test("a schedule that needs a distance of a few milliseconds between two jobs is not reliable", async () => {
