@@ -101,8 +101,15 @@ export function causeInSchedule(findings: readonly Finding[]): Cause {
 }
 
 /** Says how many faults the defect needs, and how long the search took. */
-function foundSentence({ steps, faultsBefore, foundAfter, foundAfterMs, needsExactTiming }: ExploredDefect): string {
-  const needed = neededFaults(steps.length, faultsBefore);
+function foundSentence({
+  steps,
+  faults,
+  faultsBefore,
+  foundAfter,
+  foundAfterMs,
+  needsExactTiming,
+}: ExploredDefect): string {
+  const needed = neededFaults(faults?.length === 0 ? 0 : steps.length, faultsBefore);
   const timing = needsExactTiming ? " It needs exact timing, so a run on a real Redis may miss it." : "";
   return `${needed} Found after ${plural(foundAfter, "schedule")} (${formatDuration(foundAfterMs)}), and again in a fresh process.${timing}`;
 }

@@ -71,7 +71,7 @@ function endOfHold(
   nextGrantNs: number,
 ): Pick<Hold, "endNs" | "endedBy" | "endEvent"> {
   const incarnation = index.incarnations.get(`${execution.worker}.${execution.incarnation}`);
-  const reported = reportedEnd(execution, granted, nextGrantNs);
+  const reported = reportedEnd(index, execution, granted, nextGrantNs);
   const kill = incarnation && plannedKill(index, incarnation);
   // The kill is stamped before its signal is sent. The worker may write events in between; the earlier time counts.
   if (kill && kill.atNs >= granted.atNs && (!reported || kill.atNs < reported.endEvent.atNs)) {
@@ -88,6 +88,7 @@ function endOfHold(
 }
 
 function reportedEnd(
+  { armRound: { events } }: RoundIndex,
   execution: Execution,
   granted: HistoryEvent,
   nextGrantNs: number,
@@ -96,7 +97,10 @@ function reportedEnd(
     event !== undefined && event.atNs >= granted.atNs && event.atNs <= nextGrantNs;
   const release = execution.releases.map(({ invoke, end }) => invoke ?? end).find(within);
   const lost = execution.lost.find(within);
-  if (release && (!lost || release.atNs <= lost.atNs)) return { endedBy: "release", endEvent: release };
+  // In virtual time, a job that is aborted calls release at the same moment. Then the order of the events decides.
+  const isBefore = (one: HistoryEvent, other: HistoryEvent) =>
+    one.atNs === other.atNs ? events.indexOf(one) < events.indexOf(other) : one.atNs < other.atNs;
+  if (release && (!lost || isBefore(release, lost))) return { endedBy: "release", endEvent: release };
   if (lost) return { endedBy: "lost", endEvent: lost };
   const unknownAck = execution.acks.some(({ end }) => end?.phase === "info" && end.outcome === "unknown");
   const skipped = execution.skips.some(within);

@@ -95,6 +95,8 @@ function judge(index: RoundIndex, hold: Hold, effect: HistoryEvent, { ttlMs }: L
     };
   }
   if (promise.endNs + waitedNs(index, hold) > atNs) return undefined;
+  // Only a step of the worker's clock lets a promise end before the call of acquire. The lease itself still runs.
+  if (promise.endNs < (hold.acquire.invoke?.atNs ?? 0)) return undefined;
   if (promise.basis === "ttl" && (isStillStored(index, hold, effect, ttlMs) || mayRenew(index, hold))) return undefined;
   return {
     index,

@@ -6,11 +6,11 @@ import { lastStoredKeyOf, storedKeysOf } from "./hold-commands.ts";
 import { type Hold, holdsOf, type LeasePromise } from "./holds.ts";
 import type { StoredKey } from "./key-replay/known-keys.ts";
 import { isChange, isTry, MIN_TOKEN_LENGTH } from "./redis-commands.ts";
-import type { RoundIndex } from "./round-index.ts";
+import type { RecordedCall, RoundIndex } from "./round-index.ts";
 import { serverKeys } from "./server-keys.ts";
-import { senderOfCommand } from "./trace-senders.ts";
+import { ownerOfWrite, senderOfCommand } from "./trace-senders.ts";
 import { carriedOutNs } from "./trace-times.ts";
-import { isSameToken } from "./value-owners.ts";
+import { isSameToken, valueOwners } from "./value-owners.ts";
 
 /** Why the second worker was let in, where the history shows the reason. */
 export interface Mistake {
@@ -223,7 +223,7 @@ function releasedEarly(index: RoundIndex, { earlier, later }: Overlapping): Mist
     (wordsOf(end.event).some((word) => isSameToken(word, value)) ||
       senderOfCommand(index, end.event) === earlier.execution.worker);
   const event = storedKeys[0]?.end?.event;
-  if (!event || !storedKeys.every(isOwn)) return undefined;
+  if (!event || !storedKeys.every(isOwn) || mayBeGivenBack(index, earlier, storedKeys[0]!)) return undefined;
   const who = worker(earlier.execution);
   return {
     class: "released early",
@@ -231,6 +231,17 @@ function releasedEarly(index: RoundIndex, { earlier, later }: Overlapping): Mist
     event,
     note: `${who} deletes its own key, and its job still runs`,
   };
+}
+
+/** True if it is not known whose key this is, and another acquire was under way from its start to its end. That one may have given it back. */
+function mayBeGivenBack(index: RoundIndex, hold: Hold, { set, end }: StoredKey): boolean {
+  if (valueOwners(index).writesTokens || ownerOfWrite(index, set) !== undefined) return false;
+  const atNs = carriedOutNs(index);
+  const coversKey = ({ invoke, end: returned }: RecordedCall) =>
+    invoke !== undefined && invoke.atNs <= atNs(set) && (!returned || returned.atNs >= atNs(end!.event));
+  return [...index.executions.values()].some(
+    (other) => other !== hold.execution && other.key === hold.key && other.acquires.some(coversKey),
+  );
 }
 
 /** Both acquires came from one process, and changed the key with the same value: it stands for the process, and not for a job. */

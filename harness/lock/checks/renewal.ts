@@ -40,6 +40,13 @@ export const renewal: Check = {
       fix: "Renew after a third of the TTL, so that a second try is possible, and go on until the release.",
       timed: true,
     },
+    "given up": {
+      suspicion: false,
+      title: "The lock stopped renewing its key, and aborted a job although nothing had gone wrong",
+      why: "Redis answered all the time, but the lock sent no further renewal. Before the lease ended, it told the job that the lock was lost.",
+      fix: "Renew until the release. Give each hold a timer of its own, so that the end of one job does not stop the renewals of another.",
+      timed: true,
+    },
     "shortened lease": {
       suspicion: false,
       title: "A renewal made the lease shorter",
@@ -67,6 +74,7 @@ export const renewal: Check = {
           ...shortened(index, hold, own, run.plan),
           ...own.flatMap((stored) => growing(index, hold, stored)),
           ...ranOut(index, hold, own),
+          ...givenUp(index, hold, own),
           ...takenAgain(index, hold),
         ];
       });
@@ -274,6 +282,42 @@ function ranOut(index: RoundIndex, hold: Hold, storedKeys: readonly StoredKey[])
           [from, `the key has ${duration(ttlMs * 1e6)} from here`],
           [next, "only now comes a renewal"],
           [hold.endEvent, isLost ? "its holder is told that the lock is lost" : "its holder ends its hold"],
+        ),
+    },
+  ];
+}
+
+/** A renewal is due at the latest after this part of the TTL. */
+const DUE_PART = 0.75;
+
+/** The lock reported a loss, and then deleted keys that it had not renewed for long. A late renewal would have come before the deletion. */
+function givenUp(index: RoundIndex, hold: Hold, storedKeys: readonly StoredKey[]): Case[] {
+  if (hold.endedBy !== "lost" || renewalOf(index) !== "auto") return [];
+  const atNs = carriedOutNs(index);
+  const lastTtlOf = ({ set, extensions }: StoredKey) => extensions.at(-1) ?? set;
+  const isNeglected = (stored: StoredKey) => {
+    const { end, ttlMs } = stored;
+    const from = lastTtlOf(stored);
+    if (ttlMs === null || end?.how !== "deleted" || isByAnother(index)(end.event)) return false;
+    const isOverdue = isTimeKnown(index)(from) && hold.endNs - atNs(from) > DUE_PART * ttlMs * 1e6;
+    const span = { startNs: atNs(from) - ttlMs * 1e6, endNs: hold.endNs };
+    return isOverdue && atNs(end.event) >= hold.endNs && !isDisturbed(index, hold, span, ttlMs);
+  };
+  if (!storedKeys.every(isNeglected)) return [];
+  const [stored] = storedKeys as [StoredKey];
+  const from = lastTtlOf(stored);
+  const silentNs = hold.endNs - atNs(from);
+  return [
+    {
+      index,
+      class: "given up",
+      weight: silentNs,
+      message: `${worker(hold.execution)} was told that it had lost ${hold.key}. The lock had sent no renewal for ${duration(silentNs)}, though node ${stored.node} answered all the time.`,
+      evidence: () =>
+        excerpt(
+          [hold.acquire.end, `${worker(hold.execution)} is granted ${hold.key}`],
+          [from, "the key gets its TTL for the last time"],
+          [hold.endEvent, "the job is aborted"],
         ),
     },
   ];

@@ -148,6 +148,9 @@ function* withRenewals({ worker, commands }: Holder, schedule: Schedule, nodes: 
   // The same, but one server lacks the key. A renewal may write it there, and must not do so after the release.
   const first = { plan: `at=0ms, nth=1, command='${commands[0]!.name}'`, told: `its first ${commands[0]!.name}` };
   if (nodes > 1) yield { ...ending, faults: [errorReply({ worker, forMs: 0, command: first }), slow(100)] };
+  // Another job of the same worker ends right after a renewal. This must not stop the renewals.
+  const beside = [jobAt(0, 2.1 * TTL_MS), jobAt(renewalMs - 50, 100, "k2")];
+  yield { ...schedule, workers: 1, concurrency: 3, jobs: beside };
   // No further renewal arrives. The holder must learn of its loss in time: also after a late reply, after a step of its clock, and beside other jobs.
   const cut = (afterMs: number) =>
     cutOff({ worker, from: 1, to: nodes, forMs: 2 * TTL_MS, when: after(renewalMs + afterMs) });

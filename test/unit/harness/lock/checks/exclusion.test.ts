@@ -640,3 +640,22 @@ test("a takeover that names the token of the expired holder is not a renewal by 
   ];
   expect(classes(events, { ttlMs: 1000 })).toEqual(["expired hold"]);
 });
+
+test("a worker is not said to release early if the key may be that of another worker, who gave it back", () => {
+  // The lock writes no tokens, and takes its key in a transaction. So the trace does not show whose key it is.
+  const overlap = [
+    ...execution({ worker: 1, acquire: [0, 20, { token: "t1" }], release: [500, 505] }),
+    command(10, "SET k1 first-value PX 1000"),
+    command(30, "DEL k1", { by: "lua", scriptArgs: ["k1", "first-value"] }),
+    ...execution({ worker: 2, job: "j2", acquire: [100, 120, { token: "t2" }], release: [300, 305] }),
+    command(110, "SET k1 second-value PX 1000", { by: "127.0.0.1:5002" }),
+  ];
+  const classesOf = (events: HistoryEvent[]) => exclusion.check(runOf(events)).map((finding) => finding.class);
+  expect(classesOf(overlap)).toEqual(["released early"]);
+  const third = { worker: 3, job: "j3", key: "k1", execution: "j3/1@3.1" };
+  const refused = [
+    event([0, "acquire", "invoke", third]),
+    event([35, "acquire", "fail", { ...third, outcome: "refused" }]),
+  ];
+  expect(classesOf([...overlap, ...refused])).toEqual(["broken promise"]);
+});

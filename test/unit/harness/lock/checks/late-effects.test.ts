@@ -99,3 +99,10 @@ test("a server that was slow to take the command keeps the key for longer: while
   const minority = [ready(0, 1, { nodes: 3 }), command(10, "SET k1 t1 NX PX 1000", { node: 2 })];
   expect(classes([...minority, ...hold(1700), set])).toEqual(["after the promise"]);
 });
+
+test("a promise that seems to end before the call of acquire shows a step of the clock, and no late effect", () => {
+  const promised = (validUntilMs: number) =>
+    execution({ worker: 1, acquire: [0, 10, { wallMs: 60_010, validUntilMs }], effect: [50, 51], release: [55] });
+  expect(classes(promised(1_000))).toEqual([]);
+  expect(classes(promised(60_040))).toEqual(["after the promise"]);
+});

@@ -144,3 +144,28 @@ test("a fault that has no effect on a lease excuses no missing renewal", () => {
     expect([name, under(name, 900)]).toEqual([name, []]);
   }
 });
+
+test("a lock that stops renewing although nothing went wrong, and then aborts the job", () => {
+  const aborted = (afterMs: number) => [
+    ...hold(afterMs + 1, { lost: from + afterMs }),
+    set(),
+    ...renew(300, "PEXPIRE k1 1000"),
+    command(from + afterMs + 4, "DEL k1", { by: "lua", scriptArgs: ["k1", "t1"] }),
+  ];
+  expect(found(aborted(1_200))).toMatchObject([
+    {
+      class: "given up",
+      message:
+        "worker 1 was told that it had lost k1. The lock had sent no renewal for 900 ms, though node 1 answered all the time.",
+    },
+  ]);
+  // In virtual time, the release comes at the moment of the loss.
+  const atOnce = aborted(1_200).map((one) => (one.op === "release" ? { ...one, atNs: one.atNs - 1e6 } : one));
+  expect(classes(atOnce)).toEqual(["given up"]);
+  // The next renewal was not due yet.
+  expect(classes(aborted(700))).toEqual([]);
+  // The lock had sent a renewal, and Redis carried it out late.
+  expect(classes([...aborted(1_200), ...renew(1_202, "PEXPIRE k1 1000")])).toEqual([]);
+  const stop = { name: "redis-pause", target: "node:1" };
+  expect(classes([...aborted(1_200), fault(from + 400, "inject", stop), fault(from + 990, "heal", stop)])).toEqual([]);
+});
