@@ -31,7 +31,7 @@ export const duplicates: Check = {
       title: "The same job ran twice at the same time",
       why: "The queue delivered the job twice, and the lock did not keep the second worker out while the first was at work.",
       fix: "The finding of exclusion, if there is one, says why the lock failed. An idempotent job, or a fencing token that the resource checks, makes a second run harmless.",
-      followsFrom: ["exclusion"],
+      followsFrom: ["exclusion", "fencing: token out of order", "fencing: token went backwards"],
     },
     sequential: {
       title: "A job was done again after it had been done",

@@ -50,7 +50,8 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: Seen): boolea
     tags: ["exclusion: same holder"],
     // With long jobs, the renewals may have a mistake of their own.
     explains: (seen) =>
-      seen.schedule.concurrency !== undefined && hasRoot(seen, "exclusion") && !seen.schedule.jobs.some(outlivesLease),
+      seen.schedule.concurrency !== undefined &&
+      hasRoot(seen, seen.schedule.jobs.some(outlivesLease) ? "exclusion: released early" : "exclusion"),
   },
 ];
 

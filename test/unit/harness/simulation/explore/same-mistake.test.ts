@@ -41,6 +41,9 @@ test("one token for all jobs of a worker explains nothing that happens with one 
   const known = seen(["exclusion: same holder"], [], { concurrency: 3 });
   expect(isSameMistake(seen(["exclusion: released early"], ["worker-stop"], { concurrency: 3 }), known)).toBe(true);
   expect(isSameMistake(seen(["exclusion: released early"], []), known)).toBe(false);
+  const long = { concurrency: 3, jobs: [{ key: "k1", atMs: 0, forMs: 3_000 }] };
+  expect(isSameMistake(seen(["exclusion: released early"], [], long), known)).toBe(true);
+  expect(isSameMistake(seen([TWO_HOLDERS], ["partition"], long), known)).toBe(false);
 });
 
 test("calls that wait for silent servers are one mistake, and a call that waits for a dead worker is another", () => {
