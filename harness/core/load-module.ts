@@ -2,7 +2,7 @@ import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
-import type { Jiti, JitiOptions } from "jiti";
+import type { Jiti } from "jiti";
 import { messageOf } from "./errors.ts";
 import { builtFile, lastingCacheFolder } from "./folders.ts";
 
@@ -38,19 +38,24 @@ export async function loadModule(
 }
 
 /** @param query is added to the URL of a JavaScript module. With another query, Node loads another copy of the module. */
-export const importFile = (file: string, query = ""): Promise<unknown> =>
-  /\.m?js$/.test(file) ? import(`${pathToFileURL(file).href}${query}`) : importTypeScript(file);
+export const importFile = (file: string, query = "", loader = typeScriptLoader): Promise<unknown> =>
+  /\.m?js$/.test(file) ? import(`${pathToFileURL(file).href}${query}`) : importTypeScript(file, loader);
 
 /**
  * The loaders by their cache folder. They are kept, because creating a loader takes longer than loading a small module.
  */
 const loaders = new Map<string | false, Promise<Jiti>>();
 
-/** @param importer the file from which names are resolved */
-export async function createLoader(importer: string, options: JitiOptions): Promise<Jiti> {
+export function typeScriptLoader(): Promise<Jiti> {
+  const fsCache = translations();
+  const jiti = loaders.get(fsCache) ?? createLoader(fsCache);
+  loaders.set(fsCache, jiti);
+  return jiti;
+}
+
+async function createLoader(fsCache: string | false): Promise<Jiti> {
   const { createJiti } = await import("jiti");
-  const alias = { holdfast: builtFile("harness/cli/library.js") };
-  return createJiti(importer, { alias, fsCache: translations(), ...options });
+  return createJiti(import.meta.url, { alias: { holdfast: builtFile("harness/cli/library.js") }, fsCache });
 }
 
 /** Recognises standard (TC39) decorators. Legacy decorators have no such context. */
@@ -60,18 +65,15 @@ const STANDARD_DECORATOR = /\bClass(Method|Getter|Setter|Field|Accessor)?Decorat
  * Loads a file with jiti. jiti is loaded only if a file needs it, because this takes longer than everything else that a worker loads. The file can
  * import holdfast, even if this package is installed globally or run by npx.
  */
-async function importTypeScript(path: string): Promise<unknown> {
+async function importTypeScript(path: string, loader: () => Promise<Jiti>): Promise<unknown> {
   if (STANDARD_DECORATOR.test(readFileSync(path, "utf8"))) {
     throw new Error(
       "it has a decorator of the present standard. Here, TypeScript is translated with the older decorators (experimentalDecorators), which " +
         "do something else. Compile the file, and name the .js file",
     );
   }
-  const fsCache = translations();
-  const jiti = loaders.get(fsCache) ?? createLoader(import.meta.url, { fsCache });
-  loaders.set(fsCache, jiti);
   try {
-    return await (await jiti).import(path);
+    return await (await loader()).import(path);
   } catch (error) {
     // jiti throws this error if the default export is null or undefined.
     if (!/^Cannot read properties of (null|undefined) \(reading 'then'\)$/.test(messageOf(error))) throw error;

@@ -33,6 +33,8 @@ const DNS_QUERIES = /^(lookup|resolve|reverse|Resolver)/;
  */
 const REFUSED: Readonly<Record<string, RegExp>> = {
   globalThis: /^fetch$/,
+  // The ids of simulated processes may be those of real ones.
+  process: /^kill$/,
   child_process: /^(spawn|exec|fork)/,
   worker_threads: /^Worker$/,
   dgram: /^createSocket$/,

@@ -1,19 +1,17 @@
-import type { CreateLock } from "../contracts/lock-adapter.ts";
+import { createRequire } from "node:module";
+import { dirname, join, sep } from "node:path";
+import { pathToFileURL } from "node:url";
+import type { Jiti } from "jiti";
+import { UnavailableError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
-import { exportedFunction, importFile, loadModule } from "../core/load-module.ts";
+import { exportedFunction, importFile, loadModule, typeScriptLoader } from "../core/load-module.ts";
 import { randomStream } from "../core/random-stream.ts";
 import { createLockOf, jobOf, type Workloads } from "../lock/worker/lock-worker.ts";
-import { importCompiled } from "./compiled-modules.ts";
 import { currentSimulation, setSimulation } from "./current-simulation.ts";
-import { CLIENTS, requireInProcess } from "./library-copies.ts";
-import {
-  enterScope,
-  installScopes,
-  isBuiltIn,
-  isPackage,
-  type ModuleCache,
-  type ModuleScope,
-} from "./module-scopes.ts";
+import { CLIENTS, remembered, requireInProcess } from "./library-copies.ts";
+import { enterScope, installScopes, type ModuleCache, type ModuleScope } from "./module-scopes.ts";
+import { VirtualNetwork } from "./sockets.ts";
+import { VirtualProcess, VirtualTime } from "./virtual-time.ts";
 
 // Simulated processes get copies of their modules (see `module-scopes.ts`). Each copy takes time to load and to optimize. So there are as
 // few as possible:
@@ -31,44 +29,27 @@ interface Paths {
   queue?: string | undefined;
 }
 
-/** What a simulated process has loaded. Built-in workloads need no scope. */
-export interface ProcessWorkloads extends Workloads {
-  scope?: ModuleScope;
-}
+/** Loads the modules of a new process of a worker. Call it in this process, so that the timers that the modules start are its timers. */
+export type LoadWorkloads = () => Promise<Workloads>;
 
-/** Gives what a new process of a worker has loaded. */
-export type StartProcess = () => Promise<ProcessWorkloads>;
+const BUILT = builtFile("") + sep;
+const isBuiltIn = (file: string): boolean => file.startsWith(BUILT);
+const isPackage = (file: string): boolean => file.includes(`${sep}node_modules${sep}`) || isBuiltIn(file);
 
 /** The last numbers that a scope had. */
 let copies = 0;
 let starts = 0;
 
-interface WantedCopies extends Paths {
-  workers: number;
-  /** True: there will be thousands of processes. See `compiled-modules.ts`. */
-  compilesOnce?: boolean;
-}
-
 /** Loads the lock, the job and the queue for each worker, with everything that they import. */
-export async function loadCopies({ workers, compilesOnce = false, ...paths }: WantedCopies): Promise<StartProcess[]> {
+export async function loadCopies({ workers, ...paths }: Paths & { workers: number }): Promise<LoadWorkloads[]> {
   await copyLibrariesOfBuiltIns();
   if (filesOf(paths).every(isBuiltIn)) {
     const shared = await load(paths, loadModule);
     return Array.from({ length: workers }, () => async () => shared);
   }
   if (copies === 0) installScopes();
-  const simulation = currentSimulation();
-  const loaded: StartProcess[] = [];
-  try {
-    while (loaded.length < workers) {
-      copies += 1;
-      // Packages make ids while they load, too, and no two workers may get the same one.
-      setSimulation({ ...simulation, random: randomStream(copies, "modules").float });
-      loaded.push(await loadForWorker(paths, copies, compilesOnce));
-    }
-  } finally {
-    setSimulation(simulation);
-  }
+  const loaded: LoadWorkloads[] = [];
+  while (loaded.length < workers) loaded.push(await loadForWorker(paths, ++copies));
   return loaded;
 }
 
@@ -82,66 +63,73 @@ async function copyLibrariesOfBuiltIns(): Promise<void> {
 }
 
 /** Loads a copy of everything for one worker. The returned function loads the user's own modules again. */
-async function loadForWorker(paths: Paths, copy: number, compilesOnce: boolean): Promise<StartProcess> {
+async function loadForWorker(paths: Paths, copy: number): Promise<LoadWorkloads> {
   const packages: ModuleCache = new Map();
   const scope = newScope(copy, packages);
-  const first = await loadInScope(paths, scope);
-  if (filesOf(paths).every(isPackage)) return async () => first;
-
+  const { loaded: first, timers } = await inOwnSimulation(paths.lock, copy, () => loadInScope(paths, scope));
   for (const [file, module] of scope.own) if (isPackage(file)) packages.set(file, module);
   const stateless = new Map([...packages].filter(([file]) => isBuiltIn(file) || CLIENTS.test(file)));
-  // The fastest way comes first. If a way throws an error, the next one is used from then on.
-  const ways: StartProcess[] = [
-    () => loadInScope(paths, newScope(copy, packages), first, importFast),
-    () => loadInScope(paths, newScope(copy, packages), first),
-    // A package has state, too. For example, it refuses a second metric of the same name.
-    () => loadInScope(paths, newScope(++copies, stateless), first),
-  ].slice(compilesOnce ? 0 : 1);
+  const loadOwnModules = () => loadInScope(paths, newScope(copy, packages), first);
+  const loadEverything = () => loadInScope(paths, newScope(++copies, stateless));
+
+  // A timer that a package starts while it loads belongs to one process. So such a package cannot be kept.
+  const ofOwnModules = () =>
+    inOwnSimulation(paths.lock, copy, loadOwnModules).then(
+      (own) => own.timers,
+      () => 0,
+    );
+  let keepsPackages = timers === 0 || (await ofOwnModules()) >= timers;
   return async () => {
-    while (ways.length > 1) {
+    if (keepsPackages) {
       try {
-        return await ways[0]!();
+        return await loadOwnModules();
       } catch {
-        ways.shift();
+        // A package has state, too. For example, it refuses a second metric of the same name.
+        keepsPackages = false;
       }
     }
-    return await ways[0]!();
+    return await loadEverything();
   };
+}
+
+/** A module may wait this long in virtual time while it loads, ns. */
+const LONGEST_LOAD_NS = 60e9;
+
+/** Loads in a process of a simulation that has nothing else, because a module may wait for a timer. Counts the timers that stay. */
+async function inOwnSimulation(path: string, copy: number, loadAll: LoadWorkloads) {
+  const before = currentSimulation();
+  const time = new VirtualTime();
+  // Packages make ids while they load, and no two workers may get the same one.
+  const random = randomStream(copy, "modules").float;
+  setSimulation({ time, random, network: new VirtualNetwork(time, random) });
+  let loaded: Workloads | undefined;
+  const start = async () => {
+    loaded = await loadAll();
+  };
+  time.at(0, start, new VirtualProcess("loader", time));
+  await time.run(() => loaded !== undefined || time.nowNs > LONGEST_LOAD_NS).finally(() => setSimulation(before));
+  if (loaded) return { loaded, timers: time.pending };
+  throw new UnavailableError(
+    `${path} never finishes loading in a simulation. A top-level await may wait for a server that is not simulated. Connect in createLock or using.`,
+  );
 }
 
 function newScope(copy: number, packages: ModuleCache): ModuleScope {
   return { copy, start: ++starts, own: new Map(), packages };
 }
 
-type ImportCopy = (file: string, scope: ModuleScope) => Promise<unknown>;
-
-const importCopy: ImportCopy = (file, scope) => importFile(file, queryOf(file, scope));
-
-const importFast: ImportCopy = async (file, scope) =>
-  (await importCompiled(file, scope))?.exports ?? (await importCopy(file, scope));
-
-async function loadInScope(
-  paths: Paths,
-  scope: ModuleScope,
-  first?: Workloads,
-  importWith = importCopy,
-): Promise<ProcessWorkloads> {
+/** Loads for the process that runs now, which sees the modules of this scope from now on. */
+function loadInScope(paths: Paths, scope: ModuleScope, first?: Workloads): Promise<Workloads> {
+  currentSimulation().time.current.scope = scope;
   enterScope(scope);
-  try {
-    return { scope, ...(await load(paths, (path) => loadModule(path, (file) => importWith(file, scope)), first)) };
-  } finally {
-    enterScope();
-  }
+  const importCopy = (file: string) => importFile(file, queryOf(file, scope), rememberingLoader);
+  return load(paths, (path) => loadModule(path, importCopy), first);
 }
 
 /** @param first the first copy of this worker. A workload that is itself a package is taken from there */
-async function load(
-  { lock, job, queue }: Paths,
-  copyOf: (path: string) => ReturnType<typeof loadModule>,
-  first?: Workloads,
-): Promise<Workloads> {
+async function load({ lock, job, queue }: Paths, copyOf: typeof loadModule, first?: Workloads): Promise<Workloads> {
   const kept = (path: string) => (isPackage(path) ? first : undefined);
-  const workloads: Workloads = {
+  return {
     createLock: kept(lock)?.createLock ?? createLockOf(await copyOf(lock), lock),
     createConsumer:
       queue === undefined
@@ -149,8 +137,6 @@ async function load(
         : (kept(queue)?.createConsumer ?? exportedFunction(await copyOf(queue), "createConsumer", queue)),
     job: kept(job)?.job ?? jobOf(await copyOf(job), job),
   };
-  if (first) firstCopies.set(workloads.createLock, first.createLock);
-  return workloads;
 }
 
 function queryOf(path: string, { copy, start }: ModuleScope): string {
@@ -162,7 +148,26 @@ function noQueue(): never {
   throw new Error("this simulation has a queue of its own");
 }
 
-const firstCopies = new WeakMap<CreateLock, CreateLock>();
+let remembering: Promise<Jiti> | undefined;
 
-/** The same function for all processes of a worker, to remember what is known of their lock. */
-export const firstCopyOf = (createLock: CreateLock): CreateLock => firstCopies.get(createLock) ?? createLock;
+/**
+ * The usual loader of TypeScript, but it remembers the packages that it has imported. Otherwise each import of each process would ask the thread
+ * of the module hooks, which takes a third of the time of a search. jiti does not document this, so package.json names its exact version.
+ */
+function rememberingLoader(): Promise<Jiti> {
+  remembering ??= typeScriptLoader().then(({ options }) => {
+    const require = createRequire(import.meta.url);
+    const createJiti = require(join(dirname(require.resolve("jiti/package.json")), "dist/jiti.cjs"));
+    const imported = new Map<string, Promise<unknown>>();
+    const nativeImport = (name: string) => {
+      if (!name.startsWith(sep)) return remembered(imported, name, (url) => import(url));
+      const url = `${pathToFileURL(name).href}${queryOf(name, currentSimulation().time.current.scope!)}`;
+      return isPackage(name) ? remembered(imported, url, () => import(url)) : import(url);
+    };
+    const onError = (error: unknown) => {
+      throw error;
+    };
+    return createJiti(import.meta.url, options, { nativeImport, onError, createRequire }) as Jiti;
+  });
+  return remembering;
+}

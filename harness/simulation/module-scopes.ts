@@ -24,10 +24,6 @@ export interface ModuleScope {
   packages: ModuleCache;
 }
 
-const BUILT = builtFile("") + sep;
-export const isBuiltIn = (file: string): boolean => file.startsWith(BUILT);
-export const isPackage = (file: string): boolean => file.includes(`${sep}node_modules${sep}`) || isBuiltIn(file);
-
 /** The scope of all code that is no worker. Its URLs have no query. */
 const HARNESS: ModuleScope = { copy: 0, start: 0, own: new Map(), packages: new Map() };
 let current = HARNESS;
@@ -47,7 +43,7 @@ export function installScopes(): void {
   replaceRequireCache();
   loadReExports();
   register(`data:text/javascript,${encodeURIComponent(RESOLVE_HOOK)}`, {
-    data: { sharedNumbers, built: pathToFileURL(BUILT).href },
+    data: { sharedNumbers, built: pathToFileURL(builtFile("") + sep).href },
   });
 }
 

@@ -1,7 +1,7 @@
 import { setMaxListeners } from "node:events";
 import { Redis } from "ioredis";
 import type { ArmRound, Check } from "../contracts/check.ts";
-import type { FaultEffects, PlannedFault } from "../contracts/fault.ts";
+import type { PlannedFault } from "../contracts/fault.ts";
 import type { HistoryEvent } from "../contracts/history.ts";
 import type { LockNode } from "../contracts/lock-adapter.ts";
 import type { LockPlan, PlannedArm, PlannedRound } from "../contracts/lock-plan.ts";
@@ -25,7 +25,6 @@ import { startMutexServer } from "../lock/run/mutex-server.ts";
 import { type ConnectProducer, loadProducer, turnsOf } from "../lock/run/run.ts";
 import { sentinelAddress } from "../lock/run/run-servers.ts";
 import { createRoundWorkers } from "../lock/run/worker-process.ts";
-import type { Workloads } from "../lock/worker/lock-worker.ts";
 import { setSimulation } from "./current-simulation.ts";
 import { hasModel, SimulatedQueue } from "./queue.ts";
 import { ReplicatingNode } from "./replication.ts";
@@ -36,13 +35,13 @@ import { VirtualNetwork } from "./sockets.ts";
 import { traceServers } from "./trace.ts";
 import { type VirtualEvent, VirtualProcess, VirtualTime } from "./virtual-time.ts";
 import { SimulatedWitness } from "./witness.ts";
-import { areKeysKnown, startSimulatedWorker } from "./worker.ts";
+import { areKeysKnown, type StartProcess, startSimulatedWorker } from "./worker.ts";
 
 export interface ToSimulate {
   plan: LockPlan;
   /** Default: that of the plan. */
   seed?: number;
-  startProcess: RoundToSimulate["startProcess"];
+  startProcess: StartProcess;
   /** Default: all. */
   checks?: readonly Check[];
 }
@@ -75,8 +74,7 @@ export interface RoundToSimulate {
   seed: number;
   /** The start of the round, ns since the start of the run. */
   startNs?: number;
-  /** Returns the modules for a new process of this worker. Each process has its own module state. */
-  startProcess(worker: number): Workloads | Promise<Workloads>;
+  startProcess: StartProcess;
 }
 
 /**
@@ -85,53 +83,25 @@ export interface RoundToSimulate {
  */
 export async function streamRound(options: RoundToSimulate, onEvent: (event: HistoryEvent) => void): Promise<void> {
   const connectProducer = hasModel(options.plan.queue) ? undefined : await loadProducer(options.plan);
-  let processes = await startProcesses(options);
   // The search for the lock's keys takes virtual time and draws random numbers. So it has a round of its own: each round is then the same,
   // whatever was played before it.
-  if (options.plan.trace && !areKeysKnown(processes[0]![0]!)) {
+  if (options.plan.trace && !areKeysKnown(options.startProcess)) {
     const round = { ...options.round, arrivals: [], faults: [] };
-    await runInVirtualTime({ processes, connectProducer, ...options, round }, () => {});
-    processes = await startProcesses(options);
+    await runInVirtualTime({ connectProducer, ...options, round }, () => {});
   }
-  await runInVirtualTime({ processes, connectProducer, ...options }, onEvent);
+  await runInVirtualTime({ connectProducer, ...options }, onEvent);
 }
 
-interface RoundOfProcesses extends Omit<RoundToSimulate, "startProcess"> {
-  /** For each worker: the modules of its processes. When a fault ends a process, the next one in the list is used. */
-  processes: readonly (readonly Workloads[])[];
+interface RoundWithQueue extends RoundToSimulate {
   /** Undefined: the model of a queue is used. */
   connectProducer: ConnectProducer | undefined;
 }
 
-/** Loads what the processes of a round need. This comes first, because virtual time does not wait for a module to load. */
-async function startProcesses({ plan, round, arm, seed, startNs, startProcess }: RoundToSimulate) {
-  const time = new VirtualTime(startNs);
-  const processes: Workloads[][] = [];
-  for (let worker = 1; worker <= plan.workers; worker += 1) {
-    const deaths = round.faults.filter((fault) => endsAWorker(fault) && fault.targets.includes(`worker:${worker}`));
-    const own: Workloads[] = [];
-    for (let incarnation = 1; incarnation <= 1 + deaths.length; incarnation += 1) {
-      // Many modules make an id for their process while they load. No two processes may get the same one.
-      const random = randomStream(seed, "modules", arm.name, round.round, worker, incarnation).float;
-      setSimulation({ time, network: new VirtualNetwork(time, () => 0), random });
-      own.push(await startProcess(worker));
-    }
-    processes.push(own);
-  }
-  return processes;
-}
-
-const effectsOf = ({ name, parameters }: PlannedFault): FaultEffects => faultNamed(name)?.effects(parameters) ?? {};
-
-function endsAWorker(fault: PlannedFault): boolean {
-  const { worker } = effectsOf(fault);
-  return worker === "killed" || worker === "told to end";
-}
-
 /** True: after this fault, the server has the keys of an earlier moment. */
-const takesLastWrites = (fault: PlannedFault): boolean => effectsOf(fault).takesKeys === "power loss";
+const takesLastWrites = ({ name, parameters }: PlannedFault): boolean =>
+  faultNamed(name)?.effects(parameters).takesKeys === "power loss";
 
-async function runInVirtualTime(options: RoundOfProcesses, onEvent: (event: HistoryEvent) => void): Promise<void> {
+async function runInVirtualTime(options: RoundWithQueue, onEvent: (event: HistoryEvent) => void): Promise<void> {
   const { round, arm, seed, startNs = 0 } = options;
   const random = randomStream(seed, "simulation", arm.name, round.round).float;
   const time = new VirtualTime(startNs);
@@ -159,7 +129,7 @@ interface World {
 const KEY_PREFIX = "holdfast:simulation:";
 
 async function buildWorldAndRun(
-  { plan, round, arm, seed, processes, connectProducer }: RoundOfProcesses,
+  { plan, round, arm, seed, startProcess, connectProducer }: RoundWithQueue,
   { time, network, onEvent }: World,
 ) {
   const { nodes: count = 1, clientNodes = 1, sentinels = 0 } = topologyNamed(plan.topology) ?? {};
@@ -208,10 +178,8 @@ async function buildWorldAndRun(
       worker,
       incarnation,
     });
-  const workloadsOf = (worker: number, incarnation: number) =>
-    processes[worker - 1]![incarnation - 1] ?? processes[worker - 1]!.at(-1)!;
   const queue = connectProducer ? undefined : model;
-  const world = { time, network, queue, witness, workloadsOf, journalOf, addressOf };
+  const world = { time, network, queue, witness, startProcess, journalOf, addressOf };
   const workers = createRoundWorkers({
     assignments: Array.from({ length: plan.workers }, (_, index) => assign(index + 1, 1)),
     startProcess: (process) => startSimulatedWorker(process, world),

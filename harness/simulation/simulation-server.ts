@@ -14,10 +14,12 @@ import { scenarioNamed } from "../lock/matrix/judge-stored.ts";
 import type { LockRunMeta } from "../lock/result/assemble-result.ts";
 import { turnsOf } from "../lock/run/run.ts";
 import type { LockResult } from "../results/lock-schema.ts";
-import { loadCopies, type StartProcess } from "./load-copies.ts";
+import { remembered } from "./library-copies.ts";
+import { type LoadWorkloads, loadCopies } from "./load-copies.ts";
 import { hasModel } from "./queue.ts";
 import { streamRound } from "./simulate.ts";
 import { showPulseIn } from "./virtual-time.ts";
+import type { StartProcess } from "./worker.ts";
 
 /** The functions that this thread calls in its parent. */
 export interface SimulationListener {
@@ -117,8 +119,7 @@ export class SimulationServer {
   ): Promise<void> {
     let lastNs = 0;
     for (const [done, turn] of turnsOf(plan).entries()) {
-      const copies = await this.copiesFor(turn.plan, turn.arm);
-      const startProcess = (worker: number) => copies[worker - 1]!();
+      const startProcess = await this.starterFor(turn.plan, turn.arm);
       await streamRound({ ...turn, seed: plan.seed, startNs: lastNs, startProcess }, (event) => {
         lastNs = Math.max(lastNs, event.atNs);
         onEvent(event);
@@ -128,17 +129,18 @@ export class SimulationServer {
     }
   }
 
-  private readonly copies = new Map<string, StartProcess[]>();
+  private readonly copies = new Map<string, { loaded: LoadWorkloads[]; startProcess: StartProcess }>();
 
   /** Loads only the copies that are missing. The code of the others is already optimized. */
-  private async copiesFor({ workers, job, queue }: LockPlan, { lock }: PlannedArm): Promise<StartProcess[]> {
+  private async starterFor({ workers, job, queue }: LockPlan, { lock }: PlannedArm): Promise<StartProcess> {
     const paths = { lock: lock.path, job: job.path, queue: hasModel(queue) ? undefined : queue.path };
-    const name = JSON.stringify(paths);
-    const loaded = this.copies.get(name) ?? [];
-    this.copies.set(name, loaded);
+    const { loaded, startProcess } = remembered(this.copies, JSON.stringify([paths, lock.options]), () => {
+      const loaded: LoadWorkloads[] = [];
+      return { loaded, startProcess: (worker: number) => loaded[worker - 1]!() };
+    });
     const missing = workers - loaded.length;
     if (missing > 0) loaded.push(...(await loadCopies({ ...paths, workers: missing })));
-    return loaded;
+    return startProcess;
   }
 }
 

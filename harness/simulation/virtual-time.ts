@@ -87,6 +87,11 @@ export class VirtualTime {
     return (later && (!soon || inOrder(later, soon) < 0) ? this.later : this.soon).pop();
   }
 
+  /** How many events are still to come. */
+  get pending(): number {
+    return [...this.soon.data, ...this.later.data].filter(({ run }) => run).length;
+  }
+
   newPid(): number {
     return ++this.lastPid;
   }

@@ -1,4 +1,4 @@
-import type { CreateLock, Lock } from "../contracts/lock-adapter.ts";
+import { setImmediate } from "node:timers/promises";
 import type { Journal } from "../lock/journal.ts";
 import {
   type ArmedTrigger,
@@ -12,11 +12,14 @@ import { WorkerRefusal } from "../lock/run/worker-process.ts";
 import type { KeyTemplate } from "../lock/trace/key-templates.ts";
 import { type ConnectedWorker, connectWorker, runSaturation } from "../lock/worker/connected-worker.ts";
 import { findKeyTemplates, lockFactsOf, tryLock, type Workloads } from "../lock/worker/lock-worker.ts";
-import { firstCopyOf, type ProcessWorkloads } from "./load-copies.ts";
+import { remembered } from "./library-copies.ts";
 import type { SimulatedQueue } from "./queue.ts";
 import type { VirtualNetwork } from "./sockets.ts";
 import { VirtualProcess, type VirtualTime } from "./virtual-time.ts";
 import type { SimulatedWitness } from "./witness.ts";
+
+/** Gives the modules of a new process of this worker, and is called in this process. Use the same function for all rounds of one lock. */
+export type StartProcess = (worker: number) => Workloads | Promise<Workloads>;
 
 /** What the workers of a simulation share. */
 export interface WorkerWorld {
@@ -25,8 +28,7 @@ export interface WorkerWorld {
   /** Undefined: workers use the queue that they have loaded. */
   queue: SimulatedQueue | undefined;
   witness: SimulatedWitness;
-  /** The modules of one process of this worker. Each process has its own module state. */
-  workloadsOf(worker: number, incarnation: number): ProcessWorkloads;
+  startProcess: StartProcess;
   journalOf(process: VirtualProcess, worker: number, incarnation: number): Journal;
   /** The address by which the fault proxy knows the worker's connections. */
   addressOf(worker: number): string;
@@ -43,12 +45,10 @@ export function startSimulatedWorker(
   { assignment, onTrigger, onBreach }: Pick<WorkerProcessOptions, "assignment" | "onTrigger" | "onBreach">,
   world: WorkerWorld,
 ): WorkerProcess {
-  const { time, network, queue, witness } = world;
+  const { time, network, queue, witness, startProcess } = world;
   const { worker, incarnation } = assignment;
   const orchestrator = time.current;
   const process = new VirtualProcess(`worker:${worker}`, time, world.addressOf(worker));
-  const workloads = world.workloadsOf(worker, incarnation);
-  process.scope = workloads.scope;
   let connected: ConnectedWorker | undefined;
   let tellExit: (exit: WorkerExit) => void = () => {};
   const exited = new Promise<WorkerExit>((resolve) => {
@@ -64,8 +64,10 @@ export function startSimulatedWorker(
   const unlessEnded = <Value>(answer: Promise<Value>): Promise<Value> =>
     Promise.race([
       answer,
-      exited.then((): never => {
-        throw new Error(`${process.name} ended`);
+      exited.then(({ signal, stderr }): never => {
+        throw new Error(
+          `${process.name} ended while it started and tried ${assignment.arm.lock.path}: ${signal ?? stderr}`,
+        );
       }),
     ]);
   const toRefusal = (error: unknown) => {
@@ -73,6 +75,9 @@ export function startSimulatedWorker(
   };
 
   async function connect(): Promise<readonly KeyTemplate[] | null> {
+    const workloads = await startProcess(worker);
+    // What the user's modules open right after their start does not belong to the lock.
+    if (process.scope) await setImmediate();
     const journal = world.journalOf(process, worker, incarnation);
     connected = await connectWorker(
       assignment,
@@ -86,9 +91,13 @@ export function startSimulatedWorker(
         breach: ({ message }) => time.at(time.nowNs, () => onBreach(new WorkerRefusal(message)), orchestrator),
       },
     );
-    journal.record({ op: "worker", phase: "info", outcome: "ready", detail: factsOnce(workloads, connected.lock) });
+    const { lock } = connected;
+    const detail = remembered(knownFacts, startProcess, () => ({ simulated: true as const, ...lockFactsOf(lock) }));
+    journal.record({ op: "worker", phase: "info", outcome: "ready", detail });
     // The key names that are found for the first worker are used for all.
-    return assignment.plan.trace && worker === 1 ? await keysOnce(workloads, connected.lock, assignment) : null;
+    if (!assignment.plan.trace || worker !== 1) return null;
+    if (!knownKeys.has(startProcess)) knownKeys.set(startProcess, await findKeyTemplates(lock, assignment));
+    return knownKeys.get(startProcess) ?? null;
   }
 
   function takeJobs(triggers: readonly ArmedTrigger[]): Promise<void> | void {
@@ -144,28 +153,11 @@ export function startSimulatedWorker(
   };
 }
 
-/** Finds the facts of a lock only once. They are the same for each lock of a module, and take long to find. */
-function factsOnce({ createLock }: Workloads, lock: Lock): Facts {
-  let facts = knownFacts.get(firstCopyOf(createLock));
-  if (!facts) {
-    facts = { simulated: true, ...lockFactsOf(lock) };
-    knownFacts.set(firstCopyOf(createLock), facts);
-  }
-  return facts;
-}
+/** The names of the keys of each lock, and its facts. They take long to find, and thousands of plans may be played with one lock. */
+const knownKeys = new WeakMap<StartProcess, KeyTemplate[] | null>();
+const knownFacts = new WeakMap<StartProcess, ReturnType<typeof lockFactsOf> & { simulated: true }>();
 
-/** Searches for the key names of a lock only once, since many plans may be played with it. */
-async function keysOnce({ createLock }: Workloads, lock: Lock, assignment: WorkerProcess["assignment"]) {
-  const first = firstCopyOf(createLock);
-  if (!knownKeys.has(first)) knownKeys.set(first, await findKeyTemplates(lock, assignment));
-  return knownKeys.get(first) ?? null;
-}
-
-export const areKeysKnown = ({ createLock }: Workloads): boolean => knownKeys.has(firstCopyOf(createLock));
-
-const knownKeys = new WeakMap<CreateLock, KeyTemplate[] | null>();
-type Facts = ReturnType<typeof lockFactsOf> & { simulated: true };
-const knownFacts = new WeakMap<CreateLock, Facts>();
+export const areKeysKnown = (startProcess: StartProcess): boolean => knownKeys.has(startProcess);
 
 /** A worker that stops itself at a trigger goes no further in its code until it is resumed. */
 function stoppingTriggers(process: VirtualProcess, tell: (line: TriggerLine) => void): Triggers {

@@ -32,6 +32,21 @@ test("a release without a check of the owner is found; its plan shows it again, 
   expect(ofFolder).toMatchObject({ exitCode: 0, stdout: ofFirst.stdout });
 
   // Whether it happens at these very moments depends on the machine. What is said of it does not.
+  const plan = JSON.parse(readFileSync(file, "utf8"));
+  plan.rounds[0].faults = [
+    {
+      id: "f1",
+      name: "redis-pause",
+      targets: ["node:7"],
+      parameters: {},
+      trigger: { kind: "at", atMs: 0 },
+      forMs: 100,
+    },
+  ];
+  writeFileSync(join(cwd, "edited.json"), JSON.stringify(plan));
+  const edited = await startHarness(["replay", "./edited.json", "--virtual"], cwd);
+  expect([edited.exitCode, edited.stderr]).toEqual([64, expect.stringContaining("its last server is node:1")]);
+
   const onRedis = await startHarness(["replay", file, "--real", "--json"], cwd);
   expect(onRedis.stderr).toMatch(/(It happens|the defect did not happen) on real processes and a real Redis/);
 
@@ -52,7 +67,7 @@ test("a defect is told while the search goes on, and an interrupted search keeps
   const args = ["explore", "--lock", "broken-get-then-del", "--time", "10m", "--json"];
   const run = startHarness(args, folderForTest());
   run.stderr.on("data", (text: Buffer) => {
-    if (text.includes("Found: A worker deleted a lock")) run.kill("SIGINT");
+    if (text.includes("Found: A worker deleted the lock")) run.kill("SIGINT");
   });
   const { status, defects } = exploreResultSchema.parse(JSON.parse((await run).stdout));
   expect(status).toBe("interrupted");
@@ -64,7 +79,7 @@ test("only a defect of a search can be compared with a real run", async () => {
   writeFileSync(join(cwd, "plan.json"), "{}");
   const { exitCode, stderr } = await startHarness(["replay", "./plan.json", "--real"], cwd);
   expect(exitCode).toBe(64);
-  expect(stderr).toContain("There is no result");
+  expect(stderr).toContain("in the folder of its run");
   expect((await startHarness(["replay", "./plan.json", "--real", "--virtual"], cwd)).stderr).toContain("exclude");
 });
 

@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { execa } from "execa";
-import { beforeAll, describe, expect, test } from "vitest";
+import { beforeAll, expect, test } from "vitest";
 import { bundleProgram } from "../bundle.ts";
 
 const COUNTER = "let calls = 0; exports.createLock = () => ++calls;";
@@ -17,9 +17,10 @@ const helpers = {
   "node_modules/count/index.js": COUNTER,
   "make.js": "module.exports = (calls) => ({ createLock: () => ++calls });",
   "back.cjs": 'const { state } = require("./cycle.cjs"); exports.createLock = () => ++state.calls;',
-  "back.mjs": 'import { count } from "./cycle.mjs"; export const createLock = () => count();',
-  "live.mjs": "export let calls = 0; export const count = () => void ++calls;",
   "node_modules/compiled/index.js": "exports.__esModule = true; exports.default = (calls) => () => ++calls;",
+  "never.mjs": "await new Promise(() => setInterval(() => {}, 1000));",
+  "node_modules/ticks/index.js":
+    "let calls = 0; exports.createLock = () => calls; for (const ms of [500, 1500]) setTimeout(() => ++calls, ms);",
   "throws.cjs": 'throw new Error("no database");',
 };
 
@@ -32,13 +33,12 @@ const locks = {
   "cycle.cjs": 'exports.state = { calls: 0 }; module.exports = require("./back.cjs");',
   "imported-and-required.mjs": 'export { createLock } from "./re-export.cjs"; import "./count.cjs";',
   "re-export.ts": 'export { createLock } from "./re-export.cjs";',
-  "cycle.mjs": 'export { createLock } from "./back.mjs"; let calls = 0; export const count = () => ++calls;',
-  "binding.mjs": 'import { calls, count } from "./live.mjs"; export const createLock = () => count() ?? calls;',
-  "default-of-package.mjs": 'import whole from "compiled"; export const createLock = whole.default(0);',
   "default-of-package.ts": 'import make from "compiled"; export const createLock = make(0);',
-  "own-require.mjs":
-    'import { createRequire } from "node:module"; const require = createRequire(import.meta.url); export const { createLock } = require("./count.cjs");',
-  "await.mjs": 'export const { createLock } = await import("./count.mjs");',
+  "waits.mjs": `await new Promise((resolve) => setTimeout(resolve, 20)); ${ES_COUNTER}`,
+  "waits.ts": `await new Promise((resolve) => setImmediate(resolve)); ${ES_COUNTER}`,
+  "own-timer.mjs":
+    "let calls = 0; export const createLock = () => calls; for (const ms of [500, 1500]) setTimeout(() => ++calls, ms);",
+  "timer-of-package.mjs": 'export { createLock } from "ticks";',
   "late-require.cjs": 'exports.createLock = () => require("./count.cjs").createLock();',
   "late-package.cjs": 'exports.createLock = () => require("count").createLock();',
   "early-and-late.cjs":
@@ -49,34 +49,39 @@ const locks = {
   "late-es-module.ts": 'export const createLock = async () => (await import("./count.mjs")).createLock();',
 };
 
-const names = ["throws.cjs", ...Object.keys(locks)];
+const names = ["throws.cjs", "never.mjs", ...Object.keys(locks)];
 
-describe.each(["loaded", "compiled"])("modules that are %s", (way) => {
-  let lines: string[] = [];
-  const resultOf = (name: string): unknown => JSON.parse(lines[names.indexOf(name)]!);
+let lines: string[] = [];
+const resultOf = (name: string): unknown => JSON.parse(lines[names.indexOf(name)]!);
 
-  // Vitest has a loader of its own, so the modules load in another process.
-  beforeAll(async () => {
-    const folder = mkdtempSync(join(tmpdir(), "holdfast-copies-"));
-    try {
-      for (const [name, text] of Object.entries({ ...helpers, ...locks })) {
-        mkdirSync(dirname(join(folder, name)), { recursive: true });
-        writeFileSync(join(folder, name), text);
-      }
-      const program = await bundleProgram("test/e2e/programs/count-in-copies.ts");
-      const files = ["job.cjs", ...names].map((name) => join(folder, name));
-      const { stdout } = await execa(process.execPath, [program, way, ...files], { env: { HOLDFAST_CACHE: folder } });
-      lines = stdout.split("\n");
-    } finally {
-      rmSync(folder, { recursive: true });
+// Vitest has a loader of its own, so the modules load in another process.
+beforeAll(async () => {
+  const folder = mkdtempSync(join(tmpdir(), "holdfast-copies-"));
+  try {
+    for (const [name, text] of Object.entries({ ...helpers, ...locks })) {
+      mkdirSync(dirname(join(folder, name)), { recursive: true });
+      writeFileSync(join(folder, name), text);
     }
-  });
+    const program = await bundleProgram("test/e2e/programs/count-in-copies.ts");
+    const files = ["job.cjs", ...names].map((name) => join(folder, name));
+    const { stdout } = await execa(process.execPath, [program, ...files], { env: { HOLDFAST_CACHE: folder } });
+    lines = stdout.split("\n");
+  } finally {
+    rmSync(folder, { recursive: true });
+  }
+});
 
-  test.each(Object.keys(locks))("each simulated process has one copy of its own: %s", (name) => {
-    expect(resultOf(name)).toEqual({ counts: [1, 1, 1, 1, 2, 2, 2, 2], isRestored: true });
-  });
+test.each(Object.keys(locks))("each simulated process has one copy of its own: %s", (name) => {
+  expect(resultOf(name)).toEqual({ counts: [1, 1, 1, 1, 2, 2, 2, 2], isRestored: true });
+});
 
-  test("a module that throws leaves the simulation as it was", () => {
-    expect(resultOf("throws.cjs")).toEqual({ counts: expect.stringContaining("no database"), isRestored: true });
+test("a module that throws leaves the simulation as it was", () => {
+  expect(resultOf("throws.cjs")).toEqual({ counts: expect.stringContaining("no database"), isRestored: true });
+});
+
+test("a module that waits for ever is an error", () => {
+  expect(resultOf("never.mjs")).toEqual({
+    counts: expect.stringContaining("never finishes loading"),
+    isRestored: true,
   });
 });

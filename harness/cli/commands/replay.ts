@@ -1,6 +1,7 @@
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import { causeOfDefect } from "../../../reports/documents/explore.ts";
+import { parseTargets } from "../../contracts/fault.ts";
 import { type LockPlan, parseLockPlan } from "../../contracts/lock-plan.ts";
 import type { ModuleRef } from "../../contracts/module-ref.ts";
 import { convergeOptions } from "../../converge/options.ts";
@@ -14,9 +15,10 @@ import { impossible, UsageError } from "../../core/errors.ts";
 import { faultNamed, faultRegistry } from "../../lock/faults/registry.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { describePlan } from "../../lock/plan/make-lock-plan.ts";
+import { topologyNamed } from "../../lock/plan/topologies.ts";
 import { tagOf } from "../../results/causes.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
-import { defectFile, PLAN_FILE, readResult, serializePlan } from "../../results/store.ts";
+import { defectFile, PLAN_FILE, RESULT_FILE, readResult, serializePlan } from "../../results/store.ts";
 import { kindOfPlan, readStoredPlan } from "../../results/stored-document.ts";
 import { type CommandIo, defineCommand } from "../command.ts";
 import { commonOptions } from "../config/common-options.ts";
@@ -81,7 +83,7 @@ export const command = defineCommand({
     const defect = values.real || isDefect ? defectOf(path) : undefined;
     if (values.real && !defect) {
       throw impossible(
-        `${path} is not a defect of harness explore: name a file such as harness-results/latest/defect-1.json, or leave out --real.`,
+        `--real needs a defect of harness explore in the folder of its run, such as harness-results/latest/defect-1.json. ${path} is not one. Without --real, a plan runs on real processes, too.`,
       );
     }
     const plan = await readLockPlan(path, values);
@@ -121,7 +123,7 @@ interface FoundDefect {
 
 /** The defect that this plan shows. Undefined: `harness explore` did not write the plan. */
 function defectOf(path: string): FoundDefect | undefined {
-  const result = existsSync(dirname(path)) ? readResult(dirname(path)) : undefined;
+  const result = existsSync(join(dirname(path), RESULT_FILE)) ? readResult(dirname(path)) : undefined;
   if (result?.kind !== "explore") return undefined;
   const defect = result.defects.find(({ file }) => file === basename(path));
   return defect && { tag: defect.tag, title: causeOfDefect(result, defect).title, inherent: defect.inherent };
@@ -208,6 +210,13 @@ function refuseUnfitServers(plan: LockPlan, { redis, redisBin, allowFaultsOnExte
       `${harmful} would hurt others on servers that the run does not own. Allow it with --allow-faults-on-external.`,
     );
   }
+  const nodes = topologyNamed(plan.topology)?.nodes ?? redis.length;
+  const targets = plan.rounds.flatMap(({ faults }) => faults.flatMap((fault) => fault.targets));
+  const missing = parseTargets(targets.join(" ")).nodes.find((node) => node < 1 || node > nodes);
+  if (missing !== undefined)
+    throw new UsageError(`The plan has a fault on node:${missing}, but its last server is node:${nodes}.`, {
+      code: "BAD_PLAN",
+    });
   const unknown = names.find((name) => faultNamed(name) === undefined);
   if (unknown !== undefined)
     throw new UsageError(`The plan has a fault "${unknown}", which this version of Holdfast does not know.`, {

@@ -240,11 +240,15 @@ export function watchLeftovers(
 
 function beyond(now: readonly string[], before: readonly string[]): string[] {
   const known = [...before];
-  return now.filter((kind) => {
+  const isNew = (kind: string) => {
     const at = known.indexOf(kind);
     if (at >= 0) known.splice(at, 1);
-    return at < 0 && LEFTOVER_KINDS.has(kind);
-  });
+    return at < 0;
+  };
+  // A module may have a client of its own that tries to connect. This is a connection at one moment, and a timer at another.
+  return now
+    .filter((kind) => isNew(kind) && LEFTOVER_KINDS.has(kind))
+    .filter((kind) => isNew(kind === "Timeout" ? "TCPSocketWrap" : kind === "TCPSocketWrap" ? "Timeout" : kind));
 }
 
 /** Resources that a closed lock may have left open, and that would disturb the next worker of this process. */

@@ -114,7 +114,7 @@ export class Explorer {
 
   /** Loads the lock for the next `confirm`. */
   async prepare(subject: Subject): Promise<void> {
-    this.prepared = freshPlayer(subject);
+    this.prepared = createPlayer(subject);
     await this.prepared({ ...LONG_JOB, jobs: [] });
   }
 
@@ -122,7 +122,7 @@ export class Explorer {
   async confirm(subject: Subject, { schedule, tag, inherent }: Defect): Promise<CellFault[] | undefined> {
     // This resets the time limit by which the parent finds a stuck process.
     this.listener.progress({ played: 0, elapsedMs: 0 });
-    const play = this.prepared ?? freshPlayer(subject);
+    const play = this.prepared ?? createPlayer(subject);
     this.prepared = undefined;
     const played = await play(schedule);
     if (!played?.findings.some((finding) => tagOf(finding) === tag && (inherent || !finding.inherent)))
@@ -130,8 +130,6 @@ export class Explorer {
     return faultsToShow([played.round], Number.POSITIVE_INFINITY);
   }
 }
-
-const freshPlayer = (subject: Subject): Player => createPlayer(subject, { compilesOnce: false });
 
 const ownLeaseMs = (index: RoundIndex): number => (capabilitiesOf(index).choosesTtl ? (chosenTtlMs(index) ?? 0) : 0);
 

@@ -1,5 +1,4 @@
 import type { Check, Finding } from "../../contracts/check.ts";
-import type { Job } from "../../contracts/job.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import type { ModuleRef } from "../../contracts/module-ref.ts";
 import { UsageError } from "../../core/errors.ts";
@@ -12,8 +11,10 @@ import { isFenced, planOfCell } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock, MatrixWorkloads } from "../../lock/matrix/cells.ts";
 import { excused, isLimit } from "../../lock/matrix/judge-cell.ts";
 import { jobOf } from "../../lock/worker/lock-worker.ts";
-import { loadCopies, type StartProcess } from "../load-copies.ts";
+import { remembered } from "../library-copies.ts";
+import { type LoadWorkloads, loadCopies } from "../load-copies.ts";
 import { simulate } from "../simulate.ts";
+import type { StartProcess } from "../worker.ts";
 import { LONGEST_WITHIN_LEASE_MS, MAX_WORKERS, type Schedule, scenarioOf } from "./schedule.ts";
 import type { Played } from "./search.ts";
 
@@ -74,28 +75,21 @@ export interface Judged extends Played {
 /** Plays a schedule in virtual time. Undefined: its faults get in each other's way. */
 export type Player = (schedule: Schedule) => Promise<Judged | undefined>;
 
-/** @param compilesOnce false: the lock is loaded as in a real worker, which is slower */
-export function createPlayer(subject: Subject, { compilesOnce = true } = {}): Player {
-  let copies: Promise<StartProcess[]> | undefined;
-  const jobsByPath = new Map<string, Promise<Job>>();
+export function createPlayer(subject: Subject): Player {
+  let copies: Promise<LoadWorkloads[]> | undefined;
+  const startersByJob = new Map<string, Promise<StartProcess>>();
   // The jobs that ship have no state of their own, so all workers may share one.
-  const loadJob = (path: string): Promise<Job> => {
-    const known = jobsByPath.get(path) ?? loadModule(path).then((module) => jobOf(module, path));
-    jobsByPath.set(path, known);
-    return known;
-  };
+  async function starterFor(path: string): Promise<StartProcess> {
+    copies ??= loadCopies({ lock: subject.lock.module.path, job: path, workers: MAX_WORKERS });
+    const loaded = await copies;
+    const job = jobOf(await loadModule(path), path);
+    return async (worker) => ({ ...(await loaded[worker - 1]!()), job });
+  }
   return async (schedule) => {
     const plan = planIfPossible(schedule, subject);
     if (!plan) return undefined;
-    const { path } = plan.job;
-    copies ??= loadCopies({ lock: subject.lock.module.path, job: path, workers: MAX_WORKERS, compilesOnce });
-    const started = await copies;
-    const job = await loadJob(path);
-    const { armRounds, findings, notJudged } = await simulate({
-      plan,
-      startProcess: async (worker) => ({ ...(await started[worker - 1]!()), job }),
-      checks,
-    });
+    const startProcess = await remembered(startersByJob, plan.job.path, starterFor);
+    const { armRounds, findings, notJudged } = await simulate({ plan, startProcess, checks });
     const round = armRounds[0]!;
     const [checkError] = notJudged.map(
       ({ check, error }) =>

@@ -6,19 +6,21 @@ import { VirtualProcess, VirtualTime } from "../../../harness/simulation/virtual
 
 async function count(lock: string, job: string): Promise<unknown[]> {
   const { time } = currentSimulation();
-  const workers = await loadCopies({ lock, job, workers: 2, compilesOnce: way === "compiled" });
+  const workers = await loadCopies({ lock, job, workers: 2 });
   const counts: unknown[] = [];
   for (const start of [...workers, ...workers]) {
-    const { createLock, scope } = await start();
-    const worker = Object.assign(new VirtualProcess("worker", time), { scope });
-    for (const atNs of [1, 2]) time.at(atNs, async () => counts.push(await createLock(undefined as never)), worker);
+    const run = async () => {
+      const { createLock } = await start();
+      for (const atNs of [1e9, 2e9]) time.at(atNs, async () => counts.push(await createLock(undefined as never)));
+    };
+    time.at(0, run, new VirtualProcess("worker", time));
   }
   await time.run();
   return counts;
 }
 
 await prepareThread();
-const [way, job, ...locks] = process.argv.slice(2);
+const [job, ...locks] = process.argv.slice(2);
 for (const lock of locks) {
   const simulation = { ...currentSimulation(), time: new VirtualTime() };
   setSimulation(simulation);
