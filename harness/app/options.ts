@@ -1,5 +1,4 @@
-import { flag, listOption, option } from "../core/config/option.ts";
-import { duration, rate, redisUrl, seed, text, whole } from "../core/config/value-types.ts";
+import { duration, flag, listOption, option, rate, redisUrl, seed, text, whole } from "../core/config/option.ts";
 import { lockOptions } from "../lock/options.ts";
 
 const program = "Program";

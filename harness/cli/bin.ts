@@ -1,145 +1,8 @@
 #!/usr/bin/env node
-import { didYouMean } from "../core/config/nearest.ts";
-import { UsageError } from "../core/errors.ts";
 import { blankSecrets } from "../core/secrets.ts";
 import { type StorageError, storageErrorOf } from "../core/storage-error.ts";
-import { commandIndex } from "./commands/index.ts";
-import { endWithNpm, signalExitCodes, watchSignals } from "./signals.ts";
-import { createProgress, drawsInPlace, usesColour } from "./terminal.ts";
-
-/** Runs the command line and gives the exit code. Never rejects. */
-async function main(argv: readonly string[]): Promise<number> {
-  const streams = new Streams();
-  const code = await runCommand(argv, streams);
-  const failure = await streams.stdoutFailure();
-  if (failure === undefined) return code;
-  streams.stderr(`${failure.message}\n`);
-  return failure.exitCode;
-}
-
-async function runCommand(argv: readonly string[], streams: Streams): Promise<number> {
-  const environment = process.env;
-  const cwd = process.cwd();
-  const releaseStdout = streams.keepStdout();
-  const width = Math.min(process.stdout.columns ?? 100, 120);
-  const [name = "", ...rest] = argv;
-  let runFolder: string | undefined;
-  const report = async (error: unknown): Promise<number> => {
-    const { reportError } = await import("./report-error.ts");
-    const { text, exitCode } = reportError(error, runFolder);
-    streams.stderr(`${text}\n`);
-    return exitCode;
-  };
-  // Errors that nobody caught are reported in the same way. The supervisor cleans up after the run.
-  let isEnding = false;
-  process.on("uncaughtException", (error) => {
-    // Errors that follow the first one add nothing.
-    if (isEnding) return;
-    isEnding = true;
-    void report(error).then((code) => process.exit(code));
-  });
-  try {
-    const information = await informationFor(argv, width);
-    if (information !== undefined) {
-      streams.stdout(information);
-      return 0;
-    }
-    const command = await entryNamed(name).load();
-    const { resolveCommand } = await import("./command-line.ts");
-    const input = await resolveCommand(command, rest, { environment, cwd });
-    for (const warning of input.warnings) streams.stderr(`${warning}\n`);
-    if (input.printed !== undefined) {
-      streams.stdout(input.printed);
-      return 0;
-    }
-    const wanted = input.wantsColour;
-    const colour = {
-      stdout: usesColour({ environment, wanted, isTty: process.stdout.isTTY === true }),
-      stderr: usesColour({ environment, wanted, isTty: process.stderr.isTTY === true }),
-    };
-    const progress = createProgress({
-      write: streams.stderr,
-      inPlace: drawsInPlace({ environment, isTty: process.stderr.isTTY === true }),
-      quiet: input.quiet,
-      width: process.stderr.columns ?? 100,
-      now: () => performance.now(),
-    });
-    const watch = watchSignals(process, {
-      tell: (text) => (command.untilSignal ? undefined : progress.note(text)),
-      exit: (code) => process.exit(code),
-    });
-    try {
-      const code = await command.run(input, {
-        stdout: streams.stdout,
-        stderr: (text) => {
-          progress.end();
-          streams.stderr(text);
-        },
-        progress,
-        environment,
-        cwd,
-        argv,
-        colour,
-        width,
-        signal: watch.signal,
-        setRunFolder(folder) {
-          runFolder = folder;
-        },
-      });
-      const interruptedBy = watch.interruptedBy();
-      return interruptedBy === undefined || command.untilSignal ? code : signalExitCodes[interruptedBy];
-    } catch (error) {
-      const interruptedBy = watch.interruptedBy();
-      // An error that the interruption caused is not reported.
-      if (interruptedBy !== undefined && error === watch.signal.reason) return signalExitCodes[interruptedBy];
-      throw error;
-    } finally {
-      progress.end();
-      watch.stop();
-    }
-  } catch (error) {
-    return await report(error);
-  } finally {
-    releaseStdout();
-  }
-}
-
-/** The help, the version, or the completion of a word. Undefined: the command line asks for none of them. */
-async function informationFor([name = "", ...rest]: readonly string[], width: number): Promise<string | undefined> {
-  if (name === "" || name === "--help" || name === "-h" || name === "help") {
-    const topic = name === "help" ? rest[0] : undefined;
-    const { formatStartPage } = await import("./help.ts");
-    return topic === undefined ? formatStartPage(width) : await helpOf(topic, width);
-  }
-  if (name === "--version" || name === "-V") {
-    const { version } = await import("./version.ts");
-    return `${version()}\n`;
-  }
-  if (name === "--complete") {
-    const { complete } = await import("./help.ts");
-    const [current = "", ...words] = rest;
-    return (await complete(words, current)).map((word) => `${word}\n`).join("");
-  }
-  // What follows -- belongs to another program.
-  const own = rest.includes("--") ? rest.slice(0, rest.indexOf("--")) : rest;
-  return own.includes("--help") || own.includes("-h") ? await helpOf(name, width) : undefined;
-}
-
-function entryNamed(name: string): (typeof commandIndex)[number] {
-  const entry = commandIndex.find((candidate) => candidate.name === name);
-  if (entry) return entry;
-  const names = commandIndex.map((candidate) => candidate.name);
-  const what = name.startsWith("-")
-    ? `The command comes first, and ${name} after it.`
-    : `There is no command "${name}".`;
-  throw new UsageError(`${what}${didYouMean(name, names)}`, { code: "UNKNOWN_COMMAND" });
-}
-
-async function helpOf(name: string, width: number): Promise<string> {
-  const { summary, load } = entryNamed(name);
-  const [{ formatHelp }, command] = await Promise.all([import("./help.ts"), load()]);
-  return formatHelp(command, summary, width);
-}
+import { runCommandLine } from "./command-line.ts";
+import { endWithNpm } from "./signals.ts";
 
 /** Writes to stdout and stderr. If a reader goes away (`| head`), what is written afterwards is dropped. */
 class Streams {
@@ -199,6 +62,10 @@ class Streams {
 }
 
 endWithNpm();
-const code = await main(process.argv.slice(2));
+const streams = new Streams();
+const releaseStdout = streams.keepStdout();
+const code = await runCommandLine(streams).finally(releaseStdout);
+const failure = await streams.stdoutFailure();
+if (failure) streams.stderr(`${failure.message}\n`);
 // Ends the process even if a timer or a socket is still open. The callback comes after everything was written.
-process.stdout.write("", () => process.exit(code));
+process.stdout.write("", () => process.exit(failure?.exitCode ?? code));

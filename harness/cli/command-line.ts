@@ -1,4 +1,3 @@
-import { Parser } from "yargs/helpers";
 import { didYouMean, nearestName } from "../core/config/nearest.ts";
 import {
   flagName,
@@ -12,8 +11,133 @@ import {
 } from "../core/config/option.ts";
 import { UsageError } from "../core/errors.ts";
 import { redactValues } from "../core/redis-url.ts";
-import type { Command, CommandInput } from "./command.ts";
+import type { Command, CommandInput, CommandIo } from "./command.ts";
+import { commandIndex } from "./commands/index.ts";
 import type { ConfigFile } from "./config/config-file.ts";
+import { signalExitCodes, watchSignals } from "./signals.ts";
+import { createProgress, drawsInPlace, usesColour } from "./terminal.ts";
+
+/** Runs the command that the arguments of this process name, and gives the exit code. Never rejects. */
+export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr">): Promise<number> {
+  const argv = process.argv.slice(2);
+  const environment = process.env;
+  const cwd = process.cwd();
+  const width = Math.min(process.stdout.columns ?? 100, 120);
+  const [name = "", ...rest] = argv;
+  let runFolder: string | undefined;
+  const report = async (error: unknown): Promise<number> => {
+    const { reportError } = await import("./report-error.ts");
+    const { text, exitCode } = reportError(error, runFolder);
+    streams.stderr(`${text}\n`);
+    return exitCode;
+  };
+  // Errors that nobody caught are reported in the same way. The supervisor cleans up after the run.
+  let isEnding = false;
+  process.on("uncaughtException", (error) => {
+    // Errors that follow the first one add nothing.
+    if (isEnding) return;
+    isEnding = true;
+    void report(error).then((code) => process.exit(code));
+  });
+  try {
+    const information = await informationFor(argv, width);
+    if (information !== undefined) {
+      streams.stdout(information);
+      return 0;
+    }
+    const command = await entryNamed(name).load();
+    const input = await resolveCommand(command, rest, { environment, cwd });
+    for (const warning of input.warnings) streams.stderr(`${warning}\n`);
+    if (input.printed !== undefined) {
+      streams.stdout(input.printed);
+      return 0;
+    }
+    const wanted = input.wantsColour;
+    const colour = {
+      stdout: usesColour({ environment, wanted, isTty: process.stdout.isTTY === true }),
+      stderr: usesColour({ environment, wanted, isTty: process.stderr.isTTY === true }),
+    };
+    const progress = createProgress({
+      write: streams.stderr,
+      inPlace: drawsInPlace({ environment, isTty: process.stderr.isTTY === true }),
+      quiet: input.quiet,
+      width: process.stderr.columns ?? 100,
+      now: () => performance.now(),
+    });
+    const watch = watchSignals(process, {
+      tell: (text) => (command.untilSignal ? undefined : progress.note(text)),
+      exit: (code) => process.exit(code),
+    });
+    try {
+      const code = await command.run(input, {
+        stdout: streams.stdout,
+        stderr: (text) => {
+          progress.end();
+          streams.stderr(text);
+        },
+        progress,
+        environment,
+        cwd,
+        argv,
+        colour,
+        width,
+        signal: watch.signal,
+        setRunFolder(folder) {
+          runFolder = folder;
+        },
+      });
+      const interruptedBy = watch.interruptedBy();
+      return interruptedBy === undefined || command.untilSignal ? code : signalExitCodes[interruptedBy];
+    } catch (error) {
+      const interruptedBy = watch.interruptedBy();
+      // An error that the interruption caused is not reported.
+      if (interruptedBy !== undefined && error === watch.signal.reason) return signalExitCodes[interruptedBy];
+      throw error;
+    } finally {
+      progress.end();
+      watch.stop();
+    }
+  } catch (error) {
+    return await report(error);
+  }
+}
+
+/** The help, the version, or the completion of a word. Undefined: the command line asks for none of them. */
+async function informationFor([name = "", ...rest]: readonly string[], width: number): Promise<string | undefined> {
+  if (name === "" || name === "--help" || name === "-h" || name === "help") {
+    const topic = name === "help" ? rest[0] : undefined;
+    const { formatStartPage } = await import("./help.ts");
+    return topic === undefined ? formatStartPage(width) : await helpOf(topic, width);
+  }
+  if (name === "--version" || name === "-V") {
+    const { version } = await import("./version.ts");
+    return `${version()}\n`;
+  }
+  if (name === "--complete") {
+    const { complete } = await import("./help.ts");
+    const [current = "", ...words] = rest;
+    return (await complete(words, current)).map((word) => `${word}\n`).join("");
+  }
+  // What follows -- belongs to another program.
+  const own = rest.includes("--") ? rest.slice(0, rest.indexOf("--")) : rest;
+  return own.includes("--help") || own.includes("-h") ? await helpOf(name, width) : undefined;
+}
+
+function entryNamed(name: string): (typeof commandIndex)[number] {
+  const entry = commandIndex.find((candidate) => candidate.name === name);
+  if (entry) return entry;
+  const names = commandIndex.map((candidate) => candidate.name);
+  const what = name.startsWith("-")
+    ? `The command comes first, and ${name} after it.`
+    : `There is no command "${name}".`;
+  throw new UsageError(`${what}${didYouMean(name, names)}`, { code: "UNKNOWN_COMMAND" });
+}
+
+async function helpOf(name: string, width: number): Promise<string> {
+  const { summary, load } = entryNamed(name);
+  const [{ formatHelp }, command] = await Promise.all([import("./help.ts"), load()]);
+  return formatHelp(command, summary, width);
+}
 
 interface ResolvedCommand extends CommandInput<OptionTable> {
   quiet: boolean;
@@ -30,7 +154,7 @@ export async function resolveCommand(
   argv: readonly string[],
   { environment, cwd }: { environment: Readonly<Record<string, string | undefined>>; cwd: string },
 ): Promise<ResolvedCommand> {
-  const { flags, positionals } = parseArgv(command, argv);
+  const { flags, positionals } = await parseArgv(command, argv);
   const outside = [fromFlags(flags), fromEnvironment(command.options, environment)];
   const { config } = command.options;
   const named = resolveOptions<OptionTable>(config ? { config } : {}, outside);
@@ -67,7 +191,6 @@ async function unknownVariables(
   );
   // The other commands are loaded only if there is an unknown variable.
   if (strange.length === 0) return [];
-  const { commandIndex } = await import("./commands/index.ts");
   const commands = await Promise.all(commandIndex.map((entry) => entry.load()));
   const known = new Set(commands.flatMap(({ options }) => Object.keys(options).map(variableName)));
   const unknown = strange.filter((name) => !known.has(name)).sort();
@@ -98,7 +221,9 @@ interface ParsedArgv {
 }
 
 /** Reads the arguments of one command. @throws UsageError for an unknown flag or a missing value */
-export function parseArgv(command: Command, argv: readonly string[]): ParsedArgv {
+export async function parseArgv(command: Command, argv: readonly string[]): Promise<ParsedArgv> {
+  // The help and the version need no parser, and start faster without it.
+  const { Parser } = await import("yargs/helpers");
   const keys = new Map(Object.keys(command.options).map((key) => [flagName(key), key]));
   const isBoolean = (name: string) => command.options[keys.get(name) ?? ""]?.boolean === true;
   const withValue = [...keys.keys()].filter((name) => !isBoolean(name));

@@ -1,7 +1,19 @@
 import { availableParallelism } from "node:os";
-import { flag, listOption, option, type ValueType } from "../core/config/option.ts";
+import {
+  agentsUrl,
+  duration,
+  flag,
+  listOption,
+  oneOf,
+  option,
+  seed,
+  shard,
+  text,
+  type ValueType,
+  whole,
+  word,
+} from "../core/config/option.ts";
 import { formatDurationMs, UnitError } from "../core/config/units.ts";
-import { agentsUrl, duration, oneOf, seed, shard, text, whole, word } from "../core/config/value-types.ts";
 import type { ConvergePlan, CrdtRef } from "./plan.ts";
 import type { CrdtRun } from "./run-converge.ts";
 

@@ -1,17 +1,25 @@
 import { getHeapStatistics } from "node:v8";
 import {
+  duration,
   flag,
   flagName,
+  httpUrl,
   isGiven,
   listOption,
   type OptionValues,
   type Origin,
+  oneOf,
   option,
   type Preset,
+  rate,
+  redisUrl,
+  secretWord,
+  seed,
+  text,
   type ValueType,
+  whole,
 } from "../core/config/option.ts";
 import { formatDurationMs } from "../core/config/units.ts";
-import { duration, httpUrl, oneOf, rate, redisUrl, secretWord, seed, text, whole } from "../core/config/value-types.ts";
 import { impossible } from "../core/errors.ts";
 import { parseJobTime, type WrittenJobTime } from "./plan/job-time.ts";
 import { topologyNames } from "./plan/topologies.ts";

@@ -1,8 +1,7 @@
 import { writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { didYouMean } from "../../core/config/nearest.ts";
-import { listOption, option } from "../../core/config/option.ts";
-import { text } from "../../core/config/value-types.ts";
+import { listOption, option, text } from "../../core/config/option.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { exportFormats } from "../../lock/history/export/registry.ts";
 import { readStoredHistory } from "../../lock/history/read.ts";

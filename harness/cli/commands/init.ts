@@ -1,8 +1,7 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
-import { flag, option } from "../../core/config/option.ts";
-import { text } from "../../core/config/value-types.ts";
+import { flag, option, text } from "../../core/config/option.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { defineCommand } from "../command.ts";
 

@@ -1,6 +1,5 @@
 import { resolve } from "node:path";
-import { flag, option } from "../../core/config/option.ts";
-import { seed, text, whole } from "../../core/config/value-types.ts";
+import { flag, option, seed, text, whole } from "../../core/config/option.ts";
 import { startSupervisor } from "../../core/supervisor/parent.ts";
 import { runProxyServer } from "../../lock/faults/toxiproxy-api/run-proxy-server.ts";
 import { defineCommand } from "../command.ts";

@@ -1,8 +1,7 @@
 import { writeFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { renderBundleHtml } from "../../../reports/html/page.ts";
-import { option } from "../../core/config/option.ts";
-import { text } from "../../core/config/value-types.ts";
+import { option, text } from "../../core/config/option.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { withKnownLength } from "../../lock/result/recheck.ts";
 import { readResult } from "../../results/store.ts";

@@ -1,6 +1,5 @@
 import { hostname } from "node:os";
-import { option } from "../../core/config/option.ts";
-import { address, duration, whole, word } from "../../core/config/value-types.ts";
+import { address, duration, option, whole, word } from "../../core/config/option.ts";
 import { UsageError } from "../../core/errors.ts";
 import { makeOwnedFolder, startSupervisor } from "../../core/supervisor/parent.ts";
 import { joinToken } from "../../lock/options.ts";

@@ -1,6 +1,17 @@
-import { flag, listOption, type OptionTable, option, type ValueType } from "../../core/config/option.ts";
+import {
+  duration,
+  flag,
+  listOption,
+  type OptionTable,
+  oneOf,
+  option,
+  seed,
+  shard,
+  text,
+  type ValueType,
+  whole,
+} from "../../core/config/option.ts";
 import { UnitError } from "../../core/config/units.ts";
-import { duration, oneOf, seed, shard, text, whole } from "../../core/config/value-types.ts";
 import { lockOptions } from "../../lock/options.ts";
 
 const verdict = "Verdict";

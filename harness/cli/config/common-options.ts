@@ -1,5 +1,4 @@
-import { flag, listOption, option } from "../../core/config/option.ts";
-import { text } from "../../core/config/value-types.ts";
+import { flag, listOption, option, text } from "../../core/config/option.ts";
 
 const group = "Output and configuration";
 

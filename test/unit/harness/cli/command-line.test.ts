@@ -3,8 +3,7 @@ import { expect, test } from "vitest";
 import { type Command, defineCommand } from "../../../../harness/cli/command.ts";
 import { parseArgv, resolveCommand } from "../../../../harness/cli/command-line.ts";
 import { command } from "../../../../harness/cli/commands/converge.ts";
-import { flag, listOption, option } from "../../../../harness/core/config/option.ts";
-import { text, whole } from "../../../../harness/core/config/value-types.ts";
+import { flag, listOption, option, text, whole } from "../../../../harness/core/config/option.ts";
 import { UsageError } from "../../../../harness/core/errors.ts";
 
 const warningsWith = async (environment: Record<string, string>) =>
@@ -43,7 +42,7 @@ const tried = defineCommand({
   run: () => 0,
 }) as unknown as Command;
 
-test("flags are read by key, each as often as it was given", () => {
+test("flags are read by key, each as often as it was given", async () => {
   const argv = [
     "locks",
     "--job-time",
@@ -56,14 +55,14 @@ test("flags are read by key, each as often as it was given", () => {
     "--workers",
     "007",
   ];
-  expect(parseArgv(tried, argv)).toEqual({
+  expect(await parseArgv(tried, argv)).toEqual({
     flags: { jobTime: ["constant(3s)"], lock: ["a", "b"], quiet: ["true"], color: ["false"], workers: ["007"] },
     positionals: ["locks"],
   });
 });
 
-test("what is given twice is handed on twice, for the option to refuse", () => {
-  expect(parseArgv(tried, ["locks", "--workers", "1", "--workers", "2"]).flags.workers).toEqual(["1", "2"]);
+test("what is given twice is handed on twice, for the option to refuse", async () => {
+  expect((await parseArgv(tried, ["locks", "--workers", "1", "--workers", "2"])).flags.workers).toEqual(["1", "2"]);
 });
 
 test.each([
@@ -77,15 +76,15 @@ test.each([
   [["locks", "more"], '"more" is one too many: harness try takes WHAT.'],
   [["lokcs"], 'harness try does not know "lokcs". Did you mean "locks"?'],
   [[], "harness try needs WHAT: what to try, one of locks, faults."],
-])("%j is refused", (argv, message) => {
-  expect(() => parseArgv(tried, argv)).toThrow(message);
-  expect(() => parseArgv(tried, argv)).toThrow(UsageError);
+])("%j is refused", async (argv, message) => {
+  await expect(parseArgv(tried, argv)).rejects.toThrow(message);
+  await expect(parseArgv(tried, argv)).rejects.toThrow(UsageError);
 });
 
-test("options in quotes are one word, as a positional and as a value", () => {
+test("options in quotes are one word, as a positional and as a value", async () => {
   const argv = ["--job-time", "--lock set-nx --ttl 2s", "--lock=--a b"];
   expect(
-    parseArgv({ ...tried, positionals: [{ name: "SIDE", summary: "a side" }] }, [...argv, "--lock set-nx"]),
+    await parseArgv({ ...tried, positionals: [{ name: "SIDE", summary: "a side" }] }, [...argv, "--lock set-nx"]),
   ).toEqual({
     flags: { jobTime: ["--lock set-nx --ttl 2s"], lock: ["--a b"] },
     positionals: ["--lock set-nx"],
@@ -94,7 +93,7 @@ test("options in quotes are one word, as a positional and as a value", () => {
 
 test.each(["price quoted: (\\d+)", "quoted:", "--workers 2 --quiet"])(
   "the value %s is read as it was written",
-  (value) => {
-    expect(parseArgv(tried, ["locks", "--lock", value]).flags).toEqual({ lock: [value] });
+  async (value) => {
+    expect((await parseArgv(tried, ["locks", "--lock", value])).flags).toEqual({ lock: [value] });
   },
 );

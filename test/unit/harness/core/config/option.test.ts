@@ -1,17 +1,20 @@
 import { expect, test } from "vitest";
 import {
+  duration,
   flag,
   flagText,
   fromEnvironment,
   fromFlags,
   type Given,
   listOption,
+  oneOf,
   option,
   resolveOptions,
   splitList,
+  text,
   variableName,
+  whole,
 } from "../../../../../harness/core/config/option.ts";
-import { duration, oneOf, text, whole } from "../../../../../harness/core/config/value-types.ts";
 import { UsageError } from "../../../../../harness/core/errors.ts";
 
 const group = "Test";

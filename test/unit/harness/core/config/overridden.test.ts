@@ -1,13 +1,14 @@
 import { expect, test } from "vitest";
 import {
+  duration,
   fromEnvironment,
   fromFlags,
   type Given,
   option,
   resolveOptions,
+  whole,
   withoutOverridden,
 } from "../../../../../harness/core/config/option.ts";
-import { duration, whole } from "../../../../../harness/core/config/value-types.ts";
 
 const group = "x";
 const table = {
