@@ -124,7 +124,7 @@ interface BenchmarkEntry {
 }
 
 /** ± half of the spread of values. */
-function spread(values: readonly number[], digits = 3): string | undefined {
+function spread(values: readonly number[]): string | undefined {
   if (values.length < 2) return undefined;
-  return `± ${((Math.max(...values) - Math.min(...values)) / 2).toPrecision(digits)}`;
+  return `± ${((Math.max(...values) - Math.min(...values)) / 2).toPrecision(3)}`;
 }

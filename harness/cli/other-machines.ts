@@ -75,8 +75,6 @@ interface AgentsQueue {
   bullmq: Bullmq;
   /** Options of ioredis. */
   connection: object;
-  /** Without its password. */
-  address: string;
 }
 
 /**
@@ -87,7 +85,7 @@ export async function openAgentsQueue(address: NodeAddress): Promise<AgentsQueue
   const options = clientOptions(address);
   const bullmq = loadBullmq();
   await tryServer(options, printableAddress(address));
-  return { bullmq, connection: { ...options, maxRetriesPerRequest: null }, address: printableAddress(address) };
+  return { bullmq, connection: { ...options, maxRetriesPerRequest: null } };
 }
 
 function loadBullmq(): Bullmq {

@@ -38,8 +38,6 @@ export function textOfOracle(oracle: string): { title: string; fix: string } | u
 interface DescribedEvent {
   /** Since the first event of the excerpt, ms. */
   sinceFirstMs: number;
-  /** Since the run's start, ms. */
-  atMs: number;
   actor: string;
   what: string;
   /** Facts that belong to it, `name value`. */
@@ -59,7 +57,6 @@ export function describeEvidence(evidence: readonly Evidence[]): DescribedEviden
   const first = evidence[0]?.atNs ?? 0;
   const events = evidence.map((event) => ({
     sinceFirstMs: (event.atNs - first) / 1e6,
-    atMs: event.atNs / 1e6,
     actor: actorOf(event),
     what: describeEvent(event),
     facts: factsOf(event, {

@@ -40,7 +40,6 @@ export interface FaultSpan extends Span {
 }
 
 interface LaneDiagram {
-  startMs: number;
   endMs: number;
   lanes: Lane[];
   faults: FaultSpan[];
@@ -63,7 +62,7 @@ export function laneDiagram(evidence: readonly Evidence[]): LaneDiagram {
   for (const lane of lanes.values())
     for (const hold of lane.holds) if (hold.toMs === Number.POSITIVE_INFINITY) hold.toMs = endMs;
   const all = withoutStrays([...lanes.values()]);
-  return { startMs: 0, endMs, lanes: all, faults: faultSpans(evidence, ms, endMs), overlaps: overlapsOf(all) };
+  return { endMs, lanes: all, faults: faultSpans(evidence, ms, endMs), overlaps: overlapsOf(all) };
 }
 
 /** Moves events without an execution into the first execution of their worker, if the excerpt has one. */

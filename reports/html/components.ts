@@ -161,15 +161,11 @@ export function facts(entries: readonly (readonly [string, Fragment])[]): Markup
 type Run = Pick<Result, "argv" | "tool" | "environment" | "config">;
 
 /** The machine and the configuration of the run, at the end of every report. */
-export function runFacts(
-  { argv, tool, environment, config }: Run,
-  more: readonly (readonly [string, Fragment])[] = [],
-): Markup {
+export function runFacts({ argv, tool, environment, config }: Run): Markup {
   const { redis } = environment;
   const typed = `harness ${argv.join(" ")}`;
   return html`<p class="small quiet">As it was typed: <code>${typed}</code></p>
 ${facts([
-  ...more,
   [
     "Holdfast",
     `${name(tool.version)}${tool.commit === null ? "" : `, ${name(tool.commit.slice(0, 12))}`}${tool.dirty === true ? ", with local changes" : ""}`,

@@ -45,13 +45,6 @@ export interface ExhaustiveReport {
 /** The branches at this depth are distributed among the parts. */
 const SHARED_DEPTH = 2;
 
-/** Runs one part of all schedules up to a depth, including the shorter schedules. */
-export function searchPart(adapter: CrdtAdapter, part: ExhaustivePart, heartbeat?: Int32Array): ExhaustiveReport {
-  const search = new Search(adapter, part, heartbeat);
-  search.advance();
-  return search.report();
-}
-
 /** A node of the search tree: a schedule that ran, and its branches that have not run yet. */
 interface Node {
   readonly past: readonly Past[];

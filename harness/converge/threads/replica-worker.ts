@@ -35,7 +35,6 @@ import { countFailures, type FailureCounts, type FoundIn } from "./failures.ts";
 
 /** What the main thread needs to know about an adapter that only another thread has loaded. */
 export interface AdapterFacts {
-  name: string;
   /** The situations that can occur with this adapter. */
   sometimes: readonly SometimesKey[];
   broken: { wrongThought: string; caughtBy: readonly string[] } | undefined;
@@ -73,9 +72,8 @@ export class ReplicaWorker {
     this.adapter = await loadAdapter(ref);
     this.plan = plan;
     if (plan.journal !== undefined) this.journal = new Journal(plan.journal);
-    const { name, broken, writesWaitFor } = this.adapter;
+    const { broken, writesWaitFor } = this.adapter;
     return {
-      name,
       sometimes: possibleSometimes(this.firstOpened(ref).runner.world),
       broken: broken && { wrongThought: broken.wrongThought, caughtBy: [...broken.caughtBy] },
       writesWaitFor,

@@ -149,13 +149,13 @@ export function splitList(text: string): string[] {
 export const shellQuote = (text: string): string =>
   /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
 
-/** A duration in ms. `positive`: greater than 0. */
-export function duration({ positive = true }: { positive?: boolean } = {}): ValueType<number> {
+/** A duration in ms, greater than 0. */
+export function duration(): ValueType<number> {
   return {
     argument: "DURATION",
     parse(text) {
       const ms = parseDurationMs(text);
-      if (positive && ms <= 0) throw new UnitError(`${formatDurationMs(ms)} is too short: it must be greater than 0.`);
+      if (ms <= 0) throw new UnitError(`${formatDurationMs(ms)} is too short: it must be greater than 0.`);
       return ms;
     },
   };

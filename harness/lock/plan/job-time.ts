@@ -50,12 +50,6 @@ export function parseRecordedMs(contents: string): number[] {
   return values;
 }
 
-/** The longest job that a distribution gives, ms. */
-export function longestJobMs(time: JobTime): number {
-  if (time.kind === "constant") return time.ms;
-  return time.kind === "lognormal" ? time.maxMs : time.valuesMs.reduce((most, value) => Math.max(most, value), 0);
-}
-
 function lognormal(text: string, inner: string): WrittenJobTime {
   const given = new Map<string, number>();
   for (const piece of inner.split(",")) {

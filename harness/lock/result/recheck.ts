@@ -7,7 +7,6 @@ import type { LockResult } from "../../results/lock-schema.ts";
 import type { Result } from "../../results/result-schema.ts";
 import { PLAN_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
-import type { CheckOutcome } from "../checks/registry.ts";
 import { readStoredHistory, type StoredHistory, whatIsMissing } from "../history/read.ts";
 import { type JudgedRun, judgeRun } from "../judge-run.ts";
 import { assembleLockResult, CHECK_ERROR } from "./assemble-result.ts";
@@ -22,7 +21,6 @@ export async function readStoredRun(folder: string): Promise<StoredRun> {
 
 interface Rechecked {
   run: StoredRun;
-  outcome: CheckOutcome;
   result: LockResult;
 }
 
@@ -67,7 +65,7 @@ export async function recheck(
   const { findings, trials } = outcome;
   const result =
     gap === undefined ? judge(doubts, { findings, trials }) : judge([gap, ...doubts], { findings: [], trials: [] });
-  return { run, outcome, result: { ...result, explored: stored.explored } };
+  return { run, result: { ...result, explored: stored.explored } };
 }
 
 export function readPlan(folder: string): LockPlan {

@@ -419,10 +419,7 @@ function drawOccurrence(
 }
 
 /** Replaces "all targets" by one random target, such as `node:any` for `node:all`. */
-const anyOf = (term: TargetTerm): TargetTerm => ({
-  ...term,
-  ends: term.ends.map((end) => ({ ...end, index: "any" })),
-});
+const anyOf = (term: TargetTerm): TargetTerm => term.map(({ kind }) => ({ kind, index: "any" }));
 
 /** Knows when each target has each fault, and refuses overlaps. */
 class TargetSchedule {

@@ -210,10 +210,7 @@ export interface Endpoint {
 }
 
 /** A target as written: an endpoint, or a link between two. Several are joined with `+`. */
-export interface TargetTerm {
-  kind: FaultTargetKind;
-  ends: readonly Endpoint[];
-}
+export type TargetTerm = readonly Endpoint[];
 
 /** Reads targets such as `worker:2`, `worker:1..3`, `node:all` or `client:1-node:3`. Refuses what does not exist. */
 export function readTargets(token: Token, fault: FaultDescription, counts: TargetCounts): TargetTerm[] {
@@ -236,9 +233,7 @@ export function readEndpoints(token: Token, counts: TargetCounts): Endpoint[] {
 
 /** The links between two sides. If one end is a node, it comes last. */
 export const linksBetween = (a: readonly Endpoint[], b: readonly Endpoint[]): TargetTerm[] =>
-  a.flatMap((one) =>
-    b.map((other): TargetTerm => ({ kind: "link", ends: one.kind === "node" ? [other, one] : [one, other] })),
-  );
+  a.flatMap((one) => b.map((other) => (one.kind === "node" ? [other, one] : [one, other])));
 
 /**
  * The targets of a fault for which none are given: `worker:any` for workers, otherwise all of the fault's first kind.
@@ -250,20 +245,14 @@ export function defaultTargets(fault: FaultDescription, counts: TargetCounts): T
     return readTargets(tokenAt(source, 0, defaultTarget.length), fault, counts);
   }
   const kind = fault.targets[0] ?? "node";
-  if (kind === "link") {
-    const ends: Endpoint[] = [
-      { kind: "client", index: "all" },
-      { kind: "node", index: "all" },
-    ];
-    return [{ kind, ends }];
-  }
-  return [{ kind, ends: [{ kind, index: kind === "worker" ? "any" : "all" }] }];
+  if (kind === "link") return [["client", "node"].map((end) => ({ kind: end, index: "all" }))];
+  return [[{ kind, index: kind === "worker" ? "any" : "all" }]];
 }
 
 /** The names that a term stands for. If `isDrawn`, one of them is to be drawn; otherwise all are meant. */
 export function candidatesOf(term: TargetTerm, counts: TargetCounts): { isDrawn: boolean; targets: string[] } {
-  const [first = [], second] = term.ends.map((end) => namesOf(end, counts));
-  const isDrawn = term.ends.some((end) => end.index === "any");
+  const [first = [], second] = term.map((end) => namesOf(end, counts));
+  const isDrawn = term.some((end) => end.index === "any");
   if (!second) return { isDrawn, targets: first };
   const links = new Set<string>();
   for (const one of first) {
@@ -282,7 +271,7 @@ function readTerm(written: string, token: Token, fault: FaultDescription, counts
     throw planError(token, `${fault.name} is aimed at ${examples.join(" or ")}, not at "${written}".`);
   }
   for (const end of ends) refuseMissing(end, token, counts);
-  return { kind, ends };
+  return ends;
 }
 
 function example(kind: FaultTargetKind): string {

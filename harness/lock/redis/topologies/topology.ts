@@ -14,7 +14,6 @@ export interface TopologyContext {
   network?: NodeNetwork | undefined;
   /** How many nodes, where a topology can have more or fewer. */
   nodes?: number;
-  persistence?: "none" | "aof";
   /** Further directives for every node. */
   config?: Directives;
   /** Further environment for every node, such as LD_PRELOAD for a faked clock. */

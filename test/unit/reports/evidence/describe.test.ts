@@ -17,7 +17,6 @@ describe("an excerpt of the history in words", () => {
     expect(common).toEqual(["round 2", "key webhook:r2-41", "job r2-41"]);
     expect(events[0]).toMatchObject({
       sinceFirstMs: 0,
-      atMs: 12_400,
       actor: "worker 1",
       what: "gets the job",
       facts: [],

@@ -1,15 +1,23 @@
 import { describe, expect, test } from "vitest";
+import type { CrdtAdapter } from "../../../../../harness/contracts/crdt-adapter.ts";
 import type { Candidate } from "../../../../../harness/converge/search/alphabet.ts";
 import {
   type ExhaustiveOptions,
+  type ExhaustivePart,
   estimateSearch,
   isLeast,
   isNormal,
   nameRegions,
   Search,
-  searchPart,
 } from "../../../../../harness/converge/search/exhaustive-search.ts";
 import { documentAdapter } from "../../../../fixtures/converge/document.ts";
+
+/** Runs one part of all schedules up to a depth, including the shorter schedules. */
+function searchPart(adapter: CrdtAdapter, part: ExhaustivePart) {
+  const search = new Search(adapter, part);
+  search.advance();
+  return search.report();
+}
 
 const options: ExhaustiveOptions = { regions: 3, depth: 3, symmetry: true, alphabet: "standard", allOracles: false };
 const whole = (changed: Partial<ExhaustiveOptions> = {}) =>

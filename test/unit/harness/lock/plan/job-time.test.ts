@@ -1,10 +1,5 @@
 import { describe, expect, test } from "vitest";
-import {
-  formatJobTime,
-  longestJobMs,
-  parseJobTime,
-  parseRecordedMs,
-} from "../../../../../harness/lock/plan/job-time.ts";
+import { formatJobTime, parseJobTime, parseRecordedMs } from "../../../../../harness/lock/plan/job-time.ts";
 
 describe("job times", () => {
   test("are read", () => {
@@ -43,11 +38,5 @@ describe("job times", () => {
     expect(parseRecordedMs("[12, 1500]")).toEqual([12, 1_500]);
     expect(() => parseRecordedMs("\n# nothing\n")).toThrow("there is no job time in it");
     expect(() => parseRecordedMs('["12"]')).toThrow("an array of numbers");
-  });
-
-  test("the longest job", () => {
-    expect(longestJobMs({ kind: "constant", ms: 3 })).toBe(3);
-    expect(longestJobMs({ kind: "lognormal", p50Ms: 1, p99Ms: 2, maxMs: 5 })).toBe(5);
-    expect(longestJobMs({ kind: "recorded", valuesMs: [1, 9, 4] })).toBe(9);
   });
 });
