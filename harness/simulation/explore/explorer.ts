@@ -4,9 +4,11 @@ import { holdsOf } from "../../lock/checks/holds.ts";
 import { capabilitiesOf, indexRound, type RoundIndex } from "../../lock/checks/round-index.ts";
 import { serverKeys } from "../../lock/checks/server-keys.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
+import { faultsToShow } from "../../lock/matrix/judge-cell.ts";
 import { tagOf } from "../../results/causes.ts";
+import type { CellFault } from "../../results/matrix-schema.ts";
 import { findMargins, longLease, type Margin } from "./margins.ts";
-import { createPlayer, type Subject } from "./play.ts";
+import { createPlayer, type Player, type Subject } from "./play.ts";
 import { LONG_JOB, type Schedule } from "./schedule.ts";
 import { type Defect, type Example, type SearchOptions, search, type Tried } from "./search.ts";
 
@@ -50,6 +52,8 @@ const MAX_SLOWDOWN = 6;
 export class Explorer {
   private readonly trueNowMs: () => number;
   private readonly listener: ExplorerListener;
+  /** Has loaded the lock, but has not played a job yet. */
+  private prepared: Player | undefined;
 
   constructor(trueNowMs: () => number, listener: ExplorerListener) {
     this.trueNowMs = trueNowMs;
@@ -108,14 +112,26 @@ export class Explorer {
     return { tried, suspicions, margins: [...margins, ...longLease(leaseMs)], warnings, doubt };
   }
 
-  /** Plays the schedule of a defect, and says whether the defect happens again. */
-  async confirm(subject: Subject, { schedule, tag, inherent }: Defect): Promise<boolean> {
+  /** Loads the lock for the next `confirm`. */
+  async prepare(subject: Subject): Promise<void> {
+    this.prepared = freshPlayer(subject);
+    await this.prepared({ ...LONG_JOB, jobs: [] });
+  }
+
+  /** Plays the schedule of a defect, and says when its faults lasted. Undefined: the defect did not happen again. */
+  async confirm(subject: Subject, { schedule, tag, inherent }: Defect): Promise<CellFault[] | undefined> {
     // This resets the time limit by which the parent finds a stuck process.
     this.listener.progress({ played: 0, elapsedMs: 0 });
-    const played = await createPlayer(subject)(schedule);
-    return (played?.findings ?? []).some((finding) => tagOf(finding) === tag && (inherent || !finding.inherent));
+    const play = this.prepared ?? freshPlayer(subject);
+    this.prepared = undefined;
+    const played = await play(schedule);
+    if (!played?.findings.some((finding) => tagOf(finding) === tag && (inherent || !finding.inherent)))
+      return undefined;
+    return faultsToShow([played.round], Number.POSITIVE_INFINITY);
   }
 }
+
+const freshPlayer = (subject: Subject): Player => createPlayer(subject, { compilesOnce: false });
 
 const ownLeaseMs = (index: RoundIndex): number => (capabilitiesOf(index).choosesTtl ? (chosenTtlMs(index) ?? 0) : 0);
 
