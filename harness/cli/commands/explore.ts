@@ -291,7 +291,7 @@ ${given.map(([name, value]) => `    ${name}: ${value},`).join("\n")}
 }
 
 const VITEST = [
-  `import { type ConfirmedDefect, explore } from "holdfast";
+  `import { explore } from "holdfast";
 import { expect, test } from "vitest";
 import "holdfast/vitest";
 `,
@@ -300,7 +300,7 @@ import "holdfast/vitest";
 
 const NODE_TEST = [
   `import { test } from "node:test";
-import { type ConfirmedDefect, explore } from "holdfast";
+import { explore } from "holdfast";
 import { assertHolds } from "holdfast/assert";
 `,
   (call: string) => `assertHolds(${call});`,
