@@ -43,8 +43,7 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: Seen): boolea
   },
   {
     tags: WITHOUT_KEY,
-    explains: (seen) =>
-      hasFault(seen, "error-reply", "redis-oom") && hasFinding(seen, ...WITHOUT_KEY, "linearizability"),
+    explains: (seen) => hasErrors(seen) && hasFinding(seen, ...WITHOUT_KEY, "linearizability"),
   },
   {
     tags: ["exclusion: same holder"],
@@ -76,6 +75,9 @@ const hasFinding = ({ findings }: Seen, ...names: string[]): boolean =>
 
 const hasFault = ({ schedule }: Seen, ...names: string[]): boolean =>
   schedule.faults.some(({ plan }) => names.some((name) => plan.startsWith(`${name}(`)));
+
+const hasErrors = (seen: Seen): boolean =>
+  hasFault(seen, "error-reply", "redis-oom") || seen.schedule.commandTimeoutMs !== undefined;
 
 /** A grant in the evidence came after its lease. No check reports this if the worker stood still during the acquire. */
 function hasLateGrant({ findings, round, schedule: { ttlMs = TTL_MS } }: Seen): boolean {

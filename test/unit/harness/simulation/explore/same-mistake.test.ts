@@ -33,6 +33,7 @@ test("a grant after an error is one mistake, and a renewal that stops after an e
   const known = seen(["validity: no key", TWO_HOLDERS], ["error-reply"]);
   expect(isSameMistake(seen(["validity: another's key", TWO_HOLDERS], ["redis-oom"]), known)).toBe(true);
   expect(isSameMistake(seen([TWO_HOLDERS, "linearizability: granted while held"], ["error-reply"]), known)).toBe(true);
+  expect(isSameMistake(seen(["validity: another's key"], ["redis-pause"], { commandTimeoutMs: 50 }), known)).toBe(true);
   expect(isSameMistake(seen([TWO_HOLDERS], ["error-reply"]), known)).toBe(false);
   expect(isSameMistake(seen(["validity: no majority", TWO_HOLDERS], ["partition"]), known)).toBe(false);
 });
