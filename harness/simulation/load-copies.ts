@@ -36,7 +36,7 @@ const BUILT = builtFile("") + sep;
 const isBuiltIn = (file: string): boolean => file.startsWith(BUILT);
 const isPackage = (file: string): boolean => file.includes(`${sep}node_modules${sep}`) || isBuiltIn(file);
 
-/** The last numbers that a scope had. */
+/** Counters for `copy` and `start` of the scopes. */
 let copies = 0;
 let starts = 0;
 
@@ -68,17 +68,17 @@ async function loadForWorker(paths: Paths, copy: number): Promise<LoadWorkloads>
   const scope = newScope(copy, packages);
   const { loaded: first, timers } = await inOwnSimulation(paths.lock, copy, () => loadInScope(paths, scope));
   for (const [file, module] of scope.own) if (isPackage(file)) packages.set(file, module);
-  const stateless = new Map([...packages].filter(([file]) => isBuiltIn(file) || CLIENTS.test(file)));
+  const alwaysShared = new Map([...packages].filter(([file]) => isBuiltIn(file) || CLIENTS.test(file)));
   const loadOwnModules = () => loadInScope(paths, newScope(copy, packages), first);
-  const loadEverything = () => loadInScope(paths, newScope(++copies, stateless));
+  const loadEverything = () => loadInScope(paths, newScope(++copies, alwaysShared));
 
-  // A timer that a package starts while it loads belongs to one process. So such a package cannot be kept.
-  const ofOwnModules = () =>
+  // If fewer timers start without the packages, a package started the others. Each process needs these timers, so it must load the package, too.
+  const countTimersOfOwnModules = () =>
     inOwnSimulation(paths.lock, copy, loadOwnModules).then(
       (own) => own.timers,
       () => 0,
     );
-  let keepsPackages = timers === 0 || (await ofOwnModules()) >= timers;
+  let keepsPackages = timers === 0 || (await countTimersOfOwnModules()) >= timers;
   return async () => {
     if (keepsPackages) {
       try {
@@ -95,7 +95,7 @@ async function loadForWorker(paths: Paths, copy: number): Promise<LoadWorkloads>
 /** A module may wait this long in virtual time while it loads, ns. */
 const LONGEST_LOAD_NS = 60e9;
 
-/** Loads in a process of a simulation that has nothing else, because a module may wait for a timer. Counts the timers that stay. */
+/** Loads in an empty simulation, because a module may wait for a timer. Also counts the timers that still wait afterwards. */
 async function inOwnSimulation(path: string, copy: number, loadAll: LoadWorkloads) {
   const before = currentSimulation();
   const time = new VirtualTime();
@@ -110,7 +110,7 @@ async function inOwnSimulation(path: string, copy: number, loadAll: LoadWorkload
   await time.run(() => loaded !== undefined || time.nowNs > LONGEST_LOAD_NS).finally(() => setSimulation(before));
   if (loaded) return { loaded, timers: time.pending };
   throw new UnavailableError(
-    `${path} never finishes loading in a simulation. A top-level await may wait for a server that is not simulated. Connect in createLock or using.`,
+    `${path}, or a module that runs with it, never finishes loading in a simulation. A top-level await may wait for a server that is not simulated. Connect in createLock or using.`,
   );
 }
 
@@ -152,7 +152,7 @@ let remembering: Promise<Jiti> | undefined;
 
 /**
  * The usual loader of TypeScript, but it remembers the packages that it has imported. Otherwise each import of each process would ask the thread
- * of the module hooks, which takes a third of the time of a search. jiti does not document this, so package.json names its exact version.
+ * of the module hooks, which takes a third of the time of a search. jiti does not document its third argument, so package.json names its exact version.
  */
 function rememberingLoader(): Promise<Jiti> {
   remembering ??= typeScriptLoader().then(({ options }) => {

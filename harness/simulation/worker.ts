@@ -18,7 +18,7 @@ import type { VirtualNetwork } from "./sockets.ts";
 import { VirtualProcess, type VirtualTime } from "./virtual-time.ts";
 import type { SimulatedWitness } from "./witness.ts";
 
-/** Gives the modules of a new process of this worker, and is called in this process. Use the same function for all rounds of one lock. */
+/** Loads the modules for a new process of a worker, and runs inside that process. Use the same function for all rounds of one lock. */
 export type StartProcess = (worker: number) => Workloads | Promise<Workloads>;
 
 /** What the workers of a simulation share. */
@@ -76,7 +76,7 @@ export function startSimulatedWorker(
 
   async function connect(): Promise<readonly KeyTemplate[] | null> {
     const workloads = await startProcess(worker);
-    // What the user's modules open right after their start does not belong to the lock.
+    // Modules may open timers and connections right after they load. These must not count as leaks of the lock.
     if (process.scope) await setImmediate();
     const journal = world.journalOf(process, worker, incarnation);
     connected = await connectWorker(
@@ -141,13 +141,13 @@ export function startSimulatedWorker(
       time.at(startNs + durationMs * 1e6, () => process.resume(), orchestrator);
     },
     async finish() {
-      void network.ask(process, close);
+      network.ask(process, close).catch(process.onCrash);
       await exited;
     },
     kill: () => end({ signal: "SIGKILL" }),
     terminate(graceMs) {
       process.resume();
-      void network.ask(process, close);
+      network.ask(process, close).catch(process.onCrash);
       time.at(time.nowNs + graceMs * 1e6, () => end({ signal: "SIGKILL" }), orchestrator);
     },
   };

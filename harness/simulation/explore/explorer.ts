@@ -1,6 +1,7 @@
 import type { LockCapabilities } from "../../contracts/lock-adapter.ts";
 import { chosenTtlMs, renewalOf } from "../../lock/checks/hold-commands.ts";
 import { holdsOf } from "../../lock/checks/holds.ts";
+import { showHarm } from "../../lock/checks/registry.ts";
 import { capabilitiesOf, indexRound, type RoundIndex } from "../../lock/checks/round-index.ts";
 import { serverKeys } from "../../lock/checks/server-keys.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
@@ -64,7 +65,7 @@ export class Explorer {
     const startedMs = this.trueNowMs();
     const before = process.cpuUsage();
     // The processor time counts, not the time on the clock: what a search finds must not depend on how busy the
-    // machine is. To ask for it takes a part of the time of a schedule, so it is asked for only now and then.
+    // machine is. `cpuUsage` is slow, so it is read only now and then.
     let [usedMs, measuredMs] = [0, startedMs];
     const elapsedMs = () => {
       const trueMs = this.trueNowMs();
@@ -119,14 +120,15 @@ export class Explorer {
   }
 
   /** Plays the schedule of a defect, and says when its faults lasted. Undefined: the defect did not happen again. */
-  async confirm(subject: Subject, { schedule, tag, inherent }: Defect): Promise<CellFault[] | undefined> {
+  async confirm(subject: Subject, { schedule, tag, findings, inherent }: Defect): Promise<CellFault[] | undefined> {
     // This resets the time limit by which the parent finds a stuck process.
     this.listener.progress({ played: 0, elapsedMs: 0 });
     const play = this.prepared ?? createPlayer(subject);
     this.prepared = undefined;
     const played = await play(schedule);
-    if (!played?.findings.some((finding) => tagOf(finding) === tag && (inherent || !finding.inherent)))
-      return undefined;
+    const tags = findings.map(tagOf);
+    const again = played?.findings.filter((one) => tags.includes(tagOf(one)) && (inherent || !one.inherent)) ?? [];
+    if (!played || !again.map(tagOf).includes(tag) || !(inherent || showHarm(again))) return undefined;
     return faultsToShow([played.round], Number.POSITIVE_INFINITY);
   }
 }

@@ -14,8 +14,8 @@ const LOOK_EVERY_MS = 1_000;
 
 /**
  * A schedule runs much code, and each part of it only a few times. V8 spends less processor time on it when it collects garbage
- * less often, inlines fewer functions into others, and does both on one thread. Nothing outlives its schedule: V8 must not put
- * new objects among the old ones, where they would keep others alive.
+ * less often, inlines fewer functions into others, and does both on one thread. V8 must not allocate in its old
+ * generation, because no object outlives its schedule.
  */
 export const FOR_SHORT_RUNS = [
   "--min-semi-space-size=16",
@@ -39,7 +39,7 @@ export interface ExploreOptions extends WantedSearch {
 
 /**
  * Searches in a process of its own. A second process plays each defect again, with fresh copies of the lock. A defect that does
- * not happen there is left out, but the lock cannot pass then.
+ * not happen there is left out, and the result is unknown if no other defect counts.
  * @throws HarnessError when the lock's code keeps the process busy for ever
  */
 export async function explore(
@@ -50,13 +50,13 @@ export async function explore(
   signal.throwIfAborted();
   let defects: ConfirmedDefect[] = [];
   const unconfirmed: string[] = [];
-  let second: ExplorerProcess | undefined;
+  let confirmer: ExplorerProcess | undefined;
   let confirming = Promise.resolve();
   // The calls wait for each other, because a process has only one virtual time.
-  const inSecond = (call: (channel: ExplorerProcess["channel"]) => Promise<void>) => {
-    second ??= startExplorer(options, { progress() {}, found() {} });
-    confirming = confirming.then(() => call(second!.channel));
-    confirming.catch((error: Error) => first.channel.close(error));
+  const inConfirmer = (call: (channel: ExplorerProcess["channel"]) => Promise<void>) => {
+    confirmer ??= startExplorer(options, { progress() {}, found() {} });
+    confirming = confirming.then(() => call(confirmer!.channel));
+    confirming.catch((error: Error) => searcher.channel.close(error));
   };
   const confirm = async (defect: Defect, channel: ExplorerProcess["channel"]) => {
     const known = defects.findIndex(({ tag, inherent }) => tag === defect.tag && inherent === defect.inherent);
@@ -67,20 +67,20 @@ export async function explore(
       onDefects?.(defects);
     } else if (!defect.inherent) unconfirmed.push(defect.tag);
   };
-  const first = startExplorer(options, {
+  const searcher = startExplorer(options, {
     progress: onProgress,
-    found: (defect) => inSecond((channel) => confirm(defect, channel)),
+    found: (defect) => inConfirmer((channel) => confirm(defect, channel)),
   });
-  // The start takes a second, and the user would wait for it. Beside a run, it would take the processor from the workers.
-  if (!isPartOfRun) inSecond((channel) => channel.call("prepare", subject));
+  // An early start saves the user a second. During `harness lock`, the workers need the processor.
+  if (!isPartOfRun) inConfirmer((channel) => channel.call("prepare", subject));
   try {
-    const explored = await first.channel.call("explore", subject, { seed, timeMs, schedule, isPartOfRun });
+    const explored = await searcher.channel.call("explore", subject, { seed, timeMs, schedule, isPartOfRun });
     await confirming;
     const tag = unconfirmed.find((one) => !defects.some((defect) => defect.tag === one && !defect.inherent));
     return { ...explored, defects, doubt: tag ? notConfirmed(tag) : explored.doubt };
   } finally {
-    first.end();
-    second?.end();
+    searcher.end();
+    confirmer?.end();
   }
 }
 
@@ -98,15 +98,15 @@ function startExplorer({ supervisor, signal }: ExploreOptions, listener: Explore
     stdio: ["ignore", "ignore", "inherit", "ipc"],
     serialization: "advanced",
   });
-  let usedMs: number | undefined = 0;
+  let usedMs = 0;
   let usedAtMessageMs = 0;
   const watch = setInterval(async () => {
-    usedMs = await processorTimeMs(child.pid!);
-    if (usedMs !== undefined && usedMs - usedAtMessageMs > SILENT_MS) channel.close(neverYields(SILENT_MS));
+    usedMs = (await processorTimeMs(child.pid!)) ?? usedMs;
+    if (usedMs - usedAtMessageMs > SILENT_MS) channel.close(neverYields(SILENT_MS));
   }, LOOK_EVERY_MS);
   const channel = new Channel<Explorer, ExplorerListener>(childProcessPort(child, "The process that searches"), {
     progress(progress) {
-      usedAtMessageMs = usedMs ?? 0;
+      usedAtMessageMs = usedMs;
       listener.progress(progress);
     },
     found: listener.found,

@@ -28,9 +28,9 @@ export interface Defect {
   /** The findings of this defect in `schedule`. They have one cause. */
   findings: readonly Finding[];
   schedule: Schedule;
-  /** Faults of the schedule in which it was seen first. */
+  /** How many faults `schedule` had before it was shrunk. */
   faultsBefore: number;
-  /** Number of that schedule. */
+  /** The number of the first schedule that showed the defect. */
   foundAfter: number;
   foundAfterMs: number;
   shrunkInMs: number;
@@ -68,11 +68,11 @@ export interface SearchOptions {
   elapsedMs(): number;
 }
 
-/** How many schedules that showed a new order are kept, to go on from. */
+/** How many schedules that showed a new order are kept, to vary them later. */
 const MAX_KEPT = 200;
 /** At most this many schedules test whether one suspicion leads to harm. */
 const MAX_PROVOCATIONS = 60;
-/** For a defect that needs exact timing or many steps, at most this many later schedules are tested as a replacement. Most of these tries are kept for short ones. */
+/** For a defect that needs exact timing or many steps, at most this many later schedules are tested as a replacement. A long schedule is tested only in the first quarter of these tries. */
 const MAX_CANDIDATES = 20;
 /** To shrink one defect takes far less than this, unless the lock floods Redis with commands, ms. */
 const MAX_SHRINK_MS = 3_000;
@@ -89,14 +89,14 @@ export async function search(options: SearchOptions): Promise<Tried> {
   const commands = new Set<string>();
   const tried: Tried = { schedules: 0, takeOverOrders: 0, lastNewOrder: 0 };
   const nextSchedule = (draws: number, random: RandomStream): Schedule => {
-    const goesOn = kept.length > 0 && draws % 3 === 2;
+    const variesKept = kept.length > 0 && draws % 3 === 2;
     const names = [...commands];
-    return goesOn ? varySchedule(random.pick(kept), random, lock, names) : drawSchedule(random, lock, names);
+    return variesKept ? varySchedule(random.pick(kept), random, lock, names) : drawSchedule(random, lock, names);
   };
-  const first = only ? [only] : await aimedSchedules(options);
+  const aimedLeft = only ? [only] : await aimedSchedules(options);
   for (let draws = 0; draws === 0 || (!only && elapsedMs() < timeMs); draws++) {
     const random = randomStream(seed, "schedule", draws);
-    const aimed = first.shift();
+    const aimed = aimedLeft.shift();
     if (!aimed) await found.reportWaiting();
     const provocation = !aimed && draws % 2 === 1 ? found.provocations.pop() : undefined;
     const next = aimed ?? provocation ?? nextSchedule(draws, random);
@@ -130,7 +130,7 @@ interface Found extends Seen, Pick<Defect, "inherent" | "foundAfter" | "foundAft
 }
 
 /** A defect that was reported. */
-interface Told {
+interface Reported {
   defect: Defect;
   seen: Seen;
   /** How many later schedules were tested as a replacement. */
@@ -143,11 +143,11 @@ class Findings {
   readonly provocations: Schedule[] = [];
   private readonly options: SearchOptions;
   /** By kind. */
-  private readonly told = new Map<string, Told>();
-  /** Harm without a known reason waits for the end of the aimed schedules, since one of them may show the reason. Undefined: they are over. */
+  private readonly reported = new Map<string, Reported>();
+  /** Harm without a known reason waits for the end of the aimed schedules, since one of them may show the reason. Undefined after the last one. */
   private waiting: Found[] | undefined = [];
   private readonly suspicions = new Map<string, Seen>();
-  /** How many provocations each tag has had. */
+  /** How many provocations each kind has had. */
   private readonly provoked = new Map<string, number>();
 
   constructor(options: SearchOptions) {
@@ -178,9 +178,10 @@ class Findings {
   /** Reports a new defect, or a better schedule for a defect that needed exact timing or many steps. */
   private async report({ kind, inherent, foundAfter, foundAfterMs, ...seen }: Found): Promise<void> {
     const { schedule: given, elapsedMs, onDefect } = this.options;
-    const known = this.told.get(kind);
-    const isRetold = (one: Seen) => !inherent && this.mistakes(kind).some((other) => isSameMistake(one, other));
-    if ((known && (inherent || !isWeak(known.defect))) || isRetold(seen)) return;
+    const known = this.reported.get(kind);
+    const isAlreadyReported = (one: Seen) =>
+      !inherent && this.mistakes(kind).some((other) => isSameMistake(one, other));
+    if ((known && (inherent || !isWeak(known.defect))) || isAlreadyReported(seen)) return;
     const findAgain = this.finderOf((cause, played) => kindOf(cause) === kind && this.isProven(cause, played));
     if (known && known.candidates >= (hasFewSteps(seen) ? MAX_CANDIDATES : MAX_CANDIDATES / 4)) return;
     if (known) known.candidates += 1;
@@ -194,17 +195,19 @@ class Findings {
       ? { ...seen, needsExactTiming: false }
       : await shrinkForReplay(seen, findSmaller, () => elapsedMs() > startedMs + MAX_SHRINK_MS);
     const shrunkInMs = elapsedMs() - startedMs;
-    const first = known?.defect ?? { inherent, foundAfter, foundAfterMs };
-    const defect = { ...first, ...small, faultsBefore: seen.schedule.faults.length, shrunkInMs };
+    const firstSeen = known?.defect ?? { inherent, foundAfter, foundAfterMs };
+    const defect = { ...firstSeen, ...small, faultsBefore: seen.schedule.faults.length, shrunkInMs };
     const shrunk = { round, ...small };
-    if (known ? !isBetter(defect, known.defect) : isRetold(shrunk)) return;
-    this.told.set(kind, { defect, seen: shrunk, candidates: known?.candidates ?? 0 });
+    if (known ? !isBetter(defect, known.defect) : isAlreadyReported(shrunk)) return;
+    this.reported.set(kind, { defect, seen: shrunk, candidates: known?.candidates ?? 0 });
     onDefect(defect);
   }
 
   /** The defects so far that count against the lock, except one. */
   private mistakes(exceptKind?: string): Seen[] {
-    return [...this.told].flatMap(([kind, { defect, seen }]) => (defect.inherent || kind === exceptKind ? [] : [seen]));
+    return [...this.reported].flatMap(([kind, { defect, seen }]) =>
+      defect.inherent || kind === exceptKind ? [] : [seen],
+    );
   }
 
   /** A suspicion counts as a defect only if it led to harm. Harm that a known defect in the same schedule explains proves nothing. */
@@ -212,22 +215,22 @@ class Findings {
     if (cause.inherent) return true;
     const others = played.findings.filter((finding) => finding !== cause.root);
     const explained = groupByCause(others, classOf)
-      .filter((other) => this.told.has(kindOf(other)) && !cause.findings.includes(other.root))
+      .filter((other) => this.reported.has(kindOf(other)) && !cause.findings.includes(other.root))
       .flatMap(({ findings }) => findings);
     return showHarm(findingsOf(cause, played).filter((finding) => !explained.includes(finding)));
   }
 
-  /** Harm may still come of a suspicion, and of a limit that all locks have: if another worker had wanted the key, the lock might have let it in. */
+  /** Plans schedules in which another worker asks for the key at a suspicious moment. The lock might let it in. */
   planProvocations(schedule: Schedule, played: Played, random: RandomStream): void {
     for (const cause of groupByCause(played.findings, classOf)) {
-      const tag = tagOf(cause.root);
-      const count = this.provoked.get(tag) ?? 0;
-      const known = cause.inherent ? undefined : this.told.get(kindOf(cause));
+      const kind = kindOf(cause);
+      const count = this.provoked.get(kind) ?? 0;
+      const known = cause.inherent ? undefined : this.reported.get(kind);
       const isSettled = known ? !isWeak(known.defect) : !cause.inherent && this.isProven(cause, played);
       if (count >= MAX_PROVOCATIONS || isSettled) continue;
       const moments = momentsOf(findingsOf(cause, played), played.round);
       const provoking = moments.flatMap((moment) => provoke(schedule, moment, random));
-      this.provoked.set(tag, count + provoking.length);
+      this.provoked.set(kind, count + provoking.length);
       // The last ones are played first, and a suspicion leads to a defect more often than a limit does.
       if (cause.inherent) this.provocations.unshift(...provoking);
       else this.provocations.push(...provoking);
@@ -266,7 +269,7 @@ const seenOf = (cause: Cause, schedule: Schedule, played: Played): Seen => ({
   round: played.round,
 });
 
-/** Two holders of one key show a late grant better than a late write does. That is worth a job more, but no step more. */
+/** Two holders of one key show a late grant better than a late write does. So such a schedule is kept, unless the smaller one has fewer steps. */
 function showsAsMuch(smaller: Seen, first: Seen): boolean {
   const has = ({ findings }: Seen, name: string) => findings.some(({ check }) => check === name);
   const hasOnlyLateWrite = has(first, "exclusion") && !has(smaller, "exclusion") && has(smaller, "late effects");
@@ -278,10 +281,7 @@ const isWeak = (defect: Defect): boolean => defect.needsExactTiming || !hasFewSt
 const isBetter = (one: Defect, other: Defect): boolean =>
   !one.needsExactTiming && (other.needsExactTiming || stepsOf(one.schedule).length < stepsOf(other.schedule).length);
 
-/**
- * Which schedule tells a defect best: the lowest. Right after a worker
- * stood still, the checks excuse more on a busy machine than in virtual time.
- */
+/** The lowest rank is reported first. `worker-stop` ranks later, because a real run on a busy machine may excuse its findings. */
 const rankOf = ({ schedule }: Seen): number =>
   stepsOf(schedule).length + (schedule.faults.some(({ plan }) => plan.startsWith("worker-stop")) ? 0.5 : 0);
 
