@@ -339,6 +339,11 @@ function adapt(lock: RoutineLock, capabilities: LockCapabilities): Lock {
     },
     redisKeys: () => [],
     async close() {
+      // A worker does not release a lock while it is unsure whether its job was acknowledged. The lock still waits for the end of this work.
+      const unreleased = [...holds.values()];
+      holds.clear();
+      for (const { end } of unreleased) end(new Error("the worker ends"));
+      await Promise.allSettled(unreleased.map(({ over }) => over));
       await lock.close();
     },
   };

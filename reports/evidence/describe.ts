@@ -172,6 +172,8 @@ export function describeEvent(event: Evidence): string {
       return outcome === "" ? `process: ${event.phase}` : `process ${outcome}`;
     case "round":
       return outcome === "" ? "round" : `round: ${outcome}`;
+    case "sample":
+      return "is measured";
     case "witness":
       return "records an effect";
     case "trace":

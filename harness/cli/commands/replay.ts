@@ -108,7 +108,7 @@ export const command = defineCommand({
     if (defect && values.real) io.stderr(`\n${onRealServers(defect, recorded.result)}\n`);
     if (defect && values.virtual && recorded.result.status === "unknown" && !shows(recorded.result, defect))
       io.stderr(`\nThe defect did not happen again: ${defect.title}.\n`);
-    if (defect?.inherent) io.stderr(`\nEvery lock has this limit, and \`harness explore\` does not count it.\n`);
+    if (defect?.inherent) io.stderr(`\nThis is a limit of leases, and \`harness explore\` does not count it.\n`);
     return exitCode;
   },
 });

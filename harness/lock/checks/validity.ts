@@ -40,7 +40,7 @@ export const validity: Check = {
     "dead grant": {
       title: "The lock was granted after its lease had already ended",
       why: "It took longer than the TTL until acquire returned, and the lock did not subtract this time from the lease.",
-      fix: "Measure with a monotonic clock how long acquire takes. Refuse the lock if too little of its lease is left.",
+      fix: "Measure with a monotonic clock how long acquire takes. Refuse the lock if too little of its lease is left, such as less than half of it.",
       harmlessWhenFenced: true,
     },
     "short lease": {

@@ -5,6 +5,7 @@ import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { FaultNetwork } from "../faults/fault.ts";
 import { type FaultProxy, startFaultProxy } from "../faults/proxy/fault-proxy.ts";
 import { canComeFrom, sourceAddress } from "../faults/proxy/sources.ts";
+import { faultNamed } from "../faults/registry.ts";
 import { ToxiproxyNetwork } from "../faults/toxiproxy-api/toxiproxy-network.ts";
 import type { ClientMark } from "../messages.ts";
 import { topologyNamed } from "../plan/topologies.ts";
@@ -96,11 +97,11 @@ function byListeners(proxy: FaultProxy, clients: readonly string[]): Pick<RunNet
 
 /** True if the fault is about connections that servers make: of a replica to its primary, of a sentinel to any server. */
 export function isAboutServerLinks(
-  { name, targets }: Pick<PlannedFault, "name" | "targets">,
+  { name, targets, parameters }: Pick<PlannedFault, "name" | "targets" | "parameters">,
   topology: TopologyName,
 ): boolean {
   // A failover cuts the replication link by itself.
-  if (name === "redis-failover") return true;
+  if (faultNamed(name)?.effects(parameters).takesKeys === "failover") return true;
   const { nodes = 0, sentinels = 0 } = topologyNamed(topology) ?? {};
   const servers = [...numbered("node", nodes), ...numbered("sentinel", sentinels)];
   return servers.some((from) => servers.some((to) => targets.includes(`${from}-${to}`)));

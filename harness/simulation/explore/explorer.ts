@@ -1,5 +1,4 @@
-import type { LockCapabilities } from "../../contracts/lock-adapter.ts";
-import { chosenTtlMs, renewalOf } from "../../lock/checks/hold-commands.ts";
+import { chosenTtlMs, renewalCommandsOf, renewalOf } from "../../lock/checks/hold-commands.ts";
 import { holdsOf } from "../../lock/checks/holds.ts";
 import { showHarm } from "../../lock/checks/registry.ts";
 import { capabilitiesOf, indexRound, type RoundIndex } from "../../lock/checks/round-index.ts";
@@ -8,9 +7,9 @@ import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { faultsToShow } from "../../lock/matrix/judge-cell.ts";
 import { tagOf } from "../../results/causes.ts";
 import type { CellFault } from "../../results/matrix-schema.ts";
-import { findMargins, longLease, type Margin } from "./margins.ts";
+import { findMargins, longLease, type Margin, type Renewals } from "./margins.ts";
 import { createPlayer, type Player, type Subject } from "./play.ts";
-import { LONG_JOB, type Schedule } from "./schedule.ts";
+import { LONG_JOB, RENEW_EVERY_MS, type Schedule } from "./schedule.ts";
 import { type Defect, type Example, type SearchOptions, search, type Tried } from "./search.ts";
 
 /** What the process of a search tells the one that started it. */
@@ -92,7 +91,7 @@ export class Explorer {
       }
       return outcome;
     };
-    const { renewal, warnings } = await observeRenewal(subject.lock, play);
+    const { renewal, firstRenewalMs, warnings } = await observeRenewal(subject.lock, play);
     const capabilities = { ...subject.lock.capabilities, renewal: renewal === "unknown" ? "none" : renewal };
     const tried = await search({
       ...wanted,
@@ -109,7 +108,7 @@ export class Explorer {
     if (wanted.schedule || wanted.isPartOfRun) return { tried, suspicions, margins: [], warnings, doubt };
     const endsMs = elapsedMs() + MARGINS_SHARE * wanted.timeMs;
     const breaks = async (schedule: Schedule) => (await play(schedule))?.broke ?? false;
-    const margins = await findMargins(renewal, breaks, () => elapsedMs() > endsMs);
+    const margins = await findMargins({ renewal, firstRenewalMs }, breaks, () => elapsedMs() > endsMs);
     return { tried, suspicions, margins: [...margins, ...longLease(leaseMs)], warnings, doubt };
   }
 
@@ -139,8 +138,8 @@ const ownLeaseMs = (index: RoundIndex): number => (capabilitiesOf(index).chooses
 async function observeRenewal(
   { capabilities }: MatrixLock,
   play: SearchOptions["play"],
-): Promise<{ renewal: LockCapabilities["renewal"] | "unknown"; warnings: string[] }> {
-  if (capabilities.renewal === "manual") return { renewal: "manual", warnings: [] };
+): Promise<Renewals & { warnings: string[] }> {
+  if (capabilities.renewal === "manual") return { renewal: "manual", firstRenewalMs: RENEW_EVERY_MS, warnings: [] };
   const index = indexRound((await play(LONG_JOB))!.round);
   const { choosesTtl, tellsLoss } = capabilitiesOf(index);
   const holds = holdsOf(index);
@@ -149,7 +148,9 @@ async function observeRenewal(
   if (renewal === "none" && choosesTtl && serverKeys(index).storedKeys.length === 0)
     return { renewal: "unknown", warnings: [RENEWAL_NOT_KNOWN] };
   const canTell = tellsLoss || holds.some(({ acquire }) => acquire.end.detail?.watchesLease === true);
-  return { renewal, warnings: renewal === "auto" && !canTell ? [LOSS_NOT_TOLD] : [] };
+  const [first] = renewalCommandsOf(index)(holds[0]!);
+  const firstRenewalMs = first && (first.event.atNs - holds[0]!.startNs) / 1e6;
+  return { renewal, firstRenewalMs, warnings: renewal === "auto" && !canTell ? [LOSS_NOT_TOLD] : [] };
 }
 
 const RENEWAL_NOT_KNOWN =

@@ -24,8 +24,11 @@ const ASK_EVERY_MS = 100;
 
 interface Kind {
   fault: string;
-  /** In the plan language. Undefined: the first job lasts so long, and nothing else goes wrong. */
-  plan?(worker: number, ms: number): string;
+  /**
+   * In the plan language. Undefined: the first job lasts so long, and nothing else goes wrong.
+   * @param beforeRenewal the moment at which the least of the lease is left. Undefined: no renewal was seen
+   */
+  plan?(worker: number, ms: number, beforeRenewal: string | undefined): string;
   told(howMuch: string): string;
 }
 
@@ -38,12 +41,12 @@ const LONG_JOB: Kind = {
 const KINDS: readonly Kind[] = [
   {
     fault: "worker-stop",
-    plan: (worker, ms) => `worker-stop(on=effect, nth=1, target=worker:${worker}, for=${ms}ms)`,
+    plan: (worker, ms, when = "on=effect, nth=1") => `worker-stop(${when}, target=worker:${worker}, for=${ms}ms)`,
     told: (howMuch) => `A worker may stand still for ${howMuch}.`,
   },
   {
     fault: "redis-pause",
-    plan: (_, ms) => `redis-pause(on=grant, nth=1, for=${ms}ms)`,
+    plan: (_, ms, when = "on=grant, nth=1") => `redis-pause(${when}, for=${ms}ms)`,
     told: (howMuch) => `Redis may stand still for ${howMuch}.`,
   },
   {
@@ -83,15 +86,24 @@ const askedForAllTheTime = (forMs: number, plan?: string): Schedule => ({
 const SHORT_JOB_MS = 100;
 const RENEWED_JOB_MS = 2_500;
 
+export interface Renewals {
+  /** Who renews the lock while a job runs. */
+  renewal: LockCapabilities["renewal"] | "unknown";
+  /** The time from a grant to its first renewal, ms. Undefined: no renewal was seen. */
+  firstRenewalMs?: number | undefined;
+}
+
+/** A fault comes this long before a renewal, ms. */
+const BEFORE_RENEWAL_MS = 5;
+
 /**
  * Looks for the shortest length of each fault with which something breaks, also what no lock can prevent. A lock that
  * fails without any fault has no margins.
- * @param renewal who renews the lock while a job runs
  * @param breaks plays a schedule, and tells whether anything went wrong in it
  * @param isTimeOver faults whose length is not found by then are left out
  */
 export async function findMargins(
-  renewal: LockCapabilities["renewal"] | "unknown",
+  { renewal, firstRenewalMs }: Renewals,
   breaks: (schedule: Schedule) => Promise<boolean>,
   isTimeOver: () => boolean = () => false,
 ): Promise<Margin[]> {
@@ -101,11 +113,13 @@ export async function findMargins(
     renewEveryMs: renewal === "manual" ? RENEW_EVERY_MS : undefined,
   });
   if (await breaks(situation(jobMs))) return [];
+  const afterMs = Math.floor(firstRenewalMs ?? 0) - BEFORE_RENEWAL_MS;
+  const beforeRenewal = afterMs > 0 ? `on=grant, nth=1, after=${afterMs}ms` : undefined;
   const margins: Margin[] = [];
   for (const { fault, plan, told } of renewal === "none" ? [LONG_JOB, ...KINDS] : KINDS) {
     if (isTimeOver()) return margins;
     const breaksWith = (worker: number, ms: number) =>
-      breaks(plan === undefined ? situation(ms) : situation(jobMs, plan(worker, ms)));
+      breaks(plan === undefined ? situation(ms) : situation(jobMs, plan(worker, ms, beforeRenewal)));
     const broken = await firstBroken(plan === undefined ? [1] : [1, 2], breaksWith);
     if (broken === undefined) {
       const longestMs = LENGTHS_MS.at(-1)!;

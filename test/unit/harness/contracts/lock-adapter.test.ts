@@ -75,3 +75,12 @@ test("a lock tells by the signal of its function that it was lost, until it is r
   lost.abort(new Error("too late"));
   expect(told).toEqual([{ key: "a", token, reason: "Error: too late" }]);
 });
+
+test("work that was never released ends before the lock is closed, so that the lock can stop its heartbeat", async () => {
+  const steps: string[] = [];
+  const run = (_: string, work: () => Promise<void>) => work().finally(() => steps.push("work ended"));
+  const lock = await defineLock({ using: () => ({ run, close: () => void steps.push("closed") }) }).createLock(context);
+  await lock.acquire("k1", 1_000, { signal: new AbortController().signal });
+  await lock.close();
+  expect(steps).toEqual(["work ended", "closed"]);
+});

@@ -11,7 +11,7 @@ describe("the terminal report of a lock run", () => {
     const inherent = { ...overlapFinding(), check: "duplicates", class: "inherent", inherent: true };
     const text = reported("terminal", lockResult({ findings: [inherent, overlapFinding()] }), options);
     expect(text.indexOf("✗ set-nx")).toBeLessThan(text.indexOf("• set-nx"));
-    expect(text).toContain("Every lock has this limit");
+    expect(text).toContain("This is a limit of leases");
   });
 
   it("shows ten causes and says how many more there are", () => {

@@ -1,7 +1,8 @@
 import { describe, expect, it } from "vitest";
 import { isAboutServerLinks } from "../../../../../harness/lock/run/run-network.ts";
 
-const aimed = (name: string, targets: readonly string[]) => isAboutServerLinks({ name, targets }, "sentinel");
+const aimed = (name: string, targets: readonly string[]) =>
+  isAboutServerLinks({ name, targets, parameters: {} }, "sentinel");
 
 describe("isAboutServerLinks", () => {
   it("connections that servers make: of replicas and of sentinels", () => {

@@ -11,7 +11,7 @@ const breaksBeyond =
   };
 
 test("the margin is what surely does no harm: another worker notices the end of a lease up to 100 ms late", async () => {
-  const [stop, ...others] = await findMargins("auto", breaksBeyond(1_020));
+  const [stop, ...others] = await findMargins({ renewal: "auto" }, breaksBeyond(1_020));
   expect(stop).toEqual({
     fault: "worker-stop",
     told: "A worker may stand still for up to 0.9 s.",
@@ -23,7 +23,7 @@ test("the margin is what surely does no harm: another worker notices the end of 
 });
 
 test("a lock that stands nothing says so", async () => {
-  const [stop] = await findMargins("auto", breaksBeyond(10));
+  const [stop] = await findMargins({ renewal: "auto" }, breaksBeyond(10));
   expect(stop).toMatchObject({ told: "A worker may stand still for less than 0.05 s.", standsMs: 0, breaksMs: 50 });
 });
 
@@ -33,13 +33,13 @@ test("what there is no time for is left out", async () => {
     played += 1;
     return false;
   };
-  const margins = await findMargins("auto", breaks, () => played > 1);
+  const margins = await findMargins({ renewal: "auto" }, breaks, () => played > 1);
   expect(margins.map(({ fault }) => fault)).toEqual(["worker-stop"]);
-  expect(await findMargins("auto", breaksBeyond(1_000), () => played > 1)).toEqual([]);
+  expect(await findMargins({ renewal: "auto" }, breaksBeyond(1_000), () => played > 1)).toEqual([]);
 });
 
 test("without renewal a job may last a little less than the lease", async () => {
-  const margins = await findMargins("none", async ({ jobs }) => jobs[0]!.forMs > 1_000);
+  const margins = await findMargins({ renewal: "none" }, async ({ jobs }) => jobs[0]!.forMs > 1_000);
   expect(margins[0]).toEqual({
     ...{ fault: "long job", told: "A job may last up to 0.9 s: nobody renews the lock." },
     ...{ standsMs: 900, breaksMs: 1_050 },
@@ -47,5 +47,15 @@ test("without renewal a job may last a little less than the lease", async () => 
 });
 
 test("a lock that breaks by itself has no margin", async () => {
-  expect(await findMargins("auto", async () => true)).toEqual([]);
+  expect(await findMargins({ renewal: "auto" }, async () => true)).toEqual([]);
+});
+
+test("a lock that renews itself is stopped right before a renewal, when the least of its lease is left", async () => {
+  const plans: string[] = [];
+  await findMargins({ renewal: "auto", firstRenewalMs: 401.2 }, async ({ faults }) => {
+    plans.push(...faults.map(({ plan }) => plan));
+    return false;
+  });
+  expect(plans).toContain("worker-stop(on=grant, nth=1, after=396ms, target=worker:1, for=900ms)");
+  expect(plans).toContain("redis-pause(on=grant, nth=1, after=396ms, for=900ms)");
 });
