@@ -2,6 +2,8 @@ import { availableParallelism } from "node:os";
 import { createInterface } from "node:readline";
 import { parseArgs } from "node:util";
 import { execa } from "execa";
+import { subjectOf } from "../../harness/cli/commands/explore.ts";
+import { findMatrixLocks } from "../../harness/cli/workloads.ts";
 import { FOR_SHORT_RUNS } from "../../harness/simulation/explore/process.ts";
 import type { Schedule } from "../../harness/simulation/explore/schedule.ts";
 import { bundleProgram } from "../bundle.ts";
@@ -32,10 +34,12 @@ export async function soakVirtual(args: string[]): Promise<number> {
     },
   });
   const program = await bundleProgram("test/soak/programs/play-schedules.ts");
+  const [lock] = await findMatrixLocks([values.lock], process.cwd());
+  const subject = JSON.stringify(await subjectOf(lock!));
   const tally = { played: 0, found: 0, different: 0 };
   const count = Number(values.schedules);
   const parts = Array.from({ length: Math.ceil(count / SCHEDULES_EACH) }, (_, index) => ({
-    lock: values.lock,
+    subject,
     seed: Number(values.seed) + index,
     count: Math.min(SCHEDULES_EACH, count - index * SCHEDULES_EACH),
   }));
@@ -49,10 +53,10 @@ export async function soakVirtual(args: string[]): Promise<number> {
         tally.played += played;
         tally.found += found.length;
         for (const one of found)
-          console.log(`${part.lock}: ${one.tag}: ${one.message}\n  ${JSON.stringify(one.schedule)}`);
+          console.log(`${values.lock}: ${one.tag}: ${one.message}\n  ${JSON.stringify(one.schedule)}`);
         if (second[index]?.hash === hash) continue;
         tally.different += 1;
-        console.log(`${part.lock}, seed ${part.seed}: part ${index + 1} gave other events in another process`);
+        console.log(`${values.lock}, seed ${part.seed}: part ${index + 1} gave other events in another process`);
       }
       console.log(`${tally.played} schedules, ${tally.found} findings, ${tally.different} parts with other events`);
     }
@@ -64,11 +68,11 @@ export async function soakVirtual(args: string[]): Promise<number> {
 
 async function play(
   program: string,
-  { lock, seed, count }: { lock: string; seed: number; count: number },
+  { subject, seed, count }: { subject: string; seed: number; count: number },
   node: string,
   hashes: boolean,
 ): Promise<PlayedPart[]> {
-  const run = execa(node, [...FOR_SHORT_RUNS, program, lock, String(seed), String(count), String(hashes)], {
+  const run = execa(node, [...FOR_SHORT_RUNS, program, subject, String(seed), String(count), String(hashes)], {
     buffer: false,
     stderr: "inherit",
   });

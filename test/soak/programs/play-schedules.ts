@@ -1,21 +1,19 @@
-// Plays the schedules of `harness explore` one after the other: node play-schedules.mjs LOCK SEED COUNT HASHES. Prints a line for each part:
+// Plays the schedules of `harness explore` one after the other: node play-schedules.mjs SUBJECT SEED COUNT HASHES. Prints a line for each part:
 // how many were played, what they found, and a hash of all events.
 import { createHash } from "node:crypto";
+import type { Subject } from "../../../harness/simulation/explore/play.ts";
 import { prepareThread } from "../../../harness/simulation/replace-globals.ts";
 import type { PlayedPart } from "../virtual.ts";
 
 await prepareThread();
-const { findMatrixLocks } = await import("../../../harness/cli/workloads.ts");
-const { subjectOf } = await import("../../../harness/cli/commands/explore.ts");
 const { createPlayer } = await import("../../../harness/simulation/explore/play.ts");
 const { drawSchedule } = await import("../../../harness/simulation/explore/strategies.ts");
 const { randomStream } = await import("../../../harness/core/random-stream.ts");
 const { tagOf } = await import("../../../harness/results/causes.ts");
 
 const PART = 250;
-const [name = "", seed, count, hashes] = process.argv.slice(2);
-const [lock] = await findMatrixLocks([name], ".");
-const subject = await subjectOf(lock!);
+const [json = "", seed, count, hashes] = process.argv.slice(2);
+const subject: Subject = JSON.parse(json);
 const play = createPlayer(subject);
 let part: PlayedPart = { played: 0, found: [], hash: "" };
 let hash = createHash("sha256");
