@@ -152,7 +152,7 @@ let remembering: Promise<Jiti> | undefined;
 
 /**
  * The usual loader of TypeScript, but it remembers the packages that it has imported. Otherwise each import of each process would ask the thread
- * of the module hooks, which takes a third of the time of a search. jiti does not document its third argument, so package.json names its exact version.
+ * of the module hooks, which makes a search slower. jiti does not document its third argument, so package.json names its exact version.
  */
 function rememberingLoader(): Promise<Jiti> {
   remembering ??= typeScriptLoader().then(({ options }) => {
