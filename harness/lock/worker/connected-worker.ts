@@ -238,17 +238,19 @@ export function watchLeftovers(
   };
 }
 
+/** A client that tries to connect again and again has a socket at one moment, and a timer at another. A module may have such a client from its start. */
+const WHILE_RECONNECTING: Readonly<Record<string, string>> = { Timeout: "TCPSocketWrap", TCPSocketWrap: "Timeout" };
+
+/** The resources that are open now, without those that were open before. */
 function beyond(now: readonly string[], before: readonly string[]): string[] {
-  const known = [...before];
-  const isNew = (kind: string) => {
-    const at = known.indexOf(kind);
-    if (at >= 0) known.splice(at, 1);
-    return at < 0;
+  const unmatched = [...before];
+  const match = (kind: string): boolean => {
+    const at = unmatched.indexOf(kind);
+    if (at >= 0) unmatched.splice(at, 1);
+    return at >= 0;
   };
-  // A module may have a client of its own that tries to connect. This is a connection at one moment, and a timer at another.
-  return now
-    .filter((kind) => isNew(kind) && LEFTOVER_KINDS.has(kind))
-    .filter((kind) => isNew(kind === "Timeout" ? "TCPSocketWrap" : kind === "TCPSocketWrap" ? "Timeout" : kind));
+  const added = now.filter((kind) => !match(kind) && LEFTOVER_KINDS.has(kind));
+  return added.filter((kind) => !match(WHILE_RECONNECTING[kind] ?? kind));
 }
 
 /** Resources that a closed lock may have left open, and that would disturb the next worker of this process. */

@@ -91,6 +91,15 @@ test("what was open before is no leftover; what came and stayed is, once each", 
   expect(await leftovers(0)).toEqual(["Timeout", "TCPSocketWrap"]);
 });
 
+test("a client that was connecting before, and now waits for its next try, is no leftover", async () => {
+  let open = ["TCPSocketWrap"];
+  const leftovers = watchLeftovers(() => open);
+  open = ["Timeout"];
+  expect(await leftovers(0)).toEqual([]);
+  open = ["Timeout", "TCPSocketWrap"];
+  expect(await leftovers(0)).toEqual(["Timeout"]);
+});
+
 test("what goes within the time is none", async () => {
   const open = ["PipeWrap"];
   const leftovers = watchLeftovers(() => [...open]);
