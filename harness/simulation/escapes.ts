@@ -18,6 +18,7 @@ type Call = (...args: unknown[]) => unknown;
  */
 export function closeEscapes(): void {
   for (const [path, pattern] of Object.entries(REFUSED)) refuse(path, pattern);
+  refuseWaits();
   useSynchronousTwins();
   useSynchronousFilePromises();
   replace(crypto.webcrypto.subtle, "digest", (args) => (digest as Call)(...args));
@@ -59,18 +60,30 @@ function refuse(path: string, pattern: RegExp): void {
   const owner: object = member === undefined ? whole : Reflect.get(whole, member);
   for (const name in owner) {
     if (!pattern.test(name)) continue;
-    replace(owner, name, (_, real) => {
-      const { time } = currentSimulation();
-      if (time.current.name === ORCHESTRATOR) return real();
-      const called = owner === globalThis ? name : `${path}.${name}`;
-      const error = new UnavailableError(
-        `${callerIn(new Error().stack ?? "")} calls ${called}, which cannot be simulated. Use a real Redis: harness lock`,
-      );
-      // The simulation ends even if the caller catches the error.
-      time.fail(error);
-      throw error;
+    replace(owner, name, (_, real) => onlyForHarness(owner === globalThis ? name : `${path}.${name}`, real));
+  }
+}
+
+/** These functions wait in real time, for ever if no other thread wakes them. Node itself needs them to wait for the module hooks. */
+function refuseWaits(): void {
+  for (const name of ["wait", "waitAsync"]) {
+    replace(Atomics, name, (_, real) => {
+      // The first two frames are this function and the proxy of `replace`.
+      const caller = new Error().stack?.split("\n")[3] ?? "node:";
+      return caller.includes("node:") ? real() : onlyForHarness(`Atomics.${name}`, real);
     });
   }
+}
+
+function onlyForHarness(called: string, real: () => unknown): unknown {
+  const { time } = currentSimulation();
+  if (time.current.name === ORCHESTRATOR) return real();
+  const error = new UnavailableError(
+    `${callerIn(new Error().stack ?? "")} calls ${called}, which cannot be simulated. Use a real Redis: harness lock`,
+  );
+  // The simulation ends even if the caller catches the error.
+  time.fail(error);
+  throw error;
 }
 
 /** Names the first caller outside this file, by its package or its path. Node's own modules are passed over. */

@@ -85,6 +85,9 @@ test.each<[string, () => unknown]>([
   ["crypto.subtle.importKey", () => crypto.subtle.importKey("raw", Buffer.alloc(16), "AES-GCM", false, ["encrypt"])],
   ["zlib.createGzip", () => zlib.createGzip()],
   ["child_process.execFile", () => promisify(childProcess.exec)("true")],
+  ["child_process.execSync", () => childProcess.execSync("true")],
+  ["child_process.spawnSync", () => childProcess.spawnSync("true")],
+  ["Atomics.wait", () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1)],
   ["worker_threads.Worker", () => new workerThreads.Worker("", { eval: true })],
 ])("%s ends the simulation, even if the caller catches the error", async (name, act) => {
   const caught = () => Promise.allSettled([Promise.resolve().then(act)]);
