@@ -13,7 +13,14 @@ import { defectFile, serializePlan } from "../../results/store.ts";
 import type { Explored } from "../../simulation/explore/explorer.ts";
 import { planOf, type Subject } from "../../simulation/explore/play.ts";
 import { type ConfirmedDefect, explore } from "../../simulation/explore/process.ts";
-import { parseSchedule, type Schedule, stepsOf, TTL_MS } from "../../simulation/explore/schedule.ts";
+import {
+  type KnownDefect,
+  parseKnownDefect,
+  parseSchedule,
+  type Schedule,
+  stepsOf,
+  TTL_MS,
+} from "../../simulation/explore/schedule.ts";
 import { type CommandIo, defineCommand } from "../command.ts";
 import { exploreOptions } from "../config/command-options.ts";
 import { commonOptions } from "../config/common-options.ts";
@@ -28,8 +35,10 @@ interface ExploreRequest extends ResolvedRequest {
   subject: Subject;
   seed: number;
   timeMs: number;
-  /** If this is set, only this schedule is played, and there is no search. */
+  /** If this is set, this schedule is played in place of a search. */
   schedule: Schedule | undefined;
+  /** The defect that `schedule` once showed. If it does not show it now, a short search looks for this defect. */
+  defect: KnownDefect | undefined;
   /** The name or path of the lock in the tests that are written. */
   lockInTests: string;
   testRunner: TestRunner;
@@ -54,13 +63,13 @@ export const command = defineCommand({
 });
 
 /**
- * @param given the only schedule to play. Undefined: the command searches
+ * @param given what the test of a defect gives. Without it, the command searches
  * @throws UsageError if the lock does not exist, or the schedule cannot be played
  */
 export async function makeExploreRequest(
   options: Resolved<typeof exploreTable>,
   context: RequestContext,
-  given?: unknown,
+  given: { schedule?: unknown; defect?: unknown } = {},
 ): Promise<ExploreRequest> {
   const { values, origins } = options;
   const [lock] = await findMatrixLocks([values.lock], baseFolder(origins.lock, context));
@@ -70,7 +79,9 @@ export async function makeExploreRequest(
     );
   }
   const subject = await subjectOf(lock!);
-  const schedule = given === undefined ? undefined : parseSchedule(given);
+  const schedule = given.schedule === undefined ? undefined : parseSchedule(given.schedule);
+  const defect = given.defect === undefined ? undefined : parseKnownDefect(given.defect);
+  if (defect && !schedule) throw impossible("The option defect needs the option schedule beside it.");
   if (schedule) planOf(schedule, subject);
   const seed = values.seed ?? randomInt(2 ** 32);
   return {
@@ -79,6 +90,7 @@ export async function makeExploreRequest(
     seed,
     timeMs: values.time,
     schedule,
+    defect,
     lockInTests: lockTextIn(lock!, context.cwd),
     testRunner: testRunnerOf(context.cwd),
   };
@@ -136,6 +148,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     seed,
     timeMs,
     schedule,
+    defect: request.defect,
     signal: io.signal,
     supervisor: await run.supervisor(),
     onDefects(all) {
@@ -225,7 +238,7 @@ function store(
   {
     number,
     findings: all,
-    request: { subject, lockInTests, testRunner },
+    request: { subject, seed, defect: known, lockInTests, testRunner },
     run,
     cwd,
   }: {
@@ -240,9 +253,10 @@ function store(
   // With this name, no test runner runs it until the user copies it into the tests of the project.
   const test = `defect-${number}.regression.mjs`;
   const title = `${subject.lock.name}: ${causeInSchedule(findings).title}`;
-  run.storing(() => {
-    run.folder.writeFile(test, regressionTest({ runner: testRunner, lock: lockInTests, title, schedule }));
-  });
+  const { tag, foundAfter } = defect;
+  const found = { tag, seed: known?.seed ?? seed, foundAfter };
+  const text = regressionTest({ runner: testRunner, lock: lockInTests, title, schedule, defect: found });
+  run.storing(() => run.folder.writeFile(test, text));
   return {
     ...defect,
     file,
@@ -269,22 +283,24 @@ interface RegressionTest {
   /** The name of the test. It describes the defect. */
   title: string;
   schedule: Schedule;
+  defect: KnownDefect;
 }
 
-/** A test file that plays one schedule, and fails if it shows a defect. The same schedule gives the same bytes. */
-export function regressionTest({ runner, lock, title, schedule }: RegressionTest): string {
+/** A test file that fails while the lock has a defect. The same defect gives the same bytes. */
+export function regressionTest({ runner, lock, title, schedule, defect }: RegressionTest): string {
   const { jobs, faults, ...settings } = schedule;
   const given = Object.entries(settings).filter(([, value]) => value !== undefined);
   const [begin, judge] = runner === "vitest" ? VITEST : NODE_TEST;
-  const call = `await explore({ lock: ${JSON.stringify(lock)}, schedule })`;
+  const call = `await explore({ lock: ${JSON.stringify(lock)}, schedule, defect })`;
   return `${begin}
-// This plays one schedule, whose faults may wait for certain commands. If the lock gets other commands, run harness explore again.
+// This plays one schedule. If the lock passes it, a short search looks for the same defect, because the lock may send other commands now.
 test(${JSON.stringify(title)}, { timeout: 120_000 }, async () => {
   const schedule = {
 ${given.map(([name, value]) => `    ${name}: ${value},`).join("\n")}
     jobs: ${list(jobs)},
     faults: ${list(faults)},
   };
+  const defect = ${literal(defect)};
   ${judge(call)}
 });
 `;
@@ -307,9 +323,11 @@ import { assertHolds } from "holdfast/assert";
 ] as const;
 
 function list(items: readonly object[]): string {
-  const lines = items.map((item) => {
-    const fields = Object.entries(item).map(([name, value]) => `${name}: ${JSON.stringify(value)}`);
-    return `      { ${fields.join(", ")} },\n`;
-  });
+  const lines = items.map((item) => `      ${literal(item)},\n`);
   return lines.length === 0 ? "[]" : `[\n${lines.join("")}    ]`;
+}
+
+function literal(item: object): string {
+  const fields = Object.entries(item).map(([name, value]) => `${name}: ${JSON.stringify(value)}`);
+  return `{ ${fields.join(", ")} }`;
 }

@@ -19,7 +19,7 @@ import type { LockResult } from "../../results/lock-schema.ts";
 import type { MatrixResult } from "../../results/matrix-schema.ts";
 import { parseResult, type Result } from "../../results/result-schema.ts";
 import { resultText } from "../../results/store.ts";
-import type { Schedule } from "../../simulation/explore/schedule.ts";
+import type { KnownDefect, Schedule } from "../../simulation/explore/schedule.ts";
 import type { Command, CommandIo } from "../command.ts";
 import { command } from "../commands/compare.ts";
 import { convergeTable, makeConvergeRequest } from "../commands/converge.ts";
@@ -69,6 +69,8 @@ export async function converge(given: ConvergeRunOptions = {}): Promise<Converge
 export interface ExploreRunOptions extends RunOptions, CodeSection<typeof exploreOptions> {
   /** One schedule to play instead of a search. The generated test of a defect uses this. */
   readonly schedule?: Schedule | undefined;
+  /** The defect that `schedule` once showed. If the lock passes the schedule, a short search looks for this defect. */
+  readonly defect?: KnownDefect | undefined;
 }
 
 /**
@@ -77,9 +79,9 @@ export interface ExploreRunOptions extends RunOptions, CodeSection<typeof explor
  */
 export async function explore(given: ExploreRunOptions = {}): Promise<ExploreResult> {
   const { cwd } = givenOptions(given, "explore");
-  const { schedule, ...rest } = given;
+  const { schedule, defect, ...rest } = given;
   const { options, file } = await resolveCode(exploreTable, rest, { caller: "explore", section: "explore", cwd });
-  const request = await makeExploreRequest(options, { cwd, argv: ["explore"], file }, schedule);
+  const request = await makeExploreRequest(options, { cwd, argv: ["explore"], file }, { schedule, defect });
   return await runFromCode(recordExploreRun, request, codeIo(rest, { cwd, argv: request.argv }));
 }
 

@@ -9,8 +9,8 @@ import { tagOf } from "../../results/causes.ts";
 import type { CellFault } from "../../results/matrix-schema.ts";
 import { findMargins, longLease, type Margin, type Renewals } from "./margins.ts";
 import { createPlayer, type Player, type Subject } from "./play.ts";
-import { LONG_JOB, RENEW_EVERY_MS, type Schedule } from "./schedule.ts";
-import { type Defect, type Example, type SearchOptions, search, type Tried } from "./search.ts";
+import { type KnownDefect, LONG_JOB, RENEW_EVERY_MS, type Schedule } from "./schedule.ts";
+import { type Defect, type Example, type SearchOptions, search, searchAgain, type Tried } from "./search.ts";
 
 /** What the process of a search tells the one that started it. */
 export interface ExplorerListener {
@@ -26,6 +26,8 @@ export interface Progress {
 }
 
 export interface WantedSearch extends Pick<SearchOptions, "seed" | "timeMs" | "schedule"> {
+  /** The defect that `schedule` once showed. */
+  defect?: KnownDefect | undefined;
   /** True: it is a part of `harness lock`. Then it gets all of its processor time, however long this takes, and measures no margins. */
   isPartOfRun?: boolean | undefined;
 }
@@ -61,21 +63,23 @@ export class Explorer {
   }
 
   async explore(subject: Subject, wanted: WantedSearch): Promise<Explored> {
+    // The time of the search begins when the lock is loaded.
+    const playOne = await loadedPlayer(subject);
     const startedMs = this.trueNowMs();
     const before = process.cpuUsage();
     // The processor time counts, not the time on the clock: what a search finds must not depend on how busy the
     // machine is. `cpuUsage` is slow, so it is read only now and then.
-    let [usedMs, measuredMs] = [0, startedMs];
+    let [processorMs, usedMs, measuredMs] = [0, 0, startedMs];
     const elapsedMs = () => {
       const trueMs = this.trueNowMs();
       if (trueMs - measuredMs < MEASURE_EVERY_MS) return usedMs;
       measuredMs = trueMs;
       const { user, system } = process.cpuUsage(before);
-      usedMs = Math.max((user + system) / 1_000, wanted.isPartOfRun ? 0 : (trueMs - startedMs) / MAX_SLOWDOWN);
+      processorMs = (user + system) / 1_000;
+      usedMs = Math.max(processorMs, wanted.isPartOfRun ? 0 : (trueMs - startedMs) / MAX_SLOWDOWN);
       return usedMs;
     };
     const suspicions: Example[] = [];
-    const playOne = createPlayer(subject);
     // The longest TTL that the lock gave its key, if the lock chooses the TTL itself.
     let leaseMs = 0;
     let doubt: string | undefined;
@@ -93,7 +97,7 @@ export class Explorer {
     };
     const { renewal, firstRenewalMs, warnings } = await observeRenewal(subject.lock, play);
     const capabilities = { ...subject.lock.capabilities, renewal: renewal === "unknown" ? "none" : renewal };
-    const tried = await search({
+    const options: SearchOptions = {
       ...wanted,
       lock: { ...subject.lock, capabilities },
       elapsedMs,
@@ -103,9 +107,11 @@ export class Explorer {
       onDefect: this.listener.found,
       onSuspicion: wanted.isPartOfRun ? undefined : (suspicion) => suspicions.push(suspicion),
       play,
-    });
+    };
+    const tried = await (wanted.defect ? searchAgain(wanted.defect, options) : search(options));
     this.listener.progress({ played, elapsedMs: elapsedMs() });
     if (wanted.schedule || wanted.isPartOfRun) return { tried, suspicions, margins: [], warnings, doubt };
+    if (processorMs < wanted.timeMs) warnings.push(tooBusy(processorMs, wanted.timeMs));
     const endsMs = elapsedMs() + MARGINS_SHARE * wanted.timeMs;
     const breaks = async (schedule: Schedule) => (await play(schedule))?.broke ?? false;
     const margins = await findMargins({ renewal, firstRenewalMs }, breaks, () => elapsedMs() > endsMs);
@@ -114,14 +120,11 @@ export class Explorer {
 
   /** Loads the lock for the next `confirm`. */
   async prepare(subject: Subject): Promise<void> {
-    this.prepared = createPlayer(subject);
-    await this.prepared({ ...LONG_JOB, jobs: [] });
+    this.prepared = await loadedPlayer(subject);
   }
 
   /** Plays the schedule of a defect, and says when its faults lasted. Undefined: the defect did not happen again. */
   async confirm(subject: Subject, { schedule, tag, findings, inherent }: Defect): Promise<CellFault[] | undefined> {
-    // This resets the time limit by which the parent finds a stuck process.
-    this.listener.progress({ played: 0, elapsedMs: 0 });
     const play = this.prepared ?? createPlayer(subject);
     this.prepared = undefined;
     const played = await play(schedule);
@@ -131,6 +134,15 @@ export class Explorer {
     return faultsToShow([played.round], Number.POSITIVE_INFINITY);
   }
 }
+
+async function loadedPlayer(subject: Subject): Promise<Player> {
+  const play = createPlayer(subject);
+  await play({ ...LONG_JOB, jobs: [] });
+  return play;
+}
+
+const tooBusy = (usedMs: number, wantedMs: number): string =>
+  `The machine was busy: the search got only ${Math.floor((100 * usedMs) / wantedMs)} % of its processor time. So it tried fewer schedules than usual.`;
 
 const ownLeaseMs = (index: RoundIndex): number => (capabilitiesOf(index).choosesTtl ? (chosenTtlMs(index) ?? 0) : 0);
 

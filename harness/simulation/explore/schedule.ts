@@ -51,12 +51,29 @@ const scheduleSchema = z.strictObject({
   seed: z.int().nonnegative(),
 });
 
+const knownDefectSchema = z.strictObject({
+  /** The finding from which its other findings follow: `ownership: deleted`. */
+  tag: z.string(),
+  /** The seed of the search that found it. */
+  seed: z.int().nonnegative(),
+  /** The number of the first schedule that showed it. */
+  foundAfter: z.int().positive(),
+});
+
+/** A defect that an earlier search found. */
+export type KnownDefect = Readonly<z.infer<typeof knownDefectSchema>>;
+
 /** Reads a schedule that code gives. @throws UsageError if the value is not a schedule */
-export function parseSchedule(given: unknown): Schedule {
-  const parsed = scheduleSchema.safeParse(given);
+export const parseSchedule = (given: unknown): Schedule => parse(scheduleSchema, given, "schedule");
+
+/** Reads a defect that code gives. @throws UsageError if the value is not a defect */
+export const parseKnownDefect = (given: unknown): KnownDefect => parse(knownDefectSchema, given, "defect");
+
+function parse<Value>(schema: z.ZodType<Value>, given: unknown, what: string): Value {
+  const parsed = schema.safeParse(given);
   if (parsed.success) return parsed.data;
   const problems = parsed.error.issues.map(({ path, message }) => `  - ${path.join(".")}: ${message}`);
-  throw new UsageError(`This is no schedule of harness explore:\n${problems.join("\n")}`, { code: "BAD_SCHEDULE" });
+  throw new UsageError(`This is no ${what} of harness explore:\n${problems.join("\n")}`, { code: "BAD_SCHEDULE" });
 }
 
 /** One job that lasts longer than two leases, without any fault. */

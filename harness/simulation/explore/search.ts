@@ -8,7 +8,7 @@ import { indexRound } from "../../lock/checks/round-index.ts";
 import { senderOfCommand } from "../../lock/checks/trace-senders.ts";
 import { type Cause, groupByCause, tagOf } from "../../results/causes.ts";
 import { isSameMistake, mayHaveReason, type Seen } from "./same-mistake.ts";
-import { type Schedule, stepsOf, withOwnKeys } from "./schedule.ts";
+import { type KnownDefect, type Schedule, stepsOf, withOwnKeys } from "./schedule.ts";
 import { type FindAgain, hasFewSteps, isReliable, shrink, shrinkForReplay } from "./shrink.ts";
 import { aimedAt, contention, drawSchedule, type Holder, type Moment, provoke, varySchedule } from "./strategies.ts";
 
@@ -65,6 +65,8 @@ export interface SearchOptions {
   onSuspicion?: ((suspicion: Example) => void) | undefined;
   /** How long to search. What was found is still shrunk after this time. */
   timeMs: number;
+  /** If this is set, the search ends after so many schedules, but not before the last aimed one. The time does not end it. */
+  schedules?: number | undefined;
   elapsedMs(): number;
 }
 
@@ -82,7 +84,7 @@ const MAX_SHRINK_MS = 3_000;
  * a fault at one step of the lock. Then random schedules take turns with provocations, which test whether a suspicion leads to harm.
  */
 export async function search(options: SearchOptions): Promise<Tried> {
-  const { lock, seed, schedule: only, play, onTried, timeMs, elapsedMs } = options;
+  const { lock, seed, schedule: only, play, onTried, timeMs, schedules, elapsedMs } = options;
   const found = new Findings(options);
   const orders = new Set<string>();
   const kept: Schedule[] = [];
@@ -94,7 +96,9 @@ export async function search(options: SearchOptions): Promise<Tried> {
     return variesKept ? varySchedule(random.pick(kept), random, lock, names) : drawSchedule(random, lock, names);
   };
   const aimedLeft = only ? [only] : await aimedSchedules(options);
-  for (let draws = 0; draws === 0 || (!only && elapsedMs() < timeMs); draws++) {
+  const goesOn = () =>
+    schedules === undefined ? elapsedMs() < timeMs : aimedLeft.length > 0 || tried.schedules < schedules;
+  for (let draws = 0; draws === 0 || (!only && goesOn()); draws++) {
     const random = randomStream(seed, "schedule", draws);
     const aimed = aimedLeft.shift();
     if (!aimed) await found.reportWaiting();
@@ -122,6 +126,36 @@ export async function search(options: SearchOptions): Promise<Tried> {
   await found.reportWaiting();
   await found.reportSuspicions();
   return tried;
+}
+
+/** A test plays at most this many schedules, so that it ends within a minute. */
+const MAX_SCHEDULES_AGAIN = 500;
+
+/**
+ * Plays the schedule of a known defect. Its faults wait for the commands and times of the lock as it was then. So a changed lock can keep
+ * the mistake, and pass the schedule. Then the search that found the defect runs again, and only this defect counts.
+ */
+export async function searchAgain({ tag, seed, foundAfter }: KnownDefect, options: SearchOptions): Promise<Tried> {
+  let isShown = false;
+  const first = await search({
+    ...options,
+    onDefect(defect) {
+      isShown ||= !defect.inherent;
+      options.onDefect(defect);
+    },
+  });
+  if (isShown) return first;
+  return await search({
+    ...options,
+    seed,
+    schedule: undefined,
+    // Other commands change the order of the schedules, so the defect may come later than before.
+    schedules: Math.min(2 * foundAfter, MAX_SCHEDULES_AGAIN),
+    onDefect(defect) {
+      if (defect.tag === tag && !defect.inherent) options.onDefect(defect);
+    },
+    onSuspicion: undefined,
+  });
 }
 
 /** A proven cause, and when it was found. */

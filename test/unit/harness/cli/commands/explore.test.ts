@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { regressionTest, statusOfSearch } from "../../../../../harness/cli/commands/explore.ts";
-import { parseSchedule } from "../../../../../harness/simulation/explore/schedule.ts";
+import { parseKnownDefect, parseSchedule } from "../../../../../harness/simulation/explore/schedule.ts";
 
 const schedule = {
   workers: 2,
@@ -11,11 +11,14 @@ const schedule = {
 
 test.for(["vitest", "node:test"] as const)("a test for %s names the lock, the defect and the schedule", (runner) => {
   const title = "my-lock: Two workers held the same lock";
-  const text = regressionTest({ runner, lock: "./my-lock.ts", title, schedule });
+  const defect = { tag: "ownership: deleted", seed: 3, foundAfter: 12 };
+  const text = regressionTest({ runner, lock: "./my-lock.ts", title, schedule, defect });
   expect(text).toContain(`from "${runner}"`);
   expect(text).toContain(`test("${title}"`);
   const [, literal] = /schedule = (\{[\s\S]*?\n {2}\});/.exec(text) ?? [];
   expect(parseSchedule(new Function(`return ${literal}`)())).toEqual(schedule);
+  expect(parseKnownDefect(new Function(`return ${/defect = (.*);/.exec(text)?.[1]}`)())).toEqual(defect);
+  expect(text).toContain("schedule, defect }");
 });
 
 test("what is no schedule is refused with the place of the mistake", () => {

@@ -3,7 +3,7 @@ import type { Finding } from "../../../../../harness/contracts/check.ts";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import type { ScenarioLock } from "../../../../../harness/contracts/scenario.ts";
 import { type Schedule, stepsOf } from "../../../../../harness/simulation/explore/schedule.ts";
-import { type Defect, type Played, search } from "../../../../../harness/simulation/explore/search.ts";
+import { type Defect, type Played, search, searchAgain } from "../../../../../harness/simulation/explore/search.ts";
 import { execution } from "../../lock/checks/hand-written.ts";
 
 const lock: ScenarioLock = {
@@ -95,6 +95,33 @@ test("a schedule that is given is played once, and judged as it is", async () =>
   });
   expect({ schedules, played }).toEqual({ schedules: 1, played: [schedule] });
   expect(defects).toMatchObject([{ tag: "exclusion: broken promise", schedule }]);
+});
+
+/** The defects that the test of a stolen key reports. Its fault waits for DEL. */
+async function foundAgain(findingsOf: (schedule: Schedule) => Finding[], foundAfter = 1) {
+  const plan = "delay-request(at=0ms, nth=1, command='DEL', target=client:1, delay=1300ms, for=3s)";
+  const schedule: Schedule = { workers: 2, jobs: [], faults: [{ plan, told: "" }], seed: 1 };
+  const tags: string[] = [];
+  const { schedules } = await searchAgain(
+    { tag: "exclusion: broken promise", seed: 1, foundAfter },
+    {
+      ...{ lock, seed: 2, schedule, timeMs: 0, elapsedMs: () => 0, onDefect: ({ tag }) => tags.push(tag) },
+      play: async (one) => ({ findings: findingsOf(one), round: { arm: "my-lock", round: 1, events: HOLD } }),
+    },
+  );
+  return { tags, schedules };
+}
+
+test("a known defect is found again if its own schedule no longer shows it, and other defects do not count", async () => {
+  const under = (name: string, kind: string) => (schedule: Schedule) =>
+    has(name)(schedule) ? [finding("exclusion", kind)] : [];
+  const tags = ["exclusion: broken promise"];
+  expect(await foundAgain(under("delay-request", "broken promise"))).toEqual({ tags, schedules: 1 });
+  // An aimed schedule shows it.
+  expect(await foundAgain(under("redis-oom", "broken promise"))).toMatchObject({ tags });
+  // Only a random one does.
+  expect(await foundAgain(under("redis-script-flush", "broken promise"), 50)).toEqual({ tags, schedules: 100 });
+  expect(await foundAgain(under("redis-oom", "released early"), 1e6)).toEqual({ tags: [], schedules: 500 });
 });
 
 test("a defect that the last schedule shows is still shrunk to the end", async () => {
