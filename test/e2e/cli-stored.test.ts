@@ -148,6 +148,14 @@ describe("replay", () => {
     expect(exitCode).toBe(64);
   });
 
+  test("a fault with a wrong parameter is refused, and no run begins", async () => {
+    const { stdout } = await harness("lock", "--faults", "latency(base=5ms)", "--dry-run", "--json");
+    writeFileSync(join(folder, "plan.json"), stdout.replace(/"base": ?5/, '"base": "slow"'));
+    const { stderr, exitCode } = await harness("replay", "plan.json", "--out", "refused");
+    expect(stderr).toContain('The fault f1 (latency) of the plan is wrong: base must be a number of ms, not "slow".');
+    expect([exitCode, existsSync(join(folder, "refused"))]).toEqual([64, false]);
+  });
+
   test("a convergence run is run again by its plan: the same schedules, the same failures", async () => {
     const again = ["--out", "again", "--json"];
     const first = await harness("converge", "--crdt", "row-lww", "--schedules", "40", "--seed", "7", "--json");

@@ -1,7 +1,7 @@
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import { causeOfDefect } from "../../../reports/documents/explore.ts";
-import { parseTargets } from "../../contracts/fault.ts";
+import { type PlannedFault, parseTargets } from "../../contracts/fault.ts";
 import { type LockPlan, parseLockPlan } from "../../contracts/lock-plan.ts";
 import type { ModuleRef } from "../../contracts/module-ref.ts";
 import { convergeOptions } from "../../converge/options.ts";
@@ -15,6 +15,7 @@ import { impossible, UsageError } from "../../core/errors.ts";
 import { faultNamed, faultRegistry } from "../../lock/faults/registry.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { describePlan } from "../../lock/plan/make-lock-plan.ts";
+import { mistakesOfFault } from "../../lock/plan/stored-fault.ts";
 import { topologyNamed } from "../../lock/plan/topologies.ts";
 import { tagOf } from "../../results/causes.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
@@ -155,6 +156,7 @@ function isCounterexample(path: string): boolean {
 /** Reads the stored plan of a lock run. @throws UsageError or UnavailableError if something that it needs is missing */
 async function readLockPlan(path: string, servers: ServerValues): Promise<LockPlan> {
   const plan = rebind(readStoredPlan(path, "lock", parseLockPlan));
+  refuseWrongFaults(plan);
   refuseUnfitServers(plan, servers);
   if (servers.virtual) refuseNotSimulated(plan);
   for (const { lock } of plan.arms) await loadLock({ ref: lock, options: lock.options });
@@ -202,9 +204,7 @@ function refuseUnfitServers(plan: LockPlan, { redis, redisBin, allowFaultsOnExte
   if (redis.length > 0 && redisBin !== undefined) {
     throw impossible("--redis uses servers that run already and --redis-bin starts some: give one of the two.");
   }
-  const rounds = [plan, ...(plan.trials ?? []).map((trial) => trial.plan)].flatMap((each) => each.rounds);
-  const names = rounds.flatMap(({ faults }) => faults.map(({ name }) => name));
-  const harmful = names.find((name) => faultNamed(name)?.needsOwnServer);
+  const harmful = faultsOf(plan).find(({ name }) => faultNamed(name)?.needsOwnServer)?.name;
   if (redis.length > 0 && !allowFaultsOnExternal && harmful !== undefined) {
     throw impossible(
       `${harmful} would hurt others on servers that the run does not own. Allow it with --allow-faults-on-external.`,
@@ -217,11 +217,22 @@ function refuseUnfitServers(plan: LockPlan, { redis, redisBin, allowFaultsOnExte
     throw new UsageError(`The plan has a fault on node:${missing}, but its last server is node:${nodes}.`, {
       code: "BAD_PLAN",
     });
-  const unknown = names.find((name) => faultNamed(name) === undefined);
-  if (unknown !== undefined)
-    throw new UsageError(`The plan has a fault "${unknown}", which this version of Holdfast does not know.`, {
-      code: "BAD_PLAN",
-    });
+}
+
+const faultsOf = ({ rounds, trials = [] }: LockPlan): PlannedFault[] => [
+  ...rounds.flatMap(({ faults }) => faults),
+  ...trials.flatMap(({ plan }) => faultsOf(plan)),
+];
+
+function refuseWrongFaults(plan: LockPlan): void {
+  const refused = (message: string) => new UsageError(message, { code: "BAD_PLAN" });
+  for (const fault of faultsOf(plan)) {
+    const description = faultNamed(fault.name);
+    if (!description)
+      throw refused(`The plan has a fault "${fault.name}", which this version of Holdfast does not know.`);
+    const [mistake] = mistakesOfFault(fault, description);
+    if (mistake) throw refused(`The fault ${fault.id} (${fault.name}) of the plan is wrong: ${mistake}.`);
+  }
 }
 
 /** Whether a file is the plan of a convergence run. If it cannot be read, the answer is no, and the next reader throws the error. */

@@ -1,0 +1,46 @@
+import type { FaultDescription, FaultParameter, PlannedFault } from "../../contracts/fault.ts";
+
+/** What is wrong with a fault of a stored plan. People edit plans by hand, so its values have not passed the plan language. */
+export function* mistakesOfFault(fault: PlannedFault, description: FaultDescription): Generator<string> {
+  const names = Object.keys(description.parameters);
+  for (const name of Object.keys(fault.parameters).filter((one) => !names.includes(one)))
+    yield `it has no parameter ${name}${names.length > 0 ? `, only ${names.join(", ")}` : ""}`;
+  for (const [name, parameter] of Object.entries(description.parameters)) {
+    const value = fault.parameters[name];
+    if (value === undefined && parameter.required) yield `the parameter ${name} is missing`;
+    const wanted = value === undefined ? undefined : wantedInstead(parameter, value);
+    if (wanted) yield `${name} must be ${wanted}, not ${JSON.stringify(value)}`;
+  }
+  for (const target of fault.targets) {
+    const kind = target.includes("-") ? "link" : target.split(":")[0];
+    if (!TARGET.test(target) || !description.targets.some((one) => one === kind))
+      yield `its target must be a ${description.targets.join(" or a ")}, not "${target}"`;
+  }
+}
+
+const END = "(node|worker|client|sentinel):\\d+";
+const TARGET = new RegExp(`^${END}(-${END})?$`);
+const ENDPOINTS = new RegExp(`^${END}(\\+${END})*$`);
+
+const NUMBERS = {
+  duration: "a number of ms",
+  "signed-duration": "a number of ms",
+  rate: "a number of bytes per second",
+  size: "a number of bytes",
+  probability: "a number from 0 to 1",
+  number: "a number",
+  integer: "a whole number",
+} as const;
+
+/** What the value must be. Undefined: it is right. */
+function wantedInstead({ type, values = [], min, max }: FaultParameter, value: number | string): string | undefined {
+  if (type === "string") return typeof value === "string" ? undefined : "a text";
+  if (type === "enum") return values.some((one) => one === value) ? undefined : `one of ${values.join(", ")}`;
+  if (type === "endpoints") return ENDPOINTS.test(String(value)) ? undefined : 'a text such as "client:1+node:2"';
+  if (typeof value !== "number" || (type === "integer" && !Number.isInteger(value))) return NUMBERS[type];
+  const isSigned = type === "signed-duration" || type === "number" || type === "integer";
+  const least = min ?? (isSigned ? Number.NEGATIVE_INFINITY : 0);
+  const most = max ?? (type === "probability" ? 1 : Number.POSITIVE_INFINITY);
+  if (value < least) return `at least ${least}`;
+  return value > most ? `at most ${most}` : undefined;
+}

@@ -1,0 +1,37 @@
+import { expect, test } from "vitest";
+import type { FaultParameters } from "../../../../../harness/contracts/fault.ts";
+import { randomStream } from "../../../../../harness/core/random-stream.ts";
+import { expandFaults, readFaultPlan } from "../../../../../harness/lock/faults/plan-language/fault-plan.ts";
+import { definitionOf, faultRegistry } from "../../../../../harness/lock/faults/registry.ts";
+import { mistakesOfFault } from "../../../../../harness/lock/plan/stored-fault.ts";
+
+const LINK = "client:1-node:1";
+
+test.each<[string, string, FaultParameters, string | undefined]>([
+  ["latency", LINK, { base: 5 }, undefined],
+  ["worker-clock", "worker:1", { step: -600 }, undefined],
+  ["latency", LINK, { base: "5ms" }, 'base must be a number of ms, not "5ms"'],
+  ["latency", LINK, { base: -5 }, "base must be at least 0, not -5"],
+  ["redis-pause", "node:1", { base: 5 }, "it has no parameter base"],
+  ["bandwidth", LINK, {}, "the parameter rate is missing"],
+  ["error-reply", LINK, { command: 5 }, "command must be a text, not 5"],
+  ["error-reply", LINK, { probability: 2 }, "probability must be at most 1, not 2"],
+  ["error-reply", LINK, { nth: 1.5 }, "nth must be a whole number, not 1.5"],
+  ["latency", LINK, { base: 5, direction: 1 }, "direction must be one of"],
+  ["partition", LINK, { a: "client:1", b: 1 }, 'b must be a text such as "client:1+node:2", not 1'],
+  ["worker-stop", "node:1", {}, 'its target must be a worker, not "node:1"'],
+  ["worker-stop", "worker:any", {}, 'its target must be a worker, not "worker:any"'],
+])("%s on %s with %o: %s", (name, target, parameters, mistake) => {
+  const fault = { id: "f1", name, targets: [target], parameters, trigger: { kind: "at", atMs: 0 } } as const;
+  expect([...mistakesOfFault(fault, definitionOf(name))]).toEqual(mistake ? [expect.stringContaining(mistake)] : []);
+});
+
+test("no fault that the plan language draws is wrong", () => {
+  const counts = { nodes: 3, workers: 3, sentinels: 3 };
+  const context = { faults: faultRegistry, counts, topology: "sentinel", roundMs: 600_000, rounds: 1 } as const;
+  const plan = readFaultPlan({ name: "test", text: "random(faults=20)" }, context);
+  const faults = Array.from({ length: 30 }, (_, seed) =>
+    expandFaults(plan, context, () => randomStream(seed, "faults")),
+  );
+  expect(faults.flat().flatMap((fault) => [...mistakesOfFault(fault, definitionOf(fault.name))])).toEqual([]);
+});
