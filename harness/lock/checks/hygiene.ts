@@ -315,7 +315,8 @@ function renewalsWithoutToken(index: RoundIndex): (hold: Hold) => Case[] {
         isTimeKnown(index)(event) &&
         atNs(event) > returned.atNs + COMMAND_TIME_ERROR_NS &&
         atNs(event) < untilNs - COMMAND_TIME_ERROR_NS &&
-        !isHeldByOther(atNs(event)),
+        !isHeldByOther(atNs(event)) &&
+        !isExtending(hold, atNs(event)),
     );
     if (!late) return [];
     return [
@@ -334,6 +335,10 @@ function isRenewalByClient(detail: TraceDetail | undefined): boolean {
   const change = keyChangeOf(detail);
   return change?.kind === "expire" && !change.onlyFirst;
 }
+
+/** A worker releases without waiting for its own call of `extend`. This call may try again until it returns. */
+const isExtending = ({ execution }: Hold, atNs: number): boolean =>
+  execution.extends.some(({ end }) => !end || end.atNs + COMMAND_TIME_ERROR_NS >= atNs);
 
 function releaseOf({ execution, startNs }: Hold) {
   return execution.releases.find(({ end }) => end?.phase === "ok" && end.atNs >= startNs);
@@ -362,6 +367,7 @@ function renewedAfterRelease(index: RoundIndex, hold: Hold, commands: readonly T
       isTimeKnown(index)(command.event) &&
       atNs(command.event) > over &&
       !ofRelease.has(signatureOf(command)) &&
+      !isExtending(hold, atNs(command.event)) &&
       !isOvertaken(position),
   );
   const [late] = afterwards;

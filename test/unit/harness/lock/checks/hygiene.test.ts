@@ -61,6 +61,17 @@ test("commands with the token of a hold after its release returned, other than t
   expect(classes([...hold, set, script(505, "release"), ...again])).toEqual([]);
 });
 
+test("a call of extend that is still under way at the release may try again: the lock has no timer that it could stop", () => {
+  const script = (atMs: number, sha: string) => command(atMs, `EVALSHA ${sha} 1 k1 t1`);
+  const extendedUntil = (endMs: number) => [
+    ...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], extend: [[490, endMs]], release: [500, 510] }),
+    command(5, "SET k1 t1 NX PX 1000"),
+    ...[script(491, "renew"), script(505, "release"), script(700, "renew"), script(900, "renew")],
+  ];
+  expect(classes(extendedUntil(905))).toEqual([]);
+  expect(classes(extendedUntil(705))).toEqual(["renewal after release"]);
+});
+
 test("a key that is written again after the release has reached its server", () => {
   const hold = execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [500, 510] });
   const set = (atMs: number, node: number) => command(atMs, "SET k1 t1 NX PX 1000", { node });
