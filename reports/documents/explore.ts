@@ -74,12 +74,18 @@ function triedSentence({ tried }: ExploreResult): string {
 
 const NOT_TRIED = "Not tried: restarts, failovers and broken connections. `harness matrix` has scenarios for them.";
 
+/** The usual advice is to renew the lock. A lock that does so has this limit, too. */
+const FIX_OF_LIMIT =
+  "Let the resource check a fencing token, so that it refuses a late write. A longer TTL only makes this rarer.";
+
 /** The one cause that the findings of a defect have. */
 export function causeOfDefect({ findings }: ExploreResult, defect: ExploredDefect): ShownCause {
   const cause = causeInSchedule(defect.findings.map((place) => findings[place] as Finding));
   const { inherent, steps, faults = [], replay, test } = defect;
+  const isBeyondRenewal = inherent && faults.length > 0 && textOfFinding(cause.root)?.outlivedLease;
   return {
     ...cause,
+    fix: isBeyondRenewal ? FIX_OF_LIMIT : cause.fix,
     steps: [...steps, foundSentence(defect)],
     faults: cellFaultsNear(faults, cause.findings[0]),
     replay,
@@ -89,6 +95,14 @@ export function causeOfDefect({ findings }: ExploreResult, defect: ExploredDefec
 
 /** The findings of a schedule are about one event. So its title can say more than a title for all events of a run. */
 export function causeInSchedule(findings: readonly Finding[]): Cause {
+  const cause = withMistakeInTitle(findings);
+  const overlap = findings.find(({ check }) => check === "exclusion");
+  const [first, second] = overlap?.evidence.filter(({ op, phase }) => op === "acquire" && phase === "ok") ?? [];
+  if (!second || second.worker !== first?.worker) return cause;
+  return { ...cause, title: cause.title.replace(/^Two workers/, "Two jobs of one worker") };
+}
+
+function withMistakeInTitle(findings: readonly Finding[]): Cause {
   const cause = causesOf(findings)[0]!;
   const root = findings.find((finding) => finding === cause.root)!;
   const text = textOfFinding(root);

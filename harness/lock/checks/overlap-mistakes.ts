@@ -98,13 +98,13 @@ function removedByScore(index: RoundIndex, { earlier, later, ttlMs }: Overlappin
     })
     .sort((a, b) => (a.added?.atNs ?? 0) - (b.added?.atNs ?? 0));
   const added = first?.added;
-  const endMs = added && timesIn(wordsOf(added).at(-2) ?? "")[0];
+  const endMs = added && timesIn((added.detail as CommandDetail).args.at(-2) ?? "")[0];
   if (!endMs || !second?.added) return undefined;
   const untilMs = ({ detail }: HistoryEvent) => timesIn((detail as CommandDetail).args[2] ?? "")[0] ?? 0;
   const removal = changes
     .slice(changes.indexOf(added) + 1, changes.indexOf(second.added))
     .find((event) => event.detail?.command === "ZREMRANGEBYSCORE" && untilMs(event) >= endMs);
-  if (!removal) return undefined;
+  if (!removal || ![added, removal].some(mayHaveWorkersTime)) return undefined;
   const aheadMs = untilMs(removal) - Number(removal.detail?.serverMs);
   const behindMs = Number(added.detail?.serverMs) + ttlMs - endMs;
   if (Math.max(aheadMs, behindMs) < WRONG_CLOCK_MS) return undefined;
@@ -119,6 +119,12 @@ function removedByScore(index: RoundIndex, { earlier, later, ttlMs }: Overlappin
     event: removal,
     note: `this removes ${who} from the sorted set`,
   };
+}
+
+/** A script that gets no time of day has asked Redis for it. */
+function mayHaveWorkersTime({ detail }: HistoryEvent): boolean {
+  const { scriptArgs } = detail as CommandDetail;
+  return scriptArgs === undefined || timesIn(scriptArgs.join(" ")).length > 0;
 }
 
 /** Clocks that differ by less than this count as equal, ms. */

@@ -38,7 +38,28 @@ const deletedBy = (worker: number | undefined) =>
     { op: "trace", detail: { worker } },
   ]);
 
+const heldBy = (...workers: number[]) =>
+  finding(
+    "exclusion",
+    "broken promise",
+    workers.map((worker) => ({ op: "acquire", phase: "ok", worker })),
+  );
+
+test("a limit that needs a fault does not advise to renew the lock, and one of a long job does", () => {
+  const result = { ...exploreResult(), findings: [{ ...finding("exclusion", "expired hold"), evidence: [] }] };
+  const limit = { ...result.defects[0]!, findings: [0], inherent: true };
+  const faults = [{ name: "worker-stop", target: "worker:2", fromNs: 0, toNs: 1 }];
+  expect(causeOfDefect(result, { ...limit, faults }).fix).toMatch(/^Let the resource check a fencing token/);
+  expect(causeOfDefect(result, { ...limit, faults: [] }).fix).toMatch(/^Renew the lock/);
+});
+
 test.each([
+  ["Two workers held the same lock at the same time", [heldBy(1, 2)]],
+  ["Two jobs of one worker held the same lock at the same time", [heldBy(2, 2)]],
+  [
+    "Two jobs of one worker held the same lock, because the lock was granted after its lease had already ended",
+    [heldBy(2, 2), finding("validity", "dead grant")],
+  ],
   ["A worker deleted the lock of another worker", [deletedBy(2)]],
   ["A worker deleted a lock that may belong to another worker", [deletedBy(undefined)]],
   [

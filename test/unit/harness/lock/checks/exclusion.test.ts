@@ -582,6 +582,27 @@ test("a holder whose time has passed by the clock of another worker is removed f
   expect(classes(history(295))).toEqual(["broken promise"]);
 });
 
+test("the same happens if the worker gives its time to a script, but not if the script asks Redis for the time", () => {
+  const start = 1_767_225_600_000;
+  const history = (givesTime: boolean) => {
+    const inScript = (atMs: number, text: string, clockMs = atMs) =>
+      command(atMs, text, {
+        ...{ by: "lua", serverMs: start + atMs },
+        scriptArgs: ["k1", "1000", "1", ...(givesTime ? [String(start + clockMs)] : [])],
+      });
+    // The lock runs a function, so the history does not have its tokens.
+    return [
+      ...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [500] }),
+      ...execution({ worker: 2, attempt: 2, acquire: [290, 300, { token: "t2" }], release: [400] }),
+      inScript(5, `ZADD k1 NX ${start + 1_005} holder-one`),
+      inScript(295, `ZREMRANGEBYSCORE k1 -inf ${start + 60_295}`, 60_295),
+      inScript(295, `ZADD k1 NX ${start + 61_295} holder-two`, 60_295),
+    ];
+  };
+  expect(classes(history(true))).toEqual(["worker's clock"]);
+  expect(classes(history(false))).toEqual(["broken promise"]);
+});
+
 test("the commands that take the key from one worker and give it to another stand in the message", () => {
   const [finding] = found([
     ...execution({ worker: 1, acquire: [0, 10, { token: "token-one" }], release: [500] }),
