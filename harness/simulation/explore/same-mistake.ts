@@ -52,7 +52,18 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: Seen): boolea
       seen.schedule.concurrency !== undefined &&
       hasRoot(seen, seen.schedule.jobs.some(outlivesLease) ? "exclusion: released early" : "exclusion"),
   },
+  {
+    tags: ["exclusion: released early"],
+    explains: (seen) =>
+      // The checks do not always see who deleted a key.
+      (hasRoot(seen, "exclusion: broken promise") && showsDeletion(seen)) ||
+      // A lock that does not wait for the work does not catch its error either. An error of Redis would be another reason.
+      (hasRoot(seen, "hygiene: unplanned exit") && !hasErrors(seen)),
+  },
 ];
+
+const showsDeletion = (seen: Seen): boolean =>
+  rootOf(seen).evidence.some(({ detail }) => detail?.command === "DEL" || detail?.command === "UNLINK");
 
 /** Calls that hang while servers do not answer have one reason: the commands of the lock have no time limit. */
 const waitsForServers = (seen: Seen): boolean => hasRoot(seen, "hang") && hasFault(seen, "redis-pause", "partition");

@@ -335,17 +335,17 @@ function holderIn(round: ArmRound): Holder | undefined {
     worker,
     key,
     execution = "",
+    atNs: grantedNs = 0,
   } = round.events.find(({ op, phase }) => op === "acquire" && phase === "ok") ?? {};
   if (worker === undefined) return undefined;
   const index = indexRound(round);
   const releasedNs = index.executions.get(execution)?.releases[0]?.end?.atNs ?? Number.POSITIVE_INFINITY;
-  const own = index.trace.filter(
-    (event) =>
-      isCommandOfLock(event) &&
-      event.key === key &&
-      event.atNs <= releasedNs &&
-      senderOfCommand(index, event) === worker,
-  );
+  const sent = index.trace.filter((event) => isCommandOfLock(event) && event.key === key && event.atNs <= releasedNs);
+  const known = sent.filter((event) => senderOfCommand(index, event) === worker);
+  // The checks know no senders if the key is a hash or a set. Then the connections that asked before the first grant count.
+  const connectionOf = ({ detail }: HistoryEvent) => `${detail?.node} ${detail?.client}`;
+  const ofAcquire = sent.filter(({ atNs }) => atNs <= grantedNs).map(connectionOf);
+  const own = known.length > 0 ? known : sent.filter((event) => ofAcquire.includes(connectionOf(event)));
   const commands = own.map((event) => ({
     name: nameOfCommand(event),
     atMs: Math.floor((event.atNs - loadStartNs(index)) / 1e6),

@@ -47,6 +47,14 @@ test("one token for all jobs of a worker explains nothing that happens with one 
   expect(isSameMistake(seen([TWO_HOLDERS], ["partition"], long), known)).toBe(false);
 });
 
+test("an early release explains a deleted key and an error of the job, but no expired key and no error of Redis", () => {
+  const known = seen(["exclusion: released early"], []);
+  expect(isSameMistake(seen([TWO_HOLDERS], ["worker-kill"], {}, [command(5, "DEL k1")]), known)).toBe(true);
+  expect(isSameMistake(seen([TWO_HOLDERS], ["worker-kill"], {}, [command(5, "SET k1 a NX")]), known)).toBe(false);
+  expect(isSameMistake(seen(["hygiene: unplanned exit"], [], { jobsThrow: true }), known)).toBe(true);
+  expect(isSameMistake(seen(["hygiene: unplanned exit"], ["error-reply"]), known)).toBe(false);
+});
+
 test("calls that wait for silent servers are one mistake, and a call that waits for a dead worker is another", () => {
   const release = seen(["hang: release"], ["partition"]);
   expect(isSameMistake(release, seen(["hang: acquire"], ["redis-pause"]))).toBe(true);

@@ -4,7 +4,7 @@ import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import type { ScenarioLock } from "../../../../../harness/contracts/scenario.ts";
 import { type Schedule, stepsOf } from "../../../../../harness/simulation/explore/schedule.ts";
 import { type Defect, type Played, search, searchAgain } from "../../../../../harness/simulation/explore/search.ts";
-import { execution } from "../../lock/checks/hand-written.ts";
+import { command, execution } from "../../lock/checks/hand-written.ts";
 
 const lock: ScenarioLock = {
   name: "my-lock",
@@ -259,6 +259,25 @@ test("every kind of fault is tried, alone too", async () => {
     ...["delay-reply", "delay-request", "error-reply", "redis-oom", "redis-pause", "redis-script-flush"],
     ...["worker-clock", "worker-kill", "worker-stop"],
   ]);
+});
+
+test("the commands of a holder get their faults also if its key is a set, and the checks know no senders", async () => {
+  const events = [
+    ...HOLD,
+    command(5, "ZADD k1 1 a"),
+    command(100, "ZADD k1 2 b", { by: "b:1" }),
+    command(305, "ZREM k1 a"),
+  ];
+  const aimedAt = new Set<string | undefined>();
+  await searched(
+    ({ faults }) => {
+      for (const { told } of faults) aimedAt.add(/sent its (\w+ \w+)/.exec(told)?.[1]);
+      return [];
+    },
+    9,
+    events.sort((a, b) => a.atNs - b.atNs),
+  );
+  expect([...aimedAt].filter(Boolean)).toEqual(["first ZREM", "first ZADD"]);
 });
 
 test("before anything is left to chance, each command of a holder goes wrong once while others want its key", async () => {
