@@ -14,21 +14,26 @@ const isolated = ["workloads/locks", "workloads/queues", "harness/simulation", "
  * machines, of every lock and every form of report. `npm run test:long` runs them.
  */
 const long = [
-  ...[
-    "agents",
-    "bench",
-    "cli-compare",
-    "container-engine",
-    "docker",
-    "documentation",
-    "help-examples",
-    "join",
-    "lock-external",
-    "locks",
-    "mixed-versions",
-    "public-bugs",
-  ],
-  ...["package", "reports-in-browser", "use-from-code", "lock-sentinel", "lock-toxiproxy", "mutex-server"],
+  "agents",
+  "bench",
+  "cli-compare",
+  "container-engine",
+  "docker",
+  "documentation",
+  "help-examples",
+  "join",
+  "lock-default-run",
+  "lock-external",
+  "lock-sentinel",
+  "lock-toxiproxy",
+  "locks",
+  "merge",
+  "mixed-versions",
+  "mutex-server",
+  "package",
+  "public-bugs",
+  "reports-in-browser",
+  "use-from-code",
 ].map((name) => `test/e2e/${name}.test.ts`);
 
 /** On two cores: most of the time of tests on servers is waiting, for leases to end and for processes to start. */

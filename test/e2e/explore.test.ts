@@ -116,20 +116,6 @@ test.each([
   expect(exitCode).toBe(1);
 });
 
-test("the default run of a lock of one's own also tries it in virtual time, and says what was found there", async () => {
-  const cwd = folderForTest();
-  const run = ["lock", "--lock", ownLock, "--duration", "4s", "--rounds", "1", "--json"];
-  const { stdout, stderr } = await startHarness(run, cwd);
-  const { explored, status } = lockResultSchema.parse(JSON.parse(stdout));
-  expect(explored, stderr).toEqual([
-    expect.objectContaining({ arm: "plain-client", command: expect.stringMatching(/^npx harness explore --lock /) }),
-  ]);
-  expect(explored![0]!.schedules).toBeGreaterThan(0);
-  expect(status).not.toBe("failed");
-  const { stdout: shown } = await startHarness(["report", latestRun(cwd)], cwd);
-  expect(shown.replaceAll(/\s+/g, " ")).toMatch(/Virtual time, plain-client: \d+ schedules played\./);
-});
-
 test("what was found in virtual time fails the default run if it happens on real processes, too", async () => {
   const cwd = folderForTest();
   const lock = join(cwd, "takes-always.ts");

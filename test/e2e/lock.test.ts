@@ -44,18 +44,6 @@ describe("the experiment", () => {
     expect(lockResultSchema.parse(JSON.parse(again.stdout)).trials).toEqual(result.trials);
   });
 
-  test("a lock whose extend gives whole seconds is found by the default run, and again when its plan is replayed", async () => {
-    const lock = fixture("extends-in-seconds.ts");
-    const { result, folder } = await runLock(["--duration", "4s", "--rounds", "1", "--seed", "2", "--lock", lock]);
-    const { stdout } = await startHarness(["replay", folder, "--virtual", "--json"], folderForTest());
-    for (const { trials, findings } of [result, lockResultSchema.parse(JSON.parse(stdout))]) {
-      // Beside the run, the lock is searched in virtual time. How much is found there depends on the time.
-      const planned = trials?.map(({ scenario }) => scenario).filter((scenario) => scenario !== "virtual-time");
-      expect(planned).toEqual(["contention", "short-lease", "job-throws", "slow-network"]);
-      expect(findings.map(({ check, class: kind }) => `${check}: ${kind}`)).toContain("renewal: shortened lease");
-    }
-  });
-
   test("a lease shorter than the job: exclusion breaks as an expired hold, with evidence, exit 1", async () => {
     const args = ["--ttl", "500ms", "--job-time", "constant(3s)", "--duration", "4s", "--rounds", "1", "--rate", "120"];
     const { result, exitCode } = await runLock([...args, "--faults", "worker-stop(at=1s, for=1s)", "--seed", "3"]);

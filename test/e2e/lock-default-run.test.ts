@@ -1,0 +1,32 @@
+import { resolve } from "node:path";
+import { expect, test } from "vitest";
+import { lockResultSchema } from "../../harness/results/lock-schema.ts";
+import { folderForTest, latestRun, runLock, startHarness } from "./run-harness.ts";
+
+const fixture = (name: string) => resolve("test/fixtures/locks", name);
+
+test("the default run of a lock of one's own also tries it in virtual time, and says what was found there", async () => {
+  const cwd = folderForTest();
+  const run = ["lock", "--lock", fixture("plain-client.mjs"), "--duration", "4s", "--rounds", "1", "--json"];
+  const { stdout, stderr } = await startHarness(run, cwd);
+  const { explored, status } = lockResultSchema.parse(JSON.parse(stdout));
+  expect(explored, stderr).toEqual([
+    expect.objectContaining({ arm: "plain-client", command: expect.stringMatching(/^npx harness explore --lock /) }),
+  ]);
+  expect(explored![0]!.schedules).toBeGreaterThan(0);
+  expect(status).not.toBe("failed");
+  const { stdout: shown } = await startHarness(["report", latestRun(cwd)], cwd);
+  expect(shown.replaceAll(/\s+/g, " ")).toMatch(/Virtual time, plain-client: \d+ schedules played\./);
+});
+
+test("a lock whose extend gives whole seconds is found by the default run, and again when its plan is replayed", async () => {
+  const lock = fixture("extends-in-seconds.ts");
+  const { result, folder } = await runLock(["--duration", "4s", "--rounds", "1", "--seed", "2", "--lock", lock]);
+  const { stdout } = await startHarness(["replay", folder, "--virtual", "--json"], folderForTest());
+  for (const { trials, findings } of [result, lockResultSchema.parse(JSON.parse(stdout))]) {
+    // Beside the run, the lock is searched in virtual time. How much is found there depends on the time.
+    const planned = trials?.map(({ scenario }) => scenario).filter((scenario) => scenario !== "virtual-time");
+    expect(planned).toEqual(["contention", "short-lease", "job-throws", "slow-network"]);
+    expect(findings.map(({ check, class: kind }) => `${check}: ${kind}`)).toContain("renewal: shortened lease");
+  }
+});
