@@ -1,12 +1,9 @@
 import { availableParallelism } from "node:os";
-import { join } from "node:path";
 import { messageOf } from "../core/errors.ts";
-import { makeFolders, writing } from "../core/storage-error.ts";
 import { isFenced, planOfCell } from "../lock/matrix/cell-plan.ts";
 import type { Cell, CellOutcome } from "../lock/matrix/cells.ts";
 import type { RunCellsOptions } from "../lock/matrix/run-matrix.ts";
-import { cellFolder, storedOutcome, storeOutcome } from "../lock/matrix/stored-cells.ts";
-import { PLAN_FILE, serializePlan, writeAtomically } from "../results/store.ts";
+import { cellFolder, storedOutcome, storeOutcome, storePlan } from "../lock/matrix/stored-cells.ts";
 import { notSimulated } from "./server-faults.ts";
 import { type SimulationThread, startSimulationThread } from "./simulation-thread.ts";
 
@@ -71,8 +68,7 @@ async function simulateCell(
   const startedMs = performance.now();
   const folder = cellFolder(matrixFolder, cell);
   const plan = { ...planOfCell(cell, workloads), slowsFloods: true };
-  writing(folder, () => makeFolders(folder));
-  writeAtomically(join(folder, PLAN_FILE), serializePlan(plan));
+  storePlan(matrixFolder, cell, plan);
   const cannot = notSimulated(plan);
   if (cannot !== undefined) return unknown(`${cannot} cannot be simulated.`);
   const startedAt = new Date().toISOString();

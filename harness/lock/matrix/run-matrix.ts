@@ -3,10 +3,9 @@ import { join } from "node:path";
 import type { HistoryHeader } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
-import { makeFolders, StorageError, writing } from "../../core/storage-error.ts";
+import { StorageError } from "../../core/storage-error.ts";
 import { SUPERVISOR_LOST, type Supervisor } from "../../core/supervisor/parent.ts";
 import { sleepUnlessAborted, unlessAborted } from "../../core/waiting.ts";
-import { PLAN_FILE, serializePlan, writeAtomically } from "../../results/store.ts";
 import { HISTORY_FILE, JOURNALS_FOLDER } from "../journal.ts";
 import type { RedisInstallation } from "../redis/find-system.ts";
 import { playTurns } from "../run/run.ts";
@@ -26,7 +25,7 @@ import {
   watchTimers,
   weightOf,
 } from "./schedule.ts";
-import { cellFolder, storedOutcome, storeOutcome } from "./stored-cells.ts";
+import { cellFolder, storedOutcome, storeOutcome, storePlan } from "./stored-cells.ts";
 
 export interface RunCellsOptions {
   cells: readonly Cell[];
@@ -78,15 +77,13 @@ export async function runCells(options: RunCellsOptions): Promise<void> {
     running.add(cell.id);
     reportProgress();
     try {
-      const own = cellFolder(folder, cell);
       const plan = planOfCell(cell, workloads);
       const fenced = isFenced(cell, plan, workloads);
-      writing(own, () => makeFolders(own));
-      writeAtomically(join(own, PLAN_FILE), serializePlan(plan));
+      storePlan(folder, cell, plan);
       return await runCell(cell, {
         plan,
         fenced,
-        folder: own,
+        folder: cellFolder(folder, cell),
         temporaryFolder,
         serverPool,
         workers,

@@ -1,9 +1,11 @@
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { z } from "zod";
+import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { makeFolders, writing } from "../../core/storage-error.ts";
 import { findingSchema } from "../../results/common-schema.ts";
 import { cellFaultSchema, cellVerdictSchema } from "../../results/matrix-schema.ts";
-import { writeAtomically } from "../../results/store.ts";
+import { PLAN_FILE, serializePlan } from "../../results/store.ts";
 import type { Cell, CellOutcome } from "./cells.ts";
 
 /** Below a matrix's folder: one folder for each cell, with its plan, history and outcome. */
@@ -24,10 +26,19 @@ const outcomeSchema = z.object({
 
 export const cellFolder = (folder: string, { id }: Pick<Cell, "id">): string => join(folder, CELLS_FOLDER, id);
 
-/** Stores a finished cell, atomically. */
+/** Does not wait for the disk, which would take longer than most simulated cells do. A cell with an incomplete outcome runs again. */
+const write = (file: string, text: string): void => writing(file, () => writeFileSync(file, text));
+
+/** Makes the folder of a cell, with its plan. */
+export function storePlan(folder: string, cell: Cell, plan: LockPlan): void {
+  const own = cellFolder(folder, cell);
+  writing(own, () => makeFolders(own));
+  write(join(own, PLAN_FILE), serializePlan(plan));
+}
+
 export function storeOutcome(folder: string, cell: Cell, outcome: CellOutcome): void {
   const stored = { schema: "harness.cell/1", id: cell.id, seed: cell.seed, ...outcome };
-  writeAtomically(join(cellFolder(folder, cell), OUTCOME_FILE), `${JSON.stringify(stored, null, 1)}\n`);
+  write(join(cellFolder(folder, cell), OUTCOME_FILE), `${JSON.stringify(stored, null, 1)}\n`);
 }
 
 /** The stored outcome of a cell. Undefined: the cell has not run, or it ran with another seed. */
