@@ -7,7 +7,6 @@ import type { PlannedFault } from "../contracts/fault.ts";
 import { UsageError } from "../core/errors.ts";
 import { endForeign, type Supervisor } from "../core/supervisor/parent.ts";
 import { sleepUnlessAborted, unlessAborted } from "../core/waiting.ts";
-import { definitionOf } from "../lock/faults/registry.ts";
 import { type Journal, journalPath, openJournal } from "../lock/journal.ts";
 import { driveFaults } from "../lock/run/fault-driver.ts";
 import { type Copies, quotedLines, startCopies } from "./copies.ts";
@@ -176,7 +175,6 @@ async function runWork(
       endsStops && stopsACopy(name, parameters)
         ? live.takenOver(1 + copies.workers.findIndex((copy) => copy.name === target))
         : undefined,
-    definitionOf,
   });
   const mark = (outcome: string, detail?: Record<string, unknown>) =>
     journal.record({ op: "round", phase: "info", outcome, detail });

@@ -133,9 +133,24 @@ export interface PlannedFault {
   /** The names of the targets: `worker:2`, `node:1`, `client:1-node:3`. Never `any`. A run looks them up among its own names. */
   targets: readonly string[];
   parameters: FaultParameters;
+  /** Only for a fault with the parameters `a` and `b`: the names in them. */
+  sides?: Sides;
   trigger: FaultTrigger;
   /** How long the fault lasts, in ms. Absent: it happens at one instant. */
   forMs?: number;
+}
+
+/** The processes on the two sides of a partition, such as `client:1` and `node:2`. */
+export interface Sides {
+  a: readonly string[];
+  b: readonly string[];
+}
+
+/** Adds `sides` to a fault from outside: from a stored plan, or from the API of the proxy. There, `a` and `b` alone count. */
+export function withSides<Fault extends Pick<PlannedFault, "parameters" | "sides">>(fault: Fault): Fault {
+  const { a, b } = fault.parameters;
+  if (a === undefined || b === undefined) return fault;
+  return { ...fault, sides: { a: String(a).split("+"), b: String(b).split("+") } };
 }
 
 /** The names of the first processes of a kind: `node:1`, `node:2`. */

@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { type PlannedFault, parseTargets } from "./fault.ts";
+import { type PlannedFault, parseTargets, withSides } from "./fault.ts";
 import type { ChangedDefault } from "./lock-adapter.ts";
 
 const moduleRef = z.object({ name: z.string(), path: z.string() });
@@ -72,7 +72,7 @@ const plannedRound = z.object({
   /** Indices into `arms`, in the order in which they run. */
   order: z.array(z.int().nonnegative()).min(1).readonly(),
   arrivals: z.array(plannedArrival).readonly(),
-  faults: z.array(plannedFault).readonly(),
+  faults: z.array(plannedFault.transform(withSides)).readonly(),
 });
 
 const planWithoutTrials = z.object({

@@ -11,8 +11,6 @@ import { type CheckOutcome, runChecks } from "../lock/checks/registry.ts";
 import type { CommandWatch, FaultNetwork } from "../lock/faults/fault.ts";
 import { BusyPoll } from "../lock/faults/proxy/connection/busy-poll.ts";
 import { DelayLine } from "../lock/faults/proxy/connection/delay-line.ts";
-import { watchFault } from "../lock/faults/proxy/fault-proxy.ts";
-import { linkSelectors } from "../lock/faults/proxy/network-fault.ts";
 import { type ListenAddress, ProxyCore } from "../lock/faults/proxy/proxy-core.ts";
 import { sourceAddress } from "../lock/faults/proxy/sources.ts";
 import { faultNamed } from "../lock/faults/registry.ts";
@@ -325,8 +323,7 @@ class SimulatedProxy implements FaultNetwork {
     return this.inProxy(() => this.core.addNode({ name, upstream: { host: "127.0.0.1", port } }));
   }
 
-  setFault: FaultNetwork["setFault"] = (id, { name, targets, parameters }) =>
-    this.inProxy(() => this.core.setFault(id, { name, parameters, links: linkSelectors(targets) }));
+  setFault: FaultNetwork["setFault"] = (id, fault) => this.inProxy(() => this.core.setFault(id, fault));
 
   clearFault: FaultNetwork["clearFault"] = (id) => this.inProxy(() => this.core.clearFault(id));
 
@@ -334,7 +331,7 @@ class SimulatedProxy implements FaultNetwork {
 
   onCommand = async (id: string, watch: CommandWatch, come: () => void): Promise<() => Promise<void>> => {
     this.watches.set(id, come);
-    await this.inProxy(() => this.core.setFault(id, watchFault(watch)));
+    await this.inProxy(() => this.core.setWatch(id, watch));
     return async () => {
       this.watches.delete(id);
       await this.clearFault(id);

@@ -5,7 +5,7 @@ import { Redis } from "ioredis";
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import type { TraceDetail } from "../../harness/contracts/history.ts";
 import { type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
-import { faultNamed } from "../../harness/lock/faults/registry.ts";
+import { serverFaults } from "../../harness/lock/faults/registry.ts";
 import type { Journal, JournalEntry } from "../../harness/lock/journal.ts";
 import { findRedis } from "../../harness/lock/redis/find.ts";
 import { startTopology } from "../../harness/lock/redis/topologies/registry.ts";
@@ -130,7 +130,7 @@ describe("the command trace of a node", () => {
   test("a fault's commands are marked as its own", async () => {
     const { recorder, commands } = await trace();
     await client.set("lock:a", "t1", "PX", 60_000);
-    await faultNamed("redis-clock")!.inject(
+    await serverFaults["redis-clock"].inject(
       { nodes: single.nodes, topology: single, workers: [], network: undefined },
       {
         id: "f1",

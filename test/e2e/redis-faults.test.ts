@@ -5,7 +5,7 @@ import { Redis } from "ioredis";
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import type { FaultParameters, PlannedFault } from "../../harness/contracts/fault.ts";
 import { type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
-import type { SystemUnderTest } from "../../harness/lock/faults/fault.ts";
+import type { ProcessFaultDefinition, SystemUnderTest } from "../../harness/lock/faults/fault.ts";
 import { withDefaults } from "../../harness/lock/faults/plan-language/parse.ts";
 import { startFaultProxy } from "../../harness/lock/faults/proxy/fault-proxy.ts";
 import { sourceAddress } from "../../harness/lock/faults/proxy/sources.ts";
@@ -62,15 +62,16 @@ async function inject(
   on = systemOf(single),
   target = "node:1",
 ): Promise<{ heal(): Promise<void> }> {
+  const definition = faultNamed(name) as ProcessFaultDefinition;
   const fault: PlannedFault = {
     id: "f1",
     name,
     targets: [target],
-    parameters: withDefaults(faultNamed(name)!, parameters),
+    parameters: withDefaults(definition, parameters),
     forMs,
     trigger: { kind: "at", atMs: 0 },
   };
-  const injection = await faultNamed(name)!.inject(on, fault);
+  const injection = await definition.inject(on, fault);
   let healing: Promise<void> | undefined;
   const heal = () => {
     healing ??= (async () => void (await injection.heal?.()))();

@@ -1,6 +1,7 @@
 import type { FaultDescription, FaultEffects, FaultParameters, PlannedFault } from "../../contracts/fault.ts";
 import type { RedisNodeHandle } from "../redis/node-handle.ts";
 import type { RunningTopology } from "../redis/topologies/topology.ts";
+import type { NetworkFaultDefinition } from "./proxy/network-fault.ts";
 
 /** A worker, as faults see it. When its process ends, a new process takes over its name. */
 export interface FaultWorker {
@@ -64,7 +65,8 @@ export interface CommandWatch {
   holds: boolean;
 }
 
-export type NetworkFault = Pick<PlannedFault, "name" | "targets" | "parameters">;
+/** A fault as the network gets it. Without targets and sides, it applies to every link. */
+export type NetworkFault = Pick<PlannedFault, "name" | "targets" | "parameters" | "sides">;
 
 /** Everything that a fault may act on during a round. */
 export interface SystemUnderTest {
@@ -83,12 +85,19 @@ export interface Injection {
   heal?(): Promise<unknown>;
 }
 
-/** A fault: its description, its effects, and the function that injects it. */
-export interface FaultDefinition extends FaultDescription {
+/** What every fault has. */
+export interface FaultWithEffects extends FaultDescription {
   /** What it does, with these parameters, to workers, servers, links, keys and clocks. The checks judge by this alone. */
   effects(parameters: FaultParameters): FaultEffects;
+}
+
+/** A fault of a server or a worker. */
+export interface ProcessFaultDefinition extends FaultWithEffects {
   inject(system: SystemUnderTest, fault: PlannedFault): Promise<Injection>;
 }
+
+/** The run calls `inject` of a fault of a server or a worker. The proxy calls `prepare` of a fault of the network. */
+export type FaultDefinition = ProcessFaultDefinition | NetworkFaultDefinition;
 
 /** Picks the workers or nodes that a fault's targets name, such as `worker:2`. */
 export function targetsIn<Target extends { name: string }>(all: readonly Target[], fault: PlannedFault): Target[] {

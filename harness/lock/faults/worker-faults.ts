@@ -1,9 +1,10 @@
-import { type FaultDefinition, nowNs, targetsIn } from "./fault.ts";
+import { nowNs, type ProcessFaultDefinition, targetsIn } from "./fault.ts";
 
 /** Completes the definition of a fault of a worker with what all of them have in common. */
 function workerFault(
-  definition: Omit<FaultDefinition, "group" | "targets" | "parameters"> & Partial<Pick<FaultDefinition, "parameters">>,
-): FaultDefinition {
+  definition: Omit<ProcessFaultDefinition, "group" | "targets" | "parameters"> &
+    Partial<Pick<ProcessFaultDefinition, "parameters">>,
+): ProcessFaultDefinition {
   return { group: "worker", targets: ["worker"], parameters: {}, ...definition };
 }
 

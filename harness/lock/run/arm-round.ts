@@ -34,7 +34,8 @@ interface ArmRoundOptions {
   system: Omit<SystemUnderTest, "workers">;
   /** Rejects when a server does not answer in the way in which workers reach it. */
   answers(): Promise<void>;
-  definitionOf(name: string): FaultDefinition;
+  /** Absent: the faults of the registry. */
+  definitionOf?: (name: string) => FaultDefinition;
   signal: AbortSignal;
   /** How the load generator waits for a moment of the run, ns. Absent: it sleeps in short steps, which needs a warm-up. */
   waitUntil?: (atNs: number) => Promise<void>;

@@ -5,6 +5,7 @@ import { messageOf } from "../../core/errors.ts";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 import type { FaultDefinition, Injection, SystemUnderTest } from "../faults/fault.ts";
 import { withDefaults } from "../faults/plan-language/parse.ts";
+import { definitionOf as registered } from "../faults/registry.ts";
 import type { Journal } from "../journal.ts";
 import type { ArmedTrigger, TriggerEvent, TriggerLine } from "../messages.ts";
 
@@ -31,7 +32,8 @@ interface FaultDriver {
 
 interface FaultDriverOptions {
   faults: readonly PlannedFault[];
-  definitionOf(name: string): FaultDefinition;
+  /** A simulation has its own way to inject some faults. Default: the registry. */
+  definitionOf?: ((name: string) => FaultDefinition) | undefined;
   system: SystemUnderTest;
   journal: Journal;
   /** CLOCK_MONOTONIC at the start of the run, ns. */
@@ -60,7 +62,8 @@ interface Waiting {
 const INITIAL_LIMIT_MS = 1_000;
 
 export function driveFaults(options: FaultDriverOptions): FaultDriver {
-  const { faults, definitionOf, system, journal, startNs, roundMs, isControl = false, fulfilled, signal } = options;
+  const { faults, system, journal, startNs, roundMs, fulfilled, signal } = options;
+  const { definitionOf = registered, isControl = false } = options;
   const inForce = new Map<PlannedFault, Injection>();
   /** From the start of the injection to the end of the healing. */
   const begun = new Set<PlannedFault>();
@@ -108,8 +111,9 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
       if (definition.group === "redis" && definition.lasts && [...begun].some((other) => mayClash(other, fault)))
         throw new Error(`the server has another ${fault.name} already`);
       begun.add(fault);
-      const parameters = withDefaults(definition, fault.parameters);
-      const injection = await definition.inject(system, { ...fault, parameters });
+      const injection = await ("inject" in definition
+        ? definition.inject(system, { ...fault, parameters: withDefaults(definition, fault.parameters) })
+        : setOnNetwork(system, fault));
       inForce.set(fault, injection);
       const returnedNs = journal.now();
       const { injectedAtNs } = injection;
@@ -217,6 +221,12 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     },
     active: () => [...inForce.keys()].map(({ name }) => name),
   };
+}
+
+async function setOnNetwork({ network }: SystemUnderTest, fault: PlannedFault): Promise<Injection> {
+  if (!network) throw new Error(`${fault.name} needs the fault proxy, and this run has none`);
+  const { atNs: injectedAtNs } = await network.setFault(fault.id, fault);
+  return { injectedAtNs, heal: async () => (await network.clearFault(fault.id)).atNs };
 }
 
 function waitingFor(fault: PlannedFault, { workers }: SystemUnderTest): Waiting {

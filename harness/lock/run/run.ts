@@ -10,7 +10,6 @@ import type { NodeAddress } from "../../core/redis-url.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { unlessAborted } from "../../core/waiting.ts";
-import { definitionOf } from "../faults/registry.ts";
 import { JOURNALS_FOLDER, journalPath, openJournal } from "../journal.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import type { RedisInstallation } from "../redis/find-system.ts";
@@ -323,7 +322,6 @@ async function runTurn(turn: Turn, options: TurnOptions, onPhase: (phase: ArmRou
       trace: plan.trace ? armRoundTrace(servers.topology.clientNodes, BigInt(startedAtMonotonicNs)) : undefined,
       system: { nodes: servers.topology.nodes, topology: servers.topology, network: servers.network },
       answers: servers.answers,
-      definitionOf,
     });
   } finally {
     workers.kill();

@@ -1,6 +1,7 @@
 import { once } from "node:events";
 import { connect } from "node:net";
 import { afterAll, afterEach, beforeAll, describe, expect, it } from "vitest";
+import { withSides } from "../../../harness/contracts/fault.ts";
 import { sourceAddress } from "../../../harness/lock/faults/proxy/sources.ts";
 import { isPending, type ProxiedRedis, startProxiedRedis, until } from "./proxied-redis.ts";
 
@@ -12,7 +13,7 @@ afterAll(() => redis.close());
 const set = new Set<string>();
 async function inject(name: string, targets: string[], parameters: Record<string, string | number>, id = "f1") {
   set.add(id);
-  return redis.proxy.setFault(id, { name, targets, parameters });
+  return redis.proxy.setFault(id, withSides({ name, targets, parameters }));
 }
 async function heal(id = "f1") {
   set.delete(id);

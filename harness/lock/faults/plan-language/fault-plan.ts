@@ -3,6 +3,7 @@ import type {
   FaultParameters,
   FaultTrigger,
   PlannedFault,
+  Sides,
   TopologyName,
 } from "../../../contracts/fault.ts";
 import { didYouMean } from "../../../core/config/nearest.ts";
@@ -11,18 +12,15 @@ import { UsageError } from "../../../core/errors.ts";
 import type { RandomStream } from "../../../core/random-stream.ts";
 import { type FaultProfile, faultProfiles } from "../profiles.ts";
 import {
-  candidatesOf,
   defaultOf,
   defaultTargets,
-  type Endpoint,
   type FaultEntry,
   findFault,
   linksBetween,
-  namesOf,
   parseEntries,
   planError,
-  readEndpoints,
   readParameter,
+  readSide,
   readTargets,
   readToken,
   type Source,
@@ -60,10 +58,11 @@ export interface FaultPlan {
 interface FaultSpec {
   fault: FaultDescription;
   parameters: FaultParameters;
+  sides: Sides | undefined;
   timing: { kind: "at"; atMs: number; everyMs: number | undefined } | EventTrigger;
   /** Undefined: the fault lasts until the end of the round, or it happens at one instant. */
   forMs: number | undefined;
-  targets: readonly TargetTerm[];
+  terms: readonly TargetTerm[];
   /** Where errors point: at the start or duration, and at the target. */
   tokens: { timing: Token; target: Token };
 }
@@ -170,9 +169,10 @@ function resolveEntry(entry: FaultEntry, fault: FaultDescription, counts: Target
   return {
     fault,
     parameters,
+    sides,
     timing: readTiming(common),
     forMs: common.for && readPositiveMs(common.for),
-    targets: resolveTargets(fault, sides, common.target, counts),
+    terms: resolveTargets(fault, sides, common.target, counts),
     tokens: {
       timing: common.at ?? common.every ?? common.on ?? common.for ?? entry.name,
       target: common.target ?? entry.name,
@@ -182,24 +182,23 @@ function resolveEntry(entry: FaultEntry, fault: FaultDescription, counts: Target
 
 function resolveTargets(
   fault: FaultDescription,
-  [a, b]: readonly Endpoint[][],
+  sides: Sides | undefined,
   target: Token | undefined,
   counts: TargetCounts,
 ): TargetTerm[] {
-  if (target && a) throw planError(target, "the sides are named already: leave out target=.");
+  if (target && sides) throw planError(target, "the sides are named already: leave out target=.");
   if (target) return readTargets(target, fault, counts);
-  if (a && b) return linksBetween(a, b);
-  return defaultTargets(fault, counts);
+  return sides ? linksBetween(sides) : defaultTargets(fault, counts);
 }
 
-/** Reads the parameters of the fault itself. `sides` are those that name the sides of a partition. */
+/** Reads the parameters of the fault itself. */
 function readParameters(
   entry: FaultEntry,
   fault: FaultDescription,
   given: ReadonlyMap<string, Token>,
   counts: TargetCounts,
-): { parameters: FaultParameters; sides: Endpoint[][] } {
-  const sides: Endpoint[][] = [];
+): Pick<FaultSpec, "parameters" | "sides"> {
+  const sides: string[][] = [];
   const values: Record<string, number | string> = {};
   for (const [name, parameter] of Object.entries(fault.parameters)) {
     const token = given.get(name);
@@ -211,9 +210,9 @@ function readParameters(
     }
     const byDefault = defaultOf(parameter);
     if (token && parameter.type === "endpoints") {
-      const side = readEndpoints(token, counts);
+      const side = readSide(token, counts);
       sides.push(side);
-      values[name] = side.flatMap((end) => namesOf(end, counts)).join("+");
+      values[name] = side.join("+");
     } else if (token) values[name] = readToken(token, (text) => readParameter(parameter, text));
     else if (byDefault !== undefined) values[name] = byDefault;
     else if (parameter.required) {
@@ -225,7 +224,8 @@ function readParameters(
     if (!token || atLeast === undefined || Number(values[name]) >= Number(values[atLeast] ?? 0)) continue;
     throw planError(token, `${name}= must not be less than ${atLeast}=, which is ${given.get(atLeast)?.text}.`);
   }
-  return { parameters: values, sides };
+  const [a, b] = sides;
+  return { parameters: values, sides: a && b && { a, b } };
 }
 
 function readTiming({ at, every, on, nth, after }: CommonParameters): FaultSpec["timing"] {
@@ -281,17 +281,10 @@ function parseCount(text: string): number {
 }
 
 /** One start of a fault. Its targets may still have to be drawn. */
-interface Occurrence {
+interface Occurrence extends Omit<FaultSpec, "timing"> {
   /** Index of its entry in the plan. */
   entry: number;
-  fault: FaultDescription;
-  parameters: FaultParameters;
   trigger: FaultTrigger;
-  /** Undefined for faults at one instant. */
-  forMs: number | undefined;
-  terms: readonly TargetTerm[];
-  /** Where errors point. */
-  tokens: FaultSpec["tokens"];
   /**
    * True: the fault was drawn. Unless it is a network fault, it must not overlap any fault of its group on the same
    * target.
@@ -311,13 +304,13 @@ export function expandFaults(
   context: PlanContext,
   streamOf: (index: number) => RandomStream,
 ): PlannedFault[] {
-  const schedule = new TargetSchedule(context);
+  const schedule = new TargetSchedule();
   const placed: (Occurrence & { targets: readonly string[] })[] = [];
   const place = (occurrence: Occurrence, random: RandomStream) =>
     placed.push({ targets: schedule.reserve(occurrence, random), ...occurrence });
 
   const occurrences = plan.specs.flatMap((spec, index) => ("kind" in spec ? [] : occurrencesOf(spec, index, context)));
-  const hasDrawnTarget = ({ terms }: Occurrence) => terms.some((term) => candidatesOf(term, context.counts).isDrawn);
+  const hasDrawnTarget = ({ terms }: Occurrence) => terms.some(({ isDrawn }) => isDrawn);
   // Explicit faults are placed first, so that drawn ones avoid them.
   for (const occurrence of occurrences) {
     if (!hasDrawnTarget(occurrence)) place(occurrence, streamOf(occurrence.entry));
@@ -333,9 +326,10 @@ export function expandFaults(
     }
   }
 
-  return placed.sort(byStart).map(({ fault, targets, parameters, trigger, forMs }, position) => {
+  return placed.sort(byStart).map(({ fault, targets, parameters, sides, trigger, forMs }, position) => {
     const planned: PlannedFault = { id: `f${position + 1}`, name: fault.name, targets, parameters, trigger };
     if (forMs !== undefined) planned.forMs = forMs;
+    if (sides) planned.sides = sides;
     return planned;
   });
 }
@@ -347,19 +341,16 @@ function byStart(a: Occurrence, b: Occurrence): number {
 }
 
 function occurrencesOf(spec: FaultSpec, entry: number, context: PlanContext): Occurrence[] {
-  const { fault, parameters, timing, targets: terms, tokens } = spec;
+  const { fault, timing } = spec;
   const { roundMs } = context;
   const startMs = timing.kind === "at" ? timing.atMs : timing.afterMs;
   const lastsMs = fault.lasts ? (spec.forMs ?? roundMs - startMs) : 0;
   if (startMs + lastsMs > roundMs || startMs >= roundMs) throw tooLong(spec, startMs, lastsMs, context);
   const occurrence = (trigger: FaultTrigger, forMs: number): Occurrence => ({
+    ...spec,
     entry,
-    fault,
-    parameters,
     trigger,
     forMs: fault.lasts ? forMs : undefined,
-    terms,
-    tokens,
     isRandom: false,
   });
   if (timing.kind === "on") return [occurrence(timing, lastsMs)];
@@ -403,10 +394,11 @@ function drawOccurrence(
       entry,
       fault,
       parameters,
+      sides: undefined,
       trigger: { kind: "at", atMs },
       forMs,
       // A fault with its own default target keeps it. For example, not every node can fail over.
-      terms: fault.defaultTarget === undefined ? terms.map(anyOf) : terms,
+      terms: fault.defaultTarget === undefined ? terms.map(({ names }) => ({ names, isDrawn: true })) : terms,
       tokens: { timing: spec.name, target: spec.name },
       isRandom: true,
     };
@@ -418,38 +410,29 @@ function drawOccurrence(
   );
 }
 
-/** Replaces "all targets" by one random target, such as `node:any` for `node:all`. */
-const anyOf = (term: TargetTerm): TargetTerm => term.map(({ kind }) => ({ kind, index: "any" }));
-
 /** Knows when each target has each fault, and refuses overlaps. */
 class TargetSchedule {
   /** By the name of a fault and a target, and by the group of the fault and a target. */
   private readonly windows = new Map<string, { fromMs: number; toMs: number }[]>();
   private readonly events = new Set<string>();
-  private readonly context: PlanContext;
-
-  constructor(context: PlanContext) {
-    this.context = context;
-  }
 
   /** Draws the targets that are open, and reserves all of them for the occurrence. */
   reserve(occurrence: Occurrence, random: RandomStream): string[] {
     const { fault, terms, tokens } = occurrence;
     const reserved: string[] = [];
     const isTaken = (target: string) => reserved.includes(target) || this.isTaken(occurrence, target);
-    for (const term of terms) {
-      const { isDrawn, targets } = candidatesOf(term, this.context.counts);
-      if (targets.length === 0) {
+    for (const { names, isDrawn } of terms) {
+      if (names.length === 0) {
         throw planError(tokens.target, `there is nothing that ${fault.name} could be aimed at.`);
       }
       if (isDrawn) {
-        const free = targets.filter((target) => !isTaken(target));
+        const free = names.filter((target) => !isTaken(target));
         if (free.length === 0) throw overlap(occurrence, tokens.target, "every target that it could be aimed at");
         reserved.push(random.pick(free));
       } else {
-        const taken = targets.find(isTaken);
+        const taken = names.find(isTaken);
         if (taken) throw overlap(occurrence, tokens.timing, taken);
-        reserved.push(...targets);
+        reserved.push(...names);
       }
     }
     for (const target of reserved) this.add(occurrence, target);
@@ -457,9 +440,7 @@ class TargetSchedule {
   }
 
   hasRoom(occurrence: Occurrence): boolean {
-    return occurrence.terms.every((term) =>
-      candidatesOf(term, this.context.counts).targets.some((target) => !this.isTaken(occurrence, target)),
-    );
+    return occurrence.terms.every(({ names }) => names.some((target) => !this.isTaken(occurrence, target)));
   }
 
   private isTaken(occurrence: Occurrence, target: string): boolean {

@@ -8,6 +8,7 @@ import {
   numbered,
   type PlannedFault,
   parseTargets,
+  type Sides,
   type Target,
   type TargetEnd,
 } from "../../../contracts/fault.ts";
@@ -204,36 +205,41 @@ export interface TargetCounts {
 }
 
 /** `worker:2`, `worker:1..3`, `worker:all`, or `worker:any`, which is still to be drawn. */
-export interface Endpoint {
+interface Endpoint {
   kind: string;
   index: { from: number; to: number } | "any" | "all";
 }
 
-/** A target as written: an endpoint, or a link between two. Several are joined with `+`. */
-export type TargetTerm = readonly Endpoint[];
+/** The names that one written target stands for, such as `worker:1..3` or `client:any-node:1`. Several terms are joined with `+`. */
+export interface TargetTerm {
+  names: readonly string[];
+  /** True: one of the names is to be drawn. False: all are meant. */
+  isDrawn: boolean;
+}
 
 /** Reads targets such as `worker:2`, `worker:1..3`, `node:all` or `client:1-node:3`. Refuses what does not exist. */
 export function readTargets(token: Token, fault: FaultDescription, counts: TargetCounts): TargetTerm[] {
   return token.text.split("+").map((written) => readTerm(written.trim(), token, fault, counts));
 }
 
-/** Reads one side of a partition, such as `client:1..2+node:1`. Returns one endpoint for each process. */
-export function readEndpoints(token: Token, counts: TargetCounts): Endpoint[] {
+/** Reads one side of a partition, such as `client:1..2+node:1`. Returns the name of each process. */
+export function readSide(token: Token, counts: TargetCounts): string[] {
   return token.text.split("+").flatMap((written) => {
     const end = readEndpoint(written.trim(), token, ["client:1", "node:1"]);
     refuseMissing(end, token, counts);
     if (end.index === "any") throw planError(token, "a side is named, not drawn: write client:1 or client:all.");
-    const { from, to } = end.index === "all" ? { from: 1, to: countOf(end.kind, counts) } : end.index;
-    return Array.from({ length: to - from + 1 }, (_, at) => ({
-      kind: end.kind,
-      index: { from: from + at, to: from + at },
-    }));
+    return namesOf(end, counts);
   });
 }
 
 /** The links between two sides. If one end is a node, it comes last. */
-export const linksBetween = (a: readonly Endpoint[], b: readonly Endpoint[]): TargetTerm[] =>
-  a.flatMap((one) => b.map((other) => (one.kind === "node" ? [other, one] : [one, other])));
+export const linksBetween = ({ a, b }: Sides): TargetTerm[] =>
+  a.flatMap((one) =>
+    b.map((other) => ({
+      names: one.startsWith("node:") ? linkNames([other], [one]) : linkNames([one], [other]),
+      isDrawn: false,
+    })),
+  );
 
 /**
  * The targets of a fault for which none are given: `worker:any` for workers, otherwise all of the fault's first kind.
@@ -245,22 +251,25 @@ export function defaultTargets(fault: FaultDescription, counts: TargetCounts): T
     return readTargets(tokenAt(source, 0, defaultTarget.length), fault, counts);
   }
   const kind = fault.targets[0] ?? "node";
-  if (kind === "link") return [["client", "node"].map((end) => ({ kind: end, index: "all" }))];
-  return [[{ kind, index: kind === "worker" ? "any" : "all" }]];
+  const kinds = kind === "link" ? ["client", "node"] : [kind];
+  const ends = kinds.map((end): Endpoint => ({ kind: end, index: end === "worker" ? "any" : "all" }));
+  return [termOf(ends, counts)];
 }
 
-/** The names that a term stands for. If `isDrawn`, one of them is to be drawn; otherwise all are meant. */
-export function candidatesOf(term: TargetTerm, counts: TargetCounts): { isDrawn: boolean; targets: string[] } {
-  const [first = [], second] = term.map((end) => namesOf(end, counts));
-  const isDrawn = term.some((end) => end.index === "any");
-  if (!second) return { isDrawn, targets: first };
+function termOf(ends: readonly Endpoint[], counts: TargetCounts): TargetTerm {
+  const [first = [], second] = ends.map((end) => namesOf(end, counts));
+  return { names: second ? linkNames(first, second) : first, isDrawn: ends.some(({ index }) => index === "any") };
+}
+
+/** The links from each of `sources` to each of `destinations`. Two processes have only one link. */
+function linkNames(sources: readonly string[], destinations: readonly string[]): string[] {
   const links = new Set<string>();
-  for (const one of first) {
-    for (const other of second) {
+  for (const one of sources) {
+    for (const other of destinations) {
       if (one !== other && !links.has(`${other}-${one}`)) links.add(`${one}-${other}`);
     }
   }
-  return { isDrawn, targets: [...links] };
+  return [...links];
 }
 
 function readTerm(written: string, token: Token, fault: FaultDescription, counts: TargetCounts): TargetTerm {
@@ -271,7 +280,7 @@ function readTerm(written: string, token: Token, fault: FaultDescription, counts
     throw planError(token, `${fault.name} is aimed at ${examples.join(" or ")}, not at "${written}".`);
   }
   for (const end of ends) refuseMissing(end, token, counts);
-  return ends;
+  return termOf(ends, counts);
 }
 
 function example(kind: FaultTargetKind): string {
@@ -304,7 +313,7 @@ function refuseMissing({ kind, index }: Endpoint, token: Token, counts: TargetCo
   throw planError(token, `there is no ${kind}:${missing}; ${range}.`);
 }
 
-export function namesOf({ kind, index }: Endpoint, counts: TargetCounts): string[] {
+function namesOf({ kind, index }: Endpoint, counts: TargetCounts): string[] {
   return typeof index === "string"
     ? numbered(kind, countOf(kind, counts))
     : numbered(kind, index.to).slice(index.from - 1);
@@ -359,7 +368,7 @@ export function findFault(
 
 /** Reads the value of a parameter into its canonical unit. Throws `UnitError`. */
 export function readParameter(parameter: FaultParameter, text: string): number | string {
-  // Endpoints have been checked and written out before.
+  // The plan language reads endpoints with `readSide`, because it knows which processes the run has.
   if (parameter.type === "string" || parameter.type === "endpoints") return text;
   if (parameter.type === "enum") {
     const values = parameter.values ?? [];
@@ -438,7 +447,7 @@ export function formatFaults(
 }
 
 function formatFault(
-  { name, targets, parameters, trigger, forMs }: PlannedFault,
+  { name, targets, parameters, sides, trigger, forMs }: PlannedFault,
   descriptions: readonly FaultDescription[],
 ): string {
   const description = descriptions.find((candidate) => candidate.name === name);
@@ -453,8 +462,7 @@ function formatFault(
   parts.push(...formatTrigger(trigger, description));
   if (forMs !== undefined) parts.push(`for=${formatDurationMs(forMs)}`);
   // The sides of a partition already name its targets.
-  const namesSides = Object.keys(parameters).some((key) => description?.parameters[key]?.type === "endpoints");
-  if (!namesSides) parts.push(`target=${formatTargets(targets.map(endsOf))}`);
+  if (!sides) parts.push(`target=${formatTargets(targets.map(endsOf))}`);
   return `${name}(${parts.join(", ")})`;
 }
 

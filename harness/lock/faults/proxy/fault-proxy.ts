@@ -5,28 +5,13 @@ import { builtFile } from "../../../core/folders.ts";
 import { type Supervisor, spawnOwned } from "../../../core/supervisor/parent.ts";
 import type { CommandWatch, FaultNetwork, NetworkFault } from "../fault.ts";
 import type { Exchange } from "./connection/connection.ts";
-import { linkSelectors } from "./network-fault.ts";
-import type {
-  Applied,
-  FaultOptions,
-  ListenAddress,
-  NodeOptions,
-  ProxyCore,
-  ProxyEvents,
-  ProxyStats,
-} from "./proxy-core.ts";
+import type { Applied, ListenAddress, NodeOptions, ProxyCore, ProxyEvents, ProxyStats } from "./proxy-core.ts";
 
 interface FaultProxyOptions {
   /** Ends the proxy if this process cannot. Without a supervisor the proxy still ends with this process. */
   supervisor?: Supervisor | undefined;
   /** Decides every random choice of the proxy. */
   seed: number;
-}
-
-/** A watch as the proxy's fault `watch`. */
-export function watchFault({ command = "", key = "", nth, extension, holds, targets }: CommandWatch): FaultOptions {
-  const parameters = { command, key, nth, extension: extension ? "yes" : "no", holds: holds ? "yes" : "no" };
-  return { name: "watch", parameters, links: linkSelectors(targets) };
 }
 
 /** Starts the proxy in a process of its own. */
@@ -88,12 +73,7 @@ export class FaultProxy
   }
 
   /** Sets a fault, or replaces the one with this id, on all present and future connections that the targets name. */
-  setFault(id: string, { name, targets, parameters }: NetworkFault): Promise<Applied> {
-    return this.setFaultOn(id, { name, parameters, links: linkSelectors(targets) });
-  }
-
-  /** Like `setFault`, with links in place of targets. A node can have any name here. */
-  setFaultOn(id: string, fault: FaultOptions): Promise<Applied> {
+  setFault(id: string, fault: NetworkFault): Promise<Applied> {
     return this.channel.call("setFault", id, fault);
   }
 
@@ -105,7 +85,7 @@ export class FaultProxy
   /** Calls back when the nth selected command has been applied. Resolves with the function that ends the watch. */
   async onCommand(id: string, watch: CommandWatch, onApplied: () => void): Promise<() => Promise<void>> {
     this.watches.set(id, onApplied);
-    await this.setFaultOn(id, watchFault(watch));
+    await this.channel.call("setWatch", id, watch);
     return async () => {
       this.watches.delete(id);
       await this.clearFault(id);

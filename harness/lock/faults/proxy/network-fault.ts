@@ -1,7 +1,6 @@
-import type { FaultParameter, FaultParameters } from "../../../contracts/fault.ts";
-import type { FaultDefinition } from "../fault.ts";
+import type { FaultParameter, FaultParameters, Sides } from "../../../contracts/fault.ts";
+import type { FaultWithEffects } from "../fault.ts";
 import type { Command } from "./resp/command.ts";
-import { UNNAMED } from "./sources.ts";
 
 /** The shortest delay that can matter to a lease, ms. */
 export const longLatencyMs = 50;
@@ -10,16 +9,14 @@ export const longLatencyMs = 50;
 export type Direction = "requests" | "replies";
 
 /** What the proxy does for a fault. */
-export interface ProxyBehaviour extends Partial<Pick<FaultDefinition, "parameters">> {
+export interface ProxyBehaviour extends Partial<Pick<FaultWithEffects, "parameters">> {
   /**
    * Runs in the proxy, once for each fault that is set. It reads the parameters and makes what all links share, such as
    * a counter. The function that it returns is called once for each connection, before the connection's first byte.
    */
-  prepare(parameters: FaultParameters): (link: Link) => LinkFault;
+  prepare(parameters: FaultParameters, sides: Sides | undefined): (link: Link) => LinkFault;
   /** True: while the fault lasts, nobody listens at the nodes' addresses. */
   refusesConnections?: boolean;
-  /** True: the parameters name the links, and the targets do not count. */
-  choosesLinks?(parameters: FaultParameters): boolean;
 }
 
 /** A connection, as a fault on it sees it. */
@@ -80,67 +77,7 @@ export type ReplyAction =
   /** The reply and all behind it wait. Infinity: until the fault is over. */
   | { kind: "delay-reply"; ms: number; onArrival?(): void };
 
-/** What a fault does to one reply. */
-export interface ReplyFault {
-  readonly fault: ActiveFault;
-  readonly action: ReplyAction;
-}
-
-/** The proxy knows `worker:1` as `client:1`. Apart from this, the targets of a fault are the names of its links. */
-export const linkSelectors = (targets: readonly string[]): string[] =>
-  targets.map((target) => target.replaceAll("worker:", "client:"));
-
-/**
- * True if one of the names selects the link. No names at all select every link. `node:3` is every link to that node, `client:1`
- * every link of that client, `client:1-node:3` one link, `node:2-node:1` that of a replica.
- */
-export function selectsLink(links: readonly string[], { source, node }: Pick<Link, "source" | "node">): boolean {
-  if (selectsWholeNode(links, node)) return true;
-  if (source === UNNAMED) return false;
-  // The name of a node alone means the links to it, and not those from it.
-  return links.includes(`${source}-${node}`) || (!source.startsWith("node:") && links.includes(source));
-}
-
-/** True if every link to the node is selected, whatever its source. */
-export const selectsWholeNode = (links: readonly string[], node: string): boolean =>
-  links.length === 0 || links.includes(node);
-
-/** A fault that is set on the proxy. It applies to all its links, present and to come. */
-export class ActiveFault {
-  readonly id: string;
-  readonly behaviour: ProxyBehaviour;
-  /** None: every link. */
-  readonly links: readonly string[];
-  isOver = false;
-  /** Number of connections that the fault was attached to. */
-  connections = 0;
-  /** Number of commands that the fault affected. */
-  commands = 0;
-  private readonly toxicity: number;
-  private readonly attach: (link: Link) => LinkFault;
-
-  constructor(id: string, behaviour: ProxyBehaviour, parameters: FaultParameters, links: readonly string[]) {
-    this.id = id;
-    this.behaviour = behaviour;
-    this.links = behaviour.choosesLinks?.(parameters) ? [] : links;
-    this.toxicity = numberParameter(parameters, "toxicity", 1);
-    this.attach = behaviour.prepare(parameters);
-  }
-
-  appliesTo(link: { source: string; node: string }): boolean {
-    return selectsLink(this.links, link);
-  }
-
-  /** What the fault does to this connection. Undefined: the connection is outside the share that `toxicity` sets. */
-  attachTo(link: Link): LinkFault | undefined {
-    // The number is drawn in any case, so that the later ones do not depend on the toxicity.
-    if (link.random() >= this.toxicity) return undefined;
-    this.connections++;
-    return this.attach(link);
-  }
-}
-
-export type NetworkFaultDefinition = FaultDefinition & ProxyBehaviour;
+export type NetworkFaultDefinition = FaultWithEffects & ProxyBehaviour;
 
 /** Completes the definition of a network fault with what all of them have in common. */
 export function networkFault(
@@ -153,11 +90,6 @@ export function networkFault(
     lasts: true,
     style: { colour: "network", pattern: "solid" },
     ...definition,
-    async inject({ network }, fault) {
-      if (!network) throw new Error(`${fault.name} needs the fault proxy, and this run has none`);
-      const { atNs: injectedAtNs } = await network.setFault(fault.id, fault);
-      return { injectedAtNs, heal: async () => (await network.clearFault(fault.id)).atNs };
-    },
   };
 }
 

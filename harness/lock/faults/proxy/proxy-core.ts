@@ -1,14 +1,16 @@
 import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
-import type { FaultParameters } from "../../../contracts/fault.ts";
 import { messageOf } from "../../../core/errors.ts";
+import type { CommandWatch, NetworkFault } from "../fault.ts";
 import { withDefaults } from "../plan-language/parse.ts";
 import { BusyPoll } from "./connection/busy-poll.ts";
 import { Connection, type Exchange, type SharedState, type Upstream } from "./connection/connection.ts";
 import { type DelayErrors, DelayLine, PreciseTimer } from "./connection/delay-line.ts";
-import { proxyBehaviourNamed } from "./network/registry.ts";
-import { ActiveFault, selectsWholeNode } from "./network-fault.ts";
+import { watching } from "./network/command-faults.ts";
+import { toxiproxyTimeout } from "./network/connection-faults.ts";
+import { networkFaultNamed } from "./network/registry.ts";
+import { type Link, type LinkFault, numberParameter, type ProxyBehaviour } from "./network-fault.ts";
 import { KnownScripts } from "./resp/command.ts";
-import { STRANGER, sourceAt, sourceOfProcess } from "./sources.ts";
+import { isAmong, STRANGER, sourceAt, sourceOfProcess, UNNAMED } from "./sources.ts";
 
 export interface NodeOptions {
   /** `node:1`. */
@@ -33,14 +35,6 @@ export interface NodeOptions {
 export interface ListenAddress {
   host: string;
   port: number;
-}
-
-export interface FaultOptions {
-  /** `latency`, `partition`, ..., or `watch` or `timeout`. */
-  name: string;
-  parameters: FaultParameters;
-  /** See `selectsLink`. */
-  links: readonly string[];
 }
 
 /** A change has taken effect at this time, monotonic, ns. */
@@ -156,21 +150,15 @@ export class ProxyCore {
   }
 
   /** Sets a fault, in place of the one with this id if there is one. */
-  async setFault(id: string, { name, parameters, links }: FaultOptions): Promise<Applied> {
-    const behaviour = proxyBehaviourNamed(name);
-    if (!behaviour) throw new Error(`The proxy has no fault named ${name}`);
-    const fault = new ActiveFault(id, behaviour, withDefaults(behaviour, parameters), links);
-    const replaced = this.faults.get(id);
-    this.faults.set(id, fault);
-    this.onFaultsChanged(true);
-    if (replaced) this.takeOff(replaced);
-    if (behaviour.refusesConnections) {
-      for (const node of this.nodes.values()) if (selectsWholeNode(fault.links, node.name)) node.listener.refuse();
-    }
-    for (const connection of [...this.connections]) if (fault.appliesTo(connection)) connection.attach([fault]);
-    const atNs = process.hrtime.bigint();
-    if (replaced?.behaviour.refusesConnections) await this.listenAgain();
-    return { atNs };
+  async setFault(id: string, fault: NetworkFault): Promise<Applied> {
+    const behaviour = fault.name === "timeout" ? toxiproxyTimeout : networkFaultNamed(fault.name);
+    if (!behaviour) throw new Error(`The proxy has no fault named ${fault.name}`);
+    return this.putOn(new ActiveFault(id, behaviour, fault));
+  }
+
+  /** Reports `watchedCommand` when the command has come. `clearFault` ends the watch. */
+  async setWatch(id: string, watch: CommandWatch): Promise<Applied> {
+    return this.putOn(new ActiveFault(id, watching(watch), { targets: watch.targets, parameters: {} }));
   }
 
   /** Ends a fault. Bytes that it held back are passed on in order. Connections that lost bytes are reset. */
@@ -197,15 +185,28 @@ export class ProxyCore {
     return stats;
   }
 
+  private async putOn(fault: ActiveFault): Promise<Applied> {
+    const { id, behaviour } = fault;
+    const replaced = this.faults.get(id);
+    this.faults.set(id, fault);
+    this.onFaultsChanged(true);
+    if (replaced) this.takeOff(replaced);
+    if (behaviour.refusesConnections) {
+      for (const node of this.nodes.values()) if (fault.appliesToAllOf(node.name)) node.listener.refuse();
+    }
+    for (const connection of [...this.connections]) if (fault.appliesTo(connection)) connection.attach([fault]);
+    const atNs = process.hrtime.bigint();
+    if (replaced?.behaviour.refusesConnections) await this.listenAgain();
+    return { atNs };
+  }
+
   private takeOff(fault: ActiveFault): void {
     fault.isOver = true;
     for (const connection of [...this.connections]) connection.detach(fault);
   }
 
   private isRefusing(node: string): boolean {
-    return [...this.faults.values()].some(
-      ({ behaviour, links }) => behaviour.refusesConnections && selectsWholeNode(links, node),
-    );
+    return [...this.faults.values()].some((fault) => fault.behaviour.refusesConnections && fault.appliesToAllOf(node));
   }
 
   private async listenAgain(): Promise<void> {
@@ -235,6 +236,54 @@ export class ProxyCore {
     );
     this.connections.add(connection);
     connection.attach(faults);
+  }
+}
+
+/** A fault that is set on the proxy. It applies to all its links, present and to come. */
+export class ActiveFault {
+  readonly id: string;
+  readonly behaviour: ProxyBehaviour;
+  isOver = false;
+  /** Number of connections that the fault was attached to. */
+  connections = 0;
+  /** Number of commands that the fault affected. */
+  commands = 0;
+  /** None: every link. */
+  private readonly targets: readonly string[];
+  private readonly toxicity: number;
+  private readonly attach: (link: Link) => LinkFault;
+
+  constructor(id: string, behaviour: ProxyBehaviour, { targets, parameters, sides }: Omit<NetworkFault, "name">) {
+    this.id = id;
+    this.behaviour = behaviour;
+    // A fault with sides sees every link, and decides by itself which bytes pass.
+    this.targets = sides ? [] : targets;
+    this.toxicity = numberParameter(parameters, "toxicity", 1);
+    this.attach = behaviour.prepare(withDefaults(behaviour, parameters), sides);
+  }
+
+  /**
+   * The target `node:3` is every link to that node, `client:1` every link of that client, `client:1-node:3` one link,
+   * and `node:2-node:1` the link of a replica.
+   */
+  appliesTo({ source, node }: Pick<Link, "source" | "node">): boolean {
+    if (this.appliesToAllOf(node)) return true;
+    if (source === UNNAMED) return false;
+    // The name of a node alone means the links to it, and not those from it.
+    return isAmong(this.targets, `${source}-${node}`) || (!source.startsWith("node:") && isAmong(this.targets, source));
+  }
+
+  /** True if the fault applies to every link to the node, whatever its source. */
+  appliesToAllOf(node: string): boolean {
+    return this.targets.length === 0 || this.targets.includes(node);
+  }
+
+  /** What the fault does to this connection. Undefined: the connection is outside the share that `toxicity` sets. */
+  attachTo(link: Link): LinkFault | undefined {
+    // The number is drawn in any case, so that the later ones do not depend on the toxicity.
+    if (link.random() >= this.toxicity) return undefined;
+    this.connections++;
+    return this.attach(link);
   }
 }
 

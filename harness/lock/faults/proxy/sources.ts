@@ -21,6 +21,10 @@ export function sourceAddress(source: string): string {
   return `127.${block}.${kindNumber}.${1 + ((index - 1) % perBlock)}`;
 }
 
+/** Whether the list has this source or link. A plan may also call `client:1` by the name of its worker, `worker:1`. */
+export const isAmong = (names: readonly string[], name: string): boolean =>
+  names.includes(name) || names.includes(name.replace("client:", "worker:"));
+
 /** The source of connections from an address that has no name. */
 export const UNNAMED = "other";
 

@@ -250,7 +250,8 @@ export const redisFailover = redisFault({
     await network.setFault(cut, {
       name: "black-hole",
       targets: [],
-      parameters: { a: replicas.map(({ name }) => name).join("+"), b: primary.name },
+      parameters: {},
+      sides: { a: replicas.map(({ name }) => name), b: [primary.name] },
     });
     await sleep(Number(fault.parameters.lag));
     await primary.kill();

@@ -4,12 +4,13 @@ import type { PlannedFault } from "../../../contracts/fault.ts";
 import { atLeast } from "../../redis/find-system.ts";
 import { field } from "../../redis/node-handle.ts";
 import type { RedisServer } from "../../redis/server.ts";
-import { type FaultDefinition, type SystemUnderTest, targetsIn } from "../fault.ts";
+import { type ProcessFaultDefinition, type SystemUnderTest, targetsIn } from "../fault.ts";
 
 /** Completes the definition of a fault of a Redis server with what all of them have in common. */
 export function redisFault(
-  definition: Omit<FaultDefinition, "group" | "targets" | "parameters"> & Partial<Pick<FaultDefinition, "parameters">>,
-): FaultDefinition {
+  definition: Omit<ProcessFaultDefinition, "group" | "targets" | "parameters"> &
+    Partial<Pick<ProcessFaultDefinition, "parameters">>,
+): ProcessFaultDefinition {
   return { group: "redis", targets: ["node"], parameters: {}, ...definition };
 }
 

@@ -1,12 +1,14 @@
 import { z } from "zod";
-import type { FaultOptions, NodeOptions } from "../proxy/proxy-core.ts";
+import { withSides } from "../../../contracts/fault.ts";
+import type { NetworkFault } from "../fault.ts";
+import type { NodeOptions } from "../proxy/proxy-core.ts";
 import { ApiError, type Attributes, badRequest, type Stream, type ToxicType, toxicTypeNamed } from "./toxic-types.ts";
 
 /** The functions of the fault proxy that the API needs. */
 interface ProxyDriver {
   addNode(node: NodeOptions): Promise<{ host: string; port: number }>;
   removeNode(name: string): Promise<void>;
-  setFaultOn(id: string, fault: FaultOptions): Promise<unknown>;
+  setFault(id: string, fault: NetworkFault): Promise<unknown>;
   clearFault(id: string): Promise<unknown>;
 }
 
@@ -184,7 +186,7 @@ export class ProxyCollection {
 
   private async apply(proxy: Proxy, toxic: Toxic): Promise<void> {
     const fault = toxic.kind.fault(toxic.attributes, toxic.stream, toxic.toxicity);
-    await this.driver.setFaultOn(faultId(proxy.name, toxic.name), { ...fault, links: [proxy.name] });
+    await this.driver.setFault(faultId(proxy.name, toxic.name), withSides({ ...fault, targets: [proxy.name] }));
   }
 }
 

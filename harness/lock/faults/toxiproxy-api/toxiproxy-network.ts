@@ -162,6 +162,7 @@ function translate(fault: NetworkFault, run: { nodes: readonly string[]; clients
   const parameters = withDefaults(definition, fault.parameters);
   const toxicity = numberParameter(parameters, "toxicity", 1);
   const { disables = false, toxics = [] } = translation(parameters, name);
+  if (fault.sides) throw unable(name, "it knows no sides a and b; aim it at nodes");
   return { nodes: wholeNodes(name, fault.targets, run), toxics, disables, toxicity };
 }
 
@@ -215,7 +216,6 @@ const translations: Readonly<Record<string, Translate>> = {
 
 function cutOff(parameters: FaultParameters, name: string): ReturnType<Translate> {
   if (parameters.mode === "hold") throw unable(name, "it loses bytes (mode=lose) and cannot hold them");
-  if (parameters.a !== undefined) throw unable(name, "it knows no sides a and b; aim it at nodes");
   return { toxics: toxicsIn(parameters, "timeout", { timeout: 0 }) };
 }
 

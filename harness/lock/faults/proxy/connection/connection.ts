@@ -1,6 +1,7 @@
 import { connect, type OnReadOpts, type Socket, type TcpNetConnectOpts } from "node:net";
 import { randomStream } from "../../../../core/random-stream.ts";
-import type { ActiveFault, Direction, Link, LinkFault } from "../network-fault.ts";
+import type { Direction, Link, LinkFault } from "../network-fault.ts";
+import type { ActiveFault } from "../proxy-core.ts";
 import type { KnownScripts } from "../resp/command.ts";
 import type { BusyPoll } from "./busy-poll.ts";
 import type { DelayLine } from "./delay-line.ts";

@@ -1,10 +1,11 @@
 import type { Socket } from "node:net";
-import type { ActiveFault, CommandAction, ReplyAction, ReplyFault, Shaper } from "../network-fault.ts";
+import type { CommandAction, ReplyAction, Shaper } from "../network-fault.ts";
+import type { ActiveFault } from "../proxy-core.ts";
 import { Command, type CommandKind, commandKind, encodeRequest, requestArguments } from "../resp/command.ts";
 import { type Frame, type Framer, ReplyFramer, RequestFramer } from "../resp/framers.ts";
 import type { Connection } from "./connection.ts";
 import { type FaultDelay, WriteQueue } from "./delay-line.ts";
-import type { PendingReplies } from "./pending-replies.ts";
+import type { PendingReplies, ReplyFault } from "./pending-replies.ts";
 
 /**
  * One direction of a connection, from the socket that is read (`source`) to the one that is written (`sink`):

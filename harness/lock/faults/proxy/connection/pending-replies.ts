@@ -1,6 +1,13 @@
-import type { ActiveFault, ReplyFault } from "../network-fault.ts";
+import type { ReplyAction } from "../network-fault.ts";
+import type { ActiveFault } from "../proxy-core.ts";
 import { type CommandKind, requestArguments } from "../resp/command.ts";
 import type { Frame } from "../resp/framers.ts";
+
+/** What a fault does to one reply. */
+export interface ReplyFault {
+  readonly fault: ActiveFault;
+  readonly action: ReplyAction;
+}
 
 /** A request: the name of a command and its arguments. */
 export type Words = readonly string[];

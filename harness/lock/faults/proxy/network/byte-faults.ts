@@ -1,16 +1,16 @@
-import type { FaultParameter, FaultParameters } from "../../../../contracts/fault.ts";
+import type { FaultParameter, FaultParameters, Sides } from "../../../../contracts/fault.ts";
 import { delayParameters, randomDelays } from "../delay-distribution.ts";
 import {
   directionParameter,
   inDirections,
   type Link,
   type LinkFault,
-  linkSelectors,
   longLatencyMs,
   networkFault,
   type Shaper,
   toxicityParameter,
 } from "../network-fault.ts";
+import { isAmong } from "../sources.ts";
 
 /** Delays bytes and keeps their order. Exact to a tenth of a millisecond. */
 export const latency = networkFault({
@@ -129,7 +129,6 @@ export const partition = networkFault({
   parameters: partitionParameters("hold"),
   style: { colour: "network", pattern: "hatch" },
   effects: () => ({ link: "interrupted", holdsReplies: true }),
-  choosesLinks: namesSides,
   prepare: cutOff,
 });
 
@@ -140,7 +139,6 @@ export const blackHole = networkFault({
   parameters: partitionParameters("lose"),
   style: { colour: "network", pattern: "cross" },
   effects: () => ({ link: "interrupted", holdsReplies: true }),
-  choosesLinks: namesSides,
   prepare: cutOff,
 });
 
@@ -175,15 +173,14 @@ function partitionParameters(mode: "hold" | "lose"): Readonly<Record<string, Fau
   };
 }
 
-function cutOff(parameters: FaultParameters): (link: Link) => LinkFault {
+function cutOff(parameters: FaultParameters, sides: Sides | undefined): (link: Link) => LinkFault {
   const mode = parameters.mode as "hold" | "lose";
-  if (!namesSides(parameters)) return () => ({ gate: inDirections(parameters, () => mode) });
+  if (!sides) return () => ({ gate: inDirections(parameters, () => mode) });
   const { way } = parameters;
-  const sideOf = (name: string) => linkSelectors(String(parameters[name]).split("+"));
-  const [a, b] = [sideOf("a"), sideOf("b")];
+  const { a, b } = sides;
   const isBlocked = (from: string, to: string) =>
-    (way !== "b-to-a" && a.includes(from) && b.includes(to)) ||
-    (way !== "a-to-b" && b.includes(from) && a.includes(to));
+    (way !== "b-to-a" && isAmong(a, from) && isAmong(b, to)) ||
+    (way !== "a-to-b" && isAmong(b, from) && isAmong(a, to));
   return ({ source, node }) => {
     const gate: LinkFault["gate"] = {};
     // Requests go from the source to the node, and replies back.
@@ -191,8 +188,4 @@ function cutOff(parameters: FaultParameters): (link: Link) => LinkFault {
     if (isBlocked(node, source)) gate.replies = mode;
     return { gate };
   };
-}
-
-function namesSides({ a, b }: FaultParameters): boolean {
-  return a !== undefined && b !== undefined;
 }

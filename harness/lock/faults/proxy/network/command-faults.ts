@@ -1,4 +1,5 @@
 import type { FaultDescription, FaultEffects, FaultParameter, FaultParameters } from "../../../../contracts/fault.ts";
+import type { CommandWatch } from "../../fault.ts";
 import { delayParameters, randomDelays } from "../delay-distribution.ts";
 import {
   type CommandAction,
@@ -245,12 +246,10 @@ const scriptCommands = new Map([
  * With `holds`, the client does not get the reply, nor those to its later selected commands, before the watch ends. The
  * fault is then in force before the client goes on.
  */
-export const watch: ProxyBehaviour = {
-  prepare(parameters) {
-    const matches = commandMatcher(parameters);
-    const nth = Number(parameters.nth);
-    const holds = parameters.holds === "yes";
-    const isExtension = parameters.extension === "yes" ? extensionRecognizer() : () => true;
+export const watching = ({ command = "", key = "", nth, holds, extension }: CommandWatch): ProxyBehaviour => ({
+  prepare() {
+    const matches = commandMatcher({ command, key });
+    const isExtension = extension ? extensionRecognizer() : () => true;
     let count = 0;
     let heldSource: string | undefined;
     return (link) => {
@@ -270,7 +269,7 @@ export const watch: ProxyBehaviour = {
       };
     };
   },
-};
+});
 
 /** What one client has sent about one key. */
 interface KnownKey {

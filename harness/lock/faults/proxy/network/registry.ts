@@ -1,4 +1,4 @@
-import type { NetworkFaultDefinition, ProxyBehaviour } from "../network-fault.ts";
+import type { NetworkFaultDefinition } from "../network-fault.ts";
 import { bandwidth, blackHole, latency, partition, slicer } from "./byte-faults.ts";
 import {
   delayReply,
@@ -9,11 +9,13 @@ import {
   loseRequest,
   pauseBetween,
   resetAfterApply,
-  watch,
 } from "./command-faults.ts";
-import { limitData, refuse, reset, slowClose, toxiproxyTimeout } from "./connection-faults.ts";
+import { limitData, refuse, reset, slowClose } from "./connection-faults.ts";
 
-/** Every fault of the network, in the order in which they are listed. */
+/**
+ * Every fault of the network, in the order in which they are listed. The proxy's process loads only this list: the faults
+ * of servers need a Redis client, which would slow down its start.
+ */
 export const networkFaults: readonly NetworkFaultDefinition[] = [
   latency,
   bandwidth,
@@ -37,11 +39,4 @@ export const networkFaults: readonly NetworkFaultDefinition[] = [
 /** The network fault with this name or alias. */
 export function networkFaultNamed(name: string): NetworkFaultDefinition | undefined {
   return networkFaults.find((fault) => fault.name === name || fault.aliases?.includes(name));
-}
-
-/** What the proxy does under this name: that of a fault, `watch` or `timeout`. */
-export function proxyBehaviourNamed(name: string): ProxyBehaviour | undefined {
-  if (name === "watch") return watch;
-  if (name === "timeout") return toxiproxyTimeout;
-  return networkFaultNamed(name);
 }

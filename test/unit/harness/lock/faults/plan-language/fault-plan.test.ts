@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { PlannedFault } from "../../../../../../harness/contracts/fault.ts";
+import { type PlannedFault, withSides } from "../../../../../../harness/contracts/fault.ts";
 import { UsageError } from "../../../../../../harness/core/errors.ts";
 import { randomStream } from "../../../../../../harness/core/random-stream.ts";
 import {
@@ -141,6 +141,7 @@ describe("a plan becomes explicit", () => {
     const [one, other] = explicit("partition(a=client:1..2, b=node:1), partition(a=node:2+node:3, b=client:all)");
     expect(one?.targets).toEqual(["client:1-node:1", "client:2-node:1"]);
     expect(one?.parameters).toEqual({ a: "client:1+client:2", b: "node:1" });
+    expect(one?.sides).toEqual({ a: ["client:1", "client:2"], b: ["node:1"] });
     expect(other?.targets).toHaveLength(8);
     expect(other?.targets[0]).toBe("client:1-node:2");
   });
@@ -437,7 +438,7 @@ describe("what is printed reads back as the same plan", () => {
   test("for any fault", () => {
     fc.assert(
       fc.property(fault, ([{ name, targets, parameters }, start, forMs]) => {
-        const planned = [{ id: "f1", name, targets, parameters, trigger: start, forMs }] as PlannedFault[];
+        const planned = [withSides({ id: "f1", name, targets, parameters, trigger: start, forMs } as PlannedFault)];
         // A key pattern of spaces alone is none, and the language has no parameters that are empty at both ends.
         if (start.kind === "on" && "keyPattern" in start) fc.pre(start.keyPattern.trim() === start.keyPattern);
         expect(explicit(formatFaults(planned, descriptions))).toEqual(planned);

@@ -1,10 +1,11 @@
 import { describe, expect, it } from "vitest";
+import { withSides } from "../../../../../../harness/contracts/fault.ts";
 import { UsageError } from "../../../../../../harness/core/errors.ts";
 import { refuseIfUnable } from "../../../../../../harness/lock/faults/toxiproxy-api/toxiproxy-network.ts";
 
 const run = { nodes: ["node:1", "node:2"], clients: 2 };
 const check = (name: string, parameters: Record<string, number | string>, targets: string[] = []) =>
-  refuseIfUnable({ name, parameters, targets }, run);
+  refuseIfUnable(withSides({ name, parameters, targets }), run);
 
 describe("refuseIfUnable", () => {
   it.each([
