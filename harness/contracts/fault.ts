@@ -146,7 +146,10 @@ export interface Sides {
   b: readonly string[];
 }
 
-/** Adds `sides` to a fault from outside: from a stored plan, or from the API of the proxy. There, `a` and `b` alone count. */
+/**
+ * Reads `sides` from the parameters `a` and `b`, for a fault of a stored plan or of the proxy's API. An older plan has no
+ * `sides`, and a user who edits a plan changes `a` or `b`.
+ */
 export function withSides<Fault extends Pick<PlannedFault, "parameters" | "sides">>(fault: Fault): Fault {
   const { a, b } = fault.parameters;
   if (a === undefined || b === undefined) return fault;

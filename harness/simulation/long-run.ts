@@ -1,6 +1,6 @@
 import { availableParallelism } from "node:os";
 import type { LockPlan } from "../contracts/lock-plan.ts";
-import type { LockRunMeta } from "../lock/result/assemble-result.ts";
+import type { LockRunMeta } from "../lock/judge-run.ts";
 import { statusOf } from "../lock/result/status.ts";
 import { addFigures } from "../results/add-figures.ts";
 import { uniteFindings } from "../results/causes.ts";
@@ -24,7 +24,7 @@ const MAX_THREADS = 4;
 /** Simulates and judges the parts after the first, until a part fails. They come in their order, whatever the number of threads is. */
 export async function* laterParts(
   { count, planOf }: PlannedParts,
-  { styleOf: _, ...meta }: LockRunMeta,
+  meta: LockRunMeta,
   signal: AbortSignal,
 ): AsyncGenerator<JudgedPart> {
   const threads = Array.from({ length: Math.min(MAX_THREADS, availableParallelism()) }, () =>

@@ -5,13 +5,12 @@ import type { ArmRound } from "../contracts/check.ts";
 import type { HistoryEvent, HistoryHeader } from "../contracts/history.ts";
 import type { LockPlan, PlannedArm } from "../contracts/lock-plan.ts";
 import { Channel, threadPort } from "../core/channel.ts";
-import { styleOfFault } from "../lock/faults/registry.ts";
 import { HISTORY_FILE } from "../lock/journal.ts";
+import type { LockRunMeta } from "../lock/judge-run.ts";
 import type { CellOutcome } from "../lock/matrix/cells.ts";
 import { judgeCell } from "../lock/matrix/judge-cell.ts";
 import type { JudgeOrder } from "../lock/matrix/judge-process.ts";
 import { scenarioNamed } from "../lock/matrix/judge-stored.ts";
-import type { LockRunMeta } from "../lock/result/assemble-result.ts";
 import { turnsOf } from "../lock/run/run.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import { remembered } from "./library-copies.ts";
@@ -75,10 +74,10 @@ export class SimulationServer {
   }
 
   /** Carries out a plan without trials, and judges it. */
-  async judge(plan: LockPlan, meta: Omit<LockRunMeta, "styleOf">): Promise<JudgedPart> {
+  async judge(plan: LockPlan, meta: LockRunMeta): Promise<JudgedPart> {
     const armRounds = await this.recordRounds(plan);
     const { resultOfRun } = await import("../lock/judge-run.ts");
-    const result = resultOfRun({ plan, armRounds }, { ...meta, styleOf: styleOfFault }, { scenarios: [] });
+    const result = resultOfRun({ plan, armRounds }, meta, { scenarios: [] });
     if (result.status !== "failed") return { result };
     return { result, lines: armRounds.flatMap((round) => round.events.map(lineOf)).join("") };
   }

@@ -7,7 +7,6 @@ import type { RoundPhase } from "../../app/round.ts";
 import type { ArmRound } from "../../contracts/check.ts";
 import type { PlannedFault } from "../../contracts/fault.ts";
 import { HarnessError } from "../../core/errors.ts";
-import { styleOfFault } from "../../lock/faults/registry.ts";
 import { readStoredHistory } from "../../lock/history/read.ts";
 import { JOURNALS_FOLDER, storeHistory } from "../../lock/journal.ts";
 import { faultRecordsOf } from "../../lock/result/fault-records.ts";
@@ -77,7 +76,7 @@ function faultRecords(armRounds: readonly ArmRound[], faults: readonly PlannedFa
   const trouble = troubleRound(armRounds);
   if (!trouble) return [];
   const rounds = [{ round: trouble.round, faults }];
-  return faultRecordsOf([trouble], { rounds, arms: [{ name: "app", role: "lock" }] }, styleOfFault);
+  return faultRecordsOf([trouble], { rounds, arms: [{ name: "app", role: "lock" }] });
 }
 
 async function mergeHistory({ folder, startedAt }: Run<"app">, startedAtMonotonicNs: string): Promise<void> {

@@ -5,8 +5,7 @@ import { assembleAppResult } from "../../app/assemble-result.ts";
 import { appPlanSchema } from "../../app/plan.ts";
 import { flag } from "../../core/config/option.ts";
 import { impossible, UsageError } from "../../core/errors.ts";
-import { styleOfFault } from "../../lock/faults/registry.ts";
-import { readStoredHistory, whatIsMissing } from "../../lock/history/read.ts";
+import { readStoredHistory, tornWarnings, whatIsMissing } from "../../lock/history/read.ts";
 import { assembleMatrixResult } from "../../lock/matrix/assemble-matrix.ts";
 import { recheckCells } from "../../lock/matrix/judge-stored.ts";
 import { recheck } from "../../lock/result/recheck.ts";
@@ -85,12 +84,8 @@ async function recheckAny(folder: string, io: CommandIo): Promise<AppResult | Lo
     if (gap !== undefined) return { ...stored, status: "unknown", statusReason: `${gap}.`, findings: [], help: null };
     return assembleAppResult({ plan, armRounds: history.armRounds, meta: { ...stored, interrupted } });
   }
-  const { result, run } = await recheck(folder, {
-    styleOf: styleOfFault,
-    scenarios: scenarioRegistry,
-  });
-  for (const { file: torn, line } of run.torn)
-    io.stderr(`The last line of ${torn} (line ${line}) is incomplete, because its process was killed.\n`);
+  const { result, run } = await recheck(folder, scenarioRegistry);
+  for (const warning of tornWarnings(run)) io.stderr(`${warning}\n`);
   return result;
 }
 

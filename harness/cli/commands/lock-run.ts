@@ -6,15 +6,14 @@ import type { HistoryHeader } from "../../contracts/history.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
 import { StorageError } from "../../core/storage-error.ts";
-import { faultRegistry, styleOfFault } from "../../lock/faults/registry.ts";
-import { readStoredHistory } from "../../lock/history/read.ts";
+import { faultRegistry } from "../../lock/faults/registry.ts";
+import { readStoredHistory, tornWarnings } from "../../lock/history/read.ts";
 import { HISTORY_FILE, JOURNALS_FOLDER, storeHistory } from "../../lock/journal.ts";
-import { resultOfRun } from "../../lock/judge-run.ts";
+import { assembleLockResult, type LockRunMeta, resultOfRun } from "../../lock/judge-run.ts";
 import { faultsText, planNotes } from "../../lock/plan/make-lock-plan.ts";
 import type { RedisInstallation } from "../../lock/redis/find-system.ts";
 import type { RemoteHosts } from "../../lock/remote/hosts.ts";
 import { newToken } from "../../lock/remote/wire.ts";
-import { assembleLockResult, type LockRunMeta } from "../../lock/result/assemble-result.ts";
 import { type LockProgress, startServersAndRun, turnsOf } from "../../lock/run/run.ts";
 import { prepareServerEnvironment, type ServerEnvironment } from "../../lock/run/run-servers.ts";
 import { WorkerRefusal } from "../../lock/run/worker-process.ts";
@@ -63,8 +62,8 @@ export async function recordLockRun(request: LockRequest, io: CommandIo): Promis
       throw error;
     }
     if (error !== undefined) run.breakOff(error);
-    const played = withTrials(request, trials);
-    storedPlan = folder.writePlan(played.plan);
+    const played = withTrials(request.plan, trials);
+    storedPlan = folder.writePlan(played);
     const meta = metaNow(run.interruption());
     run.save(meta.interrupted ?? NOT_JUDGED);
     const allWarnings = [...(meta.warnings ?? []), ...warnings];
@@ -73,10 +72,8 @@ export async function recordLockRun(request: LockRequest, io: CommandIo): Promis
   });
 }
 
-function withTrials(request: LockRequest, more: readonly PlannedTrial[]): LockRequest {
-  const { plan } = request;
-  return more.length === 0 ? request : { ...request, plan: { ...plan, trials: [...(plan.trials ?? []), ...more] } };
-}
+const withTrials = (plan: LockPlan, more: readonly PlannedTrial[]): LockPlan =>
+  more.length === 0 ? plan : { ...plan, trials: [...(plan.trials ?? []), ...more] };
 
 /** Runs the plan in virtual time, without servers and processes. */
 async function recordSimulation(request: LockRequest, run: Run<"lock">, io: CommandIo): Promise<LockResult> {
@@ -92,7 +89,7 @@ async function recordSimulation(request: LockRequest, run: Run<"lock">, io: Comm
   let resultSoFar = (interrupted: string | undefined) => unfinished(request, metaNow(interrupted));
   run.begin((reason) => resultSoFar(reason));
   await storeSimulatedHistory(plan, run, io);
-  const first = await judge(request, run.folder, metaNow(run.interruption()));
+  const first = await judge(plan, run.folder, metaNow(run.interruption()));
   if (!parts) return first;
 
   const { laterParts, uniteParts } = await import("../../simulation/long-run.ts");
@@ -159,12 +156,11 @@ function metaOf({ plan, config, replay }: LockRequest, storedPlan: { file: strin
     replay,
     plan: { ...storedPlan, faultsText: faultsText(plan, faultRegistry) },
     warnings: planNotes(plan),
-    styleOf: styleOfFault,
   };
 }
 
 const unfinished = ({ plan }: LockRequest, meta: LockRunMeta): LockResult =>
-  assembleLockResult({ plan, armRounds: [], findings: [], meta });
+  assembleLockResult({ plan, armRounds: [] }, {}, meta);
 
 interface ExperimentOptions {
   run: Run<"lock">;
@@ -250,19 +246,16 @@ async function remoteHosts({ plan, remote }: LockRequest, io: CommandIo): Promis
 
 /** Checks the stored history, and makes the result. */
 async function judge(
-  { plan }: LockRequest,
+  plan: LockPlan,
   folder: RunFolder,
   meta: LockRunMeta,
   explored: readonly ExploredLock[] = [],
 ): Promise<LockResult> {
-  const { armRounds, torn } = await readStoredHistory(folder.path);
-  const warnings = torn.map(
-    ({ file, line }) => `The last line of ${file} (line ${line}) is incomplete, because its process was killed.`,
-  );
-  const allWarnings = [...(meta.warnings ?? []), ...warnings];
+  const history = await readStoredHistory(folder.path);
+  const warnings = [...(meta.warnings ?? []), ...tornWarnings(history)];
   return resultOfRun(
-    { plan, armRounds },
-    { ...meta, warnings: allWarnings },
+    { plan, armRounds: history.armRounds },
+    { ...meta, warnings },
     { scenarios: scenarioRegistry, explored },
   );
 }

@@ -56,6 +56,3 @@ export function definitionOf(name: string): FaultDefinition {
   if (!fault) throw new Error(`there is no fault named ${name}`);
   return fault;
 }
-
-/** How charts draw a fault. A stored run may have a fault that this version does not know. */
-export const styleOfFault = (name: string) => faultNamed(name)?.style ?? { colour: "network", pattern: "solid" };

@@ -57,6 +57,11 @@ export function whatIsMissing({ header, torn, events }: StoredHistory): string |
   return `${incomplete}: it has ${events} of the ${header.events} events of the run`;
 }
 
+export const tornWarnings = ({ torn }: StoredHistory): string[] =>
+  torn.map(
+    ({ file, line }) => `The last line of ${file} (line ${line}) is incomplete, because its process was killed.`,
+  );
+
 /** Reads the file of `harness export --format binary`, for a run whose history was deleted to save space. */
 function readBinary(file: string): StoredHistory {
   const { header, events } = decodeHistory(readFileSync(file), file);

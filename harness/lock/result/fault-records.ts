@@ -6,8 +6,7 @@ import type { FaultRecord } from "../../results/lock-schema.ts";
 import { oncePerObject } from "../checks/collections.ts";
 import { type FaultWindow, failedInjections, faultWindows, loadStartNs } from "../checks/fault-windows.ts";
 import { indexRound, type RoundIndex } from "../checks/round-index.ts";
-
-export type StyleOf = (faultName: string) => { colour: string; pattern: string };
+import { faultNamed } from "../faults/registry.ts";
 
 /** The part of a plan that says which faults each round has. */
 interface PlannedFaults {
@@ -16,7 +15,7 @@ interface PlannedFaults {
 }
 
 /** Returns a record for every planned fault of the rounds that ran. It says when the fault happened, or why it did not. */
-export function faultRecordsOf(armRounds: readonly ArmRound[], plan: PlannedFaults, styleOf: StyleOf): FaultRecord[] {
+export function faultRecordsOf(armRounds: readonly ArmRound[], plan: PlannedFaults): FaultRecord[] {
   return armRounds.flatMap((armRound) => {
     const index = indexRound(armRound);
     const startNs = loadStartNs(index);
@@ -37,7 +36,8 @@ export function faultRecordsOf(armRounds: readonly ArmRound[], plan: PlannedFaul
       ...record,
       arm: armRound.arm,
       round: armRound.round,
-      look: styleOf(record.name),
+      // A stored run may have a fault that this version does not know.
+      look: faultNamed(record.name)?.style ?? { colour: "network", pattern: "solid" },
     }));
   });
 }

@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import type { ArmRound, Check, CheckedRun } from "../../contracts/check.ts";
+import type { ArmRound, CheckedRun } from "../../contracts/check.ts";
 import { type LockPlan, parseLockPlan } from "../../contracts/lock-plan.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { UsageError } from "../../core/errors.ts";
@@ -8,9 +8,7 @@ import type { Result } from "../../results/result-schema.ts";
 import { PLAN_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
 import { readStoredHistory, type StoredHistory, whatIsMissing } from "../history/read.ts";
-import { type JudgedRun, judgeRun } from "../judge-run.ts";
-import { assembleLockResult, CHECK_ERROR } from "./assemble-result.ts";
-import type { StyleOf } from "./fault-records.ts";
+import { assembleLockResult, CHECK_ERROR, judgeRun } from "../judge-run.ts";
 
 export type StoredRun = CheckedRun & StoredHistory;
 
@@ -25,10 +23,7 @@ interface Rechecked {
 }
 
 /** Checks a stored run again, and makes a new result. Facts that are not in the history come from the stored result. */
-export async function recheck(
-  folder: string,
-  options: { styleOf: StyleOf; scenarios: readonly Scenario[]; checks?: readonly Check[] },
-): Promise<Rechecked> {
+export async function recheck(folder: string, scenarios: readonly Scenario[]): Promise<Rechecked> {
   const stored = readResult(folder);
   if (stored.kind !== "lock") {
     throw new UsageError(
@@ -36,25 +31,9 @@ export async function recheck(
     );
   }
   const run = await readStoredRun(folder);
-  const outcome = judgeRun(run, { ...options, explored: stored.explored });
+  const outcome = judgeRun(run, { scenarios, explored: stored.explored });
   const interrupted = stored.status === "interrupted" ? firstSentence(stored.statusReason) : undefined;
   const { file, sha256, faultsText } = stored.plan;
-  const judge = (unknown: readonly string[], found: Pick<JudgedRun, "findings" | "trials">): LockResult =>
-    assembleLockResult({
-      plan: run.plan,
-      armRounds: run.armRounds,
-      ...found,
-      meta: {
-        ...stored,
-        durationMs: lacksLength(stored) ? recordedMs(run.armRounds) : stored.durationMs,
-        plan: { file, sha256, faultsText },
-        warnings: stored.warnings.filter((warning) => !warning.startsWith(CHECK_ERROR)),
-        unknown,
-        checks: outcome,
-        interrupted,
-        styleOf: options.styleOf,
-      },
-    });
   const { parts } = stored;
   const ofParts =
     parts && parts.done > 1
@@ -62,9 +41,15 @@ export async function recheck(
       : [];
   const doubts = [...ofParts, ...(stored.doubts ?? [])];
   const gap = interrupted === undefined ? whatIsMissing(run) : undefined;
-  const { findings, trials } = outcome;
-  const result =
-    gap === undefined ? judge(doubts, { findings, trials }) : judge([gap, ...doubts], { findings: [], trials: [] });
+  // Findings do not count if events are missing.
+  const result = assembleLockResult(run, gap === undefined ? outcome : { ...outcome, findings: [], trials: [] }, {
+    ...stored,
+    durationMs: lacksLength(stored) ? recordedMs(run.armRounds) : stored.durationMs,
+    plan: { file, sha256, faultsText },
+    warnings: stored.warnings.filter((warning) => !warning.startsWith(CHECK_ERROR)),
+    unknown: gap === undefined ? doubts : [gap, ...doubts],
+    interrupted,
+  });
   return { run, result: { ...result, explored: stored.explored } };
 }
 

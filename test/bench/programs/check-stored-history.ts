@@ -4,7 +4,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { runChecks } from "../../../harness/lock/checks/registry.ts";
 import { readStoredHistory } from "../../../harness/lock/history/read.ts";
-import { assembleLockResult } from "../../../harness/lock/result/assemble-result.ts";
+import { assembleLockResult } from "../../../harness/lock/judge-run.ts";
 import { htmlReporter } from "../../../reports/html/page.ts";
 import { syntheticPlan } from "../synthetic-history.ts";
 
@@ -16,23 +16,16 @@ const { armRounds, events } = await readStoredHistory(folder);
 const read = now();
 const outcome = runChecks({ plan, armRounds });
 const checked = now();
-const result = assembleLockResult({
-  plan,
-  armRounds,
-  findings: outcome.findings,
-  meta: {
-    id: "bench",
-    startedAt: "2026-01-01T00:00:00.000Z",
-    durationMs: 0,
-    argv: [],
-    config: {},
-    replay: "",
-    tool: { version: "0", commit: null, dirty: null },
-    environment: { node: process.version, os: "", cpu: "", cores: 1 },
-    plan: { file: "plan.json", sha256: "", faultsText: "" },
-    checks: outcome,
-    styleOf: () => ({ colour: "worker", pattern: "hatch" }),
-  },
+const result = assembleLockResult({ plan, armRounds }, outcome, {
+  id: "bench",
+  startedAt: "2026-01-01T00:00:00.000Z",
+  durationMs: 0,
+  argv: [],
+  config: {},
+  replay: "",
+  tool: { version: "0", commit: null, dirty: null },
+  environment: { node: process.version, os: "", cpu: "", cores: 1 },
+  plan: { file: "plan.json", sha256: "", faultsText: "" },
 });
 const assembled = now();
 const context = { folder, cwd: folder, colour: false, width: 100, environment: {} };

@@ -22,7 +22,7 @@ const late = scenarioOf("late", {
   premises: [{ check: "exclusion", class: "expired hold", why: "it is meant to be" }],
   reach: [{ name: "somebody worked", reached: ({ events }) => events.some(({ op }) => op === "effect") }],
 });
-const styleOf = () => ({ colour: "network", pattern: "solid" });
+
 const trials = planTrials({ scenarios: [late], locks: [lockOf("set-nx")], seed: 1, rounds: 3 }, workloads);
 const plan = { ...planOf(), trials };
 
@@ -61,7 +61,7 @@ function judge(steps: readonly HistoryEvent[], { round = 4, given = plan as Lock
     .sort((a, b) => a.atNs - b.atNs);
   return judgeRun(
     { plan: given, armRounds: [{ arm: "set-nx", round, events }] },
-    { scenarios: [late, { ...late, name: "own", premises: [] }], styleOf },
+    { scenarios: [late, { ...late, name: "own", premises: [] }] },
   );
 }
 

@@ -12,7 +12,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { UsageError } from "../../../../harness/core/errors.ts";
-import { assembleLockResult } from "../../../../harness/lock/result/assemble-result.ts";
+import { assembleLockResult } from "../../../../harness/lock/judge-run.ts";
 import { readStoredRun, recheck } from "../../../../harness/lock/result/recheck.ts";
 import { parseResult, upgrade } from "../../../../harness/results/result-schema.ts";
 import { createRunFolder, readResult, resultText, serializePlan, sha256 } from "../../../../harness/results/store.ts";
@@ -28,7 +28,7 @@ afterEach(() => rmSync(out, { recursive: true, force: true }));
 
 const startedAt = new Date("2026-01-02T03:04:05.678Z");
 const plan = planOf();
-const early = assembleLockResult({ plan, armRounds: [], findings: [], meta: { ...meta, interrupted: "not yet run" } });
+const early = assembleLockResult({ plan, armRounds: [] }, {}, { ...meta, interrupted: "not yet run" });
 
 describe("run folder", () => {
   test("is named by kind, UTC time and a short id", () => {
@@ -142,14 +142,14 @@ describe("checking a stored run again", () => {
     expect(run.armRounds).toEqual(runOf(events).armRounds);
     expect(run.torn).toHaveLength(2);
 
-    const { result } = await recheck(folder.path, { styleOf: meta.styleOf, scenarios: [] });
+    const { result } = await recheck(folder.path, []);
     expect(result.findings[0]).toMatchObject({ check: "exclusion", class: "broken promise" });
     expect(result.status).toBe("interrupted");
     expect(result.statusReason).toContain(
       "Not yet run. Until then: set-nx: Two workers held the same lock at the same time",
     );
     folder.writeResult(result);
-    const again = await recheck(folder.path, { styleOf: meta.styleOf, scenarios: [] });
+    const again = await recheck(folder.path, []);
     expect(again.result).toEqual(result);
   });
 
@@ -173,9 +173,9 @@ describe("checking a stored run again", () => {
       folder.writePlan({ ...plan, rounds: [{ round: 1, order: [0, 1], arrivals: [], faults: [] }] });
       const { armRounds } = runOf(whole);
       const all = plan.arms.flatMap(({ name }) => armRounds.map((each) => ({ ...each, arm: name })));
-      folder.writeResult(assembleLockResult({ plan, armRounds: all, findings: [], meta }));
+      folder.writeResult(assembleLockResult({ plan, armRounds: all }, {}, meta));
       writeFileSync(join(folder.path, "history.ndjson"), text);
-      return (await recheck(folder.path, { styleOf: meta.styleOf, scenarios: [] })).result;
+      return (await recheck(folder.path, [])).result;
     };
 
     test("nothing is said of one that is whole", async () => {

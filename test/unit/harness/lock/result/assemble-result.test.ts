@@ -11,13 +11,7 @@ import {
   readFaultPlan,
 } from "../../../../../harness/lock/faults/plan-language/fault-plan.ts";
 import { faultRegistry } from "../../../../../harness/lock/faults/registry.ts";
-import {
-  assembleLockResult,
-  type LockRunMeta,
-  missingTraces,
-  traceDelays,
-  traceGaps,
-} from "../../../../../harness/lock/result/assemble-result.ts";
+import { assembleLockResult, type LockRunMeta, traceWarnings } from "../../../../../harness/lock/judge-run.ts";
 import { type LockResult, lockResultSchema } from "../../../../../harness/results/lock-schema.ts";
 import {
   armOf,
@@ -93,13 +87,7 @@ function roundOf(arm: string, round: number, { twice = [] as number[], faults = 
 }
 
 function resultOf(plan: LockPlan, armRounds: ArmRound[], over: Partial<LockRunMeta> = {}): LockResult {
-  const outcome = runChecks({ plan, armRounds });
-  return assembleLockResult({
-    plan,
-    armRounds,
-    findings: outcome.findings,
-    meta: { ...meta, checks: outcome, ...over },
-  });
+  return assembleLockResult({ plan, armRounds }, runChecks({ plan, armRounds }), { ...meta, ...over });
 }
 
 const powerful = [2, 3, 4];
@@ -304,16 +292,13 @@ describe("status", () => {
 
   test("unknown: a check that threw, what the runner doubts, no control, no lock", () => {
     const rounds = [roundOf("none", 1, { twice: [2, 3, 4, 5, 6] }), roundOf("none", 2, { twice: [2] })];
-    expect(
-      resultOf(planned(), [], {
-        checks: { judged: [], notJudged: [{ check: "exclusion", error: "boom" }], doubts: [] },
-      }),
-    ).toMatchObject({
+    const notJudged = [{ check: "exclusion", error: "boom" }];
+    expect(assembleLockResult({ plan: planned(), armRounds: [] }, { notJudged }, meta)).toMatchObject({
       status: "unknown",
       warnings: ["There was an error in a check: exclusion: boom"],
     });
-    const checks = { judged: [], notJudged: [], doubts: ["Nobody can say whose key it was."] };
-    expect(resultOf(planned(), rounds, { checks })).toMatchObject({
+    const doubts = ["Nobody can say whose key it was."];
+    expect(assembleLockResult({ plan: planned(), armRounds: rounds }, { doubts }, meta)).toMatchObject({
       status: "unknown",
       statusReason: "Nobody can say whose key it was.",
     });
@@ -441,25 +426,24 @@ test("no number in a result is NaN or infinite, however little was recorded", ()
 
 test("gaps of lock arms are told, those of controls are not", () => {
   const events = [blind(500, 200), blind(900, 50, 2)];
-  const gapsOf = (arm: string) => traceGaps(runOf(events, {}, arm).armRounds, planOf());
+  const gapsOf = (arm: string) => traceWarnings(runOf(events, {}, arm));
   expect(gapsOf("set-nx")).toEqual([
     expect.stringMatching(/^The command trace of set-nx was interrupted 2 times, for 250 ms/),
   ]);
   expect(gapsOf("none")).toEqual([]);
-  expect(traceGaps(runOf([]).armRounds, planOf())).toEqual([]);
+  expect(traceWarnings(runOf([]))).toEqual([]);
 });
 
 test("a trace that was read late is told, and commands of which nobody knows the time", () => {
   const at = (atMs: number, serverMs: number) => command(atMs, "SET k1 t1 NX PX 1000", { serverMs });
-  const delaysOf = (...events: ReturnType<typeof at>[]) => traceDelays(runOf(events).armRounds, planOf());
+  const delaysOf = (...events: ReturnType<typeof at>[]) => traceWarnings(runOf(events));
   expect(delaysOf(at(5, 5), at(200, 10))).toEqual([]);
   expect(delaysOf(at(5, 5), at(3200, 10))).toEqual([expect.stringMatching(/ was read up to 3\.19\d? s late/)]);
   expect(delaysOf(at(5, 5), at(8200, 10))).toEqual([expect.stringMatching(/^For 1 of 2 commands in the trace of /)]);
 });
 
 test("a lock without a command trace is told, with the checks that could not judge it", () => {
-  const missing = (...events: Parameters<typeof runOf>[0]) =>
-    missingTraces(runOf(events).armRounds, planOf({ trace: true }));
+  const missing = (...events: Parameters<typeof runOf>[0]) => traceWarnings(runOf(events, { trace: true }));
   const job = execution({ worker: 1, acquire: [0, 10] });
   expect(missing(...job)).toEqual([
     expect.stringMatching(
@@ -467,5 +451,5 @@ test("a lock without a command trace is told, with the checks that could not jud
     ),
   ]);
   expect(missing(...job, command(5, "SET k1 t1 NX PX 1000"))).toEqual([]);
-  expect(missingTraces(runOf(job).armRounds, planOf())).toEqual([]);
+  expect(traceWarnings(runOf(job))).toEqual([]);
 });

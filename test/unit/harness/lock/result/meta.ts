@@ -1,4 +1,4 @@
-import type { LockRunMeta } from "../../../../../harness/lock/result/assemble-result.ts";
+import type { LockRunMeta } from "../../../../../harness/lock/judge-run.ts";
 
 /** What a runner would say of a run. */
 export const meta: LockRunMeta = {
@@ -11,5 +11,4 @@ export const meta: LockRunMeta = {
   tool: { version: "0.1.0", commit: null, dirty: null },
   environment: { node: "v20", os: "linux", cpu: "x", cores: 2 },
   plan: { file: "plan.json", sha256: "00", faultsText: "worker-stop(...)" },
-  styleOf: () => ({ colour: "worker", pattern: "hatch" }),
 };

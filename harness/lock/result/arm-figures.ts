@@ -1,0 +1,123 @@
+import type { LockPlan, PlannedArm } from "../../contracts/lock-plan.ts";
+import { addFigures } from "../../results/add-figures.ts";
+import type { AcquirePoints, ArmFigures, ArmResult, SeriesPoint } from "../../results/lock-schema.ts";
+import { summariseLatencies } from "../../statistics/histogram.ts";
+import { quantile, sorted, tailQuantile } from "../../statistics/quantiles.ts";
+import { startFigures } from "../../statistics/starts.ts";
+import { sum } from "../../statistics/sums.ts";
+import { contentionFigures } from "./contention.ts";
+import { plannedArrivalsNs, type RoundFacts } from "./round-facts.ts";
+
+/** The figures of an arm: those of each round, their sum, and the points of the charts. */
+export function armResultOf(arm: PlannedArm, facts: readonly RoundFacts[], plan: LockPlan): ArmResult {
+  const stepMs = seriesStepMs(sum(facts, ({ loadNs }) => loadNs) / 1e6);
+  const rounds = facts.map((each) => ({ ...figuresOf(each, plan), round: each.round, loadStartNs: each.loadStartNs }));
+  return {
+    name: arm.name,
+    lock: arm.lock.name,
+    role: arm.role,
+    changedDefaults: arm.changedDefaults?.map((each) => ({ ...each })),
+    ...addFigures(rounds, plan.seed),
+    starts: startFigures(facts.flatMap(({ starts }) => starts)),
+    rounds,
+    seriesStepMs: stepMs,
+    series: facts.flatMap((each) => seriesOf(each, stepMs)),
+    acquires: arm.role === "lock" ? acquirePointsOf(facts) : undefined,
+  };
+}
+
+/** The figures of one round of an arm. */
+function figuresOf(facts: RoundFacts, plan: LockPlan): ArmFigures {
+  const loadMs = facts.loadNs / 1e6;
+  const { contention } = facts;
+  return {
+    jobs: facts.jobs,
+    throughputPerMin: loadMs > 0 ? facts.achieved / (loadMs / 60_000) : 0,
+    acquire: summariseLatencies(facts.acquires.map(({ tookNs }) => tookNs)),
+    acquireOutsideFaults: summariseLatencies(facts.acquiresOutsideFaults),
+    response: summariseLatencies(facts.responsesNs),
+    service: summariseLatencies(facts.servicesNs),
+    starts: startFigures(facts.starts),
+    refusedDeliveries: facts.refusedDeliveries,
+    crashes: facts.crashes,
+    cyclesPerSecond: plan.load.kind === "max" && loadMs > 0 ? facts.cycles / (loadMs / 1000) : null,
+    contention: contention && contentionFigures(contention),
+  };
+}
+
+/** How many single calls a chart can show. */
+const ACQUIRES = 1_200;
+
+/** Selects the calls for a chart. Half of them are the slowest calls. The other half is an even selection of the rest. */
+function acquirePointsOf(facts: readonly RoundFacts[]): AcquirePoints {
+  const all = facts.flatMap(({ acquires, round, loadStartNs }) =>
+    acquires.map((acquire) => ({ ...acquire, round, atMs: (acquire.atNs - loadStartNs) / 1e6 })),
+  );
+  const slowest = all.toSorted((a, b) => b.tookNs - a.tookNs);
+  const others = slowest.slice(ACQUIRES / 2);
+  const each = Math.max(1, Math.ceil(others.length / (ACQUIRES / 2)));
+  const shown = [...slowest.slice(0, ACQUIRES / 2), ...others.filter((_, index) => index % each === 0)];
+  const points = (wanted: string) =>
+    shown
+      .filter(({ outcome }) => outcome === wanted)
+      .map(({ round, atMs, tookNs }): [number, number, number] => [
+        round,
+        Math.round(atMs),
+        Number((tookNs / 1e6).toPrecision(3)),
+      ]);
+  return { granted: points("granted"), refused: points("refused"), failed: points("failed") };
+}
+
+/** The step of a series for this length of load: 100 ms up to a minute, then 1 s, and more for hours. */
+function seriesStepMs(loadMs: number): number {
+  const steps = [100, 1_000, 10_000, 60_000, 600_000];
+  return steps.find((step) => loadMs / step <= POINTS) ?? 3_600_000;
+}
+
+/** The greatest number of points in a chart. */
+const POINTS = 600;
+
+/** What happened in each step of a round, from the start of the load to the last thing that happened. */
+function seriesOf(facts: RoundFacts, stepMs: number): SeriesPoint[] {
+  const { round, loadStartNs, loadNs } = facts;
+  const stepOf = (atNs: number) => Math.max(0, Math.floor((atNs - loadStartNs) / 1e6 / stepMs));
+  const offered = tally(plannedArrivalsNs(facts.index), stepOf);
+  const achieved = tally(facts.completedNs, stepOf);
+  const duplicates = tally(facts.repeatedNs, stepOf);
+  const acquires = new Map<number, number[]>();
+  for (const { atNs, tookNs } of facts.acquires) {
+    const step = stepOf(atNs);
+    const values = acquires.get(step);
+    if (values) values.push(tookNs);
+    else acquires.set(step, [tookNs]);
+  }
+  const lastOfLoad = Math.ceil(loadNs / 1e6 / stepMs) - 1;
+  const last = Math.max(lastOfLoad, ...[offered, achieved, duplicates, acquires].flatMap((map) => [...map.keys()]));
+  return Array.from({ length: last + 1 }, (_, step) => ({
+    atMs: step * stepMs,
+    round,
+    offered: offered.get(step) ?? 0,
+    achieved: achieved.get(step) ?? 0,
+    duplicates: duplicates.get(step) ?? 0,
+    ...acquireBand(acquires.get(step) ?? []),
+  }));
+}
+
+function tally(times: readonly number[], stepOf: (atNs: number) => number): Map<number, number> {
+  const counts = new Map<number, number>();
+  for (const atNs of times) counts.set(stepOf(atNs), (counts.get(stepOf(atNs)) ?? 0) + 1);
+  return counts;
+}
+
+type Band = Pick<SeriesPoint, "acquireP50Ms" | "acquireP90Ms" | "acquireP99Ms" | "acquireMaxMs">;
+
+function acquireBand(tookNs: readonly number[]): Band {
+  const values = sorted(tookNs);
+  const inMs = (valueNs: number | null) => (valueNs === null ? null : valueNs / 1e6);
+  return {
+    acquireP50Ms: inMs(quantile(values, 0.5)),
+    acquireP90Ms: inMs(tailQuantile(values, 0.9)),
+    acquireP99Ms: inMs(tailQuantile(values, 0.99)),
+    acquireMaxMs: inMs(quantile(values, 1)),
+  };
+}
