@@ -13,7 +13,7 @@ for (const subject of JSON.parse(process.argv[2]!)) {
   const explorer = new Explorer(trueNowMs, { progress() {}, found: (defect) => defects.push(defect) });
   const { tried, warnings, doubt } = await explorer.explore(subject, {
     seed: 1,
-    timeMs: 1_500,
+    timeMs: 1_200,
     schedule: undefined,
     isPartOfRun: true,
   });
