@@ -55,21 +55,21 @@ interface JudgeOptions {
 /** Judges a run that has just ended, and makes its result. */
 export function resultOfRun(run: CheckedRun, meta: LockRunMeta, options: JudgeOptions): LockResult {
   const warnings = [...(meta.warnings ?? []), ...traceWarnings(run)];
-  const unknown = [...(meta.unknown ?? []), ...silences(run.armRounds)];
+  const unknown = [...(meta.unknown ?? []), ...unansweredServers(run.armRounds)];
   return assembleLockResult(run, judgeRun(run, options), { ...meta, unknown, warnings });
 }
 
 /** Checks the comparison and each trial, each by its own plan. The findings of all of them become one list. */
 export function judgeRun({ plan, armRounds }: CheckedRun, { scenarios, explored = [] }: JudgeOptions): JudgedRun {
-  const compared = partOf(armRounds, plan);
+  const compared = roundsOfPlan(armRounds, plan);
   const { findings: found, ...comparison } = runChecks({ plan, armRounds: compared });
   const suspicions = suspicionsIn(found, plan, explored);
   const findings = found
     .filter((finding) => !suspicions.includes(finding))
-    .map((finding) => (isOfOwnLease(finding, found, compared) ? { ...finding, inherent: true } : finding));
+    .map((finding) => (followsFromChosenTtl(finding, found, compared) ? { ...finding, inherent: true } : finding));
   const trials = (plan.trials ?? []).flatMap((trial) => {
-    const scenario = trial.defect ? SEARCHED : scenarios.find(({ name }) => name === trial.scenario);
-    const [round] = partOf(armRounds, trial.plan);
+    const scenario = trial.defect ? SCENARIO_OF_DEFECT : scenarios.find(({ name }) => name === trial.scenario);
+    const [round] = roundsOfPlan(armRounds, trial.plan);
     return scenario && round ? [judgeTrial(trial, scenario, round, explored)] : [];
   });
   return {
@@ -116,7 +116,7 @@ const doubtsAbout = (suspicions: readonly Finding[], explored: readonly Explored
  * Whether the finding follows from a short TTL that the lock chose itself. If a fault lasts longer than this TTL, even
  * a lock that renews itself loses its holds. No lock can prevent that.
  */
-function isOfOwnLease(finding: Finding, all: readonly Finding[], compared: readonly ArmRound[]): boolean {
+function followsFromChosenTtl(finding: Finding, all: readonly Finding[], compared: readonly ArmRound[]): boolean {
   const own = all.filter(({ arm }) => arm === finding.arm);
   const rounds = compared.filter(({ arm }) => arm === finding.arm).map(indexRound);
   return rounds.some(
@@ -125,9 +125,12 @@ function isOfOwnLease(finding: Finding, all: readonly Finding[], compared: reado
 }
 
 /** The trial of a defect has no reach conditions and no premises. Its faults alone decide which findings are excused. */
-const SEARCHED = { reach: [], premises: [] };
+const SCENARIO_OF_DEFECT = { reach: [], premises: [] };
 
-/** "When a finding counts" in checks/README.md explains the steps. */
+/**
+ * Judges one trial: a scenario, or a `defect` that the search in virtual time found and real processes are to show.
+ * "When a finding counts" in checks/README.md explains the steps.
+ */
 function judgeTrial(
   { scenario: name, plan: planned, defect }: PlannedTrial,
   scenario: Pick<Scenario, "reach" | "premises">,
@@ -137,8 +140,8 @@ function judgeTrial(
   const { findings: found, notJudged, doubts } = runChecks({ plan: planned, armRounds: [round] });
   const index = indexRound(round);
   const plan = { ...planned, ttlMs: chosenTtlMs(index) ?? planned.ttlMs };
-  const mints = holdsOf(index).some(({ acquire }) => acquire.end.fencingToken !== undefined);
-  const fenced = mints && plan.fencing === "on";
+  const hasFencingTokens = holdsOf(index).some(({ acquire }) => acquire.end.fencingToken !== undefined);
+  const fenced = hasFencingTokens && plan.fencing === "on";
   const avoidable = found.filter((finding) => !finding.inherent);
   const isExcused = (finding: Finding) =>
     finding.inherent === true ||
@@ -146,21 +149,23 @@ function judgeTrial(
     ((defect !== undefined || nobodyRenews(planned, index)) && isLimit(finding, avoidable, index)) ||
     // The job is longer than the lease, so the lock is right to abort it.
     (nobodyRenews(planned, index) && tagOf(finding) === "lost work: never executed");
-  // On a machine that was too busy, findings that depend on times do not count.
-  const late = whyTooLate([round], plan);
   const unexcused = found.filter((finding) => !isExcused(finding));
   const suspicions = defect ? [] : suspicionsIn(unexcused, planned, explored);
   const harmful = unexcused.filter((finding) => !suspicions.includes(finding));
+  // On a machine that was too busy, findings that depend on times do not count.
+  const late = whyTooLate([round], plan);
   const certain = late === undefined ? harmful : certainFindings(harmful);
   const findings = defect ? certain.filter((finding) => tagOf(finding) === defect.tag) : certain;
   const faults = faultRecordsOf([round], plan);
+  // Why a trial without findings is unknown. The trial of a defect must run on time and have its faults. Any other trial may run late,
+  // if this took no finding away.
   const doubt = defect
     ? (late ?? missingFault(faults))
     : late !== undefined && unexcused.length > findings.length
       ? late
       : (unreached(scenario, [round], plan) ?? doubts[0] ?? doubtsAbout(suspicions, explored)[0]);
   const seen = defect ? "Found in virtual time, and then seen on real processes." : `Seen in the trial ${name}.`;
-  const countOf = (check: string) =>
+  const countExcused = (check: string) =>
     found
       .filter((finding) => finding.check === check && isExcused(finding))
       .reduce((total, { count }) => total + count, 0);
@@ -179,8 +184,8 @@ function judgeTrial(
       verdict: findings.length > 0 ? "broke" : doubt === undefined ? "held" : "unknown",
       doubt: findings.length > 0 ? undefined : doubt,
       takeOvers: takeOversOf(index),
-      outlivedLeases: countOf("exclusion"),
-      ranTwice: countOf("duplicates"),
+      outlivedLeases: countExcused("exclusion"),
+      ranTwice: countExcused("duplicates"),
       fenced,
       renewed: renewalOf(index) === "auto",
       faults,
@@ -213,7 +218,7 @@ export function assembleLockResult(
   meta: LockRunMeta,
 ): LockResult {
   const { findings = [], trials = [], judged, notJudged = [], doubts = [] } = outcome;
-  const armRounds = partOf(all, plan);
+  const armRounds = roundsOfPlan(all, plan);
   const facts = armRounds.map((armRound) => roundFactsOf(armRound, plan));
   const factsOf = ({ name }: PlannedArm) => facts.filter(({ arm }) => arm === name);
   const arms = plan.arms.map((arm) => armResultOf(arm, factsOf(arm), plan));
@@ -264,7 +269,7 @@ export function assembleLockResult(
     power,
     bounds,
     advice: adviceOf(facts, findings, plan),
-    removed: removedOf(arms, plan),
+    removed: preventedDuplicates(arms, plan),
     trials: trials.length > 0 ? [...trials] : undefined,
     warnings: [...warnings, ...notJudged.map(({ check, error }) => `${CHECK_ERROR} ${check}: ${error}`)],
     doubts: unknown.length > 0 ? [...unknown] : undefined,
@@ -272,12 +277,12 @@ export function assembleLockResult(
 }
 
 /** The rounds that belong to this plan. Each trial has a plan of its own. */
-function partOf(armRounds: readonly ArmRound[], { rounds }: LockPlan): ArmRound[] {
+function roundsOfPlan(armRounds: readonly ArmRound[], { rounds }: LockPlan): ArmRound[] {
   return armRounds.filter((each) => rounds.some(({ round }) => round === each.round));
 }
 
 /** How many duplicates the look prevented (`none-literal` minus `none`), and how many each lock prevented (`none` minus the lock). */
-function removedOf(arms: readonly ArmResult[], plan: LockPlan): LockResult["removed"] {
+function preventedDuplicates(arms: readonly ArmResult[], plan: LockPlan): LockResult["removed"] {
   const duplicated = (accept: (arm: PlannedArm) => boolean) => {
     const planned = plan.arms.find(accept);
     return arms.find(({ name }) => name === planned?.name)?.jobs.duplicated;
@@ -297,7 +302,7 @@ function isControl({ role }: PlannedArm): boolean {
 }
 
 /** Sentences about servers that did not answer after the faults were undone. */
-function silences(armRounds: readonly ArmRound[]): string[] {
+function unansweredServers(armRounds: readonly ArmRound[]): string[] {
   return armRounds.flatMap(({ arm, round, events }) =>
     events
       .filter(({ op, outcome }) => op === "round" && outcome === "no-answer")

@@ -26,8 +26,8 @@ interface Consumer {
   /** True: a read for new messages is pending. A stopped worker sends no further read until it is resumed. */
   reads: boolean;
   startedAtNs: number;
-  /** How often it looks for overdue messages. */
-  looksEveryNs: number;
+  /** The time between two of its polls for overdue messages. */
+  pollsEveryNs: number;
   take(message: Message, attempt: number): void;
 }
 
@@ -36,7 +36,7 @@ export const hasModel = ({ name }: ModuleRef): boolean => name === "streams";
 
 /**
  * The queue of a simulation. It delivers at least once, like the queue `streams`: if a message is not acknowledged
- * within the visibility timeout, the next worker that looks for such messages gets it.
+ * within the visibility timeout, the next worker that polls for such messages gets it.
  */
 export class SimulatedQueue {
   private readonly waiting: Message[] = [];
@@ -48,7 +48,7 @@ export class SimulatedQueue {
   private readonly time: VirtualTime;
   private readonly visibilityNs: number;
   private lastId = 0;
-  private nextLook: VirtualEvent | undefined;
+  private nextPoll: VirtualEvent | undefined;
 
   /** @param process the server process in which the queue runs */
   constructor(process: VirtualProcess, network: VirtualNetwork, visibilityMs: number) {
@@ -90,15 +90,15 @@ export class SimulatedQueue {
 
   private join(context: QueueContext, process: VirtualProcess, handler: DeliveryHandler): Consumer {
     const { random } = currentSimulation();
-    // Real timers fire up to about 2 ms late. If all workers looked in step, a refused job would always go to the same worker.
-    const looksEveryNs = Math.round((context.claimIntervalMs + 2 * random()) * 1e6);
+    // Real timers fire up to about 2 ms late. If all workers polled at the same moments, a refused job would always go to the same worker.
+    const pollsEveryNs = Math.round((context.claimIntervalMs + 2 * random()) * 1e6);
     const consumer: Consumer = {
       context,
       process,
       free: context.concurrency,
       reads: true,
-      looksEveryNs,
-      startedAtNs: this.time.nowNs - Math.floor(random() * looksEveryNs),
+      pollsEveryNs,
+      startedAtNs: this.time.nowNs - Math.floor(random() * pollsEveryNs),
       take: (message, attempt) => {
         if (!this.consumers.has(consumer)) return;
         if (!consumer.reads) {
@@ -109,7 +109,7 @@ export class SimulatedQueue {
         void handler(delivery).finally(() =>
           this.network.ask(this.process, () => {
             // A consumer that was full begins to wait for a message only now.
-            if (consumer.free === 0) this.toEnd(consumer);
+            if (consumer.free === 0) this.moveToEnd(consumer);
             consumer.free += 1;
             this.serve();
           }),
@@ -132,14 +132,14 @@ export class SimulatedQueue {
   }
 
   /** Moves a consumer to the end of the line. */
-  private toEnd(consumer: Consumer): void {
+  private moveToEnd(consumer: Consumer): void {
     if (this.consumers.delete(consumer)) this.consumers.add(consumer);
   }
 
   private deliver(message: Message, consumer: Consumer): void {
     consumer.free -= 1;
     consumer.reads = consumer.process.state === "running";
-    this.toEnd(consumer);
+    this.moveToEnd(consumer);
     message.deliveries += 1;
     message.consumer = consumer.context.consumer;
     message.deliveredAtNs = this.time.nowNs;
@@ -147,38 +147,38 @@ export class SimulatedQueue {
     this.pending.set(message.id, message);
     const attempt = message.deliveries;
     this.network.send({ lastNs: 0 }, consumer.process, () => consumer.take(message, attempt));
-    this.lookLater();
+    this.schedulePoll();
   }
 
   /** Schedules the next poll for the time at which the oldest message becomes overdue. Earlier polls would find nothing. */
-  private lookLater(): void {
+  private schedulePoll(): void {
     const [oldest] = this.pending.values();
-    if (this.nextLook?.run || !oldest) return;
+    if (this.nextPoll?.run || !oldest) return;
     const overdueNs = Math.max(this.time.nowNs, oldest.deliveredAtNs + this.visibilityNs);
-    this.nextLook = this.time.at(overdueNs + 1, () => this.look(), this.process);
+    this.nextPoll = this.time.at(overdueNs + 1, () => this.poll(), this.process);
   }
 
-  private look(): void {
+  private poll(): void {
     const { nowNs } = this.time;
     const overdue = [...this.pending.values()].filter((each) => each.deliveredAtNs + this.visibilityNs < nowNs);
     if (overdue.length > 0) {
       // Each worker has its own polling times.
       const next = [...this.consumers]
         .map(
-          ({ startedAtNs, looksEveryNs }) =>
-            startedAtNs + Math.ceil((nowNs - startedAtNs) / looksEveryNs) * looksEveryNs,
+          ({ startedAtNs, pollsEveryNs }) =>
+            startedAtNs + Math.ceil((nowNs - startedAtNs) / pollsEveryNs) * pollsEveryNs,
         )
         .filter((atNs) => atNs > nowNs);
-      const lookAtNs = Math.min(...next, nowNs + 1e9);
+      const pollAtNs = Math.min(...next, nowNs + 1e9);
       for (const consumer of this.consumers) {
-        const { startedAtNs, looksEveryNs, process } = consumer;
-        const isLooking = (nowNs - startedAtNs) % looksEveryNs < 1 && process.state === "running";
-        while (isLooking && consumer.free > 0 && overdue.length > 0) this.deliver(overdue.shift() as Message, consumer);
+        const { startedAtNs, pollsEveryNs, process } = consumer;
+        const isPolling = (nowNs - startedAtNs) % pollsEveryNs < 1 && process.state === "running";
+        while (isPolling && consumer.free > 0 && overdue.length > 0) this.deliver(overdue.shift() as Message, consumer);
       }
-      this.nextLook = this.time.at(lookAtNs, () => this.look(), this.process);
+      this.nextPoll = this.time.at(pollAtNs, () => this.poll(), this.process);
     } else {
-      this.nextLook = undefined;
-      this.lookLater();
+      this.nextPoll = undefined;
+      this.schedulePoll();
     }
   }
 

@@ -13,7 +13,7 @@ import { loadLua } from "./redis/lua.ts";
 import { VirtualNetwork, VirtualServer, VirtualSocket } from "./sockets.ts";
 import { EPOCH_MS, ORCHESTRATOR, type VirtualEvent, VirtualTime } from "./virtual-time.ts";
 
-const now = () => currentSimulation().time;
+const virtualTime = () => currentSimulation().time;
 
 /**
  * Replaces all functions of this thread that tell the time, draw random numbers or use the network. Call it before
@@ -23,20 +23,20 @@ function replaceGlobals(): void {
   replaceDate();
   replaceMonotonicClocks();
   replaceTimers();
-  replaceChance();
+  replaceRandomNumbers();
   replaceNetwork();
   replaceExit();
   closeEscapes();
-  endAsyncStorages();
+  trackAsyncStorages();
   Object.assign(process, { getActiveResourcesInfo: openResources });
-  Object.defineProperty(process, "pid", { configurable: true, get: () => now().current.pid });
+  Object.defineProperty(process, "pid", { configurable: true, get: () => virtualTime().current.pid });
   // Without this, `import { randomBytes } from "node:crypto"` would still give the original function.
   syncBuiltinESMExports();
 }
 
 function replaceDate(): void {
   const TrueDate = globalThis.Date;
-  const wallMs = () => now().current.wallMs();
+  const wallMs = () => virtualTime().current.wallMs();
   function VirtualDate(...args: unknown[]): unknown {
     if (!new.target) return new TrueDate(wallMs()).toString();
     return Reflect.construct(TrueDate, args.length === 0 ? [wallMs()] : args, new.target);
@@ -50,28 +50,28 @@ function replaceDate(): void {
 
 function replaceMonotonicClocks(): void {
   const { performance } = perfHooks;
-  Object.defineProperty(performance, "now", { configurable: true, value: () => now().nowMs });
+  Object.defineProperty(performance, "now", { configurable: true, value: () => virtualTime().nowMs });
   Object.defineProperty(performance, "timeOrigin", { configurable: true, value: EPOCH_MS });
   // Code takes no virtual time, so the event loop is always idle.
   const utilization = (since?: { idle: number }) => ({
-    idle: now().nowMs - (since?.idle ?? 0),
+    idle: virtualTime().nowMs - (since?.idle ?? 0),
     active: 0,
     utilization: 0,
   });
   Object.defineProperty(performance, "eventLoopUtilization", { configurable: true, value: utilization });
   const hrtime = (since?: [number, number]): [number, number] => {
-    const ns = now().nowNs - (since ? since[0] * 1e9 + since[1] : 0);
+    const ns = virtualTime().nowNs - (since ? since[0] * 1e9 + since[1] : 0);
     return [Math.floor(ns / 1e9), ns % 1e9];
   };
-  hrtime.bigint = () => BigInt(now().nowNs);
-  Object.assign(process, { hrtime, uptime: () => now().nowMs / 1e3 });
+  hrtime.bigint = () => BigInt(virtualTime().nowNs);
+  Object.assign(process, { hrtime, uptime: () => virtualTime().nowMs / 1e3 });
 }
 
 /** Makes `process.exit` in a lock end only its simulated process, and not the whole thread. */
 function replaceExit(): void {
   const realExit = process.exit.bind(process);
   process.exit = (code) => {
-    const { current } = now();
+    const { current } = virtualTime();
     if (current.name === ORCHESTRATOR) return realExit(code);
     const error = new Error(`process.exit(${code ?? ""}) was called`);
     current.crash(error);
@@ -84,11 +84,11 @@ function replaceExit(): void {
  * Each `AsyncLocalStorage` in use makes all promises slower. So the storages of simulated processes are disabled when
  * the simulation ends.
  */
-function endAsyncStorages(): void {
+function trackAsyncStorages(): void {
   for (const name of ["run", "enterWith"] as const) {
     const real = AsyncLocalStorage.prototype[name];
     AsyncLocalStorage.prototype[name] = function (this: AsyncLocalStorage<unknown>, ...args: unknown[]) {
-      now().asyncStorages.add(this);
+      virtualTime().asyncStorages.add(this);
       return Reflect.apply(real, this, args);
     };
   }
@@ -104,7 +104,7 @@ const LATE_NS = 1e6;
 /** A timer, with the methods of Node's. */
 class VirtualTimer {
   private event: VirtualEvent | undefined;
-  private readonly time = now();
+  private readonly time = virtualTime();
   private readonly process = this.time.current;
   private readonly delayNs: number;
   private readonly id = ++lastTimerId;
@@ -191,13 +191,13 @@ function replaceTimers(): void {
     else if (typeof timer === "number" || typeof timer === "string") timersById.get(Number(timer))?.clear();
   };
   const immediate = (callback: (...args: unknown[]) => void, ...args: unknown[]) => {
-    const time = now();
+    const time = virtualTime();
     const event = time.at(time.nowNs, () => callback(...args));
     const handle = { event, ref: () => handle, unref: () => handle, hasRef: () => true };
     return handle;
   };
   const clearImmediate = (handle: { event?: VirtualEvent } | undefined) => {
-    if (handle?.event) now().cancel(handle.event);
+    if (handle?.event) virtualTime().cancel(handle.event);
   };
   const replaced = {
     setTimeout: start(false),
@@ -288,7 +288,7 @@ interface TimerOptions {
 const abortError = (signal: AbortSignal | undefined) =>
   new DOMException("The operation was aborted", { name: "AbortError", cause: signal?.reason });
 
-function replaceChance(): void {
+function replaceRandomNumbers(): void {
   const random = () => currentSimulation().random();
   const fill = <Bytes extends NodeJS.ArrayBufferView>(view: Bytes, offset = 0, size?: number): Bytes => {
     const bytes = new Uint8Array(view.buffer, view.byteOffset, view.byteLength);
@@ -299,7 +299,7 @@ function replaceChance(): void {
   type Done<Value> = (error: null, value: Value) => void;
   const answer = <Value>(value: Value, done: Done<Value> | undefined) => {
     if (!done) return value;
-    const time = now();
+    const time = virtualTime();
     time.at(time.nowNs, () => done(null, value));
     return undefined;
   };
@@ -347,7 +347,7 @@ function replaceNetwork(): void {
 
 /** The open timers and sockets of the simulated process, as `process.getActiveResourcesInfo` lists them. */
 function openResources(): string[] {
-  const { open } = now().current;
+  const { open } = virtualTime().current;
   return Object.entries(open).flatMap(([kind, count]) => new Array<string>(Math.max(0, count)).fill(kind));
 }
 

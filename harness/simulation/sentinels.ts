@@ -10,7 +10,6 @@ import { ownedServer, type SimulatedServer } from "./servers.ts";
 // divides them as it divides real ones. They hold no election: the first one that has a quorum promotes a replica, and never fails.
 
 /** A node or a sentinel, with the port at which the others find it. */
-/** A node or a sentinel. */
 type MonitoredServer = Pick<ReplicatingNode, "server" | "port">;
 
 /** Who is the primary. Each failover has a higher epoch. */

@@ -14,7 +14,7 @@ const keysAfter = ({ parameters }: PlannedFault) => (parameters.emptied === "no"
 
 /**
  * How each server fault is simulated. `as on a real server`: the fault needs nothing but commands and signals, which
- * the simulation has, too. Faults of workers and of the network are the same in both.
+ * the simulation has, too. Faults of workers and of the network need no entry, because their own code runs.
  */
 const injections: Readonly<Record<ServerFaultName, Inject | "as on a real server" | "not simulated">> = {
   "redis-pause": "as on a real server",
@@ -146,7 +146,7 @@ export function simulatedFault(name: string, servers: readonly SimulatedServer[]
   };
 }
 
-/** Whether this fault can be simulated. */
+/** Whether this fault can be simulated. `worker-slow` cannot, because code takes no virtual time. */
 function canSimulate(name: string): boolean {
   const fault = faultNamed(name);
   return fault !== undefined && fault.name !== "worker-slow" && injectionOf(fault) !== "not simulated";

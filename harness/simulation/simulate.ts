@@ -96,7 +96,7 @@ interface RoundWithQueue extends RoundToSimulate {
 }
 
 /** True: after this fault, the server has the keys of an earlier moment. */
-const takesLastWrites = ({ name, parameters }: PlannedFault): boolean =>
+const losesLastWrites = ({ name, parameters }: PlannedFault): boolean =>
   faultNamed(name)?.effects(parameters).takesKeys === "power loss";
 
 async function runInVirtualTime(options: RoundWithQueue, onEvent: (event: HistoryEvent) => void): Promise<void> {
@@ -132,7 +132,7 @@ async function buildWorldAndRun(
 ) {
   const { nodes: count = 1, clientNodes = 1, sentinels = 0 } = topologyNamed(plan.topology) ?? {};
   const { slowsFloods = false } = plan;
-  const remembers = round.faults.some(takesLastWrites);
+  const remembers = round.faults.some(losesLastWrites);
   const startServers = (kind: string, length: number) =>
     Array.from({ length }, (_, index) => {
       const name = `${kind}:${index + 1}`;
@@ -329,8 +329,8 @@ class SimulatedProxy implements FaultNetwork {
 
   redirect = async (node: string, to: string): Promise<void> => this.core.redirect(node, to);
 
-  onCommand = async (id: string, watch: CommandWatch, come: () => void): Promise<() => Promise<void>> => {
-    this.watches.set(id, come);
+  onCommand = async (id: string, watch: CommandWatch, onApplied: () => void): Promise<() => Promise<void>> => {
+    this.watches.set(id, onApplied);
     await this.inProxy(() => this.core.setWatch(id, watch));
     return async () => {
       this.watches.delete(id);

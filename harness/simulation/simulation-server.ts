@@ -44,6 +44,7 @@ export function serveSimulations(): void {
   );
 }
 
+/** The functions that the command calls in the thread of simulations. A simulated Redis is a `SimulatedServer`. */
 export class SimulationServer {
   private readonly tellProgress: (done: number) => void;
 

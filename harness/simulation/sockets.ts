@@ -229,7 +229,7 @@ export class VirtualSocket extends Duplex implements Side {
     this.send((peer) => peer.lost());
   };
 
-  /** Emits `timeout` when the connection has been idle for this time. */
+  /** Emits `timeout` after this time. Unlike in Node, data on the connection do not start the time again. */
   setTimeout(ms: number, listener?: () => void): this {
     clearTimeout(this.idle);
     // As in Node, this timer keeps no process alive.

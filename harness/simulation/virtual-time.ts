@@ -20,6 +20,7 @@ export interface VirtualEvent {
   isTimer: boolean;
 }
 
+/** An event that is due within this time goes into the heap `soon`. */
 const SOON_NS = 1e6;
 
 const inOrder = (a: VirtualEvent, b: VirtualEvent) => a.atNs - b.atNs || a.order - b.order;

@@ -46,7 +46,7 @@ function figuresOf(facts: RoundFacts, plan: LockPlan): ArmFigures {
 }
 
 /** How many single calls a chart can show. */
-const ACQUIRES = 1_200;
+const MAX_CALLS = 1_200;
 
 /** Selects the calls for a chart. Half of them are the slowest calls. The other half is an even selection of the rest. */
 function acquirePointsOf(facts: readonly RoundFacts[]): AcquirePoints {
@@ -54,9 +54,9 @@ function acquirePointsOf(facts: readonly RoundFacts[]): AcquirePoints {
     acquires.map((acquire) => ({ ...acquire, round, atMs: (acquire.atNs - loadStartNs) / 1e6 })),
   );
   const slowest = all.toSorted((a, b) => b.tookNs - a.tookNs);
-  const others = slowest.slice(ACQUIRES / 2);
-  const each = Math.max(1, Math.ceil(others.length / (ACQUIRES / 2)));
-  const shown = [...slowest.slice(0, ACQUIRES / 2), ...others.filter((_, index) => index % each === 0)];
+  const others = slowest.slice(MAX_CALLS / 2);
+  const each = Math.max(1, Math.ceil(others.length / (MAX_CALLS / 2)));
+  const shown = [...slowest.slice(0, MAX_CALLS / 2), ...others.filter((_, index) => index % each === 0)];
   const points = (wanted: string) =>
     shown
       .filter(({ outcome }) => outcome === wanted)
@@ -71,11 +71,11 @@ function acquirePointsOf(facts: readonly RoundFacts[]): AcquirePoints {
 /** The step of a series for this length of load: 100 ms up to a minute, then 1 s, and more for hours. */
 function seriesStepMs(loadMs: number): number {
   const steps = [100, 1_000, 10_000, 60_000, 600_000];
-  return steps.find((step) => loadMs / step <= POINTS) ?? 3_600_000;
+  return steps.find((step) => loadMs / step <= MAX_POINTS) ?? 3_600_000;
 }
 
 /** The greatest number of points in a chart. */
-const POINTS = 600;
+const MAX_POINTS = 600;
 
 /** What happened in each step of a round, from the start of the load to the last thing that happened. */
 function seriesOf(facts: RoundFacts, stepMs: number): SeriesPoint[] {

@@ -87,7 +87,7 @@ function waitsOf(tries: readonly Try[]): number[] {
   return waits;
 }
 
-/** @param holds of one key, in the order in which they began @param tries of the same key */
+/** The `nextGrantsNs` of one key. Its holds and tries are in the order in which they began. */
 function nextGrants(holds: readonly Hold[], tries: readonly Try[]): number[] {
   const failed = tries.filter(({ outcome }) => outcome !== "granted");
   const took: number[] = [];

@@ -32,7 +32,7 @@ export async function recheck(folder: string, scenarios: readonly Scenario[]): P
   }
   const run = await readStoredRun(folder);
   const outcome = judgeRun(run, { scenarios, explored: stored.explored });
-  const interrupted = stored.status === "interrupted" ? firstSentence(stored.statusReason) : undefined;
+  const interrupted = stored.status === "interrupted" ? reasonOfInterruption(stored.statusReason) : undefined;
   const { file, sha256, faultsText } = stored.plan;
   const { parts } = stored;
   const ofParts =
@@ -58,7 +58,7 @@ export function readPlan(folder: string): LockPlan {
 }
 
 /** The reason of an interruption. The stored text goes on with the findings, which the checks find again. */
-function firstSentence(text: string): string {
+function reasonOfInterruption(text: string): string {
   return text.replace(/ Until then: .*$/s, "");
 }
 

@@ -28,6 +28,7 @@ export interface RoundFacts {
   /** How long jobs arrived. */
   loadNs: number;
   jobs: JobCounts;
+  /** How many deliveries the look found to be stale. Refusals of the lock are `jobs.skipped`. */
   refusedDeliveries: number;
   crashes: number;
   /**
@@ -35,10 +36,13 @@ export interface RoundFacts {
    * many jobs still run when the load ends. They must not count as lost.
    */
   achieved: number;
+  /** How often workers called release. With `--rate max`, each call ends a cycle. */
   cycles: number;
   acquires: readonly TimedAcquire[];
   acquiresOutsideFaults: readonly number[];
+  /** The times from the planned arrival of a job to its first acknowledgement. */
   responsesNs: readonly number[];
+  /** The times from a delivery to its acknowledgement. */
   servicesNs: readonly number[];
   starts: readonly Start[];
   /** The times from the grant to the call of release, in ms, for executions that had an effect. */
@@ -50,12 +54,6 @@ export interface RoundFacts {
   repeatedNs: readonly number[];
   /** Undefined: the arm is a control, or the load is `--rate max`. */
   contention: RoundContention | undefined;
-}
-
-/** A duration, and when it ended. */
-interface TimedValue {
-  atNs: number;
-  tookNs: number;
 }
 
 export function roundFactsOf(armRound: ArmRound, plan: LockPlan): RoundFacts {
@@ -146,7 +144,10 @@ function isRefused({ end }: RecordedCall): boolean {
   return end?.phase === "fail" && end.outcome === "refused";
 }
 
-interface TimedAcquire extends TimedValue {
+interface TimedAcquire {
+  /** When the call returned. */
+  atNs: number;
+  tookNs: number;
   worker: number;
   outcome: "granted" | "refused" | "failed";
 }

@@ -99,7 +99,7 @@ function powerReason({ concurrentDuplicatesInControl: seen, faultWindows }: Powe
   }
   const forCount = ENOUGH.concurrentDuplicates / seen;
   const forWindows = ENOUGH.faultWindows / Math.max(1, faultWindows);
-  const needed = Math.ceil((ranMs * Math.max(forCount, forWindows, 1) * MARGIN) / 1000);
+  const needed = Math.ceil((ranMs * Math.max(forCount, forWindows, 1) * DURATION_FACTOR) / 1000);
   return (
     `Without a lock, only ${seen} job${seen === 1 ? "" : "s"} ran twice at the same time, in ${windowsText(faultWindows)}: ${needs}. ` +
     `\`--duration ${needed}s\` should be enough.`
@@ -107,7 +107,7 @@ function powerReason({ concurrentDuplicatesInControl: seen, faultWindows }: Powe
 }
 
 /** The needed time is estimated from few jobs, so it is multiplied by this. */
-const MARGIN = 1.5;
+const DURATION_FACTOR = 1.5;
 
 function passedReason({ plan, arms, bounds }: StatusInput): string {
   if (costOnly(plan)) {

@@ -296,8 +296,8 @@ interface Occurrence extends Omit<FaultSpec, "timing"> {
  * Makes the explicit faults of one round: writes out repetitions, draws `any` targets and random faults, names all
  * targets.
  * @param streamOf the random stream of an entry, by its index in the plan
- * Throws `UsageError` if a fault does not fit into the round or overlaps another: the same fault on the same target at
- * the same time.
+ * @throws UsageError if a fault does not fit into the round or overlaps another: the same fault on the same target at
+ * the same time
  */
 export function expandFaults(
   plan: FaultPlan,
@@ -472,7 +472,7 @@ class TargetSchedule {
   }
 }
 
-/** Random faults leave a server or process alone for this long after a kill or restart, ms. */
+/** A random fault of a server or worker keeps this distance from its other faults, so that it can recover from a kill, ms. */
 const recoveryMs = 500;
 
 const eventKey = ({ fault, trigger }: Occurrence, target: string): string =>

@@ -77,7 +77,7 @@ export function drawFault({ of, longestMs }: RandomFaults, roundMs: number, rand
 
 const toTens = (ms: number): number => Math.max(0, Math.floor(ms / 10) * 10);
 
-/** True if values for the parameters can be drawn. A name or a text cannot. */
+/** True if values for the parameters can be drawn. A text or the side of a partition cannot. A fault that needs something of the machine is never drawn. */
 function isDrawable({ parameters, needs }: FaultDescription): boolean {
   if (needs !== undefined) return false;
   const all = Object.values(parameters);
