@@ -10,7 +10,8 @@ export function faultsPage(): string {
     "Faults",
     "Names and parameters for `--faults`. Every fault also has the parameters `at=` (time since the start of the round, default `0s`), " +
       "`every=` and `for=`. Instead of a time, a fault can wait for an event: " +
-      "`on=grant|extend|release|effect|command(NAME, key)`, with `nth=` and `after=`. `target=` names the targets, joined with `+`.",
+      "`on=grant|extend|release|effect|command(NAME, key)`, with `nth=` and `after=`. `target=` names the targets, joined with `+`. " +
+      "If a fault lists a parameter with one of these names, it has the meaning that is listed there.",
     Object.entries(groups).map(([group, title]) =>
       [`## ${title}`, ...faultRegistry.filter((fault) => fault.group === group).map(section)].join("\n\n"),
     ),

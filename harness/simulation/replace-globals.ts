@@ -109,6 +109,7 @@ class VirtualTimer {
   private readonly delayNs: number;
   private readonly id = ++lastTimerId;
   private holdsOpen = true;
+  private isCleared = false;
   private readonly call: () => void;
   private readonly repeats: boolean;
 
@@ -134,12 +135,13 @@ class VirtualTimer {
 
   private disarm(): void {
     if (!this.event) return;
+    this.time.cancel(this.event);
     this.event = undefined;
     if (this.holdsOpen) this.process.open.Timeout -= 1;
   }
 
   clear(): void {
-    if (this.event) this.time.cancel(this.event);
+    this.isCleared = true;
     this.disarm();
   }
 
@@ -149,7 +151,8 @@ class VirtualTimer {
   }
 
   refresh(): this {
-    this.clear();
+    if (this.isCleared) return this;
+    this.disarm();
     this.arm();
     return this;
   }

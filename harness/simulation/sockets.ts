@@ -146,6 +146,7 @@ export class VirtualSocket extends Duplex implements Side {
 
   receive(bytes: Buffer): void {
     if (this.destroyed) return;
+    this.idle?.refresh();
     if (this.onread) readInto(this.onread, bytes);
     else this.push(bytes);
   }
@@ -177,6 +178,7 @@ export class VirtualSocket extends Duplex implements Side {
       this.once("connect", () => this._write(bytes, encoding, done));
       return;
     }
+    this.idle?.refresh();
     // The sender may use the memory of these bytes again at once.
     const copy = Buffer.from(bytes);
     this.send((peer) => peer.receive(copy));
@@ -229,7 +231,7 @@ export class VirtualSocket extends Duplex implements Side {
     this.send((peer) => peer.lost());
   };
 
-  /** Emits `timeout` after this time. Unlike in Node, data on the connection do not start the time again. */
+  /** Emits `timeout` when no data were sent or received for this time. */
   setTimeout(ms: number, listener?: () => void): this {
     clearTimeout(this.idle);
     // As in Node, this timer keeps no process alive.

@@ -53,6 +53,7 @@ const COMMON_LIMITS = [
   "validity: dead grant",
   "liveness: left by a refusal",
   "linearizability: owner told it is not",
+  "linearizability: broken assumption",
   "late effects",
   "hang",
 ];

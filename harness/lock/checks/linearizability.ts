@@ -51,6 +51,12 @@ const CLASSES = {
     fix: "Check how the lock compares its token with the value in Redis, and what it answers when a command is sent a second time.",
     followsFrom: ["ownership: deleted", "ownership: replaced", "exclusion: worker's clock", "exclusion: same holder"],
   },
+  "broken assumption": {
+    title: "A worker lost its lock, because Redis lost the key or its clock moved",
+    why: "The lock told the truth: the key was gone before the end of its lease. Until then, the job went on without a lock.",
+    fix: "Let the resource check a fencing token, and keep the counter of the tokens where such a fault cannot reach it. A longer TTL or renewal does not help.",
+    followsFrom: ["exclusion: broken assumption"],
+  },
   "refused while free": {
     title: "The lock was refused although nobody held it",
     why: "No order of the calls explains this answer: no lease could still have run.",
@@ -136,10 +142,11 @@ function describe(
 ): Case {
   const resent = resentRelease(index, key, operations, { operation: unexplained, possible });
   const operation = resent?.release ?? unexplained;
-  const kind = CLASS_OF[operation.kind];
   const holders = operations.filter((each) => each.kind === "acquire" && possible.includes(each.hold));
   const fromNs = Math.min(operation.calledNs, ...holders.map(({ calledNs }) => calledNs));
   const [assumption] = brokenAssumptionsBetween(index, fromNs, operation.returnedNs);
+  const isLost = assumption && !resent && operation.kind === "not-owner";
+  const kind = isLost ? "broken assumption" : CLASS_OF[operation.kind];
   const execution = operation.source?.execution;
   const leftover =
     kind === "refused while free" && !assumption ? leftoverOf(index, key, operation.returnedNs) : undefined;

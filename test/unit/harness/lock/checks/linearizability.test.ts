@@ -52,6 +52,11 @@ describe("grants", () => {
 });
 
 describe("releases", () => {
+  test("that answer not-owner after a flush tell the truth: the finding blames the server", () => {
+    const flush = fault(50, "inject", { name: "redis-flush", target: "node:1", lasts: false });
+    expect(classes([...failed(held, "release", "not-owner"), flush])).toEqual(["broken assumption"]);
+  });
+
   test("that deleted the key and answer not-owner are blamed, and not the worker that got the free key meanwhile", () => {
     const resent = execution({ worker: 1, job: "a", acquire: [0, 10, { token: "t1" }], release: [500, 700] });
     const trace = [command(5, "SET k1 t1 PX 1000 NX"), command(505, "DEL k1", { by: "lua", scriptArgs: ["t1"] })];
