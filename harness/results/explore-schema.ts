@@ -25,8 +25,8 @@ const defectSchema = z.object({
   needsExactTiming: z.boolean().optional(),
   /** The file name of its plan in the run folder. */
   file: z.string(),
-  /** The file name of a test that plays its schedule. */
-  test: z.string(),
+  /** The file name of a test that plays its schedule. A limit of all locks has none. */
+  test: z.string().optional(),
   /** The command that runs it again. */
   replay: z.string(),
 });

@@ -53,7 +53,8 @@ export function exploreHeadline(result: ExploreResult): string {
   if (result.status === "interrupted") return interruptedHeadline;
   if (result.status === "unknown") return result.statusReason;
   const worst = worstDefect(result);
-  if (worst === undefined) return `Nothing was found that speaks against ${visible(result.lock, 60)}.`;
+  const limits = result.defects.length > 0 ? " The findings are limits that every lock with a lease has." : "";
+  if (worst === undefined) return `Nothing was found that speaks against ${visible(result.lock, 60)}.${limits}`;
   const count = result.defects.filter(({ inherent }) => !inherent).length;
   const others = count > 1 ? ` ${count} defects were found in all.` : "";
   return `${causeOfDefect(result, worst).title}.${others}`;

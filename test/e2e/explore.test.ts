@@ -1,4 +1,4 @@
-import { mkdirSync, readFileSync, realpathSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, realpathSync, symlinkSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
@@ -19,7 +19,10 @@ test("a release without a check of the owner is found; its plan shows it again, 
   const finding = findings[defect.findings[0]!];
   // A replay is the latest run after it.
   const searched = realpathSync(latestRun(cwd));
-  const written = readFileSync(join(searched, defect.test), "utf8");
+  const written = readFileSync(join(searched, defect.test!), "utf8");
+
+  const tests = readdirSync(searched).filter((name) => name.endsWith(".regression.mjs"));
+  expect(tests).toHaveLength(defects.filter(({ inherent }) => !inherent).length);
 
   const file = join(searched, defect.file);
   const again = await startHarness(["replay", file, "--virtual", "--json"], cwd);

@@ -250,13 +250,13 @@ function store(
   },
 ): ExploredDefect {
   const file = defectFile(number);
-  // With this name, no test runner runs it until the user copies it into the tests of the project.
-  const test = `defect-${number}.regression.mjs`;
+  // With this name, no test runner runs it until the user copies it. A limit of all locks gets no test, because it could never fail.
+  const test = defect.inherent ? undefined : `defect-${number}.regression.mjs`;
   const title = `${subject.lock.name}: ${causeInSchedule(findings).title}`;
   const { tag, foundAfter } = defect;
   const found = { tag, seed: known?.seed ?? seed, foundAfter };
   const text = regressionTest({ runner: testRunner, lock: lockInTests, title, schedule, defect: found });
-  run.storing(() => run.folder.writeFile(test, text));
+  if (test) run.storing(() => run.folder.writeFile(test, text));
   return {
     ...defect,
     file,

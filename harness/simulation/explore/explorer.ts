@@ -1,4 +1,4 @@
-import { chosenTtlMs, renewalCommandsOf, renewalOf } from "../../lock/checks/hold-commands.ts";
+import { chosenTtlMs, renewalOf } from "../../lock/checks/hold-commands.ts";
 import { holdsOf } from "../../lock/checks/holds.ts";
 import { showHarm } from "../../lock/checks/registry.ts";
 import { capabilitiesOf, indexRound, type RoundIndex } from "../../lock/checks/round-index.ts";
@@ -7,7 +7,7 @@ import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { faultsToShow } from "../../lock/matrix/judge-cell.ts";
 import { tagOf } from "../../results/causes.ts";
 import type { CellFault } from "../../results/matrix-schema.ts";
-import { findMargins, longLease, type Margin, type Renewals } from "./margins.ts";
+import { findMargins, firstRenewalMsOf, longLease, type Margin, type Renewals } from "./margins.ts";
 import { createPlayer, type Player, type Subject } from "./play.ts";
 import { type KnownDefect, LONG_JOB, RENEW_EVERY_MS, type Schedule } from "./schedule.ts";
 import { type Defect, type Example, type SearchOptions, search, searchAgain, type Tried } from "./search.ts";
@@ -114,7 +114,9 @@ export class Explorer {
     if (processorMs < wanted.timeMs) warnings.push(tooBusy(processorMs, wanted.timeMs));
     const endsMs = elapsedMs() + MARGINS_SHARE * wanted.timeMs;
     const breaks = async (schedule: Schedule) => (await play(schedule))?.broke ?? false;
-    const margins = await findMargins({ renewal, firstRenewalMs }, breaks, () => elapsedMs() > endsMs);
+    let isCutShort = false;
+    const margins = await findMargins({ renewal, firstRenewalMs }, breaks, () => (isCutShort = elapsedMs() > endsMs));
+    if (isCutShort) warnings.push(MARGINS_MISSING);
     return { tried, suspicions, margins: [...margins, ...longLease(leaseMs)], warnings, doubt };
   }
 
@@ -144,6 +146,8 @@ async function loadedPlayer(subject: Subject): Promise<Player> {
 const tooBusy = (usedMs: number, wantedMs: number): string =>
   `The machine was busy: the search got only ${Math.floor((100 * usedMs) / wantedMs)} % of its processor time. So it tried fewer schedules than usual.`;
 
+const MARGINS_MISSING = "The time was too short to measure everything that the lock tolerates. More --time helps.";
+
 const ownLeaseMs = (index: RoundIndex): number => (capabilitiesOf(index).choosesTtl ? (chosenTtlMs(index) ?? 0) : 0);
 
 /** Plays one job that outlives the lease. This shows whether the lock renews itself, and whether it can tell the job of a loss. */
@@ -160,8 +164,7 @@ async function observeRenewal(
   if (renewal === "none" && choosesTtl && serverKeys(index).storedKeys.length === 0)
     return { renewal: "unknown", warnings: [RENEWAL_NOT_KNOWN] };
   const canTell = tellsLoss || holds.some(({ acquire }) => acquire.end.detail?.watchesLease === true);
-  const [first] = renewalCommandsOf(index)(holds[0]!);
-  const firstRenewalMs = first && (first.event.atNs - holds[0]!.startNs) / 1e6;
+  const firstRenewalMs = renewal === "auto" ? firstRenewalMsOf(index, holds[0]!) : undefined;
   return { renewal, firstRenewalMs, warnings: renewal === "auto" && !canTell ? [LOSS_NOT_TOLD] : [] };
 }
 

@@ -1,4 +1,6 @@
 import type { LockCapabilities } from "../../contracts/lock-adapter.ts";
+import type { Hold } from "../../lock/checks/holds.ts";
+import type { RoundIndex } from "../../lock/checks/round-index.ts";
 import { RENEW_EVERY_MS, type Schedule, secondsOfMs, TTL_MS } from "./schedule.ts";
 
 /** How much of one fault a lock tolerates while nothing else goes wrong. */
@@ -91,6 +93,17 @@ export interface Renewals {
   renewal: LockCapabilities["renewal"] | "unknown";
   /** The time from a grant to its first renewal, ms. Undefined: no renewal was seen. */
   firstRenewalMs?: number | undefined;
+}
+
+/** A command that comes this soon after the grant is still a part of the acquire, ms. */
+const ACQUIRE_ENDS_MS = 20;
+
+/** The time from the grant to the first renewal, in a round with one job. Every command counts, because some locks renew without their token. */
+export function firstRenewalMsOf({ trace }: RoundIndex, { startNs, endNs }: Hold): number | undefined {
+  const first = trace.find(
+    ({ atNs, detail }) => detail?.kind === "command" && atNs > startNs + ACQUIRE_ENDS_MS * 1e6 && atNs < endNs,
+  );
+  return first && (first.atNs - startNs) / 1e6;
 }
 
 /** A fault comes this long before a renewal, ms. */

@@ -20,15 +20,18 @@ async function explored({ loadMs = 0, slowdown = 1 }) {
   return { schedules: tried.schedules, warnings };
 }
 
+/** The margins get 0.3 s, which is too short for them. */
+const MARGINS_MISSING = expect.stringContaining("too short to measure everything that the lock tolerates");
+
 test("a slow load and a busy machine take no time from the search", async () => {
   const usual = await explored({});
-  expect(usual).toEqual({ schedules: 49, warnings: [] });
+  expect(usual).toEqual({ schedules: 49, warnings: [MARGINS_MISSING] });
   expect(await explored({ loadMs: 5_000, slowdown: 5 })).toEqual(usual);
 });
 
 test("a search that did not get its processor time says so", async () => {
   expect(await explored({ slowdown: 12 })).toEqual({
     schedules: 24,
-    warnings: [expect.stringContaining("only 50 % of its processor time")],
+    warnings: [expect.stringContaining("only 50 % of its processor time"), MARGINS_MISSING],
   });
 });

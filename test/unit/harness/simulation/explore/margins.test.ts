@@ -1,6 +1,9 @@
 import { expect, test } from "vitest";
-import { findMargins } from "../../../../../harness/simulation/explore/margins.ts";
+import { holdsOf } from "../../../../../harness/lock/checks/holds.ts";
+import { indexRound } from "../../../../../harness/lock/checks/round-index.ts";
+import { findMargins, firstRenewalMsOf } from "../../../../../harness/simulation/explore/margins.ts";
 import type { Schedule } from "../../../../../harness/simulation/explore/schedule.ts";
+import { command, execution, runOf } from "../../lock/checks/hand-written.ts";
 
 /** A lock that breaks when worker 2 stands still for longer than this. */
 const breaksBeyond =
@@ -58,4 +61,11 @@ test("a lock that renews itself is stopped right before a renewal, when the leas
   });
   expect(plans).toContain("worker-stop(on=grant, nth=1, after=396ms, target=worker:1, for=900ms)");
   expect(plans).toContain("redis-pause(on=grant, nth=1, after=396ms, for=900ms)");
+});
+
+test("a renewal without the token is the first renewal, too, and a command right after the grant is not", () => {
+  const job = execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [2_500, 2_510] });
+  const trace = [command(5, "SET k1 t1 PX 1200 NX"), command(11, "GET k1"), command(410, "PEXPIRE k1 1200")];
+  const index = indexRound(runOf([...job, ...trace]).armRounds[0]!);
+  expect(firstRenewalMsOf(index, holdsOf(index)[0]!)).toBe(400);
 });
