@@ -77,6 +77,19 @@ test("a defect is told while the search goes on, and an interrupted search keeps
   expect(defects[0]?.steps).toEqual(["Between its first GET and the next DEL, worker 1 stood still for 1.3 s."]);
 });
 
+test("a renewal that counts a server without the key for its majority is found", async () => {
+  const lock = resolve("test/fixtures/locks/counts-every-reply.ts");
+  const run = startHarness(["explore", "--lock", lock, "--seed", "1", "--time", "1m", "--json"], folderForTest());
+  run.stderr.on("data", (text: Buffer) => {
+    if (text.includes("Found: Two workers held")) run.kill("SIGINT");
+  });
+  const { defects } = exploreResultSchema.parse(JSON.parse((await run).stdout));
+  expect(defects.find(({ tag }) => tag === "exclusion: broken promise")?.steps).toEqual([
+    expect.stringContaining("its first SET, and got an error"),
+    expect.stringContaining("did not reach server 2"),
+  ]);
+});
+
 test("only a defect of a search can be compared with a real run", async () => {
   const cwd = folderForTest();
   writeFileSync(join(cwd, "plan.json"), "{}");

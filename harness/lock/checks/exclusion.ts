@@ -49,7 +49,7 @@ export const exclusion: Check = {
     "broken promise": {
       title: "Two workers held the same lock at the same time",
       why: "The lock let a second worker in, although the first one could still rely on it. The lock itself is wrong.",
-      fix: "Follow the steps: which command gives the key to the second worker, or takes it from the first? Correct the lock there, or use another one. If the key expired, the renewals stopped or came too late: go on after an error or a late answer, and tell the job when the lock is lost.",
+      fix: "Follow the steps: which command gives the key to the second worker, or takes it from the first? Correct the lock there, or use another one. If the key expired, the renewals stopped or came too late: go on after an error, count the lease from the moment at which a renewal was sent, and tell the job before the lease ends. With several servers, count only those that still had the key.",
       followsFrom: [
         "validity: no key",
         "validity: no majority",

@@ -82,22 +82,28 @@ function brokenIn(index: RoundIndex, run: CheckedRun): Broken[] {
   ];
 }
 
-/** Clocks that differ by less than this could be one clock, such as that of Redis, ms. */
+/** The times of two tokens may differ by this much, and still come from one clock, ms. */
 const CLOCKS_APART_MS = 500;
 
 /**
- * True if each token equals its worker's wall clock during the acquire. The clocks of the workers must differ.
- * Otherwise the tokens may come from the clock of Redis.
+ * True if each token equals its worker's wall clock during the acquire, in s, ms or µs. The tokens must not fit one
+ * clock, because this could be the clock of Redis.
  */
 function areFromClocks(holds: readonly FencedHold[]): boolean {
-  const aheadMs = holds.map(({ acquire: { end } }) => (end.wallMs ?? Number.NaN) - end.atNs / 1e6);
-  const isOwnTime = ({ fence, acquire: { end, invoke = end } }: FencedHold) =>
-    [fence * 1_000, fence, fence / 1_000].some((ms) => {
-      const beforeMs = (end.wallMs ?? Number.NaN) - ms;
-      return beforeMs >= -1 && beforeMs <= (end.atNs - invoke.atNs) / 1e6 + 1_000;
-    });
-  const apartMs = greatest(aheadMs, (ms) => ms) - greatest(aheadMs, (ms) => -ms);
-  return apartMs >= CLOCKS_APART_MS && holds.every(isOwnTime);
+  return [1_000, 1, 0.001].some((unitMs) => {
+    // How far the clock of each token can have been ahead of the time of the run.
+    const ranges = holds.map(({ fence, acquire: { end, invoke = end } }) => ({
+      leastMs: fence * unitMs - end.atNs / 1e6,
+      mostMs: (fence + 1) * unitMs - invoke.atNs / 1e6,
+      ownMs: (end.wallMs ?? Number.NaN) - end.atNs / 1e6,
+    }));
+    const fitsOwn = ranges.every(
+      ({ leastMs, mostMs, ownMs }) => ownMs >= leastMs - 1 && ownMs <= mostMs + CLOCKS_APART_MS,
+    );
+    const apartMs =
+      greatest(ranges, ({ leastMs }) => leastMs).leastMs - greatest(ranges, ({ mostMs }) => -mostMs).mostMs;
+    return fitsOwn && apartMs >= CLOCKS_APART_MS;
+  });
 }
 
 function notUnique(index: RoundIndex, holds: readonly FencedHold[]): Broken[] {

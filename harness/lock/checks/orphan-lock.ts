@@ -15,7 +15,14 @@ import {
 import { type Case, commandOf, duration, excerpt, findingsOf, worker } from "./findings.ts";
 import { type Hold, holdsOf } from "./holds.ts";
 import type { StoredKey } from "./key-replay/known-keys.ts";
-import { capabilitiesOf, type Execution, indexRound, lockRounds, type RoundIndex } from "./round-index.ts";
+import {
+  capabilitiesOf,
+  type Execution,
+  indexRound,
+  lockRounds,
+  type RecordedCall,
+  type RoundIndex,
+} from "./round-index.ts";
 import { serverKeys } from "./server-keys.ts";
 import { refusedWriterOf } from "./taken-times.ts";
 import { carriedOutNs, isTimeKnown, worstLatenessNs } from "./trace-times.ts";
@@ -163,7 +170,12 @@ function takenAfterGivingUp(index: RoundIndex, { ttlMs }: LockPlan): Case[] {
     const takenNs = atNs(stored.set);
     if (granted.has(stored.token) || stored.set.detail?.client === "fault" || !isTimeKnown(index)(stored.set))
       return [];
-    const acquires = (executions.get(stored.key) ?? []).flatMap((execution) =>
+    const ofKey = executions.get(stored.key) ?? [];
+    // A release may write a marker into the key.
+    const isDuring = ({ invoke, end }: RecordedCall) =>
+      invoke !== undefined && invoke.atNs <= takenNs && (!end || end.atNs >= takenNs);
+    if (ofKey.some(({ releases }) => releases.some(isDuring))) return [];
+    const acquires = ofKey.flatMap((execution) =>
       execution.acquires
         .filter(({ invoke, end }) => (invoke ?? end)!.atNs <= stored.set.atNs)
         .map(({ invoke, end }) => ({ execution, invoke, end })),

@@ -37,7 +37,7 @@ export const renewal: Check = {
     "ran out": {
       title: "The lock renewed its key too late, or stopped renewing it",
       why: "The key expired while its worker held the lock, although Redis answered all the time.",
-      fix: "Renew after a third of the TTL, so that a second try is possible, and go on until the release.",
+      fix: "Renew after a third of the TTL, so that a second try is possible, and go on until the release. Give each hold a timer of its own, so that another call for the same key cannot stop it.",
       timed: true,
     },
     "given up": {
@@ -58,6 +58,12 @@ export const renewal: Check = {
       why: "The renewal adds its time to what was left. If the holder dies, nobody gets the lock until all of it is over.",
       fix: "Set the TTL anew at each renewal (PEXPIRE with the TTL), and add nothing to it.",
     },
+    "wrong unit": {
+      suspicion: false,
+      title: "A renewal made the lease a thousand times as long",
+      why: "The renewal gives milliseconds to a command that takes seconds. If the holder dies, nobody gets the lock until this time is over.",
+      fix: "Renew with PEXPIRE, which takes milliseconds. EXPIRE and EX take seconds.",
+    },
     "taken again": {
       title: "A renewal took a lock again that had expired",
       why: "The key was gone, and the extension wrote it anew. Another worker may have held the lock in between, and its holder does not learn of it.",
@@ -73,6 +79,7 @@ export const renewal: Check = {
         return [
           ...shortened(index, hold, own, run.plan),
           ...own.flatMap((stored) => growing(index, hold, stored)),
+          ...own.flatMap((stored) => wrongUnit(index, hold, stored)).slice(0, 1),
           ...ranOut(index, hold, own),
           ...givenUp(index, hold, own),
           ...takenAgain(index, hold),
@@ -138,6 +145,29 @@ function growing(index: RoundIndex, hold: Hold, { set, extensions, node }: Store
     ];
   }
   return [];
+}
+
+function wrongUnit(index: RoundIndex, hold: Hold, { set, extensions, node }: StoredKey): Case[] {
+  const firstMs = ttlOf(set);
+  const event = extensions.find(
+    (one) => firstMs && ttlOf(one) === 1_000 * firstMs && carriedOutNs(index)(one) < hold.endNs - CLOSE_MS * 1e6,
+  );
+  if (!firstMs || !event) return [];
+  const [first, given] = [firstMs, 1_000 * firstMs].map((ms) => duration(ms * 1e6));
+  return [
+    {
+      index,
+      class: "wrong unit",
+      weight: 0,
+      message: `The lease of ${worker(hold.execution)} on ${hold.key} was ${first}. On node ${node}, ${commandText(commandOf(event))} made it ${given}.`,
+      evidence: () =>
+        excerpt(
+          [set, `the key has ${first} from here`],
+          [hold.acquire.end, `${worker(hold.execution)} is granted ${hold.key}`],
+          [event, `the renewal gives it ${given}`],
+        ),
+    },
+  ];
 }
 
 /** An extension that succeeded, and that wrote the key although it had expired, on most of the servers. */

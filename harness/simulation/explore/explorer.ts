@@ -87,7 +87,7 @@ export class Explorer {
     const play = async (schedule: Schedule) => {
       const outcome = await playOne(schedule);
       doubt ??= outcome?.checkError;
-      if (outcome) leaseMs = Math.max(leaseMs, ownLeaseMs(indexRound(outcome.round)));
+      if (outcome && !schedule.ttlMs) leaseMs = Math.max(leaseMs, ownLeaseMs(indexRound(outcome.round)));
       const nowMs = elapsedMs();
       if (nowMs - progressAtMs > PROGRESS_EVERY_MS) {
         progressAtMs = nowMs;

@@ -55,7 +55,7 @@ const KINDS: readonly Kind[] = [
     fault: "delay-reply",
     plan: (worker, ms) =>
       `delay-reply(at=0ms, nth=1, command='SET|SETNX|EVAL', target=client:${worker}, base=${ms}ms, for=4s)`,
-    told: (howMuch) => `The first reply of an acquire may come ${howMuch} late.`,
+    told: (howMuch) => `The first reply of an acquire may be late by ${howMuch}.`,
   },
   {
     fault: "worker-clock forward",

@@ -147,7 +147,8 @@ function* withRenewals({ worker, commands }: Holder, schedule: Schedule, nodes: 
   yield { ...ending, faults: [slow(100)] };
   // The same, but one server lacks the key. A renewal may write it there, and must not do so after the release.
   const first = { plan: `at=0ms, nth=1, command='${commands[0]!.name}'`, told: `its first ${commands[0]!.name}` };
-  if (nodes > 1) yield { ...ending, faults: [errorReply({ worker, forMs: 0, command: first }), slow(100)] };
+  const lacksKey = errorReply({ worker, forMs: 0, command: first });
+  if (nodes > 1) yield { ...ending, faults: [lacksKey, slow(100)] };
   // Another job of the same worker ends right after a renewal. This must not stop the renewals.
   const beside = [jobAt(0, 2.1 * TTL_MS), jobAt(renewalMs - 50, 100, "k2")];
   yield { ...schedule, workers: 1, concurrency: 3, jobs: beside };
@@ -158,6 +159,10 @@ function* withRenewals({ worker, commands }: Holder, schedule: Schedule, nodes: 
   const jobs = [jobAt(0, 2.1 * TTL_MS), ...rivals];
   yield { ...schedule, jobs, faults: [slow(250), cut(260)] };
   yield { ...schedule, jobs, faults: [clockStep(worker, "-60s", after(renewalMs + 10)), cut(20)] };
+  // One server lacks the key, and others are cut off. A lock that takes each reply for a yes still counts a majority.
+  const majority = Math.floor(nodes / 2) + 1;
+  const fewer = cutOff({ worker, from: 2, to: majority, forMs: 2 * TTL_MS, when: after(renewalMs + 20) });
+  if (nodes > 2) yield { ...schedule, jobs, faults: [lacksKey, fewer] };
   const others = ["k2", "k3", "k4"].map((key, index) => jobAt(20 * (index + 1), 100, key));
   yield { ...schedule, concurrency: 3, jobs: inOrder([...jobs, ...others]), faults: [cut(20)] };
 }

@@ -102,4 +102,6 @@ test("tokens that are the times of the workers' clocks are told as that", () => 
   // A counter, and the clock of Redis.
   expect(classes(pair(7, 6, 60_000))).toEqual(["token went backwards"]);
   expect(classes(pair(start + 5, start + 5, 0))).toEqual(["token not unique"]);
+  // The seconds of Redis also fit a worker whose clock is less than a second ahead.
+  expect(classes(pair(start / 1_000, start / 1_000, 700))).toEqual(["token not unique"]);
 });

@@ -91,6 +91,8 @@ test("an acquire that comes back without the lock, goes on, and takes the key wh
   // While the clock of the server runs too fast, nobody knows when it took the key.
   const fastClock = { name: "redis-faketime", target: "node:1", params: { speed: 2 } };
   expect(judged(taken, fault(1_000, "inject", fastClock))).toEqual([]);
+  // A release may write a marker into the key.
+  expect(judged(command(1_504, "SET k1 free PX 5000"))).toEqual([]);
   // Somebody asks, or may have asked.
   expect(judged(taken, ...attempt(3, [1_400, 1_600], { job: "c" }))).toEqual([]);
   expect(judged(taken, ...attempt(3, [1_000, 1_100], { job: "c", outcome: "indeterminate" }))).toEqual([]);

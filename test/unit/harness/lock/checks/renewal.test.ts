@@ -57,6 +57,13 @@ test("a renewal that adds its time to what was left makes the lease longer and l
   expect(renewed([3_000, 3_000, 3_000])).toEqual([]);
 });
 
+test("a renewal that gives its milliseconds to EXPIRE is found, and one that makes a short lease long is not", () => {
+  expect(classes([...hold(900), set(), ...renew(300, "EXPIRE k1 1000")])).toEqual(["wrong unit"]);
+  expect(classes([...hold(900), set(), ...renew(300, "EXPIRE k1 300")])).toEqual([]);
+  // After the job, a lock may keep its key for a day to remember that the job is done.
+  expect(classes([...hold(900), set(), ...renew(902, "EXPIRE k1 1000")])).toEqual([]);
+});
+
 test("a holder that extends by itself gets the time that it asks for", () => {
   const manual = ready(0, 1, { renewal: "manual" });
   const extending = hold(900, { extend: [[from + 700, from + 710]] });
