@@ -1,4 +1,4 @@
-import { AsyncLocalStorage } from "node:async_hooks";
+import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
 import crypto from "node:crypto";
 import { syncBuiltinESMExports } from "node:module";
 import net from "node:net";
@@ -94,6 +94,9 @@ function trackAsyncStorages(): void {
   }
 }
 
+/** Lets a callback see the present values of each `AsyncLocalStorage`. This is slow, so it is done only if a storage is in use. */
+const withStorages = (call: () => void) => (virtualTime().asyncStorages.size > 0 ? AsyncResource.bind(call) : call);
+
 /** As in Node, a timer with a longer time, a negative one or none at all takes one millisecond. */
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
 let lastTimerId = 0;
@@ -116,7 +119,7 @@ class VirtualTimer {
   constructor(call: () => void, delayMs: number | undefined, repeats: boolean) {
     const ms = Number(delayMs);
     this.delayNs = (ms >= 1 && ms <= LONGEST_TIMER_MS ? Math.trunc(ms) : 1) * 1e6;
-    this.call = call;
+    this.call = withStorages(call);
     this.repeats = repeats;
     this.arm();
   }
@@ -175,6 +178,10 @@ class VirtualTimer {
     return this;
   }
 
+  [Symbol.dispose](): void {
+    this.clear();
+  }
+
   [Symbol.toPrimitive](): number {
     timersById.set(this.id, this);
     return this.id;
@@ -185,18 +192,25 @@ class VirtualTimer {
 const timersById = new Map<number, VirtualTimer>();
 
 function replaceTimers(): void {
+  // Wrong arguments go to Node's own functions, which throw their errors.
+  const realSetTimeout = setTimeout;
+  const realSignalTimeout = AbortSignal.timeout;
   const start =
     (repeats: boolean) =>
-    (callback: (...args: unknown[]) => void, delayMs?: number, ...args: unknown[]): VirtualTimer =>
-      new VirtualTimer(args.length === 0 ? callback : () => callback(...args), delayMs, repeats);
+    (callback: (...args: unknown[]) => void, delayMs?: number, ...args: unknown[]): VirtualTimer => {
+      if (typeof callback !== "function") realSetTimeout(callback);
+      const timer: VirtualTimer = new VirtualTimer(() => callback.apply(timer, args), delayMs, repeats);
+      return timer;
+    };
   const clear = (timer: unknown) => {
     if (timer instanceof VirtualTimer) timer.clear();
     else if (typeof timer === "number" || typeof timer === "string") timersById.get(Number(timer))?.clear();
   };
   const immediate = (callback: (...args: unknown[]) => void, ...args: unknown[]) => {
     const time = virtualTime();
-    const event = time.at(time.nowNs, () => callback(...args));
-    const handle = { event, ref: () => handle, unref: () => handle, hasRef: () => true };
+    const event = time.inNextTurn(withStorages(() => callback(...args)));
+    const dispose = () => time.cancel(event);
+    const handle = { event, ref: () => handle, unref: () => handle, hasRef: () => true, [Symbol.dispose]: dispose };
     return handle;
   };
   const clearImmediate = (handle: { event?: VirtualEvent } | undefined) => {
@@ -276,6 +290,7 @@ function replaceTimers(): void {
     },
   });
   AbortSignal.timeout = (delayMs) => {
+    if (delayMs >>> 0 !== delayMs) return realSignalTimeout(delayMs);
     const controller = new AbortController();
     const reason = () => new DOMException("The operation was aborted due to timeout", "TimeoutError");
     new VirtualTimer(() => controller.abort(reason()), delayMs, false).unref();
@@ -289,7 +304,10 @@ interface TimerOptions {
 }
 
 const abortError = (signal: AbortSignal | undefined) =>
-  new DOMException("The operation was aborted", { name: "AbortError", cause: signal?.reason });
+  Object.assign(new Error("The operation was aborted", { cause: signal?.reason }), {
+    name: "AbortError",
+    code: "ABORT_ERR",
+  });
 
 function replaceRandomNumbers(): void {
   const random = () => currentSimulation().random();
@@ -307,10 +325,13 @@ function replaceRandomNumbers(): void {
     return undefined;
   };
   const randomBytes = (size: number, done?: Done<Buffer>) => answer(fill(Buffer.alloc(size)), done);
+  const realRandomInt = crypto.randomInt;
   const randomInt = (...args: (number | Done<number>)[]) => {
     const done = typeof args.at(-1) === "function" ? (args.pop() as Done<number>) : undefined;
     const [first = 0, second] = args as number[];
     const [min, max] = second === undefined ? [0, first] : [first, second];
+    // This throws Node's error for wrong limits.
+    realRandomInt(min, max);
     return answer(min + Math.floor(random() * (max - min)), done);
   };
   const uuidBytes = Buffer.alloc(16);

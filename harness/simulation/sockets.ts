@@ -80,6 +80,7 @@ interface SocketOptions {
   host?: string;
   allowHalfOpen?: boolean;
   onread?: OnReadOpts;
+  timeout?: number;
 }
 
 /** A `net.Socket` of the simulation. */
@@ -93,9 +94,11 @@ export class VirtualSocket extends Duplex implements Side {
   private peer: Side | undefined;
   private onread: OnReadOpts | undefined;
   private idle: NodeJS.Timeout | undefined;
+  private holdsOpen = true;
 
   constructor({ allowHalfOpen = false }: SocketOptions = {}) {
-    super({ allowHalfOpen });
+    // `_destroy` emits `close` itself, because the event of a socket has an argument.
+    super({ allowHalfOpen, emitClose: false });
     const { time, network } = currentSimulation();
     this.process = time.current;
     this.network = network;
@@ -115,6 +118,7 @@ export class VirtualSocket extends Duplex implements Side {
     this.remoteAddress = options.host ?? "localhost";
     this.onread = options.onread;
     if (options.allowHalfOpen) this.allowHalfOpen = true;
+    if (options.timeout) this.setTimeout(options.timeout);
     this.hold();
     // A new connection takes one round trip.
     this.network.send(this.way, this.process, () => this.network.send(this.way, this.process, () => this.reach()));
@@ -202,6 +206,7 @@ export class VirtualSocket extends Duplex implements Side {
     if (!this.writableFinished) this.send((peer) => peer.finished());
     this.letGo();
     done(error);
+    process.nextTick(() => this.emit("close", Boolean(error)));
   }
 
   resetAndDestroy(): this {
@@ -217,12 +222,12 @@ export class VirtualSocket extends Duplex implements Side {
   }
 
   private hold(): void {
-    this.process.open.TCPSocketWrap += 1;
+    if (this.holdsOpen) this.process.open.TCPSocketWrap += 1;
     this.process.onEnd.add(this.processEnded);
   }
 
   private letGo(): void {
-    if (this.process.onEnd.delete(this.processEnded)) this.process.open.TCPSocketWrap -= 1;
+    if (this.process.onEnd.delete(this.processEnded) && this.holdsOpen) this.process.open.TCPSocketWrap -= 1;
     clearTimeout(this.idle);
   }
 
@@ -233,10 +238,11 @@ export class VirtualSocket extends Duplex implements Side {
 
   /** Emits `timeout` when no data were sent or received for this time. */
   setTimeout(ms: number, listener?: () => void): this {
+    if (this.destroyed) return this;
     clearTimeout(this.idle);
     // As in Node, this timer keeps no process alive.
     if (ms > 0) this.idle = setTimeout(() => this.emit("timeout"), ms).unref();
-    if (listener) this.once("timeout", listener);
+    if (listener) this[ms > 0 ? "once" : "off"]("timeout", listener);
     return this;
   }
 
@@ -249,10 +255,17 @@ export class VirtualSocket extends Duplex implements Side {
   }
 
   ref(): this {
-    return this;
+    return this.setRef(true);
   }
 
   unref(): this {
+    return this.setRef(false);
+  }
+
+  private setRef(holdsOpen: boolean): this {
+    const isOpen = this.process.onEnd.has(this.processEnded);
+    if (isOpen && holdsOpen !== this.holdsOpen) this.process.open.TCPSocketWrap += holdsOpen ? 1 : -1;
+    this.holdsOpen = holdsOpen;
     return this;
   }
 

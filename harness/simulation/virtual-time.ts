@@ -23,6 +23,10 @@ export interface VirtualEvent {
 /** An event that is due within this time goes into the heap `soon`. */
 const SOON_NS = 1e6;
 
+/** After this many immediates at one moment, an immediate takes `LATE_TURN_NS`. Otherwise a loop of immediates would stop the time. */
+const MAX_TURNS_AT_ONCE = 100;
+const LATE_TURN_NS = 1e6;
+
 const inOrder = (a: VirtualEvent, b: VirtualEvent) => a.atNs - b.atNs || a.order - b.order;
 
 /** Changes with every event, so that another thread can detect that this thread is stuck. 0: no simulation runs. */
@@ -50,6 +54,7 @@ export class VirtualTime {
   private readonly soon = new TinyQueue<VirtualEvent>([], inOrder);
   private readonly later = new TinyQueue<VirtualEvent>([], inOrder);
   private lastOrder = 0;
+  private turns = { atNs: 0, count: 0 };
   /** Some locks use the process id in their token, and the checks ignore very short tokens. So ids have six digits. */
   private lastPid = 100_000;
   private failure: { error: unknown } | undefined;
@@ -76,6 +81,13 @@ export class VirtualTime {
     };
     this.add(event);
     return event;
+  }
+
+  /** Schedules the function of a `setImmediate`. */
+  inNextTurn(run: () => void): VirtualEvent {
+    if (this.turns.atNs !== this.nowNs) this.turns = { atNs: this.nowNs, count: 0 };
+    this.turns.count += 1;
+    return this.at(this.nowNs + (this.turns.count > MAX_TURNS_AT_ONCE ? LATE_TURN_NS : 0), run);
   }
 
   private add(event: VirtualEvent): void {

@@ -1,6 +1,8 @@
+import { AsyncLocalStorage } from "node:async_hooks";
+import crypto from "node:crypto";
 import { once } from "node:events";
 import net from "node:net";
-import { setTimeout as sleep } from "node:timers/promises";
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { setSimulation } from "../../../../harness/simulation/current-simulation.ts";
 import { prepareThread } from "../../../../harness/simulation/replace-globals.ts";
@@ -49,4 +51,114 @@ test.each(["sends", "receives"])("a socket that %s data times out only after the
   });
   // Each of the six timers fires 1 ms late.
   expect(timedOutAtMs).toBeCloseTo(1_306, 0);
+});
+
+test("the callback of a timer has the timer as `this`, also if it has arguments", async () => {
+  const isTimer = await simulated(async () => {
+    let self: unknown;
+    const timer = setTimeout(
+      function (this: unknown) {
+        self = this;
+      },
+      1,
+      "an argument",
+    );
+    await sleep(5);
+    return self === timer;
+  });
+  expect(isTimer).toBe(true);
+});
+
+test("a timer or an immediate that is disposed does not fire", async () => {
+  const fired = await simulated(async () => {
+    const names: string[] = [];
+    for (const start of [setTimeout, setImmediate]) start(() => names.push(start.name))[Symbol.dispose]();
+    await sleep(5);
+    return names;
+  });
+  expect(fired).toEqual([]);
+});
+
+test("a timer or an immediate runs with the AsyncLocalStorage of the code that started it", async () => {
+  const storage = new AsyncLocalStorage<string>();
+  const storeIn = (start: (call: () => void) => unknown) =>
+    new Promise((resolve) => start(() => resolve(storage.getStore())));
+  const stores = await simulated(async () => [
+    await storage.run("a", () => storeIn(setTimeout)),
+    await storage.run("b", () => storeIn(setImmediate)),
+    await storeIn(setTimeout),
+  ]);
+  expect(stores).toEqual(["a", "b", undefined]);
+});
+
+test("time passes in a loop of immediates", async () => {
+  const hasFired = await simulated(async () => {
+    const signal = AbortSignal.timeout(5);
+    for (let turns = 0; turns < 10_000 && !signal.aborted; turns += 1) await nextTurn();
+    return signal.aborted;
+  });
+  expect(hasFired).toBe(true);
+});
+
+test("a sleep that is aborted has Node's error", async () => {
+  const error = await simulated(() => sleep(5, undefined, { signal: AbortSignal.abort("why") }).catch((one) => one));
+  expect(error).toMatchObject({ name: "AbortError", code: "ABORT_ERR", cause: "why" });
+});
+
+test.each<[string, () => unknown, string]>([
+  ["a promise as the callback of a timer", () => setTimeout(Promise.resolve() as never, 5), "ERR_INVALID_ARG_TYPE"],
+  ["a fraction as the time of a signal", () => AbortSignal.timeout(1_000 / 3), "ERR_OUT_OF_RANGE"],
+  ["a fraction as the limit of a random number", () => crypto.randomInt(2.5), "ERR_INVALID_ARG_TYPE"],
+  ["an empty range of random numbers", () => crypto.randomInt(5, 5), "ERR_OUT_OF_RANGE"],
+])("%s is an error, as in Node", (_, call, code) => {
+  expect(call).toThrow(expect.objectContaining({ code }));
+});
+
+async function connected(): Promise<[client: net.Socket, accepted: net.Socket]> {
+  const server = net.createServer().listen(1);
+  const client = net.connect(1);
+  const [accepted] = await once(server, "connection");
+  return [client, accepted];
+}
+
+test.each([
+  ["end", false],
+  ["resetAndDestroy", true],
+] as const)("after %s of the other side, `close` says whether there was an error", async (ending, hadError) => {
+  const closes = await simulated(async () => {
+    const [client, accepted] = await connected();
+    const seen: boolean[] = [];
+    client.on("error", () => {}).on("close", (value) => seen.push(value));
+    accepted[ending]();
+    await sleep(5);
+    return seen;
+  });
+  expect(closes).toEqual([hadError]);
+});
+
+test("a socket keeps no process alive after unref", async () => {
+  const counts = await simulated(async () => {
+    const [client] = await connected();
+    const steps = ["unref", "unref", "ref", "unref", "destroy", "ref"] as const;
+    return steps.map((step) => client[step]() && process.getActiveResourcesInfo().length);
+  });
+  // The other end stays open.
+  expect(counts).toEqual([1, 1, 2, 1, 1, 1]);
+});
+
+test("a socket takes its timeout from the options, and a timeout of 0 removes its listener", async () => {
+  const called = await simulated(async () => {
+    net.createServer().listen(1);
+    const names: string[] = [];
+    net.connect({ port: 1, timeout: 5 }).on("timeout", () => names.push("option"));
+    const removed = () => names.push("removed");
+    net.connect(1).setTimeout(5, removed).setTimeout(0, removed).setTimeout(5);
+    net
+      .connect(1)
+      .destroy()
+      .setTimeout(5, () => names.push("destroyed"));
+    await sleep(20);
+    return names;
+  });
+  expect(called).toEqual(["option"]);
 });
