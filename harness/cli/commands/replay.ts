@@ -15,7 +15,7 @@ import { impossible, UsageError } from "../../core/errors.ts";
 import { faultNamed, faultRegistry } from "../../lock/faults/registry.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { describePlan } from "../../lock/plan/make-lock-plan.ts";
-import { mistakesOfFault } from "../../lock/plan/stored-fault.ts";
+import { mistakesOfFault, withDefaults } from "../../lock/plan/stored-fault.ts";
 import { topologyNamed } from "../../lock/plan/topologies.ts";
 import { tagOf } from "../../results/causes.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
@@ -177,13 +177,14 @@ function planPath(named: string | undefined, cwd: string): string {
   return existsSync(defect) ? defect : join(folder, PLAN_FILE);
 }
 
-/** Replaces the paths of built-in modules, because the plan may come from another machine. They are found by their names. */
+/** Replaces the paths of built-in modules, because the plan may come from another machine. They are found by their names. Adds missing defaults. */
 function rebind(plan: LockPlan): LockPlan {
   return {
     ...plan,
     queue: rebound("queue", plan.queue),
     job: { ...plan.job, ...rebound("job", plan.job) },
     arms: plan.arms.map((arm) => ({ ...arm, lock: { ...arm.lock, ...rebound("lock", arm.lock) } })),
+    rounds: plan.rounds.map((round) => ({ ...round, faults: round.faults.map(withDefaults) })),
     trials: plan.trials?.map((trial) => ({ ...trial, plan: rebind(trial.plan) })),
   };
 }

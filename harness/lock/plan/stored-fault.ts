@@ -1,4 +1,16 @@
-import type { FaultDescription, FaultParameter, PlannedFault } from "../../contracts/fault.ts";
+import type { FaultDescription, FaultParameter, FaultParameters, PlannedFault } from "../../contracts/fault.ts";
+import { defaultOf, linksBetween } from "../faults/plan-language/parse.ts";
+import { faultNamed } from "../faults/registry.ts";
+
+/** Gives each parameter that a stored fault lacks its default, as the plan language does. */
+export function withDefaults(fault: PlannedFault): PlannedFault {
+  const parameters = { ...fault.parameters };
+  for (const [name, parameter] of Object.entries(faultNamed(fault.name)?.parameters ?? {})) {
+    const value = parameters[name] ?? defaultOf(parameter);
+    if (value !== undefined) parameters[name] = value;
+  }
+  return { ...fault, parameters };
+}
 
 /** What is wrong with a fault of a stored plan. People edit plans by hand, so its values have not passed the plan language. */
 export function* mistakesOfFault(fault: PlannedFault, description: FaultDescription): Generator<string> {
@@ -8,15 +20,29 @@ export function* mistakesOfFault(fault: PlannedFault, description: FaultDescript
   for (const [name, parameter] of Object.entries(description.parameters)) {
     const value = fault.parameters[name];
     if (value === undefined && parameter.required) yield `the parameter ${name} is missing`;
-    const wanted = value === undefined ? undefined : wantedInstead(parameter, value);
-    if (wanted) yield `${name} must be ${wanted}, not ${JSON.stringify(value)}`;
+    if (value !== undefined) yield* mistakesOfValue(name, parameter, fault.parameters);
   }
+  if (fault.forMs !== undefined && !description.lasts) yield "it happens at one instant, and has no forMs";
+  // A partition acts only on its targets, and the checks read them to see who was cut off.
+  const links = fault.sides ? linksBetween(fault.sides).flatMap(({ names }) => names) : fault.targets;
+  if (inOrder(links) !== inOrder(fault.targets))
+    yield `its targets must be the links between a and b: ${inOrder(links)}`;
   for (const target of fault.targets) {
     const kind = target.includes("-") ? "link" : target.split(":")[0];
     if (!TARGET.test(target) || !description.targets.some((one) => one === kind))
       yield `its target must be a ${description.targets.join(" or a ")}, not "${target}"`;
   }
 }
+
+function* mistakesOfValue(name: string, parameter: FaultParameter, values: FaultParameters): Generator<string> {
+  const { needs, atLeast } = parameter;
+  const wanted = wantedInstead(parameter, values[name]!);
+  if (wanted) yield `${name} must be ${wanted}, not ${JSON.stringify(values[name])}`;
+  else if (needs && parameter.default === undefined && !(needs in values)) yield `${name} needs ${needs} beside it`;
+  else if (atLeast && Number(values[name]) < Number(values[atLeast])) yield `${name} must not be less than ${atLeast}`;
+}
+
+const inOrder = (targets: readonly string[]): string => JSON.stringify([...new Set(targets)].sort());
 
 const END = "(node|worker|client|sentinel):\\d+";
 const TARGET = new RegExp(`^${END}(-${END})?$`);

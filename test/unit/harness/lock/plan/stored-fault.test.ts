@@ -1,11 +1,14 @@
 import { expect, test } from "vitest";
-import type { FaultParameters } from "../../../../../harness/contracts/fault.ts";
+import { type FaultParameters, type PlannedFault, withSides } from "../../../../../harness/contracts/fault.ts";
 import { randomStream } from "../../../../../harness/core/random-stream.ts";
 import { expandFaults, readFaultPlan } from "../../../../../harness/lock/faults/plan-language/fault-plan.ts";
 import { definitionOf, faultRegistry } from "../../../../../harness/lock/faults/registry.ts";
-import { mistakesOfFault } from "../../../../../harness/lock/plan/stored-fault.ts";
+import { mistakesOfFault, withDefaults } from "../../../../../harness/lock/plan/stored-fault.ts";
 
 const LINK = "client:1-node:1";
+
+const faultOf = (name: string, target: string, parameters: FaultParameters): PlannedFault =>
+  withSides({ id: "f1", name, targets: [target], parameters, trigger: { kind: "at", atMs: 0 } } as const);
 
 test.each<[string, string, FaultParameters, string | undefined]>([
   ["latency", LINK, { base: 5 }, undefined],
@@ -19,11 +22,31 @@ test.each<[string, string, FaultParameters, string | undefined]>([
   ["error-reply", LINK, { nth: 1.5 }, "nth must be a whole number, not 1.5"],
   ["latency", LINK, { base: 5, direction: 1 }, "direction must be one of"],
   ["partition", LINK, { a: "client:1", b: 1 }, 'b must be a text such as "client:1+node:2", not 1'],
+  ["partition", LINK, { a: "node:1", b: "client:1" }, undefined],
+  [
+    "partition",
+    LINK,
+    { a: "client:2", b: "node:1" },
+    'its targets must be the links between a and b: ["client:2-node:1"]',
+  ],
+  ["partition", LINK, { a: "client:1" }, "a needs b beside it"],
+  ["latency", LINK, { base: 50, p99: 5 }, "p99 must not be less than base"],
   ["worker-stop", "node:1", {}, 'its target must be a worker, not "node:1"'],
   ["worker-stop", "worker:any", {}, 'its target must be a worker, not "worker:any"'],
 ])("%s on %s with %o: %s", (name, target, parameters, mistake) => {
-  const fault = { id: "f1", name, targets: [target], parameters, trigger: { kind: "at", atMs: 0 } } as const;
-  expect([...mistakesOfFault(fault, definitionOf(name))]).toEqual(mistake ? [expect.stringContaining(mistake)] : []);
+  const fault = faultOf(name, target, parameters);
+  const [first] = mistakesOfFault(fault, definitionOf(name));
+  expect(first).toEqual(mistake && expect.stringContaining(mistake));
+});
+
+test("a fault that happens at one instant has no length", () => {
+  const fault = { ...faultOf("worker-kill", "worker:1", {}), forMs: 5 };
+  expect([...mistakesOfFault(fault, definitionOf(fault.name))]).toEqual([expect.stringContaining("no forMs")]);
+});
+
+test("a parameter that is left out has its default", () => {
+  const { parameters } = withDefaults(faultOf("partition", LINK, { direction: "replies" }));
+  expect(parameters).toEqual({ way: "both", direction: "replies", mode: "hold", toxicity: 1 });
 });
 
 test("no fault that the plan language draws is wrong", () => {
