@@ -1,6 +1,7 @@
 import { z } from "zod";
 import type { Scenario, ScenarioJob } from "../../contracts/scenario.ts";
 import { UsageError } from "../../core/errors.ts";
+import { classOf } from "../../lock/checks/registry.ts";
 
 /** One situation that a lock is put into: some jobs that want the same key, and what goes wrong meanwhile. */
 export type Schedule = Readonly<z.infer<typeof scheduleSchema>>;
@@ -53,7 +54,10 @@ const scheduleSchema = z.strictObject({
 
 const knownDefectSchema = z.strictObject({
   /** The finding from which its other findings follow: `ownership: deleted`. */
-  tag: z.string(),
+  tag: z.string().refine((tag) => {
+    const [check = "", kind = ""] = tag.split(": ");
+    return classOf({ check, class: kind }) !== undefined;
+  }, "no check has this finding"),
   /** The seed of the search that found it. */
   seed: z.int().nonnegative(),
   /** The number of the first schedule that showed it. */

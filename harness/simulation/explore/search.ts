@@ -152,11 +152,14 @@ export async function searchAgain({ tag, seed, foundAfter }: KnownDefect, option
     // Other commands change the order of the schedules, so the defect may come later than before.
     schedules: Math.min(2 * foundAfter, MAX_SCHEDULES_AGAIN),
     onDefect(defect) {
-      if (defect.tag === tag && !defect.inherent) options.onDefect(defect);
+      if (mistakeOf(defect.tag) === mistakeOf(tag) && !defect.inherent) options.onDefect(defect);
     },
     onSuspicion: undefined,
   });
 }
+
+/** The classes of `ownership` differ only in the command that changed the key of another worker. */
+const mistakeOf = (tag: string): string => (tag.startsWith("ownership: ") ? "ownership" : tag);
 
 /** A proven cause, and when it was found. */
 interface Found extends Seen, Pick<Defect, "inherent" | "foundAfter" | "foundAfterMs"> {

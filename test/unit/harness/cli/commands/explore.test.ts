@@ -21,6 +21,10 @@ test.for(["vitest", "node:test"] as const)("a test for %s names the lock, the de
   expect(text).toContain("schedule, defect }");
 });
 
+test("a defect that no check can find is refused, because its test would always pass", () => {
+  expect(() => parseKnownDefect({ tag: "ownership: delete", seed: 1, foundAfter: 1 })).toThrow("tag: no check");
+});
+
 test("what is no schedule is refused with the place of the mistake", () => {
   expect(() => parseSchedule({ ...schedule, workers: 0 })).toThrow("workers");
   expect(() => parseSchedule({ ...schedule, jobs: [{ key: "k1" }] })).toThrow("jobs.0.atMs");

@@ -98,12 +98,16 @@ test("a schedule that is given is played once, and judged as it is", async () =>
 });
 
 /** The defects that the test of a stolen key reports. Its fault waits for DEL. */
-async function foundAgain(findingsOf: (schedule: Schedule) => Finding[], foundAfter = 1) {
+async function foundAgain(
+  findingsOf: (schedule: Schedule) => Finding[],
+  foundAfter = 1,
+  tag = "exclusion: broken promise",
+) {
   const plan = "delay-request(at=0ms, nth=1, command='DEL', target=client:1, delay=1300ms, for=3s)";
   const schedule: Schedule = { workers: 2, jobs: [], faults: [{ plan, told: "" }], seed: 1 };
   const tags: string[] = [];
   const { schedules } = await searchAgain(
-    { tag: "exclusion: broken promise", seed: 1, foundAfter },
+    { tag, seed: 1, foundAfter },
     {
       ...{ lock, seed: 2, schedule, timeMs: 0, elapsedMs: () => 0, onDefect: ({ tag }) => tags.push(tag) },
       play: async (one) => ({ findings: findingsOf(one), round: { arm: "my-lock", round: 1, events: HOLD } }),
@@ -111,6 +115,12 @@ async function foundAgain(findingsOf: (schedule: Schedule) => Finding[], foundAf
   );
   return { tags, schedules };
 }
+
+test("a lock that changes the key of another worker with another command keeps its defect", async () => {
+  const findingsOf = (schedule: Schedule) =>
+    has("redis-oom")(schedule) ? [finding("ownership", "extended"), finding("exclusion", "released early")] : [];
+  expect((await foundAgain(findingsOf, 1, "ownership: deleted")).tags).toEqual(["ownership: extended"]);
+});
 
 test("a known defect is found again if its own schedule no longer shows it, and other defects do not count", async () => {
   const under = (name: string, kind: string) => (schedule: Schedule) =>
