@@ -57,7 +57,7 @@ test("the callback of a timer has the timer as `this`, also if it has arguments"
   const isTimer = await simulated(async () => {
     let self: unknown;
     const timer = setTimeout(
-      function (this: unknown) {
+      function (this: unknown, _: string) {
         self = this;
       },
       1,

@@ -118,8 +118,8 @@ async function foundAgain(
 
 test("a lock that changes the key of another worker with another command keeps its defect", async () => {
   const findingsOf = (schedule: Schedule) =>
-    has("redis-oom")(schedule) ? [finding("ownership", "extended"), finding("exclusion", "released early")] : [];
-  expect((await foundAgain(findingsOf, 1, "ownership: deleted")).tags).toEqual(["ownership: extended"]);
+    has("redis-oom")(schedule) ? [finding("ownership", "deleted"), finding("exclusion", "released early")] : [];
+  expect((await foundAgain(findingsOf, 1, "ownership: extended")).tags).toEqual(["ownership: deleted"]);
 });
 
 test("a known defect is found again if its own schedule no longer shows it, and other defects do not count", async () => {
