@@ -277,7 +277,7 @@ function assumptionsBrokenBy(window: FaultWindow): BrokenAssumption[] {
 }
 
 /** A busy or stopped server carries out the command of a fault only later. */
-const doneNs = ({ atNs, detail }: HistoryEvent): number => Number(detail?.doneAtNs ?? atNs);
+export const doneNs = ({ atNs, detail }: HistoryEvent): number => Number(detail?.doneAtNs ?? atNs);
 
 /**
  * The clock jumps at the injection and jumps back at the healing. A clock that runs too fast or too slow is wrong all the

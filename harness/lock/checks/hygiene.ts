@@ -4,6 +4,7 @@ import { lastErrorLine } from "../../core/errors.ts";
 import { greatest, groupBy } from "./collections.ts";
 import {
   brokenAssumptionsBetween,
+  doneNs,
   faultWindows,
   interruptedNs,
   intersects,
@@ -135,8 +136,10 @@ function forgottenScripts(index: RoundIndex): Case[] {
       if (!end?.error?.includes("NOSCRIPT")) return [];
       // The lock may have sent the script again just before Redis forgot it.
       const isForgottenMeanwhile = faultWindows(index).some(
-        ({ effects, startNs }) =>
-          effects.forgetsScripts && startNs >= (invoke ?? end).atNs - COMMAND_TIME_ERROR_NS && startNs <= end.atNs,
+        ({ effects, startNs, injected }) =>
+          effects.forgetsScripts &&
+          startNs <= end.atNs &&
+          (injected ? doneNs(injected) : startNs) >= (invoke ?? end).atNs - COMMAND_TIME_ERROR_NS,
       );
       if (isForgottenMeanwhile) return [];
       return [

@@ -358,4 +358,6 @@ test("a script that Redis has forgotten, and that is not sent again", () => {
   const flush = { name: "redis-script-flush", target: "node:1", lasts: false };
   expect(classes([...failing, fault(505, "inject", flush), ended])).toEqual([]);
   expect(classes([...failing, fault(300, "inject", flush), ended])).toEqual(["forgotten script"]);
+  // A server that stands still carries out the flush only later.
+  expect(classes([...failing, fault(300, "inject", { ...flush, doneAtNs: 505e6 }), ended])).toEqual([]);
 });
