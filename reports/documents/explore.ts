@@ -75,7 +75,7 @@ function triedSentence({ tried }: ExploreResult): string {
 
 const NOT_TRIED = "Not tried: restarts, failovers and broken connections. `harness matrix` has scenarios for them.";
 
-/** The usual advice is to renew the lock. A lock that does so has this limit, too. */
+/** Replaces the usual advice to renew the lock, because renewals do not help while a fault lasts longer than the lease. */
 const FIX_OF_LIMIT =
   "Let the resource check a fencing token, so that it refuses a late write. A longer TTL only makes this rarer.";
 

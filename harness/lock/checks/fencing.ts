@@ -91,7 +91,7 @@ const CLOCKS_APART_MS = 500;
  */
 function areFromClocks(holds: readonly FencedHold[]): boolean {
   return [1_000, 1, 0.001].some((unitMs) => {
-    // How far the clock of each token can have been ahead of the time of the run.
+    // Each token was read from a clock during its acquire. These are the limits of this clock's offset from the time of the run.
     const ranges = holds.map(({ fence, acquire: { end, invoke = end } }) => ({
       leastMs: fence * unitMs - end.atNs / 1e6,
       mostMs: (fence + 1) * unitMs - invoke.atNs / 1e6,

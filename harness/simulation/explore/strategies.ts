@@ -159,7 +159,7 @@ function* withRenewals({ worker, commands }: Holder, schedule: Schedule, nodes: 
   const jobs = [jobAt(0, 2.1 * TTL_MS), ...rivals];
   yield { ...schedule, jobs, faults: [slow(250), cut(260)] };
   yield { ...schedule, jobs, faults: [clockStep(worker, "-60s", after(renewalMs + 10)), cut(20)] };
-  // One server lacks the key, and others are cut off. A lock that takes each reply for a yes still counts a majority.
+  // One server lacks the key, and others are cut off. A lock that counts every reply as a success still sees a majority.
   const majority = Math.floor(nodes / 2) + 1;
   const fewer = cutOff({ worker, from: 2, to: majority, forMs: 2 * TTL_MS, when: after(renewalMs + 20) });
   if (nodes > 2) yield { ...schedule, jobs, faults: [lacksKey, fewer] };
