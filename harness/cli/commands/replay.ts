@@ -15,7 +15,7 @@ import { impossible, UsageError } from "../../core/errors.ts";
 import { faultNamed, faultRegistry } from "../../lock/faults/registry.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { describePlan } from "../../lock/plan/make-lock-plan.ts";
-import { mistakesOfFault, withDefaults } from "../../lock/plan/stored-fault.ts";
+import { completeFault, mistakesOfFault } from "../../lock/plan/stored-fault.ts";
 import { topologyNamed } from "../../lock/plan/topologies.ts";
 import { tagOf } from "../../results/causes.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
@@ -184,7 +184,7 @@ function rebind(plan: LockPlan): LockPlan {
     queue: rebound("queue", plan.queue),
     job: { ...plan.job, ...rebound("job", plan.job) },
     arms: plan.arms.map((arm) => ({ ...arm, lock: { ...arm.lock, ...rebound("lock", arm.lock) } })),
-    rounds: plan.rounds.map((round) => ({ ...round, faults: round.faults.map(withDefaults) })),
+    rounds: plan.rounds.map((round) => ({ ...round, faults: round.faults.map(completeFault) })),
     trials: plan.trials?.map((trial) => ({ ...trial, plan: rebind(trial.plan) })),
   };
 }

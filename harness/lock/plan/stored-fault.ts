@@ -1,16 +1,12 @@
 import type { FaultDescription, FaultParameter, FaultParameters, PlannedFault } from "../../contracts/fault.ts";
-import { defaultOf, linksBetween } from "../faults/plan-language/parse.ts";
+import { linksBetween, withDefaults } from "../faults/plan-language/parse.ts";
 import { faultNamed } from "../faults/registry.ts";
 
 /** Gives each parameter that a stored fault lacks its default, as the plan language does. */
-export function withDefaults(fault: PlannedFault): PlannedFault {
-  const parameters = { ...fault.parameters };
-  for (const [name, parameter] of Object.entries(faultNamed(fault.name)?.parameters ?? {})) {
-    const value = parameters[name] ?? defaultOf(parameter);
-    if (value !== undefined) parameters[name] = value;
-  }
-  return { ...fault, parameters };
-}
+export const completeFault = (fault: PlannedFault): PlannedFault => ({
+  ...fault,
+  parameters: withDefaults(faultNamed(fault.name) ?? {}, fault.parameters),
+});
 
 /** What is wrong with a fault of a stored plan. People edit plans by hand, so its values have not passed the plan language. */
 export function* mistakesOfFault(fault: PlannedFault, description: FaultDescription): Generator<string> {

@@ -3,7 +3,7 @@ import { type FaultParameters, type PlannedFault, withSides } from "../../../../
 import { randomStream } from "../../../../../harness/core/random-stream.ts";
 import { expandFaults, readFaultPlan } from "../../../../../harness/lock/faults/plan-language/fault-plan.ts";
 import { definitionOf, faultRegistry } from "../../../../../harness/lock/faults/registry.ts";
-import { mistakesOfFault, withDefaults } from "../../../../../harness/lock/plan/stored-fault.ts";
+import { completeFault, mistakesOfFault } from "../../../../../harness/lock/plan/stored-fault.ts";
 
 const LINK = "client:1-node:1";
 
@@ -45,7 +45,7 @@ test("a fault that happens at one instant has no length", () => {
 });
 
 test("a parameter that is left out has its default", () => {
-  const { parameters } = withDefaults(faultOf("partition", LINK, { direction: "replies" }));
+  const { parameters } = completeFault(faultOf("partition", LINK, { direction: "replies" }));
   expect(parameters).toEqual({ way: "both", direction: "replies", mode: "hold", toxicity: 1 });
 });
 
