@@ -81,7 +81,9 @@ export async function makeExploreRequest(
   const subject = await subjectOf(lock!);
   const schedule = given.schedule === undefined ? undefined : parseSchedule(given.schedule);
   const defect = given.defect === undefined ? undefined : parseKnownDefect(given.defect);
-  if (defect && !schedule) throw impossible("The option defect needs the option schedule beside it.");
+  // The faults of a schedule wait for certain commands. Without `defect`, a lock that sends other commands would pass untried.
+  if (!defect !== !schedule)
+    throw impossible("The options schedule and defect need each other. `harness explore` writes a test that has both.");
   if (schedule) planOf(schedule, subject);
   const seed = values.seed ?? randomInt(2 ** 32);
   return {
@@ -198,9 +200,9 @@ export function statusOfSearch(
   if (count > 0)
     return { status: "failed", statusReason: `The lock broke a promise in ${plural(count, "way")}.` } as const;
   if (doubt) return { status: "unknown", statusReason: doubt } as const;
-  if (given) return { status: "passed", statusReason: "The schedule showed no defect of the lock." } as const;
   if (takeOverOrders === 0)
     return { status: "unknown", statusReason: "No worker got the lock in any schedule." } as const;
+  if (given) return { status: "passed", statusReason: "No schedule showed the known defect." } as const;
   if (schedules < ENOUGH_SCHEDULES) {
     return {
       status: "unknown",

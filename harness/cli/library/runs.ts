@@ -67,7 +67,7 @@ export async function converge(given: ConvergeRunOptions = {}): Promise<Converge
 
 /** The options of `harness explore`. */
 export interface ExploreRunOptions extends RunOptions, CodeSection<typeof exploreOptions> {
-  /** One schedule to play instead of a search. The generated test of a defect uses this. */
+  /** The schedule of a known defect, from the test that `harness explore` wrote. It needs `defect`. */
   readonly schedule?: Schedule | undefined;
   /** The defect that `schedule` once showed. If the lock passes the schedule, a short search looks for this defect. */
   readonly defect?: KnownDefect | undefined;

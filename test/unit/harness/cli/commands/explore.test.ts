@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { regressionTest, statusOfSearch } from "../../../../../harness/cli/commands/explore.ts";
+import { explore } from "../../../../../harness/cli/library/runs.ts";
 import { parseKnownDefect, parseSchedule } from "../../../../../harness/simulation/explore/schedule.ts";
 
 const schedule = {
@@ -33,12 +34,13 @@ test("what is no schedule is refused with the place of the mistake", () => {
 test("a search with a doubt, such as an error in a check, cannot pass", () => {
   const tried = { schedules: 1_000, takeOverOrders: 10, lastNewOrder: 10 };
   expect(statusOfSearch([], { tried, doubt: undefined }, undefined).status).toBe("passed");
-  expect(statusOfSearch([], { tried: { ...tried, takeOverOrders: 0 }, doubt: undefined }, undefined).status).toBe(
-    "unknown",
-  );
-  for (const given of [undefined, schedule])
-    expect(statusOfSearch([], { tried, doubt: "Why." }, given)).toEqual({
-      status: "unknown",
-      statusReason: "Why.",
-    });
+  for (const given of [undefined, schedule]) {
+    const withoutGrant = { tried: { ...tried, takeOverOrders: 0 }, doubt: undefined };
+    expect(statusOfSearch([], withoutGrant, given).status).toBe("unknown");
+    expect(statusOfSearch([], { tried, doubt: "Why." }, given)).toEqual({ status: "unknown", statusReason: "Why." });
+  }
+});
+
+test("a schedule without its defect is refused, because a lock with other commands would pass it untried", async () => {
+  await expect(explore({ lock: "broken-get-then-del", schedule })).rejects.toThrow("schedule and defect");
 });
