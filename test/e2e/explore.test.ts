@@ -90,6 +90,16 @@ test("a renewal that counts a server without the key for its majority is found",
   ]);
 });
 
+test("a WATCH that two jobs of one worker share is found by an aimed schedule", async () => {
+  const lock = resolve("test/fixtures/locks/shares-its-watch.mjs");
+  const run = startHarness(["explore", "--lock", lock, "--seed", "1", "--time", "1m", "--json"], folderForTest());
+  run.stderr.on("data", (text: Buffer) => {
+    if (text.includes("Found: A worker deleted")) run.kill("SIGINT");
+  });
+  const { defects } = exploreResultSchema.parse(JSON.parse((await run).stdout));
+  expect(defects.find(({ tag }) => tag === "ownership: deleted")?.foundAfter).toBeLessThan(40);
+});
+
 test("only a defect of a search can be compared with a real run", async () => {
   const cwd = folderForTest();
   writeFileSync(join(cwd, "plan.json"), "{}");

@@ -111,6 +111,12 @@ const command =
     told: `Worker ${worker} sent ${command.told}, and ${told(forMs)}.`,
   });
 
+export const lateReply = command(
+  "delay-reply",
+  (forMs) => `got the reply ${secondsOfMs(forMs)} late`,
+  (forMs) => `, base=${forMs}ms`,
+);
+
 export const lateRequest = command(
   "delay-request",
   (forMs) => `it reached Redis ${secondsOfMs(forMs)} late`,
@@ -124,15 +130,7 @@ export const errorReply = command(
 );
 
 /** What can go wrong with one command. */
-export const commandFaults: readonly DrawCommandFault[] = [
-  command(
-    "delay-reply",
-    (forMs) => `got the reply ${secondsOfMs(forMs)} late`,
-    (forMs) => `, base=${forMs}ms`,
-  ),
-  lateRequest,
-  errorReply,
-];
+export const commandFaults: readonly DrawCommandFault[] = [lateReply, lateRequest, errorReply];
 
 /**
  * Each schedule uses only some of these kinds. One kind of fault may hide a defect, and so some schedules run without
@@ -155,6 +153,12 @@ export const faultKindsOf = ({ capabilities: { nodes } }: ScenarioLock): readonl
 const USUAL_COMMANDS = ["SET|SETNX|EVAL", "GET|EVAL", "DEL|UNLINK|EVAL", "PEXPIRE|EXPIRE|SET|EVAL"];
 export const ORDINALS = ["first", "second", "third", "fourth"];
 
+/** One command of a worker, as a part of a fault. @param names such as `SET|EVAL` */
+export const commandAfter = (atMs: number, nth: number, names: string): ScheduledFault => ({
+  plan: `at=${atMs}ms, nth=${nth}, command='${names}'`,
+  told: `its ${ORDINALS[nth - 1]} ${names.replace(/\|(\w+)$/, " or $1").replaceAll("|", ", ")}${atMs === 0 ? "" : ` after ${secondsOfMs(atMs)}`}`,
+});
+
 interface ToDraw {
   workers: number;
   kinds: readonly DrawFault[];
@@ -175,10 +179,7 @@ export function drawFault(random: RandomStream, { workers, kinds, commands }: To
     worker: random.whole(1, workers),
     forMs: random.pick([200, 700, 1_300, 1_700, 2_400]),
     when: drawMoment(random, { nth, atMs, ordinal, isOfWorker, command: isKnown ? names : undefined }),
-    command: {
-      plan: `at=${atMs}ms, nth=${nth}, command='${names}'`,
-      told: `its ${ordinal} ${names.replace(/\|(\w+)$/, " or $1").replaceAll("|", ", ")}${atMs === 0 ? "" : ` after ${secondsOfMs(atMs)}`}`,
-    },
+    command: commandAfter(atMs, nth, names),
   });
 }
 

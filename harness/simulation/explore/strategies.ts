@@ -3,12 +3,14 @@ import type { RandomStream } from "../../core/random-stream.ts";
 import {
   after,
   clockStep,
+  commandAfter,
   commandFaults,
   cutOff,
   deathOf,
   drawFault,
   errorReply,
   faultKindsOf,
+  lateReply,
   lateRequest,
   ORDINALS,
   redisPause,
@@ -26,7 +28,6 @@ import {
   RENEW_EVERY_MS,
   type Schedule,
   type ScheduledFault,
-  secondsOfMs,
   TTL_MS,
 } from "./schedule.ts";
 
@@ -77,6 +78,7 @@ export function* aimedAt(holder: Holder, schedule: Schedule, lock: ScenarioLock)
     concurrency: 3,
     jobs: schedule.jobs.flatMap((job) => [job, jobAt(job.atMs + 10, 50, "k2"), jobAt(job.atMs + 20, 50, "k3")]),
   };
+  yield* withMixedCommands(holder, schedule);
   // A job outlives its lease, and another job of the same worker gets the key. The late release must not free the key for a third job.
   const overdue = [jobAt(0, TTL_MS + 300), jobAt(PAST_LEASE_MS, 600), jobAt(TTL_MS + 400, 100)];
   if (renewal !== "auto") yield { ...schedule, workers: 1, concurrency: 3, renewEveryMs: undefined, jobs: overdue };
@@ -97,7 +99,7 @@ function* faultsAtCommands({ worker, commands }: Holder): Generator<ScheduledFau
     return { name, nth, told: `its ${ORDINALS[nth - 1]} ${name}` };
   });
   // The release comes first. Most simple locks fail at a late acquire, and that says less about this lock.
-  for (const [index, { name, nth, told }] of [...counted.entries()].reverse()) {
+  for (const [index, { name, nth }] of [...counted.entries()].reverse()) {
     const before = counted[index - 1];
     if (before && before.nth <= MAX_SAME_COMMANDS) {
       const when = {
@@ -108,10 +110,33 @@ function* faultsAtCommands({ worker, commands }: Holder): Generator<ScheduledFau
       yield deathOf({ worker, when });
     }
     if (nth > MAX_SAME_COMMANDS) continue;
-    const command = { plan: `at=0ms, nth=${nth}, command='${name}'`, told };
+    const command = commandAfter(0, nth, name);
     for (const draw of commandFaults) yield draw({ worker, forMs: PAST_LEASE_MS, command });
   }
 }
+
+/**
+ * Two jobs of one worker have different keys, and may share a connection or a variable. If a call of the lock has several commands, a short
+ * pause of Redis makes both jobs send them in turns. Then the second job gets a reply late, and another worker takes its key.
+ */
+function* withMixedCommands({ worker, commands }: Holder, schedule: Schedule): Generator<Schedule> {
+  const holdMs = schedule.jobs[0]!.forMs;
+  const followed = commands.filter(({ name, atMs }, index) => {
+    const next = commands[index + 1];
+    return next !== undefined && next.name !== name && next.atMs - atMs < SAME_CALL_MS;
+  });
+  for (const { name, atMs } of followed.slice(-MAX_MIXED_COMMANDS)) {
+    // The two workers get the jobs in turns. So one of them gets the first job and the third.
+    const first = [jobAt(30, holdMs, "k2"), jobAt(40, 20, "k3"), jobAt(50, holdMs)];
+    const late = lateReply({ worker, forMs: PAST_LEASE_MS, command: commandAfter(atMs, 2, name) });
+    const faults = [redisPause({ forMs: 100, when: after(atMs) }), late];
+    yield { ...schedule, workers: 2, concurrency: 3, jobs: [...first, jobAt(atMs + PAST_LEASE_MS + 20, 300)], faults };
+  }
+}
+
+/** Commands that are closer than this belong to one call of the lock, ms. */
+const SAME_CALL_MS = 20;
+const MAX_MIXED_COMMANDS = 6;
 
 /** About twice as long as a call of a lock may take (`checks/hang.ts`). */
 const SILENCE_MS = 12_000;
@@ -146,8 +171,7 @@ function* withRenewals({ worker, commands }: Holder, schedule: Schedule, nodes: 
   const ending = { ...schedule, jobs: [jobAt(0, renewalMs + 30), jobAt(renewalMs + 400, 300)] };
   yield { ...ending, faults: [slow(100)] };
   // The same, but one server lacks the key. A renewal may write it there, and must not do so after the release.
-  const first = { plan: `at=0ms, nth=1, command='${commands[0]!.name}'`, told: `its first ${commands[0]!.name}` };
-  const lacksKey = errorReply({ worker, forMs: 0, command: first });
+  const lacksKey = errorReply({ worker, forMs: 0, command: commandAfter(0, 1, commands[0]!.name) });
   if (nodes > 1) yield { ...ending, faults: [lacksKey, slow(100)] };
   // Another job of the same worker ends right after a renewal. This must not stop the renewals.
   const beside = [jobAt(0, 2.1 * TTL_MS), jobAt(renewalMs - 50, 100, "k2")];
@@ -241,11 +265,7 @@ export function provoke(schedule: Schedule, { atMs, holders, sent }: Moment, ran
   });
   const next = [withRivals(random.pick([600, LONGEST_WITHIN_LEASE_MS])), withRivals(600, death)];
   if (!sent) return next;
-  const fromMs = Math.max(0, atMs - 1);
-  const command = {
-    plan: `at=${fromMs}ms, nth=1, command='${sent.command}'`,
-    told: `its first ${sent.command} after ${secondsOfMs(fromMs)}`,
-  };
+  const command = commandAfter(Math.max(0, atMs - 1), 1, sent.command);
   const late = lateRequest({ worker: sent.worker, forMs: PAST_LEASE_MS, command });
   return [...next, withRivals(300, late)];
 }
