@@ -51,6 +51,12 @@ const CLASSES = {
     fix: "Check how the lock compares its token with the value in Redis, and what it answers when a command is sent a second time.",
     followsFrom: ["ownership: deleted", "ownership: replaced", "exclusion: worker's clock", "exclusion: same holder"],
   },
+  "failed release freed the key": {
+    title: "A release answered that it had failed, but the key was free after it",
+    why: 'The answer "failed" says that the worker still has the key. The next worker was right to take it.',
+    fix: 'Answer "released" if Redis deleted the key. If an error or a lost reply leaves this open, answer "unknown".',
+    suspicion: true,
+  },
   "broken assumption": {
     title: "A worker lost its lock, because Redis lost the key or its clock moved",
     why: "The lock told the truth: the key was gone before the end of its lease. Until then, the job went on without a lock.",
@@ -140,59 +146,74 @@ function describe(
   operations: readonly LockOperation[],
   { operation: unexplained, possible }: Unexplained<Source>,
 ): Case {
-  const resent = resentRelease(index, key, operations, { operation: unexplained, possible });
-  const operation = resent?.release ?? unexplained;
+  const denied = deniedRelease(index, key, operations, { operation: unexplained, possible });
+  const operation = denied?.release ?? unexplained;
+  const hasFailed = denied?.release.kind === "release";
+  const answer = hasFailed ? "told that its release had failed" : ANSWERS[operation.kind];
   const holders = operations.filter((each) => each.kind === "acquire" && possible.includes(each.hold));
   const fromNs = Math.min(operation.calledNs, ...holders.map(({ calledNs }) => calledNs));
   const [assumption] = brokenAssumptionsBetween(index, fromNs, operation.returnedNs);
-  const isLost = assumption && !resent && operation.kind === "not-owner";
-  const kind = isLost ? "broken assumption" : CLASS_OF[operation.kind];
+  const isLost = assumption && !denied && operation.kind === "not-owner";
+  const ownClass = hasFailed ? "failed release freed the key" : CLASS_OF[operation.kind];
+  const kind = isLost ? "broken assumption" : ownClass;
   const execution = operation.source?.execution;
   const leftover =
     kind === "refused while free" && !assumption ? leftoverOf(index, key, operation.returnedNs) : undefined;
   const label = assumption ? ` ${capital(withArticle(assumption.name))} had happened in between.` : "";
-  const deleted = resent
-    ? ` ${commandOf(resent.deletion)} had deleted its key during this call. If a client sends a release again after a lost reply, the second one finds no key.`
-    : "";
+  const deleted = denied?.deletion ? ` ${commandOf(denied.deletion)} had deleted its key during this call.` : "";
+  const resent =
+    denied && !hasFailed ? " If a client sends a release again after a lost reply, the second one finds no key." : "";
   return {
     index,
     class: kind,
     weight: assumption ? 0 : 1,
-    message: `On ${key}, ${execution ? worker(execution) : "a worker"} was ${ANSWERS[operation.kind]}, and no order of the operations explains it.${label}${deleted}${leftover ? ` ${leftover.message}` : ""}`,
+    message: `On ${key}, ${execution ? worker(execution) : "a worker"} was ${answer}, and no order of the operations explains it.${label}${deleted}${resent}${leftover ? ` ${leftover.message}` : ""}`,
     evidence: () => [
       ...excerpt(
         ...holders.slice(0, 3).flatMap((holder) => evidenceOfHolder(holder, operations)),
         ...(possible.includes(FREE) ? lastRelease(operations, operation) : []),
         ...(leftover?.evidence ?? []),
         [assumption?.event, assumption?.name ?? ""],
-        [resent?.deletion, "this deletes the key"],
+        [denied?.deletion, "this deletes the key"],
         [operation.source?.invoke, "this is asked for"],
-        [operation.source?.end, `and answered: ${ANSWERS[operation.kind]}`],
+        [operation.source?.end, `and answered: ${answer}`],
       ),
     ],
   };
 }
 
 /**
- * A release of the holder that deleted its key, and still answered "not the owner". The next worker may get the free key
- * before this answer comes. The search then stops at that grant, although the grant is right.
+ * A release of the holder that deleted its key, and still answered "not the owner" or "failed". The search may then stop at
+ * the grant to the next worker, although this grant is right.
  */
-function resentRelease(
+function deniedRelease(
   index: RoundIndex,
   key: string,
   operations: readonly LockOperation[],
   { operation, possible }: Unexplained<Source>,
-): { release: LockOperation; deletion: HistoryEvent } | undefined {
+): { release: LockOperation; deletion?: HistoryEvent } | undefined {
   const atNs = carriedOutNs(index);
   const { interferences } = serverKeys(index);
-  for (const release of operations) {
-    if (release.kind !== "not-owner" || release.source?.end?.op !== "release" || !possible.includes(release.hold))
-      continue;
-    const grant = operations.find(({ kind, hold }) => kind === "acquire" && hold === release.hold)?.source?.end;
-    const { end } = storedKeysOfToken(index)(key, grant?.token).at(-1) ?? {};
+  for (const { kind, hold, source } of operations) {
+    if (kind !== "acquire" || !source || !possible.includes(hold)) continue;
+    const { execution, end: grant } = source;
+    const call = execution.releases.find(({ end }) => end && end.atNs >= (grant?.atNs ?? 0));
+    if (call?.end?.phase !== "fail") continue;
+    const times = timesOf(call, clockErrorNs(index, execution));
+    const release: LockOperation = {
+      kind: wasNotOwner(call) ? "not-owner" : "release",
+      hold,
+      source: { execution, ...call },
+      ...times,
+    };
+    const untilNs = Math.min(times.returnedNs, operation.returnedNs);
+    const stored = storedKeysOfToken(index)(key, grant?.token).at(-1);
+    // The trace shows only the end of a key that is a string. For other keys, the next grant shows it.
+    if (!stored && release.kind === "release" && operation.kind === "acquire" && times.calledNs <= untilNs)
+      return { release };
+    const end = stored?.end;
     if (end?.how !== "deleted" || interferences.some(({ event }) => event === end.event)) continue;
-    const untilNs = Math.min(release.returnedNs, operation.returnedNs);
-    if (atNs(end.event) >= release.calledNs && atNs(end.event) <= untilNs) return { release, deletion: end.event };
+    if (atNs(end.event) >= times.calledNs && atNs(end.event) <= untilNs) return { release, deletion: end.event };
   }
   return undefined;
 }

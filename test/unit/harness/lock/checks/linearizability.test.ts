@@ -66,6 +66,21 @@ describe("releases", () => {
     expect(finding?.message).toContain("DEL k1 in a script had deleted its key during this call");
   });
 
+  test("that freed the key and answer that they failed are blamed, and not the next grant", () => {
+    const first = execution({ worker: 1, job: "a", acquire: [0, 10, { token: "t1" }], release: [500, 510] });
+    const next = execution({ worker: 2, acquire: [590, 600], release: [800, 810] });
+    const calls = [...failed(first, "release", "failed"), ...next];
+    const set = command(5, "SET k1 t1 PX 1000 NX");
+    const [finding] = found([...calls, set, command(505, "DEL k1", { by: "lua", scriptArgs: ["t1"] })]);
+    expect(finding?.class).toBe("failed release freed the key");
+    expect(finding?.message).toBe(
+      "On k1, worker 1 was told that its release had failed, and no order of the operations explains it. DEL k1 in a script had deleted its key during this call.",
+    );
+    // The trace does not show the end of a key that is a hash.
+    expect(classes(calls)).toEqual(["failed release freed the key"]);
+    expect(classes([...calls, set])).toEqual(["granted while held"]);
+  });
+
   test("that succeed without the hold: another was granted the key meanwhile and has it still", () => {
     const overrun = execution({ worker: 1, job: "a", acquire: [0, 10], release: [1500, 1510] });
     const other = execution({ worker: 2, acquire: [1090, 1100], release: [1900, 1910] });
