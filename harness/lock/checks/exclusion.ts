@@ -431,7 +431,7 @@ function eventsOfCause(overlap: Overlap): NotedEvent[] {
     case "broken promise":
       return takeoverCommands(overlap);
     default:
-      return [[overlap.event, overlap.note]];
+      return [...(overlap.call ? [overlap.call] : []), [overlap.event, overlap.note]];
   }
 }
 

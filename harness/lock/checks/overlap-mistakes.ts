@@ -20,6 +20,8 @@ export interface Mistake {
   /** The event that shows the mistake. `note` describes this event in the evidence. */
   event: HistoryEvent;
   note: string;
+  /** The call of another job that led to `event`. */
+  call?: [event: HistoryEvent | undefined, note: string];
 }
 
 /** A hold, and what the lock had promised to its worker when the overlap began. */
@@ -231,12 +233,31 @@ function releasedEarly(index: RoundIndex, { earlier, later }: Overlapping): Mist
   const event = storedKeys[0]?.end?.event;
   if (!event || !storedKeys.every(isOwn) || mayBeGivenBack(index, earlier, storedKeys[0]!)) return undefined;
   const who = worker(earlier.execution);
+  const release = releaseOfOtherJob(index, earlier, atNs(event));
+  if (release) {
+    const [sender, holder] = [`job ${release.job}`, `job ${earlier.execution.job}`];
+    return {
+      class: "released early",
+      reason: `in ${who}, the release of ${sender} had deleted the key of ${holder} by ${commandOf(event)}`,
+      event,
+      note: `this deletes the key of ${holder}, which still runs`,
+      call: [release, `${sender} releases, but the key belongs to ${holder} now`],
+    };
+  }
   return {
     class: "released early",
     reason: `${who} had deleted its own key by ${commandOf(event)} while its job still ran`,
     event,
     note: `${who} deletes its own key, and its job still runs`,
   };
+}
+
+/** The call of a release that another job of the same process had under way for the key of a hold at this time. */
+function releaseOfOtherJob(index: RoundIndex, { execution, key }: Hold, atNs: number): HistoryEvent | undefined {
+  return [...index.executions.values()]
+    .filter((other) => other.key === key && other.job !== execution.job && worker(other) === worker(execution))
+    .flatMap(({ releases }) => releases)
+    .find(({ invoke, end }) => invoke && end && invoke.atNs <= atNs && atNs <= end.atNs)?.invoke;
 }
 
 /** True if it is not known whose key this is, and another acquire was under way from its start to its end. That one may have given it back. */

@@ -1,9 +1,10 @@
 import type { Check, CheckedRun } from "../../contracts/check.ts";
 import type { CommandDetail, HistoryEvent } from "../../contracts/history.ts";
-import { type Case, count, excerpt, findingsOf } from "./findings.ts";
+import { type Case, count, duration, excerpt, findingsOf } from "./findings.ts";
 import { type Hold, holdsOf } from "./holds.ts";
 import type { Interference } from "./key-replay/commands.ts";
 import { keyIdOf, type StoredKey } from "./key-replay/known-keys.ts";
+import { isTry } from "./redis-commands.ts";
 import { indexRound, lockRounds, type RoundIndex } from "./round-index.ts";
 import { serverKeys } from "./server-keys.ts";
 import { senderOfCommand } from "./trace-senders.ts";
@@ -104,12 +105,41 @@ function describe(index: RoundIndex, { stored, kind, event, token, sender }: Int
       : `On node ${stored.node} the key of ${stored.key} was ${kind} ${having}, by ${command}, ${whose(token, sender)}.`,
     evidence: () =>
       excerpt(
+        ...outdatedLook(index, stored, event),
         [grantOf(index, stored), "it holds the lock from here"],
         [stored.set, "the owner's token is written"],
         [stored.extensions.filter(({ atNs }) => atNs < event.atNs).at(-1), "its TTL is renewed"],
         [event, `${command} ${having}`],
       ),
   };
+}
+
+/** The GET by which the sender of a command had looked at an earlier key, and what happened between the two. */
+function outdatedLook(index: RoundIndex, stored: StoredKey, sent: HistoryEvent): [HistoryEvent | undefined, string][] {
+  const { node, client, command, physicalKey } = sent.detail as CommandDetail;
+  const own = index.trace
+    .slice(0, index.trace.indexOf(sent))
+    .filter(({ detail }) => detail?.node === node && detail.client === client);
+  const onKey = own.filter((event) => event.detail?.physicalKey === physicalKey && !isTry(event));
+  const [before, read] = [onKey.at(-2), onKey.at(-1)];
+  if (client === "lua" || read?.detail?.command !== "GET" || read.atNs >= stored.set.atNs) return [];
+  const { end } =
+    serverKeys(index).storedKeys.findLast(
+      (one) => one.node === node && one.key === stored.key && one.set.atNs < read.atNs,
+    ) ?? {};
+  const watch = before?.detail?.command === "WATCH" ? before : undefined;
+  const unwatch =
+    watch &&
+    own.slice(own.indexOf(watch)).find(({ detail }) => /^(EXEC|DISCARD|UNWATCH)$/.test(String(detail?.command)));
+  return [
+    [watch, "the key is watched"],
+    [read, `the owner is checked ${duration(sent.atNs - read.atNs)} before the ${command}`],
+    [unwatch, "this ends every WATCH of the connection, also those of other jobs"],
+    [
+      end?.how === "expired" && end.event.atNs > read.atNs ? end.event : undefined,
+      "the key that was checked has expired",
+    ],
+  ];
 }
 
 /** The call that got the lock for which the key was written. */

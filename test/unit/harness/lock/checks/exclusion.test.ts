@@ -226,6 +226,19 @@ test("while two workers wait, the connection of the one tells that of the other"
   expect(finding?.evidence.map(({ note }) => note)).toContain("worker 1 deletes its own key, and its job still runs");
 });
 
+test("a release that deletes the key of another job of its worker is named with its job", () => {
+  const findings = found([
+    ...execution({ worker: 1, job: "j1", acquire: [0, 10, { token: "t1" }], release: [1500, 1510] }),
+    ...execution({ worker: 1, job: "j2", acquire: [1300, 1310, { token: "t2" }], release: [1900, 1910] }),
+    ...execution({ worker: 1, job: "j3", acquire: [1600, 1610, { token: "t3" }], release: [1700, 1710] }),
+    ...[command(5, "SET k1 t1 NX PX 1000"), command(1305, "SET k1 t2 NX PX 1000")],
+    ...[command(1505, "DEL k1", { by: "lua", scriptArgs: ["t2"] }), command(1605, "SET k1 t3 NX PX 1000")],
+  ]);
+  const finding = findings.find((one) => one.class === "released early");
+  expect(finding?.message).toContain("the release of job j1 had deleted the key of job j2 by DEL k1 in a script");
+  expect(finding?.evidence).toContainEqual(expect.objectContaining({ op: "release", job: "j1" }));
+});
+
 describe("expired hold", () => {
   const overrun = execution({ worker: 1, acquire: [0, 10], release: [1500] });
 

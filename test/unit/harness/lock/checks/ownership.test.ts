@@ -44,6 +44,24 @@ describe("a key's owner deletes it", () => {
     ]);
   });
 
+  describe("after a GET of its own key, which expired then", () => {
+    const stolen = [
+      ...[set(10, "t1"), command(300, "GET k1"), keyspace(1010.2, "expired")],
+      ...[command(1200, "SET k1 t2 NX PX 1000", { by: "10.0.0.9:1" }), command(1400, "DEL k1")],
+    ];
+    const times = (events: HistoryEvent[]) => found(events)[0]?.evidence.map(({ atNs }) => atNs / 1e6);
+
+    test("the evidence has the GET and the expiry", () => {
+      expect(times(stolen)).toEqual([300, 1010.2, 1200, 1400]);
+    });
+
+    test("the evidence has the command that ended its WATCH", () => {
+      expect(times([...stolen, command(299, "WATCH k1"), command(301, "EXEC")])).toEqual([
+        299, 300, 301, 1010.2, 1200, 1400,
+      ]);
+    });
+  });
+
   test("of the connection that had written the token it is a danger, of which nothing came", () => {
     const [finding] = found([set(10, "t1"), command(100, "DEL k1")]);
     expect(finding).toMatchObject({ class: "unguarded", count: 1 });
