@@ -2,7 +2,7 @@ import type { ArmRound, Finding } from "../../contracts/check.ts";
 import { classOf } from "../../lock/checks/registry.ts";
 import { indexRound } from "../../lock/checks/round-index.ts";
 import { deadGrants } from "../../lock/checks/validity.ts";
-import { tagOf } from "../../results/causes.ts";
+import { HARM, tagOf } from "../../results/causes.ts";
 import { outlivesLease, type Schedule, TTL_MS } from "./schedule.ts";
 
 // One mistake of a lock can do several kinds of harm, and the checks do not always see the reason of a harm. A search tells the mistake once.
@@ -21,6 +21,10 @@ export const isSameMistake = (seen: Seen, known: Seen): boolean =>
   isConsequence(seen, known) ||
   [waitsForServers, grantsLate].some((shows) => shows(known) && shows(seen)) ||
   MISTAKES.some(({ tags, explains }) => hasRoot(known, ...tags) && explains(seen));
+
+/** True if a job went on after its lease. This is one limit of all locks, whatever ended the lease and whatever harm came of it. */
+export const outlivedLease = (seen: Seen): boolean =>
+  classOf(rootOf(seen))?.outlivedLease === true || HARM.includes(seen.tag);
 
 /** True if the finding may be a consequence, so that another schedule may show its reason. */
 export const mayHaveReason = (seen: Seen): boolean => reasonsOf(seen).length > 0;

@@ -7,7 +7,7 @@ import { classOf, showHarm } from "../../lock/checks/registry.ts";
 import { indexRound } from "../../lock/checks/round-index.ts";
 import { senderOfCommand } from "../../lock/checks/trace-senders.ts";
 import { type Cause, groupByCause, tagOf } from "../../results/causes.ts";
-import { isSameMistake, mayHaveReason, type Seen } from "./same-mistake.ts";
+import { isSameMistake, mayHaveReason, outlivedLease, type Seen } from "./same-mistake.ts";
 import { type KnownDefect, type Schedule, stepsOf, withOwnKeys } from "./schedule.ts";
 import { type FindAgain, hasFewSteps, isReliable, shrink, shrinkForReplay } from "./shrink.ts";
 import { aimedAt, contention, drawSchedule, type Holder, type Moment, provoke, varySchedule } from "./strategies.ts";
@@ -217,7 +217,10 @@ class Findings {
     const { schedule: given, elapsedMs, onDefect } = this.options;
     const known = this.reported.get(kind);
     const isAlreadyReported = (one: Seen) =>
-      !inherent && this.mistakes(kind).some((other) => isSameMistake(one, other));
+      inherent
+        ? outlivedLease(one) &&
+          [...this.reported.values()].some(({ defect, seen }) => defect.inherent && outlivedLease(seen))
+        : this.mistakes(kind).some((other) => isSameMistake(one, other));
     if ((known && (inherent || !isWeak(known.defect))) || isAlreadyReported(seen)) return;
     const findAgain = this.finderOf((cause, played) => kindOf(cause) === kind && this.isProven(cause, played));
     if (known && known.candidates >= (hasFewSteps(seen) ? MAX_CANDIDATES : MAX_CANDIDATES / 4)) return;

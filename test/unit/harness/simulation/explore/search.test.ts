@@ -209,6 +209,17 @@ test("a limit of all locks does not hide a defect with the same finding", async 
   expect(defects.map(({ inherent }) => inherent)).toEqual([true, false]);
 });
 
+test("the limit of leases is told once, whatever harm comes of it", async () => {
+  const { defects } = await searched((schedule) =>
+    [
+      ...(has("worker-stop")(schedule) ? [finding("late effects", "after a long stop")] : []),
+      ...(has("redis-pause")(schedule) ? [finding("exclusion", "expired hold")] : []),
+      ...(has("delay-reply")(schedule) ? [finding("duplicates", "concurrent")] : []),
+    ].map((one) => ({ ...one, inherent: true })),
+  );
+  expect(defects).toHaveLength(1);
+});
+
 test("what looks wrong and does no harm is told once, as a suspicion", async () => {
   expect(await searched(() => [finding("hygiene", "too many commands")])).toMatchObject({
     defects: [],
