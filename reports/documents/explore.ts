@@ -79,14 +79,17 @@ const NOT_TRIED = "Not tried: restarts, failovers and broken connections. `harne
 const FIX_OF_LIMIT =
   "Let the resource check a fencing token, so that it refuses a late write. A longer TTL only makes this rarer.";
 
+const SEARCH_AGAIN = "Then search again, because one mistake can hide another.";
+
 /** The one cause that the findings of a defect have. */
-export function causeOfDefect({ findings }: ExploreResult, defect: ExploredDefect): ShownCause {
-  const cause = causeInSchedule(defect.findings.map((place) => findings[place] as Finding));
+export function causeOfDefect(result: ExploreResult, defect: ExploredDefect): ShownCause {
+  const cause = causeInSchedule(defect.findings.map((place) => result.findings[place] as Finding));
   const { inherent, steps, faults = [], replay, test } = defect;
   const isBeyondRenewal = inherent && faults.length > 0 && textOfFinding(cause.root)?.outlivedLease;
+  const fix = isBeyondRenewal ? FIX_OF_LIMIT : cause.fix;
   return {
     ...cause,
-    fix: isBeyondRenewal ? FIX_OF_LIMIT : cause.fix,
+    fix: fix && defect === worstDefect(result) ? `${fix} ${SEARCH_AGAIN}` : fix,
     steps: [...steps, foundSentence(defect)],
     faults: cellFaultsNear(faults, cause.findings[0]),
     replay,
@@ -100,8 +103,12 @@ export function causeInSchedule(findings: readonly Finding[]): Cause {
   const overlap = findings.find(({ check }) => check === "exclusion");
   const [first, second] = overlap?.evidence.filter(({ op, phase }) => op === "acquire" && phase === "ok") ?? [];
   if (!second || second.worker !== first?.worker) return cause;
-  return { ...cause, title: cause.title.replace(/^Two workers/, "Two jobs of one worker") };
+  return { ...cause, title: ofJobs(cause.title), why: ofJobs(cause.why), fix: cause.fix && ofJobs(cause.fix) };
 }
+
+/** The texts of the checks speak of two workers. This makes them speak of two jobs of one worker. */
+const ofJobs = (text: string): string =>
+  text.replace(/\b(One|another|second|next) worker\b/g, "$1 job").replace("Two workers", "Two jobs of one worker");
 
 function withMistakeInTitle(findings: readonly Finding[]): Cause {
   const cause = causesOf(findings)[0]!;

@@ -60,6 +60,7 @@ test.each([
     "Two jobs of one worker held the same lock, because the lock was granted after its lease had already ended",
     [heldBy(2, 2), finding("validity", "dead grant")],
   ],
+  ["Two jobs of one worker held the same lock at the same time", [{ ...heldBy(2, 2), class: "same holder" }]],
   ["A worker deleted the lock of another worker", [deletedBy(2)]],
   ["A worker deleted a lock that may belong to another worker", [deletedBy(undefined)]],
   [
@@ -77,4 +78,27 @@ test.each([
   ["Two workers held the same lock at the same time", [finding("exclusion", "broken promise")]],
 ])("the title of a defect: %s", (title, findings) => {
   expect(causeInSchedule(findings).title).toBe(title);
+});
+
+test("a finding about two jobs of one worker does not speak of another worker", () => {
+  const { evidence } = heldBy(2, 2);
+  for (const findings of [
+    [{ ...finding("exclusion", "expired hold"), evidence }],
+    [{ ...finding("exclusion", "released early"), evidence }],
+    [heldBy(2, 2)],
+    [heldBy(2, 2), deletedBy(2)],
+    [heldBy(2, 2), finding("ownership", "replaced")],
+  ]) {
+    const { title, why, fix } = causeInSchedule(findings);
+    expect(`${title} ${why} ${fix}`).not.toMatch(/(another|second|next) worker|two workers/i);
+  }
+});
+
+test("the fix of the gravest defect asks for a new search, because one mistake can hide another", () => {
+  const result = exploreResult();
+  expect(result.defects.map((defect) => /search again/.test(causeOfDefect(result, defect).fix ?? ""))).toEqual([
+    true,
+    false,
+    false,
+  ]);
 });
