@@ -2,8 +2,8 @@ import type { Benchmark, BenchResult } from "../harness/results/bench-schema.ts"
 import type { ConvergeResult } from "../harness/results/converge-schema.ts";
 import type { ArmResult, Latency, LockResult } from "../harness/results/lock-schema.ts";
 import type { Result } from "../harness/results/result-schema.ts";
+import type { BuiltInReporter } from "./document.ts";
 import { ratioText } from "./documents/bench.ts";
-import type { BuiltInReporter } from "./registry.ts";
 import { whoRan } from "./summary/converge.ts";
 
 export const benchmark: BuiltInReporter = {

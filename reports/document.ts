@@ -1,7 +1,9 @@
+import type { Reporter, ReporterContext, ReporterOutput } from "../harness/contracts/reporter.ts";
 import type { Cause } from "../harness/results/causes.ts";
+import type { Status } from "../harness/results/common-schema.ts";
+import type { Result } from "../harness/results/result-schema.ts";
 import type { FaultSpan } from "./evidence/lanes.ts";
 import type { Markup } from "./html/markup.ts";
-import type { Paint } from "./terminal/text.ts";
 
 /** What a report says. The terminal, Markdown and the page show the same document, each in its own way. */
 export interface ReportDocument {
@@ -78,3 +80,32 @@ export const cellText = (cell: Cell = ""): string => (typeof cell === "string" ?
 
 /** Whether a text already contains a sentence, ignoring case. */
 export const says = (text: string, sentence: string): boolean => text.toLowerCase().includes(sentence.toLowerCase());
+
+/** A reporter as it is built in: a pure function. */
+export interface BuiltInReporter extends Reporter<Result> {
+  name: string;
+  /** One sentence, without a full stop at the end. */
+  summary: string;
+  /** What it writes: file names within the run folder, or `stdout`. */
+  writes: string;
+  onResult(result: Result, context: ReporterContext): ReporterOutput;
+}
+
+export interface Paint {
+  strong(text: string): string;
+  quiet(text: string): string;
+  link(text: string): string;
+  tone(tone: Tone, text: string): string;
+  status(status: Status): string;
+}
+
+/** The verdict as every report says it. */
+export interface SpokenVerdict {
+  /** Replaces the status where the status would mislead. */
+  word: string | undefined;
+  headline: string;
+  /** The reason of the verdict. Undefined if the headline already has it. */
+  reason: string | undefined;
+  /** What helps against what was found. */
+  fix?: string | undefined;
+}

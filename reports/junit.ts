@@ -6,11 +6,11 @@ import type { ConvergeCrdt, ConvergeResult } from "../harness/results/converge-s
 import type { LockResult } from "../harness/results/lock-schema.ts";
 import type { MatrixCell, MatrixResult } from "../harness/results/matrix-schema.ts";
 import type { Result } from "../harness/results/result-schema.ts";
+import type { BuiltInReporter } from "./document.ts";
 import { groupsOf, ratioText } from "./documents/bench.ts";
 import { exampleOf } from "./documents/converge.ts";
 import { causesOf, textOfFinding } from "./evidence/describe.ts";
 import { escapeXml, formatFigure, visible } from "./format.ts";
-import type { BuiltInReporter } from "./registry.ts";
 import { effectText, metricsToShow } from "./summary/compare.ts";
 import { crdtVerdict } from "./summary/converge.ts";
 import { type CellWeight, cellWeights } from "./summary/matrix.ts";

@@ -1,5 +1,6 @@
 import { tagOf, timesText } from "../harness/results/causes.ts";
 import type { Result } from "../harness/results/result-schema.ts";
+import type { BuiltInReporter } from "./document.ts";
 import {
   type Block,
   type Cell,
@@ -11,7 +12,6 @@ import {
 } from "./document.ts";
 import { documentOf } from "./documents/registry.ts";
 import { escapeMarkdown, formatNumber, visible } from "./format.ts";
-import type { BuiltInReporter } from "./registry.ts";
 import { spokenVerdict } from "./summary/verdict.ts";
 import { proofLines } from "./terminal/reporter.ts";
 import { createPaint } from "./terminal/text.ts";

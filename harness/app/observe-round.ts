@@ -7,11 +7,13 @@ import type { Journal } from "../lock/journal.ts";
 import { parseMonitorLine } from "../lock/trace/interpreter.ts";
 import { watchServer } from "../lock/trace/node-trace.ts";
 import { type EffectWatch, type SeenEffect, watchEffects } from "./effects.ts";
+import type { KnownPlaces } from "./job-trail.ts";
 import { createJobTrail, type Entry, jobsLeft, learnPlaces } from "./job-trail.ts";
 import type { LiveState, Moments } from "./live-state.ts";
 import { createLockReader, type LockStep } from "./lock-traffic.ts";
 import { repeatedJobs } from "./locks.ts";
-import type { RoundOptions } from "./round.ts";
+import type { AppPlan } from "./plan.ts";
+import type { AppServers } from "./servers.ts";
 
 /** The name of the program in histories. The history of a lock run has the name of the lock there. */
 export const ARM = "app";
@@ -41,6 +43,18 @@ export interface Observation {
   close(): Promise<void>;
 }
 
+export interface ObservedRound {
+  plan: AppPlan;
+  /** 1: the round without faults. 2: the round with faults. */
+  round: number;
+  /** The expected names of the effects, if they are known. */
+  known: readonly string[];
+  /** Where Redis has jobs that are open, and jobs that are done. The first round adds them. */
+  places: KnownPlaces;
+  servers: AppServers;
+  startedAtMonotonicNs: string;
+}
+
 interface Observed {
   journal: Journal;
   live: LiveState;
@@ -49,7 +63,7 @@ interface Observed {
 }
 
 export async function observeRound(
-  { plan, round, servers, known, places, startedAtMonotonicNs }: RoundOptions,
+  { plan, round, servers, known, places, startedAtMonotonicNs }: ObservedRound,
   { journal, live, moments, incarnationOf }: Observed,
 ): Promise<Observation> {
   const startNs = BigInt(startedAtMonotonicNs);

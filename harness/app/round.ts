@@ -11,23 +11,17 @@ import { type Journal, journalPath, openJournal } from "../lock/journal.ts";
 import { driveFaults } from "../lock/run/fault-driver.ts";
 import { type Copies, quotedLines, startCopies } from "./copies.ts";
 import type { EffectWatch } from "./effects.ts";
-import { type Entry, type KnownPlaces, wordsOf } from "./job-trail.ts";
+import { type Entry, wordsOf } from "./job-trail.ts";
 import { createMoments, FIRST_EFFECT_LIMIT_MS, type LiveState, liveState, type Moments } from "./live-state.ts";
 import { lockName } from "./locks.ts";
-import { ARM, type Observation, observeRound } from "./observe-round.ts";
-import type { AppPlan } from "./plan.ts";
+import { ARM, type Observation, type ObservedRound, observeRound } from "./observe-round.ts";
 import type { AppServers } from "./servers.ts";
 import { stopsACopy } from "./trouble.ts";
 import { provideWork } from "./work.ts";
 
-export interface RoundOptions {
-  plan: AppPlan;
-  /** 1: the round without faults. 2: the round with faults. */
-  round: number;
+export interface RoundOptions extends ObservedRound {
   /** How many jobs should be done. 0: not known. While jobs are missing, the run waits for their redelivery. */
   awaited: number;
-  /** The expected names of the effects, if they are known. */
-  known: readonly string[];
   /** How many jobs the run adds one by one. The first has the number `firstId`. */
   jobs: number;
   firstId: number;
@@ -42,14 +36,10 @@ export interface RoundOptions {
   openEndMs: number;
   /** The names of the locks of jobs. A copy that holds one is doing a job. The first round adds the names of locks that are released. */
   workLocks: Set<string>;
-  /** Where Redis has jobs that are open, and jobs that are done. The first round adds them. */
-  places: KnownPlaces;
-  servers: AppServers;
   supervisor: Supervisor;
   folder: string;
   cwd: string;
   environment: Readonly<Record<string, string | undefined>>;
-  startedAtMonotonicNs: string;
   /** Prints a sentence that stays on the screen. */
   tell(sentence: string): void;
   /** Shows what the copies write. */

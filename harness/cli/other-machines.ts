@@ -12,7 +12,7 @@ import { messageOf, UnavailableError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
 import { type NodeAddress, printableAddress } from "../core/redis-url.ts";
 import type { WorkerAssignment } from "../lock/messages.ts";
-import { adminClient } from "../lock/redis/node-handle.ts";
+import { adminClient } from "../lock/redis/admin-client.ts";
 import { clientOptions } from "../lock/redis/topologies/external.ts";
 import type { SentModule } from "../lock/remote/wire.ts";
 import { findWorkload } from "./workloads.ts";

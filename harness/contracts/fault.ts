@@ -189,3 +189,9 @@ export function parseTargets(list: string): { targets: Target[]; workers: number
 
 /** Which Redis servers a run has, and how they are connected. `external`: servers that the run did not start. */
 export type TopologyName = "single" | "replicated" | "sentinel" | "redlock" | "external";
+
+/** What every fault has. */
+export interface FaultWithEffects extends FaultDescription {
+  /** What it does, with these parameters, to workers, servers, links, keys and clocks. The checks judge by this alone. */
+  effects(parameters: FaultParameters): FaultEffects;
+}

@@ -1,9 +1,9 @@
 import type { ConvergeCrdt } from "../results/converge-schema.ts";
 import type { Shard } from "../results/shards.ts";
 import { addCountsByName, sum } from "../statistics/sums.ts";
+import type { ConvergeRun } from "./crdt-run.ts";
 import type { ConvergePlan } from "./plan.ts";
-import type { ConvergeRun } from "./run-converge.ts";
-import { bestFirst, bestOfEachCause } from "./threads/failures.ts";
+import { bestFirst, bestOfEachCause } from "./search/found-failures.ts";
 import { judgeOutcome } from "./verdict.ts";
 
 /** The part of a plan that all shards of a campaign must share. The other fields, such as threads and paths, change no schedule. */

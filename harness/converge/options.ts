@@ -14,8 +14,6 @@ import {
   word,
 } from "../core/config/option.ts";
 import { formatDurationMs, UnitError } from "../core/config/units.ts";
-import type { ConvergePlan, CrdtRef } from "./plan.ts";
-import type { CrdtRun } from "./run-converge.ts";
 
 /** The bounds of the numbers in a plan. */
 export const convergeBounds = {
@@ -186,65 +184,3 @@ export const convergeOptions = {
     summary: "Also run schedules that differ only in the names of the regions",
   }),
 } as const;
-
-/** A plan in which only the CRDTs and the seed are required. */
-interface OpenPlan extends Partial<Omit<ConvergePlan, "crdts">> {
-  crdts: readonly CrdtRef[];
-  seed: number;
-}
-
-export interface ConvergeOptions extends OpenPlan {
-  /**
-   * Where the replicas run with `threads: 0`. `caller` (default): in the caller's thread, which handles no signal until a step returns.
-   * `worker`: in a worker thread, so that a signal works even if a step never returns.
-   */
-  unguarded?: "caller" | "worker";
-  /** Aborted: what was found so far is reported. */
-  signal?: AbortSignal;
-  onProgress?: (progress: ConvergeProgress) => void;
-  /** Is called when a CRDT is done. */
-  onDone?: (run: CrdtRun) => void;
-}
-
-export interface ConvergeProgress {
-  phase: "fuzz" | "zoo" | "exhaustive" | "shrink";
-  crdt: string;
-  /** Number of this CRDT, from 0, and how many there are. */
-  number: number;
-  of: number;
-  elapsedMs: number;
-  /** The time limit for this CRDT, if there is one. */
-  timeMs?: number | undefined;
-  schedules: number;
-  /** The number of schedules for this CRDT. Undefined: only time limits the run. */
-  schedulesInAll?: number | undefined;
-  schedulesPerSecond: number;
-  failed: number;
-}
-
-/** A plan with its defaults filled in. Each thread gets all of it. */
-export type DecidedPlan = ReturnType<typeof decidePlan>;
-
-/** Fills in the defaults. The values were checked where they were read: by the table of options, or by `convergePlanSchema`. */
-export function decidePlan(plan: OpenPlan) {
-  const mode = modeOf(plan);
-  const needsTimeLimit = mode === "fuzz" && plan.schedules === undefined && plan.index === undefined;
-  return {
-    ...plan,
-    mode,
-    regions: plan.regions ?? (mode === "exhaustive" ? convergeDefaults.exhaustiveRegions : undefined),
-    ops: plan.ops ?? convergeDefaults.ops,
-    schedules: plan.schedules ?? (mode === "zoo" ? convergeDefaults.zooSchedules : undefined),
-    timeMs: plan.timeMs ?? (needsTimeLimit ? convergeDefaults.timeMs : undefined),
-    /** The user set no limit. Then a busy machine makes the run longer, and not weaker. */
-    waitsForProcessor: needsTimeLimit && plan.timeMs === undefined,
-    threads: plan.threads ?? convergeDefaults.threads,
-    shard: plan.shard ?? { index: 0, count: 1 },
-    stepDeadlineMs: plan.stepDeadlineMs ?? convergeDefaults.stepDeadlineMs,
-  };
-}
-
-function modeOf({ zoo, exhaustive }: OpenPlan): "fuzz" | "zoo" | "exhaustive" {
-  if (zoo) return "zoo";
-  return exhaustive === undefined ? "fuzz" : "exhaustive";
-}

@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { convergeBounds } from "./options.ts";
+import { convergeBounds, convergeDefaults } from "./options.ts";
 
 const whole = z.int().nonnegative();
 const within = ({ min, max }: { min: number; max: number }) => z.int().min(min).max(max);
@@ -66,3 +66,36 @@ export type CrdtRef = ConvergePlan["crdts"][number];
 
 /** @throws ZodError */
 export const parseConvergePlan = (value: unknown): ConvergePlan => convergePlanSchema.parse(value);
+
+/** A plan in which only the CRDTs and the seed are required. */
+export interface OpenPlan extends Partial<Omit<ConvergePlan, "crdts">> {
+  crdts: readonly CrdtRef[];
+  seed: number;
+}
+
+/** A plan with its defaults filled in. Each thread gets all of it. */
+export type DecidedPlan = ReturnType<typeof decidePlan>;
+
+/** Fills in the defaults. The values were checked where they were read: by the table of options, or by `convergePlanSchema`. */
+export function decidePlan(plan: OpenPlan) {
+  const mode = modeOf(plan);
+  const needsTimeLimit = mode === "fuzz" && plan.schedules === undefined && plan.index === undefined;
+  return {
+    ...plan,
+    mode,
+    regions: plan.regions ?? (mode === "exhaustive" ? convergeDefaults.exhaustiveRegions : undefined),
+    ops: plan.ops ?? convergeDefaults.ops,
+    schedules: plan.schedules ?? (mode === "zoo" ? convergeDefaults.zooSchedules : undefined),
+    timeMs: plan.timeMs ?? (needsTimeLimit ? convergeDefaults.timeMs : undefined),
+    /** The user set no limit. Then a busy machine makes the run longer, and not weaker. */
+    waitsForProcessor: needsTimeLimit && plan.timeMs === undefined,
+    threads: plan.threads ?? convergeDefaults.threads,
+    shard: plan.shard ?? { index: 0, count: 1 },
+    stepDeadlineMs: plan.stepDeadlineMs ?? convergeDefaults.stepDeadlineMs,
+  };
+}
+
+function modeOf({ zoo, exhaustive }: OpenPlan): "fuzz" | "zoo" | "exhaustive" {
+  if (zoo) return "zoo";
+  return exhaustive === undefined ? "fuzz" : "exhaustive";
+}

@@ -1,11 +1,11 @@
 import { builtFile } from "../core/folders.ts";
-import type { Status } from "../results/common-schema.ts";
-import type { ConvergeCrdt } from "../results/converge-schema.ts";
 import { installVersions } from "./adapter/load-adapter.ts";
+import type { ConvergeProgress, ConvergeRun, CrdtRun, RunContext } from "./crdt-run.ts";
 import { share } from "./merge-shards.ts";
-import { type ConvergeOptions, convergeDefaults, type DecidedPlan, decidePlan } from "./options.ts";
-import type { CrdtRef } from "./plan.ts";
-import type { CounterexampleFile, ReplayContent } from "./replay-file.ts";
+import { convergeDefaults } from "./options.ts";
+import type { CrdtRef, OpenPlan } from "./plan.ts";
+import { type DecidedPlan, decidePlan } from "./plan.ts";
+import type { ReplayContent } from "./replay-file.ts";
 import { runExhaustive } from "./run-exhaustive.ts";
 import type { Counterexample } from "./search/counterexample.ts";
 import { Campaign, type CampaignReport } from "./threads/campaign.ts";
@@ -22,38 +22,17 @@ import { judgeOutcome } from "./verdict.ts";
 import { BrokenThread } from "./world/heartbeat.ts";
 import { REGION_IDS } from "./world/region.ts";
 
-/** What was run and found: the converge part of a result, and the replay files that belong to it. */
-export interface ConvergeRun {
-  mode: DecidedPlan["mode"];
-  seed: number;
-  threads: number;
-  status: Status;
-  statusReason: string;
-  crdts: ConvergeCrdt[];
-  warnings: string[];
-  durationMs: number;
-  /** The replay files, by the name in `file` of a failure. */
-  files: Record<string, CounterexampleFile>;
-}
-
-/** The outcome for one CRDT. */
-export interface CrdtRun {
-  crdt: ConvergeCrdt;
-  files: Record<string, ReplayContent>;
-  warnings: string[];
-  interrupted: boolean;
-  /** True: the machine was too busy for a verdict. */
-  wasStarved?: boolean;
-}
-
-/** What the runs of all CRDTs have in common. */
-export interface RunContext {
-  plan: DecidedPlan;
-  startThread: StartThread;
-  /** Aborted: what was found so far is kept. */
-  signal: AbortSignal | undefined;
-  onProgress: ConvergeOptions["onProgress"];
-  onDone?: ConvergeOptions["onDone"];
+export interface ConvergeOptions extends OpenPlan {
+  /**
+   * Where the replicas run with `threads: 0`. `caller` (default): in the caller's thread, which handles no signal until a step returns.
+   * `worker`: in a worker thread, so that a signal works even if a step never returns.
+   */
+  unguarded?: "caller" | "worker";
+  /** Aborted: what was found so far is reported. */
+  signal?: AbortSignal;
+  onProgress?: (progress: ConvergeProgress) => void;
+  /** Is called when a CRDT is done. */
+  onDone?: (run: CrdtRun) => void;
 }
 
 /**

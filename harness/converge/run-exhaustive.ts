@@ -1,14 +1,13 @@
 import { UsageError } from "../core/errors.ts";
 import type { ConvergeCrdt } from "../results/converge-schema.ts";
 import { addCountsByName, sum } from "../statistics/sums.ts";
+import type { CrdtRun, RunContext } from "./crdt-run.ts";
 import type { CrdtRef } from "./plan.ts";
-import type { CrdtRun, RunContext } from "./run-converge.ts";
 import type { Estimate, ExhaustiveOptions, ExhaustiveReport } from "./search/exhaustive-search.ts";
+import { crashOf, MAX_BROKEN } from "./search/found-failures.ts";
 import {
-  crashOf,
   cutShortWarnings,
   describeFailures,
-  MAX_BROKEN,
   type ReportedFailure,
   reportFailures,
   shrinkTimeMs,

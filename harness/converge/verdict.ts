@@ -1,9 +1,9 @@
 import type { Status } from "../results/common-schema.ts";
 import type { ConvergeResult } from "../results/converge-schema.ts";
 import { sum } from "../statistics/sums.ts";
-import type { DecidedPlan } from "./options.ts";
+import type { ConvergeRun, CrdtRun } from "./crdt-run.ts";
 import { ORACLES } from "./oracles/registry.ts";
-import type { ConvergeRun, CrdtRun } from "./run-converge.ts";
+import type { DecidedPlan } from "./plan.ts";
 
 /** The verdict on a whole run, and why. */
 export function judgeOutcome(

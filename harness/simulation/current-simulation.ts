@@ -1,4 +1,4 @@
-import type { VirtualNetwork } from "./sockets.ts";
+import type { VirtualNetwork } from "./network.ts";
 import type { VirtualTime } from "./virtual-time.ts";
 
 /** The replacements for the clocks, the network and the random numbers of a thread. */

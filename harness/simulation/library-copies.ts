@@ -2,11 +2,11 @@ import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname } from "node:path";
 import { compileFunction } from "node:vm";
+import { remembered } from "../lock/checks/collections.ts";
 import { currentSimulation } from "./current-simulation.ts";
+import { CLIENTS } from "./module-scopes.ts";
 import type { VirtualProcess } from "./virtual-time.ts";
 
-/** Clients of Redis take long to load, and have no state beside their connections. */
-export const CLIENTS = /[/\\]node_modules[/\\](@?redis3?|@?ioredis)[/\\]/;
 /** These packages are slow to load, too, and keep no state of a lock: the decorators of murlock, and the encoding of BullMQ. */
 const HELPERS = /[/\\]node_modules[/\\](@nestjs|reflect-metadata|msgpackr)[/\\]/;
 
@@ -48,14 +48,4 @@ function compile(file: string): Evaluate {
   const files = new Map<string, string>();
   const load = Object.assign((name: string) => requireInProcess(remembered(files, name, resolve)), { resolve });
   return (module) => run.call(module.exports, module.exports, load, module, file, dirname(file));
-}
-
-export function remembered<Key, Value>(
-  map: { get(key: Key): Value | undefined; set(key: Key, value: Value): unknown },
-  key: Key,
-  make: (key: Key) => Value,
-): Value {
-  const value = map.get(key) ?? make(key);
-  map.set(key, value);
-  return value;
 }

@@ -2,13 +2,16 @@ import Module, { register } from "node:module";
 import { sep } from "node:path";
 import { pathToFileURL } from "node:url";
 import { builtFile } from "../core/folders.ts";
-import { CLIENTS, remembered } from "./library-copies.ts";
+import { remembered } from "../lock/checks/collections.ts";
 
 // Real processes share no variables, so simulated processes must not share any. But they all run in one thread, where Node loads each
 // module only once. This file makes Node load a copy for the process that runs now, in two ways:
 //
 // - Node knows an ES module by its URL. So each copy gets another query: `lock.js?copy=3&start=12`.
 // - Node knows a CommonJS module by its entry in `require.cache`. So each process sees other entries there.
+
+/** Clients of Redis take long to load, and have no state beside their connections. */
+export const CLIENTS = /[/\\]node_modules[/\\](@?redis3?|@?ioredis)[/\\]/;
 
 /** CommonJS modules by their file. */
 export type ModuleCache = Map<string, NodeJS.Module>;

@@ -8,7 +8,7 @@ import type {
   QueueProducer,
 } from "../contracts/queue.ts";
 import { currentSimulation } from "./current-simulation.ts";
-import type { VirtualNetwork } from "./sockets.ts";
+import type { VirtualNetwork } from "./network.ts";
 import type { VirtualEvent, VirtualProcess, VirtualTime } from "./virtual-time.ts";
 
 interface Message extends QueuedJob {

@@ -8,9 +8,10 @@ import timersPromises from "node:timers/promises";
 import { promisify } from "node:util";
 import { currentSimulation, setSimulation } from "./current-simulation.ts";
 import { closeEscapes } from "./escapes.ts";
+import { VirtualNetwork } from "./network.ts";
 import { speedUpNodeRedis } from "./node-redis.ts";
 import { loadLua } from "./redis/lua.ts";
-import { VirtualNetwork, VirtualServer, VirtualSocket } from "./sockets.ts";
+import { VirtualServer, VirtualSocket } from "./sockets.ts";
 import { EPOCH_MS, ORCHESTRATOR, type VirtualEvent, VirtualTime } from "./virtual-time.ts";
 
 const virtualTime = () => currentSimulation().time;

@@ -24,12 +24,12 @@ import { type ConnectProducer, loadProducer, turnsOf } from "../lock/run/run.ts"
 import { sentinelAddress } from "../lock/run/run-servers.ts";
 import { createRoundWorkers } from "../lock/run/worker-process.ts";
 import { setSimulation } from "./current-simulation.ts";
+import { VirtualNetwork } from "./network.ts";
 import { hasModel, SimulatedQueue } from "./queue.ts";
 import { ReplicatingNode } from "./replication.ts";
 import { startSentinels } from "./sentinels.ts";
 import { simulatedFault } from "./server-faults.ts";
 import { SimulatedNode, SimulatedServer } from "./servers.ts";
-import { VirtualNetwork } from "./sockets.ts";
 import { traceServers } from "./trace.ts";
 import { type VirtualEvent, VirtualProcess, VirtualTime } from "./virtual-time.ts";
 import { SimulatedWitness } from "./witness.ts";

@@ -1,6 +1,6 @@
 import type { EffectOutcome } from "../contracts/job.ts";
 import type { WitnessClient, WitnessEntry, WitnessReader } from "../lock/run/witness.ts";
-import type { VirtualNetwork } from "./sockets.ts";
+import type { VirtualNetwork } from "./network.ts";
 import type { VirtualProcess } from "./virtual-time.ts";
 
 interface Document {

@@ -1,4 +1,5 @@
 import { setImmediate } from "node:timers/promises";
+import { remembered } from "../lock/checks/collections.ts";
 import type { Journal } from "../lock/journal.ts";
 import {
   type ArmedTrigger,
@@ -10,11 +11,11 @@ import {
 import type { WorkerProcess, WorkerProcessOptions } from "../lock/run/worker-process.ts";
 import { WorkerRefusal } from "../lock/run/worker-process.ts";
 import type { KeyTemplate } from "../lock/trace/key-templates.ts";
+import type { Workloads } from "../lock/worker/connected-worker.ts";
 import { type ConnectedWorker, connectWorker, runSaturation } from "../lock/worker/connected-worker.ts";
-import { findKeyTemplates, lockFactsOf, tryLock, type Workloads } from "../lock/worker/lock-worker.ts";
-import { remembered } from "./library-copies.ts";
+import { findKeyTemplates, lockFactsOf, tryLock } from "../lock/worker/lock-worker.ts";
+import type { VirtualNetwork } from "./network.ts";
 import type { SimulatedQueue } from "./queue.ts";
-import type { VirtualNetwork } from "./sockets.ts";
 import { VirtualProcess, type VirtualTime } from "./virtual-time.ts";
 import type { SimulatedWitness } from "./witness.ts";
 

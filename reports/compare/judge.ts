@@ -230,9 +230,6 @@ export const thresholdNames: readonly string[] = [
   ...["acquire", "response"].flatMap((kind) => ["p50", "p90", "p99"].map((percentile) => `${kind}.${percentile}`)),
 ];
 
-/** A smaller change of a latency is ignored, ms. */
-export const latencyFloorMs = 0.05;
-
 /** The significance level, over all gated metrics together. */
 const level = 0.05;
 

@@ -3,7 +3,9 @@ import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
 import type { ArmFigures, ArmResult, Latency, LockResult } from "../../harness/results/lock-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
 import { medianOf, SAMPLES_FOR } from "../../harness/statistics/significance.ts";
-import { latencyFloorMs } from "./judge.ts";
+
+/** A smaller change of a latency is ignored, ms. */
+export const latencyFloorMs = 0.05;
 
 /** One metric of one result, with a value for each round. The statistical sample is a round, and never a request. */
 export interface MetricSeries {

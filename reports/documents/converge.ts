@@ -6,7 +6,7 @@ import type {
   ConvergeStep,
 } from "../../harness/results/converge-schema.ts";
 import { addCountsByName } from "../../harness/statistics/sums.ts";
-import type { Block, Cell, ReportDocument, ShownCause, Table } from "../document.ts";
+import type { Block, Cell, Paint, ReportDocument, ShownCause, Table } from "../document.ts";
 import { causesOf } from "../evidence/describe.ts";
 import { formatDuration, formatNumber, nothing, plural, visible } from "../format.ts";
 import { countBars } from "../html/charts/bars.ts";
@@ -34,7 +34,7 @@ import {
   valueText,
   worstExample,
 } from "../summary/converge.ts";
-import { columns, type Paint, padEnd, paragraph } from "../terminal/text.ts";
+import { columns, padEnd, paragraph } from "../terminal/text.ts";
 
 /** The report of `harness converge`: what ran, the counterexamples, and what the schedules contained. */
 export function convergeDocument(result: ConvergeResult): ReportDocument {

@@ -2,10 +2,10 @@ import type { Evidence } from "../../harness/contracts/check.ts";
 import { capital, tagOf, timesText } from "../../harness/results/causes.ts";
 import type { Status } from "../../harness/results/common-schema.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
+import type { SpokenVerdict } from "../document.ts";
 import { type ShownCause, says } from "../document.ts";
 import { describeEvidence, meaningOf } from "../evidence/describe.ts";
 import { formatMs, formatNumber, plural, unbroken } from "../format.ts";
-import type { SpokenVerdict } from "../summary/verdict.ts";
 import { eventTimeline } from "./charts/timeline.ts";
 import { type Fragment, html, type Markup, name, render } from "./markup.ts";
 

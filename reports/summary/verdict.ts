@@ -1,6 +1,7 @@
 import { fixOfFailure } from "../../harness/converge/oracles/registry.ts";
 import { capital } from "../../harness/results/causes.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
+import type { SpokenVerdict } from "../document.ts";
 import { appHeadline } from "../documents/app.ts";
 import { benchHeadline } from "../documents/bench.ts";
 import { causeOfDefect, exploreHeadline, worstDefect } from "../documents/explore.ts";
@@ -9,17 +10,6 @@ import { compareHeadline, settleSentence, verdictWord, whatChanged } from "./com
 import { convergeHeadline, explainExample, worstExample } from "./converge.ts";
 import { explainFailure, exploredSentences, limitSentences, headline as lockHeadline } from "./lock.ts";
 import { mainCause, matrixSentences, matrixWord } from "./matrix.ts";
-
-/** The verdict as every report says it. */
-export interface SpokenVerdict {
-  /** Replaces the status where the status would mislead. */
-  word: string | undefined;
-  headline: string;
-  /** The reason of the verdict. Undefined if the headline already has it. */
-  reason: string | undefined;
-  /** What helps against what was found. */
-  fix?: string | undefined;
-}
 
 export function spokenVerdict(result: Result): SpokenVerdict {
   const { statusReason: reason } = result;

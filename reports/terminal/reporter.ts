@@ -1,13 +1,13 @@
 import type { Evidence } from "../../harness/contracts/check.ts";
 import { tagOf, timesText } from "../../harness/results/causes.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
+import type { BuiltInReporter, Paint, SpokenVerdict } from "../document.ts";
 import { type Block, type ReportDocument, type Section, type ShownCause, says } from "../document.ts";
 import { documentOf } from "../documents/registry.ts";
 import { describeEvidence } from "../evidence/describe.ts";
 import { formatMs, formatNumber, shownFolder, visible } from "../format.ts";
-import type { BuiltInReporter } from "../registry.ts";
-import { type SpokenVerdict, spokenVerdict } from "../summary/verdict.ts";
-import { columns, createPaint, type Paint, padEnd, padStart, paragraph, renderTable } from "./text.ts";
+import { spokenVerdict } from "../summary/verdict.ts";
+import { columns, createPaint, padEnd, padStart, paragraph, renderTable } from "./text.ts";
 
 export const terminal: BuiltInReporter = {
   name: "terminal",

@@ -2,6 +2,7 @@ import pc from "picocolors";
 import stringWidth from "string-width";
 import wrapAnsi from "wrap-ansi";
 import type { Status } from "../../harness/results/common-schema.ts";
+import type { Paint } from "../document.ts";
 import { type Cell, cellText, type Table, type Tone } from "../document.ts";
 import { unbroken } from "../format.ts";
 
@@ -29,14 +30,6 @@ export function paragraph(text: string, width: number, indent = "", lead = inden
 }
 
 type Colours = ReturnType<typeof pc.createColors>;
-
-export interface Paint {
-  strong(text: string): string;
-  quiet(text: string): string;
-  link(text: string): string;
-  tone(tone: Tone, text: string): string;
-  status(status: Status): string;
-}
 
 /** Colours of the terminal reports. The caller decides whether there are any (NO_COLOR, FORCE_COLOR, no TTY). */
 export function createPaint(colour: boolean): Paint {

@@ -5,9 +5,10 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vites
 import type { TopologyName } from "../../harness/contracts/fault.ts";
 import { makeOwnedFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { topologyNamed } from "../../harness/lock/plan/topologies.ts";
+import { roleOf } from "../../harness/lock/redis/admin-client.ts";
 import { findRedis } from "../../harness/lock/redis/find.ts";
 import type { RedisInstallation } from "../../harness/lock/redis/find-system.ts";
-import { type NodeNetwork, roleOf, type Upstream } from "../../harness/lock/redis/node-handle.ts";
+import type { NodeNetwork, Upstream } from "../../harness/lock/redis/node-handle.ts";
 import { startTopology } from "../../harness/lock/redis/topologies/registry.ts";
 import type { RunningTopology, TopologyContext } from "../../harness/lock/redis/topologies/topology.ts";
 

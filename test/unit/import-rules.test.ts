@@ -76,7 +76,11 @@ const planted = [
   ["checks-and-statistics-do-no-io", "harness/lock/checks/indirect.ts", 'export { write } from "../journal.ts";\n'],
   ["checks-and-statistics-use-no-io-library", "harness/statistics/bad.ts", 'export { Redis } from "ioredis";\n'],
   ["not-to-unresolvable", "harness/lock/bad-gone.ts", 'export { gone } from "./gone.ts";\n'],
-  ["no-circular", "harness/lock/ring-a.ts", 'import { b } from "./ring-b.ts";\nexport const a = () => b;\n'],
+  [
+    "no-circular",
+    "harness/lock/ring-a.ts",
+    'import type { b } from "./ring-b.ts";\nexport const a = (x: typeof b) => x;\n',
+  ],
 ] as const;
 
 interface Violation {

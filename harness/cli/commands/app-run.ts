@@ -3,17 +3,32 @@ import { join } from "node:path";
 import { assembleAppResult } from "../../app/assemble-result.ts";
 import { runAppExperiment } from "../../app/experiment.ts";
 import { troubleRound } from "../../app/judge.ts";
+import type { AppPlan } from "../../app/plan.ts";
 import type { RoundPhase } from "../../app/round.ts";
+import type { Trouble } from "../../app/trouble.ts";
 import type { ArmRound } from "../../contracts/check.ts";
 import type { PlannedFault } from "../../contracts/fault.ts";
 import { HarnessError } from "../../core/errors.ts";
+import type { NodeAddress } from "../../core/redis-url.ts";
 import { readStoredHistory } from "../../lock/history/read.ts";
 import { JOURNALS_FOLDER, storeHistory } from "../../lock/journal.ts";
 import { faultRecordsOf } from "../../lock/result/fault-records.ts";
 import type { FaultRecord } from "../../results/lock-schema.ts";
 import type { CommandIo } from "../command.ts";
+import type { ResolvedRequest } from "../request.ts";
 import { NOT_JUDGED, type Run, recordAndReport } from "../run.ts";
-import type { AppRequest } from "./app.ts";
+
+/** The checked options of `harness app`. */
+export interface AppRequest extends ResolvedRequest {
+  plan: AppPlan;
+  /** The faults that the user chose. Undefined: the first round decides them. */
+  given: { faults: readonly PlannedFault[]; lastsMs: number } | undefined;
+  expand(trouble: Trouble): Promise<readonly PlannedFault[]>;
+  showOutput: boolean;
+  externalServer: NodeAddress | undefined;
+  listen: number | undefined;
+  redisBin?: string | undefined;
+}
 
 /** Runs `harness app`, stores the result, and makes the reports. Returns the exit code. */
 export async function runApp(request: AppRequest, io: CommandIo): Promise<number> {

@@ -2,18 +2,16 @@ import { randomInt } from "node:crypto";
 import { effectPattern } from "../../app/effects.ts";
 import { appOptions } from "../../app/options.ts";
 import type { AppPlan, EffectSource, RequestIdentity, Work } from "../../app/plan.ts";
-import type { Trouble } from "../../app/trouble.ts";
-import type { PlannedFault } from "../../contracts/fault.ts";
 import { type Resolved, shellQuote } from "../../core/config/option.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
-import type { NodeAddress } from "../../core/redis-url.ts";
 import { expandFaults, type PlanContext } from "../../lock/faults/plan-language/fault-plan.ts";
 import { faultRegistry } from "../../lock/faults/registry.ts";
 import { defineCommand } from "../command.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
-import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
+import { type RequestContext, resolveRequest } from "../request.ts";
+import type { AppRequest } from "./app-run.ts";
 import { readFaults } from "./lock.ts";
 
 const appTable = { ...appOptions, ...commonOptions } as const;
@@ -51,18 +49,6 @@ export const command = defineCommand({
     return await runApp(request, io);
   },
 });
-
-/** The checked options of `harness app`. */
-export interface AppRequest extends ResolvedRequest {
-  plan: AppPlan;
-  /** The faults that the user chose. Undefined: the first round decides them. */
-  given: { faults: readonly PlannedFault[]; lastsMs: number } | undefined;
-  expand(trouble: Trouble): Promise<readonly PlannedFault[]>;
-  showOutput: boolean;
-  externalServer: NodeAddress | undefined;
-  listen: number | undefined;
-  redisBin?: string | undefined;
-}
 
 /**
  * Checks the options, and makes the plan. Starts nothing.

@@ -14,10 +14,41 @@ import { parseResult, type Result, type RunResult } from "../../results/result-s
 import { uniteRounds } from "../../results/unite-rounds.ts";
 import { roundsForComparison } from "../../statistics/significance.ts";
 import type { CommandIo } from "../command.ts";
+import type { ResolvedRequest } from "../request.ts";
 import { type Run, recordAndReport } from "../run.ts";
 import { type FoundResult, findResult } from "../stored-run.ts";
 import type { Progress } from "../terminal.ts";
-import type { CompareRequest, Side, TurnsRequest } from "./compare.ts";
+
+/** The checked options that both forms of `harness compare` have. */
+export interface CompareRequest extends ResolvedRequest {
+  statistics: CompareOptions;
+  sides: readonly string[];
+}
+
+export type ComparedKind = "lock" | "converge" | "matrix" | "bench";
+
+/** The checked options of `harness compare --run`. */
+export interface TurnsRequest extends CompareRequest {
+  base: Side;
+  head: Side;
+  pairs: number;
+  roundMs: number;
+  seed: number;
+  calibrate: boolean;
+}
+
+/** One side of `harness compare --run`: a build of Holdfast, and what it runs. */
+export interface Side {
+  /** Its name in reports: the text that the user wrote. */
+  label: string;
+  kind: ComparedKind;
+  /** The absolute path of the build's command. */
+  bin: string;
+  /** True: the user named a build for this side. */
+  foreign: boolean;
+  /** Its options, without those that the comparison decides. */
+  args: readonly string[];
+}
 
 /**
  * Runs base and head in turns, and compares them pair by pair. If there is a regression, a second batch of pairs must confirm it before the comparison

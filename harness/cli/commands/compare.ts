@@ -2,7 +2,7 @@ import { randomInt } from "node:crypto";
 import { existsSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import { type CompareOptions, type SameOption, thresholdNames } from "../../../reports/compare/judge.ts";
+import { type SameOption, thresholdNames } from "../../../reports/compare/judge.ts";
 import { appOptions } from "../../app/options.ts";
 import { convergeOptions } from "../../converge/options.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
@@ -15,8 +15,9 @@ import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
 import { benchOptions, compareOptions, exploreOptions, matrixOptions } from "../config/command-options.ts";
 import { commonOptions } from "../config/common-options.ts";
-import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
+import { type RequestContext, resolveRequest } from "../request.ts";
 import { parseWorkloadText } from "../workloads.ts";
+import type { ComparedKind, CompareRequest, Side, TurnsRequest } from "./compare-run.ts";
 
 const compareTable = { ...compareOptions, ...commonOptions } as const;
 
@@ -76,22 +77,6 @@ export const command = defineCommand({
     return await compareStored(await makeCompareRequest(options, positionals, context), io);
   },
 });
-
-/** The checked options that both forms of `harness compare` have. */
-export interface CompareRequest extends ResolvedRequest {
-  statistics: CompareOptions;
-  sides: readonly string[];
-}
-
-/** The checked options of `harness compare --run`. */
-export interface TurnsRequest extends CompareRequest {
-  base: Side;
-  head: Side;
-  pairs: number;
-  roundMs: number;
-  seed: number;
-  calibrate: boolean;
-}
 
 /** Checks the options. Starts nothing. @throws UsageError */
 async function makeCompareRequest(
@@ -203,22 +188,7 @@ export const sameOption: SameOption = (kind, key, base, head) => {
   }
 };
 
-const comparedKinds = ["lock", "converge", "matrix", "bench"] as const;
-
-type ComparedKind = (typeof comparedKinds)[number];
-
-/** One side of `harness compare --run`: a build of Holdfast, and what it runs. */
-export interface Side {
-  /** Its name in reports: the text that the user wrote. */
-  label: string;
-  kind: ComparedKind;
-  /** The absolute path of the build's command. */
-  bin: string;
-  /** True: the user named a build for this side. */
-  foreign: boolean;
-  /** Its options, without those that the comparison decides. */
-  args: readonly string[];
-}
+const comparedKinds = ["lock", "converge", "matrix", "bench"] as const satisfies readonly ComparedKind[];
 
 /** The options that the comparison decides for both sides. */
 const decided: Readonly<Record<ComparedKind, readonly string[]>> = {

@@ -1,10 +1,11 @@
 import { mkdirSync } from "node:fs";
 import { dirname, join, relative, sep } from "node:path";
 import { type AnsweredShard, runOnAgents } from "../../converge/agents/campaign.ts";
+import type { ConvergeProgress, ConvergeRun, CrdtRun } from "../../converge/crdt-run.ts";
 import { mergeRuns } from "../../converge/merge-shards.ts";
-import { type ConvergeProgress, decidePlan } from "../../converge/options.ts";
 import { ORACLES } from "../../converge/oracles/registry.ts";
 import type { ConvergePlan, CrdtRef } from "../../converge/plan.ts";
+import { decidePlan } from "../../converge/plan.ts";
 import {
   contentOf,
   counterexampleText,
@@ -13,10 +14,11 @@ import {
   emitTests,
   placeReplayFile,
 } from "../../converge/replay-file.ts";
-import { type ConvergeRun, type CrdtRun, runConverge } from "../../converge/run-converge.ts";
+import { runConverge } from "../../converge/run-converge.ts";
 import { findingsOf } from "../../converge/verdict.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import { builtFile } from "../../core/folders.ts";
+import type { NodeAddress } from "../../core/redis-url.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
 import { startMarking } from "../../core/supervisor/process-identity.ts";
 import type { Status } from "../../results/common-schema.ts";
@@ -25,10 +27,19 @@ import { type MergedShard, shardText } from "../../results/shards.ts";
 import { type RunFolder, writeAtomically } from "../../results/store.ts";
 import type { CommandIo } from "../command.ts";
 import { moduleHashes, openAgentsQueue } from "../other-machines.ts";
+import type { ResolvedRequest } from "../request.ts";
 import { type RecordedRun, type Run, recordAndReport, recordRun, reportRun } from "../run.ts";
 import type { ProgressState } from "../terminal.ts";
 import { buildName } from "../version.ts";
-import type { ConvergeRequest } from "./converge.ts";
+
+/** The checked options of `harness converge`. */
+export interface ConvergeRequest extends ResolvedRequest {
+  plan: ConvergePlan;
+  /** The queue of the agents. Undefined: this machine runs everything. */
+  agents?: { address: NodeAddress; shards: number; queue: string } | undefined;
+  /** The test file for the counterexamples. */
+  emitTest?: string | undefined;
+}
 
 /** Runs schedules, stores the result, and makes the reports. Returns the exit code. */
 export async function runConvergeCommand(request: ConvergeRequest, io: CommandIo): Promise<number> {

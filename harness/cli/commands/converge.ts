@@ -12,13 +12,13 @@ import {
   withoutOverridden,
 } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
-import type { NodeAddress } from "../../core/redis-url.ts";
 import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
-import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
+import { type RequestContext, resolveRequest } from "../request.ts";
 import { findWorkload, refuseUnloadable } from "../workloads.ts";
+import type { ConvergeRequest } from "./converge-run.ts";
 
 export const convergeTable = { ...convergeOptions, ...commonOptions } as const;
 
@@ -46,15 +46,6 @@ export const command = defineCommand({
     return agents ? await runConvergeOnAgents(request, agents, io) : await runConvergeCommand(request, io);
   },
 });
-
-/** The checked options of `harness converge`. */
-export interface ConvergeRequest extends ResolvedRequest {
-  plan: ConvergePlan;
-  /** The queue of the agents. Undefined: this machine runs everything. */
-  agents?: { address: NodeAddress; shards: number; queue: string } | undefined;
-  /** The test file for the counterexamples. */
-  emitTest?: string | undefined;
-}
 
 /** Checks the options, and makes the plan. Starts nothing. @throws UsageError */
 export async function makeConvergeRequest(asked: ConvergeFlags, context: RequestContext): Promise<ConvergeRequest> {

@@ -5,11 +5,13 @@ import { scenarioRegistry } from "../../../workloads/scenarios/registry.ts";
 import type { HistoryHeader } from "../../contracts/history.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
+import type { NodeAddress } from "../../core/redis-url.ts";
 import { StorageError } from "../../core/storage-error.ts";
 import { faultRegistry } from "../../lock/faults/registry.ts";
 import { readStoredHistory, tornWarnings } from "../../lock/history/read.ts";
 import { HISTORY_FILE, JOURNALS_FOLDER, storeHistory } from "../../lock/journal.ts";
 import { assembleLockResult, type LockRunMeta, resultOfRun } from "../../lock/judge-run.ts";
+import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { faultsText, planNotes } from "../../lock/plan/make-lock-plan.ts";
 import type { RedisInstallation } from "../../lock/redis/find-system.ts";
 import type { RemoteHosts } from "../../lock/remote/hosts.ts";
@@ -19,14 +21,34 @@ import { prepareServerEnvironment, type ServerEnvironment } from "../../lock/run
 import { WorkerRefusal } from "../../lock/run/worker-process.ts";
 import type { ExploredLock, LockResult } from "../../results/lock-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
+import type { PlannedParts } from "../../simulation/long-run.ts";
 import { SIMULATED } from "../../simulation/server-faults.ts";
 import type { CommandIo } from "../command.ts";
 import { sentModules } from "../other-machines.ts";
+import type { ResolvedRequest } from "../request.ts";
 import { NOT_JUDGED, type RecordedRun, type Run, recordRun, reportRun, withFullStop } from "../run.ts";
 import type { Progress } from "../terminal.ts";
 import { buildName } from "../version.ts";
-import type { LockRequest } from "./lock.ts";
 import type { Search } from "./lock-search.ts";
+
+/** The checked options of `harness lock`, and the plan. */
+export interface LockRequest extends ResolvedRequest {
+  plan: LockPlan;
+  /** True: servers, network and workers are simulated in virtual time. */
+  virtual: boolean;
+  /** Only a long run in virtual time has parts. */
+  parts?: PlannedParts | undefined;
+  /** The user's own locks. They are also searched in virtual time, beside the rounds. */
+  ownLocks: readonly MatrixLock[];
+  /** The servers of --redis. Empty: the run starts its own. */
+  externalServers: readonly NodeAddress[];
+  /** A Toxiproxy server, which is used instead of the built-in fault proxy. */
+  toxiproxyUrl?: URL | undefined;
+  redisBin?: string | undefined;
+  runtime?: "process" | "docker";
+  /** The address at which other hosts join, and how many workers run there. */
+  remote?: { workers: number; host: string; port: number; token: string | undefined; cwd: string } | undefined;
+}
 
 /** Runs the plan, stores the result, and makes the reports. Returns the exit code. */
 export async function runLockCommand(request: LockRequest, io: CommandIo): Promise<number> {
@@ -51,9 +73,9 @@ export async function recordLockRun(request: LockRequest, io: CommandIo): Promis
     });
     run.begin((reason) => unfinished(request, metaNow(reason)));
 
-    const { ownLocks } = request;
+    const { ownLocks, plan } = request;
     const search =
-      ownLocks.length === 0 ? undefined : (await import("./lock-search.ts")).searchOwnLocks(request, run, io);
+      ownLocks.length === 0 ? undefined : (await import("./lock-search.ts")).searchOwnLocks(ownLocks, plan, run, io);
     const { error, hadServers } = await runAndStoreHistory(request, { run, redis, environment, io, search });
     const { explored = [], trials = [], warnings = [], doubts = [] } = (await search?.end()) ?? {};
     if (error instanceof HarnessError && !io.signal.aborted && !(hadServers && (await hasBegun(folder.path, error)))) {

@@ -1,5 +1,5 @@
 import { causeInSchedule } from "../../../reports/documents/explore.ts";
-import type { PlannedTrial } from "../../contracts/lock-plan.ts";
+import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import { messageOf } from "../../core/errors.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
@@ -11,7 +11,6 @@ import { explore } from "../../simulation/explore/process.ts";
 import type { CommandIo } from "../command.ts";
 import type { Run } from "../run.ts";
 import { gravestDefectsFirst, lockTextIn, subjectOf } from "./explore.ts";
-import type { LockRequest } from "./lock.ts";
 
 export interface Search {
   /** Waits for the end of the search, and returns the trials to run on real processes. */
@@ -35,7 +34,12 @@ const SEARCH_GOES_ON_MS = 120_000;
  * Searches the user's own locks in virtual time while the rounds run. Real processes meet only a few faults, but the
  * search tries hundreds. At the end, its findings are replayed on the real servers.
  */
-export function searchOwnLocks({ ownLocks, plan }: LockRequest, run: Run<"lock">, io: CommandIo): Search {
+export function searchOwnLocks(
+  ownLocks: readonly MatrixLock[],
+  plan: LockPlan,
+  run: Run<"lock">,
+  io: CommandIo,
+): Search {
   const over = new AbortController();
   const signal = AbortSignal.any([io.signal, over.signal]);
   const found: Searched = { explored: [], trials: [], warnings: [], doubts: [] };

@@ -20,12 +20,11 @@ import { parseRecordedMs, type WrittenJobTime } from "../../lock/plan/job-time.t
 import { describePlan, type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
 import { topologyNamed } from "../../lock/plan/topologies.ts";
 import { serializePlan } from "../../results/store.ts";
-import type { PlannedParts } from "../../simulation/long-run.ts";
 import { notSimulated } from "../../simulation/server-faults.ts";
 import { defineCommand } from "../command.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
-import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
+import { type RequestContext, resolveRequest } from "../request.ts";
 import {
   acknowledgements,
   controlModule,
@@ -39,6 +38,7 @@ import {
   matrixWorkloads,
   queueOfLock,
 } from "../workloads.ts";
+import type { LockRequest } from "./lock-run.ts";
 
 export const lockTable = { ...lockOptions, ...commonOptions } as const;
 
@@ -69,25 +69,6 @@ export const command = defineCommand({
     return await runLockCommand(request, io);
   },
 });
-
-/** The checked options of `harness lock`, and the plan. */
-export interface LockRequest extends ResolvedRequest {
-  plan: LockPlan;
-  /** True: servers, network and workers are simulated in virtual time. */
-  virtual: boolean;
-  /** Only a long run in virtual time has parts. */
-  parts?: PlannedParts | undefined;
-  /** The user's own locks. They are also searched in virtual time, beside the rounds. */
-  ownLocks: readonly MatrixLock[];
-  /** The servers of --redis. Empty: the run starts its own. */
-  externalServers: readonly NodeAddress[];
-  /** A Toxiproxy server, which is used instead of the built-in fault proxy. */
-  toxiproxyUrl?: URL | undefined;
-  redisBin?: string | undefined;
-  runtime?: "process" | "docker";
-  /** The address at which other hosts join, and how many workers run there. */
-  remote?: { workers: number; host: string; port: number; token: string | undefined; cwd: string } | undefined;
-}
 
 /** Checks the options, and makes the plan. Starts nothing. @throws UsageError or UnavailableError */
 export async function makeLockRequest(options: LockOptions, context: RequestContext): Promise<LockRequest> {

@@ -1,8 +1,8 @@
 import { cpSync, existsSync, lstatSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
+import type { ConvergeRun } from "../../converge/crdt-run.ts";
 import { campaignOf, mergeRuns, type ShardRun } from "../../converge/merge-shards.ts";
 import { type ConvergePlan, parseConvergePlan } from "../../converge/plan.ts";
-import type { ConvergeRun } from "../../converge/run-converge.ts";
 import { UsageError } from "../../core/errors.ts";
 import { writing } from "../../core/storage-error.ts";
 import { assembleMatrixResult } from "../../lock/matrix/assemble-matrix.ts";
@@ -19,7 +19,7 @@ import { storedRunOptions } from "../config/common-options.ts";
 import { outputRequest } from "../request.ts";
 import { type RunRequest, recordAndReport } from "../run.ts";
 import { findMatrixLocks } from "../workloads.ts";
-import type { ConvergeRequest } from "./converge.ts";
+import type { ConvergeRequest } from "./converge-run.ts";
 import { beginConverge, convergeResult } from "./converge-run.ts";
 import {
   cellsOfPlan,

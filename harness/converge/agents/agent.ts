@@ -1,10 +1,10 @@
 import { availableParallelism, cpus, hostname } from "node:os";
 import { z } from "zod";
 import { messageOf } from "../../core/errors.ts";
-import type { ConvergeOptions, ConvergeProgress } from "../options.ts";
+import type { ConvergeProgress, ConvergeRun } from "../crdt-run.ts";
 import type { CrdtRef } from "../plan.ts";
 import { counterexampleText } from "../replay-file.ts";
-import type { ConvergeRun } from "../run-converge.ts";
+import type { ConvergeOptions } from "../run-converge.ts";
 import {
   AGENTS_PREFIX,
   type Bullmq,

@@ -1,7 +1,7 @@
 import type { Replica } from "../../contracts/crdt-adapter.ts";
 import { differentField, same, show } from "../values.ts";
-import type { EndFacts, EndOracle, LawOracle, LawViolation, Violation } from "./oracle.ts";
-import type { ReplicaCopies } from "./replica-copies.ts";
+import type { EndFacts, EndOracle, LawViolation, Violation } from "./oracle.ts";
+import type { LawOracle, ReplicaCopies } from "./replica-copies.ts";
 
 const liveReload: LawOracle = {
   name: "LIVE-RELOAD",

@@ -2,7 +2,7 @@ import type { Operation } from "../../contracts/crdt-fields.ts";
 import type { Cell } from "../schedule/pool.ts";
 import { same, show } from "../values.ts";
 import type { Region } from "../world/region.ts";
-import type { World } from "../world/world.ts";
+import type { Typed, World } from "../world/world.ts";
 import { mismatch } from "./value-oracles.ts";
 import { asItems, readView } from "./views.ts";
 
@@ -126,19 +126,6 @@ export function liveOperations({ truth }: World, region: number, cell: Cell): nu
     }
   }
   return operations;
-}
-
-/** An item that was typed into a list, and the items between which it was typed. */
-export interface Typed {
-  readonly cell: Cell;
-  /** Number of the insert in the truth. */
-  readonly insert: number;
-  readonly item: unknown;
-  readonly left: unknown;
-  readonly right: unknown;
-  readonly author: string;
-  /** False: invisible erased items may be next to this item. */
-  readonly isSure: boolean;
 }
 
 /** Notes where a region has just typed an item. */

@@ -1,7 +1,6 @@
 import type { OracleName, Stamp } from "../../contracts/crdt-adapter.ts";
 import type { Field } from "../../contracts/crdt-fields.ts";
 import type { ConvergeFailure } from "../../results/converge-schema.ts";
-import type { ReplicaCopies } from "./replica-copies.ts";
 
 /**
  * - `step`: after every step, for the replica that was touched.
@@ -51,11 +50,6 @@ export interface ClockOracle extends Oracle {
 /** Judges all replicas at once. */
 export interface EndOracle extends Oracle {
   judge(facts: EndFacts): Violation | undefined;
-}
-
-/** Works on copies of the replicas as they stand before the final exchange. */
-export interface LawOracle extends Oracle {
-  judge(copies: ReplicaCopies): LawViolation | undefined;
 }
 
 /** An operation on the cell in question that the replica knows. */

@@ -2,6 +2,7 @@ import type { Replica, ReplicaContext } from "../../contracts/crdt-adapter.ts";
 import { recoded } from "../world/messages.ts";
 import { refusePromise } from "../world/region.ts";
 import type { World } from "../world/world.ts";
+import type { LawViolation, Oracle } from "./oracle.ts";
 
 /** Makes copies of the replicas, on which the laws are checked. The copies have separate contexts, and the originals do not change. */
 export class ReplicaCopies {
@@ -174,4 +175,9 @@ export class ReplicaCopies {
     const { adapter } = this.world;
     return adapter.codec && recoded(adapter, message);
   }
+}
+
+/** Works on copies of the replicas as they stand before the final exchange. */
+export interface LawOracle extends Oracle {
+  judge(copies: ReplicaCopies): LawViolation | undefined;
 }

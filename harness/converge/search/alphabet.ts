@@ -2,7 +2,19 @@ import type { CrdtAdapter } from "../../contracts/crdt-adapter.ts";
 import { POOLS, type Pool } from "../schedule/pool.ts";
 import { CLOCK_STEPS_MS, type EventKind, KIND } from "../schedule/schedule.ts";
 import { THROUGH_CODEC } from "../world/events.ts";
-import type { Snapshot } from "./exhaustive-search.ts";
+
+/** The messages and links after the last event of a schedule, before the final exchange. They decide which events can follow. */
+export interface Snapshot {
+  readonly inFlight: readonly number[];
+  readonly past: readonly number[];
+  readonly from: readonly number[];
+  readonly to: readonly number[];
+  readonly arrivals: readonly number[];
+  /** The number of messages. */
+  readonly count: number;
+  /** Links that are cut, each by its ends, in the order in which `heal` counts them. */
+  readonly cuts: readonly (readonly [number, number])[];
+}
 
 /** A possible next event of a schedule, with the regions and the message that it touches. */
 export interface Candidate {

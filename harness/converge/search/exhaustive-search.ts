@@ -3,13 +3,14 @@ import { impossible } from "../../core/errors.ts";
 import { Random } from "../../core/random-stream.ts";
 import { causeOf } from "../../results/converge-schema.ts";
 import { HEAD, HEADER, KIND, STRIDE } from "../schedule/schedule.ts";
-import { FAILURES_PER_CAUSE, type FoundIn } from "../threads/failures.ts";
 import type { CoverageNumbers } from "../world/coverage.ts";
 import { possibleKinds } from "../world/events.ts";
 import { HEARTBEAT } from "../world/heartbeat.ts";
 import { Runner } from "../world/runner.ts";
 import type { Failure, World } from "../world/world.ts";
+import type { Snapshot } from "./alphabet.ts";
 import { type Alphabet, type AlphabetSize, type Candidate, laterEvents, ownEvents, poolOf } from "./alphabet.ts";
+import { FAILURES_PER_CAUSE, type FoundFailure } from "./found-failures.ts";
 
 export interface ExhaustiveOptions {
   regions: number;
@@ -39,7 +40,7 @@ export interface ExhaustiveReport {
   coverage: CoverageNumbers;
   failed: Readonly<Record<string, number>>;
   /** The first few of each cause. */
-  failures: readonly FoundIn[];
+  failures: readonly FoundFailure[];
 }
 
 /** The branches at this depth are distributed among the parts. */
@@ -67,7 +68,7 @@ export class Search {
   private prunedOrders = 0;
   private prunedNames = 0;
   private readonly failed: Record<string, number> = {};
-  private readonly failures: FoundIn[] = [];
+  private readonly failures: FoundFailure[] = [];
   private readonly watcher: { before(event: number): void };
 
   constructor(adapter: CrdtAdapter, part: ExhaustivePart, heartbeat: Int32Array = new Int32Array(HEARTBEAT.length)) {
@@ -270,19 +271,6 @@ export function estimateSearch(
   );
   const seconds = (performance.now() - startedMs) / 1_000;
   return { schedules: Math.round(sum / probes), schedulesPerSecond: search.schedules / seconds };
-}
-
-/** The messages and links after the last event of a schedule, before the final exchange. They decide which events can follow. */
-export interface Snapshot {
-  readonly inFlight: readonly number[];
-  readonly past: readonly number[];
-  readonly from: readonly number[];
-  readonly to: readonly number[];
-  readonly arrivals: readonly number[];
-  /** The number of messages. */
-  readonly count: number;
-  /** Links that are cut, each by its ends, in the order in which `heal` counts them. */
-  readonly cuts: readonly (readonly [number, number])[];
 }
 
 function snapshotOf(world: World): Snapshot {

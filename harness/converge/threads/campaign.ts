@@ -1,19 +1,10 @@
 import { schedulerTimesMs } from "../../core/process-state.ts";
 import { addCountsByName, sum } from "../../statistics/sums.ts";
-import type { DecidedPlan } from "../options.ts";
-import type { CrdtRef } from "../plan.ts";
+import type { CrdtRef, DecidedPlan } from "../plan.ts";
+import { addFailures, countFailures, crashOf, type FoundFailure, MAX_BROKEN } from "../search/found-failures.ts";
 import { Coverage } from "../world/coverage.ts";
 import { absoluteNowMs, BrokenThread, OUT_OF_MEMORY } from "../world/heartbeat.ts";
-import {
-  addFailures,
-  countFailures,
-  crashOf,
-  type FoundIn,
-  MAX_BROKEN,
-  type ReportedFailure,
-  reportFailures,
-  shrinkTimeMs,
-} from "./failures.ts";
+import { type ReportedFailure, reportFailures, shrinkTimeMs } from "./failures.ts";
 import { type PooledThread, type ReplicaThread, type StartThread, ThreadPool } from "./replica-thread.ts";
 import type { AdapterFacts, Chunk, ChunkReport } from "./replica-worker.ts";
 
@@ -73,7 +64,7 @@ export class Campaign {
   private readonly options: CampaignOptions;
   private readonly coverage = new Coverage();
   private found = countFailures([]);
-  private readonly brokenSchedules: FoundIn[] = [];
+  private readonly brokenSchedules: FoundFailure[] = [];
   private readonly waiting: Chunk[] = [];
   /** How many schedules of the shard were handed out. */
   private handedOut = 0;

@@ -1,99 +1,14 @@
 import { shellQuote } from "../../core/config/option.ts";
 import { type ConvergeCrdt, type ConvergeFailure, causeOf } from "../../results/converge-schema.ts";
-import { addCountsByName } from "../../statistics/sums.ts";
-import { convergeDefaults, type DecidedPlan } from "../options.ts";
+import { convergeDefaults } from "../options.ts";
 import { NOT_REPEATABLE } from "../oracles/registry.ts";
-import type { CrdtRef } from "../plan.ts";
+import type { CrdtRef, DecidedPlan } from "../plan.ts";
 import { crdtOf, type ReplayContent } from "../replay-file.ts";
 import type { Counterexample } from "../search/counterexample.ts";
+import type { FoundFailure } from "../search/found-failures.ts";
+import { bestFirst, bestOfEachCause } from "../search/found-failures.ts";
 import { absoluteNowMs, BrokenThread, OUT_OF_MEMORY } from "../world/heartbeat.ts";
 import type { PooledThread, ThreadPool } from "./replica-thread.ts";
-
-/** How many failures of each cause are reported. */
-export const FAILURES_PER_CAUSE = 5;
-
-/** A failure as a search finds it. */
-export interface FoundIn {
-  oracle: string;
-  about?: string | undefined;
-  /** Number of the schedule. */
-  index: number;
-  /** Events up to the failure. */
-  eventsBefore: number;
-  /** The schedule of an exhaustive search. Absent: the seed can make the schedule again. */
-  schedule?: readonly number[];
-  /** True: the last event hung or ended its thread, and `about` says how. Such a schedule cannot be shrunk. */
-  isBroken?: boolean;
-}
-
-/** The failure of a schedule that hung or ended its thread. */
-export const crashOf = ({ index, event, message }: BrokenThread): FoundIn => ({
-  oracle: "CRASH",
-  about: message,
-  index,
-  eventsBefore: event + 1,
-  isBroken: true,
-});
-
-/** After this many hangs or crashes, the campaign of a type stops. */
-export const MAX_BROKEN = 10;
-
-/** How many schedules failed by each oracle, and the shortest few of each cause. */
-export interface FailureCounts {
-  counts: Readonly<Record<string, number>>;
-  best: readonly FoundIn[];
-}
-
-export function countFailures(failures: readonly FoundIn[]): FailureCounts {
-  const counts: Record<string, number> = {};
-  for (const { oracle } of failures) counts[oracle] = (counts[oracle] ?? 0) + 1;
-  return addFailures([{ counts, best: failures }]);
-}
-
-/** The sum does not depend on the order of the parts. */
-export function addFailures(parts: readonly FailureCounts[]): FailureCounts {
-  return {
-    counts: Object.fromEntries(Object.entries(addCountsByName(parts.map(({ counts }) => counts))).sort()),
-    best: bestOfEachCause(parts.flatMap(({ best }) => best)).map(({ failure }) => failure),
-  };
-}
-
-/** The failure with fewer events comes first, because there is less to shrink. */
-const byLength = (a: FoundIn, b: FoundIn): number => a.eventsBefore - b.eventsBefore || a.index - b.index;
-
-/**
- * The shortest failures of each cause. `rank` is the position within the cause, from 0. If a campaign runs in parts, this function chooses
- * again among the shortest failures of all parts.
- */
-export function bestOfEachCause<Failure extends FoundIn>(
-  failures: readonly Failure[],
-): { failure: Failure; rank: number }[] {
-  const counts = new Map<string, number>();
-  return failures
-    .toSorted(byLength)
-    .map((failure) => {
-      const cause = causeOf(failure);
-      const rank = counts.get(cause) ?? 0;
-      counts.set(cause, rank + 1);
-      return { failure, rank };
-    })
-    .filter(({ rank }) => rank < FAILURES_PER_CAUSE);
-}
-
-/** The order in the report: fewest steps first. Failures with the same steps as an earlier one come last. */
-export function bestFirst<Failure extends Pick<ConvergeFailure, "oracle" | "eventsAfter" | "index" | "steps">>(
-  failures: readonly Failure[],
-): Failure[] {
-  const sorted = failures.toSorted((a, b) => a.eventsAfter - b.eventsAfter || a.index - b.index);
-  const seen = new Set<string>();
-  const repeats = new Set<Failure>();
-  for (const failure of sorted) {
-    const steps = `${failure.oracle}: ${failure.steps.map(({ text }) => text).join("; ")}`;
-    if (seen.has(steps)) repeats.add(failure);
-    seen.add(steps);
-  }
-  return [...sorted.filter((failure) => !repeats.has(failure)), ...repeats];
-}
 
 export interface ReportedFailure {
   index: number;
@@ -124,7 +39,7 @@ const MIN_RUNS = 400;
  */
 export async function reportFailures(
   pool: ThreadPool,
-  failures: readonly FoundIn[],
+  failures: readonly FoundFailure[],
   { untilMs, signal, onReported }: ReportOptions = {},
 ): Promise<ReportedFailure[]> {
   const waiting = bestOfEachCause(failures).sort((a, b) => a.rank - b.rank);
@@ -167,7 +82,7 @@ export async function reportFailures(
 async function shrunk(
   pool: ThreadPool,
   thread: PooledThread,
-  failure: FoundIn,
+  failure: FoundFailure,
   untilMs: number | undefined,
   minRuns: number,
 ): Promise<Counterexample> {
@@ -183,7 +98,7 @@ async function shrunk(
 }
 
 /** Describes a failure without shrinking. If the thread breaks, a new thread tries again with a longer step deadline. */
-async function asFound(pool: ThreadPool, thread: PooledThread, failure: FoundIn): Promise<Counterexample> {
+async function asFound(pool: ThreadPool, thread: PooledThread, failure: FoundFailure): Promise<Counterexample> {
   if (failure.isBroken && failure.about === OUT_OF_MEMORY) return tooMuchMemory(failure.eventsBefore - 1);
   try {
     const described = await thread.call("describe", failure).catch((error: unknown) => {
@@ -210,7 +125,11 @@ const tooMuchMemory = (event: number): Counterexample =>
  * Runs a counterexample once more in a thread where no schedule has run before, and where a step has more time. A module with state of its
  * own can fail only because of what earlier schedules did, and a slow step looks as if it hung.
  */
-async function onNewThread(pool: ThreadPool, failure: FoundIn, described: Counterexample): Promise<Counterexample> {
+async function onNewThread(
+  pool: ThreadPool,
+  failure: FoundFailure,
+  described: Counterexample,
+): Promise<Counterexample> {
   const { recording } = described;
   if (recording === undefined) return described;
   const { isBroken } = failure;
@@ -231,14 +150,14 @@ const PASSED_WITH_TIME =
   "it passed in a new thread with more time. So the module keeps state or timers between schedules, or a step is slow (see --step-deadline)";
 
 /** A failure that does not occur again in the same schedule. */
-const notRepeated = (failure: FoundIn, { oracle }: Counterexample): Counterexample =>
+const notRepeated = (failure: FoundFailure, { oracle }: Counterexample): Counterexample =>
   notRepeatable(failure, oracle === "" ? "it passed" : `it failed by ${oracle}`);
 
 /**
  * Describes a failure whose schedule broke the thread when it ran again.
  * @throws the error, unless it is a `BrokenThread`
  */
-function brokeAgain(failure: FoundIn, error: unknown): Counterexample {
+function brokeAgain(failure: FoundFailure, error: unknown): Counterexample {
   if (!(error instanceof BrokenThread)) throw error;
   if (!error.wasStopped) return notRepeatable(failure, `it ${error.message}`);
   const { oracle, eventsBefore } = failure;
@@ -246,7 +165,7 @@ function brokeAgain(failure: FoundIn, error: unknown): Counterexample {
 }
 
 /** @param actual what the schedule did when it ran again */
-function notRepeatable({ oracle, about, eventsBefore, isBroken }: FoundIn, actual: string): Counterexample {
+function notRepeatable({ oracle, about, eventsBefore, isBroken }: FoundFailure, actual: string): Counterexample {
   const first = isBroken ? `the adapter ${about}, but ` : "";
   return withoutSteps(
     NOT_REPEATABLE,

@@ -4,8 +4,7 @@ import { messageOf, UsageError } from "../../core/errors.ts";
 import { unhinderedNowMs } from "../../core/process-state.ts";
 import { writeWhole, writing } from "../../core/storage-error.ts";
 import { loadAdapter } from "../adapter/load-adapter.ts";
-import type { DecidedPlan } from "../options.ts";
-import type { CrdtRef } from "../plan.ts";
+import type { CrdtRef, DecidedPlan } from "../plan.ts";
 import { POOLS } from "../schedule/pool.ts";
 import { EVENT_KINDS, eventCount, Generator, HEAD, HEADER, STRIDE } from "../schedule/schedule.ts";
 import {
@@ -24,14 +23,15 @@ import {
   estimateSearch,
   Search,
 } from "../search/exhaustive-search.ts";
+import { countFailures, type FailureCounts, type FoundFailure } from "../search/found-failures.ts";
 import type { IsOver } from "../search/shrink.ts";
-import { Coverage, type CoverageNumbers, possibleSometimes, type SometimesKey } from "../world/coverage.ts";
+import { Coverage, type CoverageNumbers, SOMETIMES_KEYS, type SometimesKey } from "../world/coverage.ts";
 import { possibleKinds } from "../world/events.ts";
 import { absoluteNowMs, HEARTBEAT } from "../world/heartbeat.ts";
 import type { Recording } from "../world/recorded-steps.ts";
 import { AsyncAdapterError } from "../world/region.ts";
 import { Runner, type Watcher } from "../world/runner.ts";
-import { countFailures, type FailureCounts, type FoundIn } from "./failures.ts";
+import type { World } from "../world/world.ts";
 
 /** What the main thread needs to know about an adapter that only another thread has loaded. */
 export interface AdapterFacts {
@@ -88,12 +88,12 @@ export class ReplicaWorker {
   }
 
   /** Undefined: the schedule does not fail by this oracle any more. */
-  shrink(failure: FoundIn, untilMs: number | undefined, minRuns: number): Counterexample | undefined {
+  shrink(failure: FoundFailure, untilMs: number | undefined, minRuns: number): Counterexample | undefined {
     return this.opened.shrinkAndDescribe(failure, this.shrinkLimit(untilMs, minRuns));
   }
 
   /** Describes a failure without shrinking. */
-  describe(failure: FoundIn): Counterexample {
+  describe(failure: FoundFailure): Counterexample {
     const { runner, schedule, deep } = this.opened.runOf(failure);
     const { isBroken, eventsBefore, about = "" } = failure;
     return isBroken
@@ -264,7 +264,7 @@ export class ChunkRunner {
   run({ first, stride, count, untilMs, stopAt }: Chunk, onSchedule?: OnSchedule, watcher?: Watcher): ChunkReport {
     const { generator } = this;
     const { coverage } = this.runner.world;
-    const found: FoundIn[] = [];
+    const found: FoundFailure[] = [];
     const startedMs = performance.now();
     coverage.reset();
     let ran = 0;
@@ -334,7 +334,7 @@ export class ChunkRunner {
   }
 
   /** The schedule of a failure, and how it ran. */
-  runOf({ index, schedule: searched }: Pick<FoundIn, "index" | "schedule">) {
+  runOf({ index, schedule: searched }: Pick<FoundFailure, "index" | "schedule">) {
     if (searched === undefined) {
       const schedule = this.schedule(index);
       return { runner: this.runnerOf(schedule), schedule, deep: this.isDeep(schedule) };
@@ -346,7 +346,7 @@ export class ChunkRunner {
     return { runner, schedule, deep: allOracles };
   }
 
-  shrinkAndDescribe(failure: FoundIn, isOver?: IsOver): Counterexample | undefined {
+  shrinkAndDescribe(failure: FoundFailure, isOver?: IsOver): Counterexample | undefined {
     const { runner, schedule, deep } = this.runOf(failure);
     return shrinkAndDescribe(runner, schedule, failure.oracle, deep, isOver);
   }
@@ -411,4 +411,38 @@ export class Journal implements Watcher {
   private write(line: unknown): void {
     writing(this.path, () => writeWhole(this.file, `${JSON.stringify(line)}\n`), ELSEWHERE);
   }
+}
+
+/**
+ * The situations that can occur with this adapter. For example, a type without sets has no remove that meets an add. Refused operations are
+ * expected only of types with bounded counters or unique keys.
+ */
+export function possibleSometimes(world: World): SometimesKey[] {
+  const { adapter, encodings, causal, fifo, regions, sendsState, collects } = world;
+  const has = (...types: readonly string[]) => adapter.fields.some(({ type }) => types.includes(type));
+  const onlyWhole = encodings.every(({ kind }) => kind === "full");
+  const losesPending = adapter.persistsPending === false || (adapter.survives ?? []).includes("buffer");
+  const hasClock = adapter.hlc !== undefined;
+  const possible: Readonly<Record<SometimesKey, boolean>> = {
+    vanished: false,
+    duplicateLate: world.survivesDuplicates,
+    outOfOrder: !causal && !fifo,
+    toFormerLife: sendsState,
+    gap: !onlyWhole && !causal,
+    concurrentWrites: has("register", "map"),
+    tie: has("register", "map") && hasClock,
+    concurrentRemove: has("set"),
+    rolledBack: world.restores,
+    restartBetween: has("set"),
+    pendingLost: losesPending,
+    forgotten: sendsState,
+    driftRefusal: hasClock,
+    otherRefusal: false,
+    operationRefused: has("bounded-counter", "unique"),
+    clockBack: hasClock,
+    collectedInPartition: collects,
+    collectedSome: collects,
+    forwardedAgain: !causal && !fifo && !world.hasServer && regions.length > 2,
+  };
+  return SOMETIMES_KEYS.filter((key) => possible[key]);
 }

@@ -1,6 +1,5 @@
 import { OPERATION_KINDS, type OperationKind } from "../../contracts/crdt-fields.ts";
 import { EVENT_KINDS } from "../schedule/schedule.ts";
-import type { World } from "./world.ts";
 
 /** Situations that should occur at least once in a campaign, by their names in results. */
 const SOMETIMES = {
@@ -27,7 +26,7 @@ const SOMETIMES = {
 
 export type SometimesKey = keyof typeof SOMETIMES;
 
-const SOMETIMES_KEYS = Object.keys(SOMETIMES) as readonly SometimesKey[];
+export const SOMETIMES_KEYS = Object.keys(SOMETIMES) as readonly SometimesKey[];
 export const SITUATION = Object.fromEntries(SOMETIMES_KEYS.map((key, index) => [key, index])) as Readonly<
   Record<SometimesKey, number>
 >;
@@ -116,38 +115,4 @@ export interface CoverageNumbers {
   skipped: number;
   events: readonly number[];
   sometimes: readonly number[];
-}
-
-/**
- * The situations that can occur with this adapter. For example, a type without sets has no remove that meets an add. Refused operations are
- * expected only of types with bounded counters or unique keys.
- */
-export function possibleSometimes(world: World): SometimesKey[] {
-  const { adapter, encodings, causal, fifo, regions, sendsState, collects } = world;
-  const has = (...types: readonly string[]) => adapter.fields.some(({ type }) => types.includes(type));
-  const onlyWhole = encodings.every(({ kind }) => kind === "full");
-  const losesPending = adapter.persistsPending === false || (adapter.survives ?? []).includes("buffer");
-  const hasClock = adapter.hlc !== undefined;
-  const possible: Readonly<Record<SometimesKey, boolean>> = {
-    vanished: false,
-    duplicateLate: world.survivesDuplicates,
-    outOfOrder: !causal && !fifo,
-    toFormerLife: sendsState,
-    gap: !onlyWhole && !causal,
-    concurrentWrites: has("register", "map"),
-    tie: has("register", "map") && hasClock,
-    concurrentRemove: has("set"),
-    rolledBack: world.restores,
-    restartBetween: has("set"),
-    pendingLost: losesPending,
-    forgotten: sendsState,
-    driftRefusal: hasClock,
-    otherRefusal: false,
-    operationRefused: has("bounded-counter", "unique"),
-    clockBack: hasClock,
-    collectedInPartition: collects,
-    collectedSome: collects,
-    forwardedAgain: !causal && !fifo && !world.hasServer && regions.length > 2,
-  };
-  return SOMETIMES_KEYS.filter((key) => possible[key]);
 }

@@ -1,8 +1,8 @@
 import type { Replica, ReplicaContext } from "../../contracts/crdt-adapter.ts";
 import { UsageError } from "../../core/errors.ts";
 import { Random } from "../../core/random-stream.ts";
+import type { Group } from "../schedule/pool.ts";
 import type { Knowledge } from "./truth.ts";
-import type { Change } from "./undo.ts";
 
 /** The names of the regions. They are not in alphabetical order, so that the order of ids is not the order of the regions. */
 export const REGION_IDS: readonly string[] = ["fra", "cai", "iad", "gru", "syd", "nrt", "bom", "cpt", "arn"];
@@ -221,4 +221,18 @@ export function refusePromise<Answer>(answer: Answer, what: string, { name }: { 
     throw new AsyncAdapterError(what, name);
   }
   return answer;
+}
+
+/** The change that one operation made to a region's value of a field, or of one key of a field. */
+export interface Change {
+  readonly group: Group;
+  /** The value, item or element that was removed (`gone`) or added (`came`). ABSENT: none. */
+  readonly gone: unknown;
+  readonly came: unknown;
+  /** By how much a counter rose. */
+  readonly amount: number;
+  /** The items of the list before `gone` was removed. */
+  readonly among: readonly unknown[];
+  /** False: it is not known whether the replica still remembers it. */
+  readonly isRemembered: boolean;
 }

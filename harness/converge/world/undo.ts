@@ -4,22 +4,9 @@ import { liveOperations } from "../oracles/judge-lists.ts";
 import { asItems, readView } from "../oracles/views.ts";
 import type { Cell, Group } from "../schedule/pool.ts";
 import { same, show } from "../values.ts";
+import type { Change } from "./region.ts";
 import { type Region, refusePromise } from "./region.ts";
 import type { World } from "./world.ts";
-
-/** The change that one operation made to a region's value of a field, or of one key of a field. */
-export interface Change {
-  readonly group: Group;
-  /** The value, item or element that was removed (`gone`) or added (`came`). ABSENT: none. */
-  readonly gone: unknown;
-  readonly came: unknown;
-  /** By how much a counter rose. */
-  readonly amount: number;
-  /** The items of the list before `gone` was removed. */
-  readonly among: readonly unknown[];
-  /** False: it is not known whether the replica still remembers it. */
-  readonly isRemembered: boolean;
-}
 
 /** Records the change by the region's last operation, so that a later undo can be checked. */
 export function noteUndoable(region: Region, { group, element }: Cell, { kind }: Operation, before: unknown): void {

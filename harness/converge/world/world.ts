@@ -2,12 +2,12 @@ import type { CrdtAdapter, Encoding, Loss, OracleFacts, Replica, Stamp } from ".
 import type { Operation } from "../../contracts/crdt-fields.ts";
 import { nearestName } from "../../core/config/nearest.ts";
 import { UsageError } from "../../core/errors.ts";
-import type { Typed } from "../oracles/judge-lists.ts";
+import type { Cell } from "../schedule/pool.ts";
 import { makePool, type OperationTemplate, POOLS, type Pool } from "../schedule/pool.ts";
 import { EPOCH_MS } from "../schedule/schedule.ts";
 import { show } from "../values.ts";
 import { Coverage } from "./coverage.ts";
-import { Mailbox } from "./messages.ts";
+import { Mailbox } from "./mailbox.ts";
 import { REGION_IDS, Region, refusePromise, type ScheduleEnvironment } from "./region.ts";
 import { ListOrder, Truth } from "./truth.ts";
 
@@ -425,4 +425,17 @@ class Action {
   refusal: string | undefined;
   /** How many messages were sent. */
   sent = 0;
+}
+
+/** An item that was typed into a list, and the items between which it was typed. */
+export interface Typed {
+  readonly cell: Cell;
+  /** Number of the insert in the truth. */
+  readonly insert: number;
+  readonly item: unknown;
+  readonly left: unknown;
+  readonly right: unknown;
+  readonly author: string;
+  /** False: invisible erased items may be next to this item. */
+  readonly isSure: boolean;
 }

@@ -1,7 +1,7 @@
-import type { FaultDescription, FaultEffects, FaultParameters, PlannedFault } from "../../contracts/fault.ts";
+import type { FaultWithEffects, PlannedFault } from "../../contracts/fault.ts";
 import type { RedisNodeHandle } from "../redis/node-handle.ts";
 import type { RunningTopology } from "../redis/topologies/topology.ts";
-import type { NetworkFaultDefinition } from "./proxy/network-fault.ts";
+import type { NetworkFault, NetworkFaultDefinition } from "./proxy/network-fault.ts";
 
 /** A worker, as faults see it. When its process ends, a new process takes over its name. */
 export interface FaultWorker {
@@ -65,9 +65,6 @@ export interface CommandWatch {
   holds: boolean;
 }
 
-/** A fault as the network gets it. Without targets and sides, it applies to every link. */
-export type NetworkFault = Pick<PlannedFault, "name" | "targets" | "parameters" | "sides">;
-
 /** Everything that a fault may act on during a round. */
 export interface SystemUnderTest {
   nodes: readonly RedisNodeHandle[];
@@ -83,12 +80,6 @@ export interface Injection {
   injectedAtNs?: bigint;
   /** Ends the fault. A bigint that it returns is the time of the end, monotonic ns. Otherwise, the fault ended when `heal` returned. */
   heal?(): Promise<unknown>;
-}
-
-/** What every fault has. */
-export interface FaultWithEffects extends FaultDescription {
-  /** What it does, with these parameters, to workers, servers, links, keys and clocks. The checks judge by this alone. */
-  effects(parameters: FaultParameters): FaultEffects;
 }
 
 /** A fault of a server or a worker. */

@@ -6,7 +6,8 @@ import { historyHeaderSchema, OPERATIONS, PHASES } from "../../contracts/history
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { faultNamed } from "../faults/registry.ts";
 import { HISTORY_FILE, JOURNALS_FOLDER, journalsOf, readLines, type TornLine } from "../journal.ts";
-import { binary, decodeHistory } from "./export/binary.ts";
+import { decodeHistory } from "./export/binary.ts";
+import { binary } from "./export/registry.ts";
 
 export interface StoredHistory {
   armRounds: ArmRound[];

@@ -1,8 +1,8 @@
 import { isIP } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Redis, type RedisOptions } from "ioredis";
+import type { Redis } from "ioredis";
 import type { NodeAddress } from "../../core/redis-url.ts";
-import { withinTime } from "../../core/waiting.ts";
+import { field, roleOf } from "./admin-client.ts";
 import type { RedisServer } from "./server.ts";
 
 /** A Redis server of the lock under test, or a replica of one. Faults act on it. */
@@ -57,36 +57,6 @@ export async function externalNode(
   const address = network ? { ...without, ...certified, ...(await network.addNode({ name, upstream })) } : direct;
   const refuse = () => Promise.reject(new Error(`${name} is not a server of this run: it cannot be stopped`));
   return { ...node, owned: false, address, pause: refuse, resume: refuse };
-}
-
-/**
- * A client by which the harness controls a server. It reconnects until it is closed. A command fails after about 1.5 s
- * without a connection, or 10 s without an answer. Errors of the connection are not printed.
- */
-export function adminClient(options: Omit<RedisOptions, "replyMapping">): Redis {
-  const client = new Redis({
-    connectTimeout: 5_000,
-    // How long it waits for the server to close the connection. A stopped server never does.
-    disconnectTimeout: 100,
-    commandTimeout: 10_000,
-    maxRetriesPerRequest: 20,
-    // Asks a server that is loading again soon, and ignores its own estimate of the time that it needs.
-    maxLoadingRetryTime: 50,
-    retryStrategy: (times) => Math.min(10 * times, 100),
-    ...options,
-  });
-  // Without a listener, ioredis writes every failed attempt to connect to standard error.
-  client.on("error", () => {});
-  return client;
-}
-
-/** Does the server answer within the time? */
-export async function answers(client: Redis, withinMs: number): Promise<boolean> {
-  const pong = client.ping().then(
-    () => true,
-    () => false,
-  );
-  return withinTime(withinMs, pong, () => false);
 }
 
 const SYNC_TIMEOUT_MS = 20_000;
@@ -147,10 +117,6 @@ function isInStep(replica: string, primary: string): boolean {
   );
 }
 
-export async function roleOf(admin: Redis): Promise<"master" | "slave" | string> {
-  return field(await admin.info("replication"), "role") ?? "unknown";
-}
-
 async function follows(admin: Redis, host: string, port: number): Promise<boolean> {
   const info = await admin.info("replication");
   return field(info, "master_host") === host && field(info, "master_port") === String(port);
@@ -164,9 +130,4 @@ async function disconnectClients({ admin }: Pick<RedisNodeHandle, "admin">): Pro
 async function announce({ admin, address }: RedisNodeHandle): Promise<void> {
   await admin.config("SET", "replica-announce-ip", address.host);
   await admin.config("SET", "replica-announce-port", String(address.port));
-}
-
-/** One field of a section of INFO. */
-export function field(info: string, name: string): string | undefined {
-  return new RegExp(`^${name}:(.*?)\\r?$`, "m").exec(info)?.[1];
 }

@@ -7,8 +7,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Redis } from "ioredis";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
+import { adminClient, answers } from "./admin-client.ts";
 import type { RedisInstallation } from "./find-system.ts";
-import { adminClient, answers } from "./node-handle.ts";
 import {
   type Directives,
   directiveLines,

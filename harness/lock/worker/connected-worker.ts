@@ -1,7 +1,9 @@
 import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Lock, LostListener } from "../../contracts/lock-adapter.ts";
+import type { Job } from "../../contracts/job.ts";
+import type { CreateLock, Lock, LostListener } from "../../contracts/lock-adapter.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
+import type { QueueModule } from "../../contracts/queue.ts";
 import { messageOf } from "../../core/errors.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
 import type { Journal } from "../journal.ts";
@@ -9,9 +11,14 @@ import type { ArmedTrigger, Triggers, WorkerAssignment } from "../messages.ts";
 import type { WitnessClient } from "../run/witness.ts";
 import { acquireAnswer, ContractBreach, lostNotice, promised, releaseAnswer } from "./contract-answers.ts";
 import { execute } from "./execution.ts";
-import type { Workloads } from "./lock-worker.ts";
 import { verifyLock } from "./verify-lock.ts";
 import type { WallClock } from "./wall-clock.ts";
+
+export interface Workloads {
+  createLock: CreateLock;
+  createConsumer: QueueModule["createConsumer"];
+  job: Job;
+}
 
 /** A connected worker: its lock, its queue, its witness, its journal. */
 export interface ConnectedWorker {

@@ -34,6 +34,7 @@ import { connectWitness } from "../run/witness.ts";
 import { keysOf, parseMonitorLine } from "../trace/interpreter.ts";
 import { type KeyTemplate, namesOfOneKey, templatesOf } from "../trace/key-templates.ts";
 import { watchServer } from "../trace/node-trace.ts";
+import type { Workloads } from "./connected-worker.ts";
 import { type ConnectedWorker, cleanSlate, connectWorker, runSaturation } from "./connected-worker.ts";
 import { promised } from "./contract-answers.ts";
 import { capabilitiesOfLock } from "./verify-lock.ts";
@@ -234,12 +235,6 @@ export async function tryLock(lock: Lock, { arm, plan, lockNodes }: WorkerAssign
   const advice = ADVICE.find(([pattern]) => pattern.test(said))?.[1];
   if (advice !== undefined)
     throw new Error(`${path} cannot acquire a lock, ${given}: ${said.replace(/\.$/, "")}. ${advice}`);
-}
-
-export interface Workloads {
-  createLock: CreateLock;
-  createConsumer: QueueModule["createConsumer"];
-  job: Job;
 }
 
 /** The function that makes the lock. A lock that is for three servers gets three, also if the run has more. */

@@ -4,9 +4,9 @@ import { deepStrictEqual, strictEqual } from "node:assert";
 import { randomUUID } from "node:crypto";
 import { randomStream } from "../../../harness/core/random-stream.ts";
 import { setSimulation } from "../../../harness/simulation/current-simulation.ts";
+import { VirtualNetwork } from "../../../harness/simulation/network.ts";
 import { prepareThread } from "../../../harness/simulation/replace-globals.ts";
 import { SimulatedServer } from "../../../harness/simulation/servers.ts";
-import { VirtualNetwork } from "../../../harness/simulation/sockets.ts";
 import { VirtualTime } from "../../../harness/simulation/virtual-time.ts";
 
 await prepareThread();

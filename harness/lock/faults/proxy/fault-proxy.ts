@@ -3,8 +3,9 @@ import { EventEmitter, once } from "node:events";
 import { Channel, childProcessPort } from "../../../core/channel.ts";
 import { builtFile } from "../../../core/folders.ts";
 import { type Supervisor, spawnOwned } from "../../../core/supervisor/parent.ts";
-import type { CommandWatch, FaultNetwork, NetworkFault } from "../fault.ts";
+import type { CommandWatch, FaultNetwork } from "../fault.ts";
 import type { Exchange } from "./connection/connection.ts";
+import type { NetworkFault } from "./network-fault.ts";
 import type { Applied, ListenAddress, NodeOptions, ProxyCore, ProxyEvents, ProxyStats } from "./proxy-core.ts";
 
 interface FaultProxyOptions {

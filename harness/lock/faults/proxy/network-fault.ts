@@ -1,6 +1,13 @@
-import type { FaultParameter, FaultParameters, Sides } from "../../../contracts/fault.ts";
-import type { FaultWithEffects } from "../fault.ts";
+import type {
+  FaultParameter,
+  FaultParameters,
+  FaultWithEffects,
+  PlannedFault,
+  Sides,
+} from "../../../contracts/fault.ts";
+import { withDefaults } from "../plan-language/parse.ts";
 import type { Command } from "./resp/command.ts";
+import { isAmong, UNNAMED } from "./sources.ts";
 
 /** The shortest delay that can matter to a lease, ms. */
 export const longLatencyMs = 50;
@@ -127,4 +134,55 @@ export function textParameter<Text extends string = string>(
 ): Text {
   const value = parameters[name];
   return value === undefined ? fallback : (String(value) as Text);
+}
+
+/** A fault as the network gets it. Without targets and sides, it applies to every link. */
+export type NetworkFault = Pick<PlannedFault, "name" | "targets" | "parameters" | "sides">;
+
+/** A fault that is set on the proxy. It applies to all its links, present and to come. */
+export class ActiveFault {
+  readonly id: string;
+  readonly behaviour: ProxyBehaviour;
+  isOver = false;
+  /** Number of connections that the fault was attached to. */
+  connections = 0;
+  /** Number of commands that the fault affected. */
+  commands = 0;
+  /** None: every link. */
+  private readonly targets: readonly string[];
+  private readonly toxicity: number;
+  private readonly attach: (link: Link) => LinkFault;
+
+  constructor(id: string, behaviour: ProxyBehaviour, { targets, parameters, sides }: Omit<NetworkFault, "name">) {
+    this.id = id;
+    this.behaviour = behaviour;
+    // A fault with sides sees every link, and decides by itself which bytes pass.
+    this.targets = sides ? [] : targets;
+    this.toxicity = numberParameter(parameters, "toxicity", 1);
+    this.attach = behaviour.prepare(withDefaults(behaviour, parameters), sides);
+  }
+
+  /**
+   * The target `node:3` is every link to that node, `client:1` every link of that client, `client:1-node:3` one link,
+   * and `node:2-node:1` the link of a replica.
+   */
+  appliesTo({ source, node }: Pick<Link, "source" | "node">): boolean {
+    if (this.appliesToAllOf(node)) return true;
+    if (source === UNNAMED) return false;
+    // The name of a node alone means the links to it, and not those from it.
+    return isAmong(this.targets, `${source}-${node}`) || (!source.startsWith("node:") && isAmong(this.targets, source));
+  }
+
+  /** True if the fault applies to every link to the node, whatever its source. */
+  appliesToAllOf(node: string): boolean {
+    return this.targets.length === 0 || this.targets.includes(node);
+  }
+
+  /** What the fault does to this connection. Undefined: the connection is outside the share that `toxicity` sets. */
+  attachTo(link: Link): LinkFault | undefined {
+    // The number is drawn in any case, so that the later ones do not depend on the toxicity.
+    if (link.random() >= this.toxicity) return undefined;
+    this.connections++;
+    return this.attach(link);
+  }
 }

@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Redis } from "ioredis";
 import type { PlannedFault } from "../../../contracts/fault.ts";
+import { field } from "../../redis/admin-client.ts";
 import { atLeast } from "../../redis/find-system.ts";
-import { field } from "../../redis/node-handle.ts";
 import type { RedisServer } from "../../redis/server.ts";
 import { type ProcessFaultDefinition, type SystemUnderTest, targetsIn } from "../fault.ts";
 

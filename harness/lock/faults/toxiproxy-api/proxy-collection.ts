@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { withSides } from "../../../contracts/fault.ts";
-import type { NetworkFault } from "../fault.ts";
+import type { NetworkFault } from "../proxy/network-fault.ts";
 import type { NodeOptions } from "../proxy/proxy-core.ts";
 import { ApiError, type Attributes, badRequest, type Stream, type ToxicType, toxicTypeNamed } from "./toxic-types.ts";
 

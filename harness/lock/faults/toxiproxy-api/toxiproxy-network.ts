@@ -1,9 +1,10 @@
 import { z } from "zod";
 import { type FaultParameters, numbered } from "../../../contracts/fault.ts";
 import { describeIssues, messageOf, UnavailableError, UsageError } from "../../../core/errors.ts";
-import { type FaultNetwork, type NetworkFault, nowNs } from "../fault.ts";
+import { type FaultNetwork, nowNs } from "../fault.ts";
 import { withDefaults } from "../plan-language/parse.ts";
 import { networkFaultNamed } from "../proxy/network/registry.ts";
+import type { NetworkFault } from "../proxy/network-fault.ts";
 import { inDirections, numberParameter, textParameter } from "../proxy/network-fault.ts";
 
 interface ToxiproxyOptions {

@@ -1,21 +1,13 @@
 import { gunzipSync, gzipSync } from "node:zlib";
-import type { HistoryEvent } from "../../../contracts/history.ts";
+import type { HistoryEvent, HistoryHeader } from "../../../contracts/history.ts";
 import { historyEventSchema, historyHeaderSchema } from "../../../contracts/history-schema.ts";
 import { messageOf, UsageError } from "../../../core/errors.ts";
-import type { ExportFormat, WholeHistory } from "./registry.ts";
 
-/**
- * A history in about a tenth of its size. `HFB1`, then, compressed by gzip: the header as JSON (empty without one), the
- * number of events, and the events. Each event begins with bits that say which fields it has. The fields follow in the
- * order of FIELDS: times as the difference from the event before, other numbers as varints or doubles, strings by their
- * number in a table that grows with each new string, and all else as JSON.
- */
-export const binary: ExportFormat = {
-  name: "binary",
-  summary: "A tenth of the size; check and export read it if history.ndjson is missing",
-  file: "history.hfb",
-  write: encodeHistory,
-};
+export interface WholeHistory {
+  header: HistoryHeader | undefined;
+  /** By round and arm, in the order in which they ran. The events of each are in the order of time. */
+  events: readonly HistoryEvent[];
+}
 
 const MAGIC = "HFB1";
 const INTEGERS = ["round", "worker", "incarnation", "attempt", "fencingToken"] as const;
@@ -28,6 +20,12 @@ const REST_BIT = FIELDS.length;
 /** The event has the time itself, because the difference is too great for a number to hold exactly. */
 const ABSOLUTE_BIT = REST_BIT + 1;
 
+/**
+ * Writes a history in about a tenth of its size. `HFB1`, then, compressed by gzip: the header as JSON (empty without one), the
+ * number of events, and the events. Each event begins with bits that say which fields it has. The fields follow in the
+ * order of FIELDS: times as the difference from the event before, other numbers as varints or doubles, strings by their
+ * number in a table that grows with each new string, and all else as JSON.
+ */
 export function encodeHistory({ header, events }: WholeHistory): Uint8Array {
   const out = new Writer();
   out.text(header === undefined ? "" : JSON.stringify(header));

@@ -1,5 +1,6 @@
-import type { HistoryEvent, HistoryHeader } from "../../../contracts/history.ts";
-import { binary } from "./binary.ts";
+import type { HistoryEvent } from "../../../contracts/history.ts";
+import type { WholeHistory } from "./binary.ts";
+import { encodeHistory } from "./binary.ts";
 
 const COLUMNS = [
   "atNs",
@@ -100,14 +101,15 @@ const optional = (name: string, value: string | undefined): [string, string][] =
 /** A string of EDN has the escapes of JSON. */
 const text = (value: string | undefined): string => (value === undefined ? "nil" : JSON.stringify(value));
 
+export const binary: ExportFormat = {
+  name: "binary",
+  summary: "A tenth of the size; check and export read it if history.ndjson is missing",
+  file: "history.hfb",
+  write: encodeHistory,
+};
+
 /** Every format that `harness export` writes. */
 export const exportFormats: readonly ExportFormat[] = [csv, json, jepsen, binary];
-
-export interface WholeHistory {
-  header: HistoryHeader | undefined;
-  /** By round and arm, in the order in which they ran. The events of each are in the order of time. */
-  events: readonly HistoryEvent[];
-}
 
 /** A format in which other programs read a history. */
 export interface ExportFormat {

@@ -1,9 +1,10 @@
 import { Redis } from "ioredis";
 import { messageOf, UnavailableError, UsageError } from "../../../core/errors.ts";
 import { type NodeAddress, printableAddress } from "../../../core/redis-url.ts";
+import { adminClient, field } from "../admin-client.ts";
 import { isAccepted, OLDEST_VERSION } from "../find-system.ts";
 import { deleteOwnKeys } from "../leftover-keys.ts";
-import { adminClient, externalNode, field, type NodeNetwork, type RedisNodeHandle } from "../node-handle.ts";
+import { externalNode, type NodeNetwork, type RedisNodeHandle } from "../node-handle.ts";
 import type { RunningTopology } from "./topology.ts";
 
 const UNKNOWN_VERSION = "unknown";

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { numbered } from "../../../contracts/fault.ts";
-import { arrangeReplication, type RedisNodeHandle, roleOf, untilInStep } from "../node-handle.ts";
+import { roleOf } from "../admin-client.ts";
+import { arrangeReplication, type RedisNodeHandle, untilInStep } from "../node-handle.ts";
 import { type RedisServer, startRedisServer } from "../server.ts";
 import {
   type Failover,

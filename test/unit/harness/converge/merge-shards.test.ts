@@ -1,7 +1,8 @@
 import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
+import type { ConvergeRun } from "../../../../harness/converge/crdt-run.ts";
 import { mergeRuns, type ShardRun, share } from "../../../../harness/converge/merge-shards.ts";
-import { type ConvergeRun, runConverge } from "../../../../harness/converge/run-converge.ts";
+import { runConverge } from "../../../../harness/converge/run-converge.ts";
 import type { Mistake } from "../../../fixtures/converge/document.ts";
 
 const path = fileURLToPath(new URL("../../../fixtures/converge/mistaken-document.ts", import.meta.url));

@@ -1,7 +1,8 @@
 import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
-import type { ConvergeOptions, ConvergeProgress } from "../../../../harness/converge/options.ts";
+import type { ConvergeProgress } from "../../../../harness/converge/crdt-run.ts";
 import { parseConvergePlan } from "../../../../harness/converge/plan.ts";
+import type { ConvergeOptions } from "../../../../harness/converge/run-converge.ts";
 import { runConverge } from "../../../../harness/converge/run-converge.ts";
 import { convergeCrdtSchema } from "../../../../harness/results/converge-schema.ts";
 import type { Mistake } from "../../../fixtures/converge/document.ts";

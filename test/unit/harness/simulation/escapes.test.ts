@@ -15,8 +15,8 @@ import zlib from "node:zlib";
 import { afterAll, expect, test } from "vitest";
 import { setSimulation } from "../../../../harness/simulation/current-simulation.ts";
 import { callerIn } from "../../../../harness/simulation/escapes.ts";
+import { VirtualNetwork } from "../../../../harness/simulation/network.ts";
 import { prepareThread } from "../../../../harness/simulation/replace-globals.ts";
-import { VirtualNetwork } from "../../../../harness/simulation/sockets.ts";
 import { useImmediates, VirtualProcess, VirtualTime } from "../../../../harness/simulation/virtual-time.ts";
 
 // Every test file runs in a process of its own, so that this harms no other.

@@ -1,8 +1,8 @@
 import type { Redis } from "ioredis";
 import { expect, test } from "vitest";
 import { setSimulation } from "../../../../harness/simulation/current-simulation.ts";
+import { VirtualNetwork } from "../../../../harness/simulation/network.ts";
 import { prepareThread } from "../../../../harness/simulation/replace-globals.ts";
-import { VirtualNetwork } from "../../../../harness/simulation/sockets.ts";
 import { VirtualTime } from "../../../../harness/simulation/virtual-time.ts";
 
 // Every test file runs in a process of its own, so that this harms no other.

@@ -1,7 +1,6 @@
 import { connect, type OnReadOpts, type Socket, type TcpNetConnectOpts } from "node:net";
 import { randomStream } from "../../../../core/random-stream.ts";
-import type { Direction, Link, LinkFault } from "../network-fault.ts";
-import type { ActiveFault } from "../proxy-core.ts";
+import type { ActiveFault, Direction, Link, LinkFault } from "../network-fault.ts";
 import type { KnownScripts } from "../resp/command.ts";
 import type { BusyPoll } from "./busy-poll.ts";
 import type { DelayLine } from "./delay-line.ts";
@@ -146,6 +145,11 @@ export class Connection {
     // Replies that are to be dropped or replaced can no longer be found. The client must not get a wrong reply.
     if (this.replies.framer.hasGivenUp && hasSpecial) this.reset();
     else this.replies.setPassesWholeFrames(hasSpecial);
+  }
+
+  /** Reports what the client asked and what the server answered. */
+  report(requests: readonly Words[], answer: Answer): void {
+    this.shared.onReply({ source: this.source, requests, ...answer });
   }
 
   /** The queue of a flow has become empty or has lost bytes. */

@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { build } from "hdr-histogram-js";
 import TinyQueue from "tinyqueue";
-import type { ActiveFault } from "../proxy-core.ts";
+import type { ActiveFault } from "../network-fault.ts";
 
 /** Bytes that wait to be written, or an action that waits until everything before it has been written. */
 interface QueuedWrite {

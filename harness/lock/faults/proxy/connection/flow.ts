@@ -1,11 +1,29 @@
 import type { Socket } from "node:net";
-import type { CommandAction, ReplyAction, Shaper } from "../network-fault.ts";
-import type { ActiveFault } from "../proxy-core.ts";
-import { Command, type CommandKind, commandKind, encodeRequest, requestArguments } from "../resp/command.ts";
+import type { ActiveFault, CommandAction, Direction, LinkFault, ReplyAction, Shaper } from "../network-fault.ts";
+import {
+  Command,
+  type CommandKind,
+  commandKind,
+  encodeRequest,
+  type KnownScripts,
+  requestArguments,
+} from "../resp/command.ts";
 import { type Frame, type Framer, ReplyFramer, RequestFramer } from "../resp/framers.ts";
-import type { Connection } from "./connection.ts";
-import { type FaultDelay, WriteQueue } from "./delay-line.ts";
-import type { PendingReplies, ReplyFault } from "./pending-replies.ts";
+import { type DelayLine, type FaultDelay, WriteQueue } from "./delay-line.ts";
+import type { PendingReplies, ReplyFault, Words } from "./pending-replies.ts";
+
+/** What a flow needs of its connection. */
+interface FlowOwner {
+  readonly shared: { delayLine: DelayLine; scripts: KnownScripts };
+  readonly pendingReplies: PendingReplies;
+  readonly commandFaults: readonly { fault: ActiveFault; effect: LinkFault }[];
+  requestsPassed(): void;
+  repliesPassed(): void;
+  report(requests: readonly Words[], answer: Answer): void;
+  flowChanged(): void;
+  loseFrom(direction: Direction, fault: ActiveFault): void;
+  reset(): void;
+}
 
 /**
  * One direction of a connection, from the socket that is read (`source`) to the one that is written (`sink`):
@@ -24,7 +42,7 @@ export abstract class Flow {
   closeDelayMs = 0;
   /** The source has ended its stream. */
   hasEnded = false;
-  protected readonly connection: Connection;
+  protected readonly connection: FlowOwner;
   private readonly source: Socket;
   private readonly sink: Socket;
   private isTransparent = true;
@@ -42,7 +60,7 @@ export abstract class Flow {
   constructor(
     source: Socket,
     sink: Socket,
-    connection: Connection,
+    connection: FlowOwner,
     FramerClass: new (onFrame: (frame: Frame) => void) => Framer,
   ) {
     this.source = source;
@@ -249,7 +267,7 @@ export class RequestFlow extends Flow {
   /** Faults on the replies to commands of a transaction. They apply to the reply of its EXEC. */
   private transactionFaults: ReplyFault[] = [];
 
-  constructor(client: Socket, node: Socket, connection: Connection) {
+  constructor(client: Socket, node: Socket, connection: FlowOwner) {
     super(client, node, connection, RequestFramer);
   }
 
@@ -363,7 +381,7 @@ const replyActions: ReadonlySet<string> = new Set<ReplyAction["kind"]>([
 
 /** From the node to the client. Finds the command that each reply answers, and applies the faults on that reply. */
 export class ReplyFlow extends Flow {
-  constructor(node: Socket, client: Socket, connection: Connection) {
+  constructor(node: Socket, client: Socket, connection: FlowOwner) {
     super(node, client, connection, ReplyFramer);
   }
 
@@ -399,9 +417,8 @@ export class ReplyFlow extends Flow {
   }
 
   private match(frame: Frame): ReturnType<PendingReplies["match"]> {
-    const { pendingReplies, source, shared } = this.connection;
-    const reply = pendingReplies.match(frame);
-    if (reply?.requests) shared.onReply({ source, requests: reply.requests, ...readAnswer(frame.bytes) });
+    const reply = this.connection.pendingReplies.match(frame);
+    if (reply?.requests) this.connection.report(reply.requests, readAnswer(frame.bytes));
     this.checkFraming();
     return reply;
   }

@@ -1,5 +1,4 @@
-import type { ReplyAction } from "../network-fault.ts";
-import type { ActiveFault } from "../proxy-core.ts";
+import type { ActiveFault, ReplyAction } from "../network-fault.ts";
 import { type CommandKind, requestArguments } from "../resp/command.ts";
 import type { Frame } from "../resp/framers.ts";
 

@@ -5,10 +5,9 @@ import {
   addFailures,
   countFailures,
   crashOf,
-  type FoundIn,
-  reportFailures,
-  shrinkTimeMs,
-} from "../../../../../harness/converge/threads/failures.ts";
+  type FoundFailure,
+} from "../../../../../harness/converge/search/found-failures.ts";
+import { reportFailures, shrinkTimeMs } from "../../../../../harness/converge/threads/failures.ts";
 import { type PooledThread, ThreadPool } from "../../../../../harness/converge/threads/replica-thread.ts";
 import { absoluteNowMs, BrokenThread, OUT_OF_MEMORY } from "../../../../../harness/converge/world/heartbeat.ts";
 
@@ -24,7 +23,7 @@ const told = (oracle: string, eventsAfter: number): Counterexample => ({
 });
 
 /** A failure that says itself what a thread answers about it. */
-interface FoundFailure extends FoundIn {
+interface ScriptedFailure extends FoundFailure {
   shrink?(untilMs: number | undefined, minRuns: number): Promise<Counterexample | undefined>;
   asFound(): Promise<Counterexample>;
 }
@@ -37,7 +36,7 @@ interface Call {
 }
 
 /** Failures that note how they are told. */
-function failures(list: readonly (readonly [string, number])[], calls: Call[], onShrink = () => {}): FoundFailure[] {
+function failures(list: readonly (readonly [string, number])[], calls: Call[], onShrink = () => {}): ScriptedFailure[] {
   return list.map(([oracle, index]) => ({
     oracle,
     index,
@@ -55,7 +54,7 @@ function failures(list: readonly (readonly [string, number])[], calls: Call[], o
 }
 
 async function pool(answer = async (): Promise<never> => expect.unreachable()): Promise<ThreadPool> {
-  const call = ((name: string, failure: Partial<FoundFailure>, untilMs: number | undefined, minRuns: number) =>
+  const call = ((name: string, failure: Partial<ScriptedFailure>, untilMs: number | undefined, minRuns: number) =>
     (name === "shrink" ? failure.shrink?.(untilMs, minRuns) : failure.asFound?.()) ?? answer()) as PooledThread["call"];
   const started = new ThreadPool(
     async () => ({ call, stop: () => {}, close: async () => {} }),
@@ -85,7 +84,7 @@ describe("failures are told", () => {
   });
 
   test("one that passes or fails otherwise when it runs again: it is said, whether it could be shrunk or not", async () => {
-    const drifting = (oracle: string, shrunk: Counterexample | undefined): FoundFailure => ({
+    const drifting = (oracle: string, shrunk: Counterexample | undefined): ScriptedFailure => ({
       oracle,
       index: 1,
       eventsBefore: 1,
@@ -106,7 +105,7 @@ describe("failures are told", () => {
 
   test("one that passes in a new thread: the module keeps state", async () => {
     const recording = { steps: [] } as unknown as NonNullable<Counterexample["recording"]>;
-    const failure: FoundFailure = {
+    const failure: ScriptedFailure = {
       oracle: "A",
       index: 1,
       eventsBefore: 1,
@@ -167,7 +166,7 @@ describe("failures are told", () => {
 
   test("one whose step is slow when it is told: a new thread gives it more time", async () => {
     let calls = 0;
-    const slow: FoundFailure = {
+    const slow: ScriptedFailure = {
       oracle: "A",
       index: 1,
       eventsBefore: 1,
@@ -198,7 +197,7 @@ describe("failures are told", () => {
   });
 
   test("the one with the fewest steps stands first, and one that was told before stands last", async () => {
-    const found = (index: number, texts: readonly string[]): FoundFailure => ({
+    const found = (index: number, texts: readonly string[]): ScriptedFailure => ({
       oracle: "A",
       index,
       eventsBefore: index,

@@ -1,5 +1,5 @@
 import { describe, expect, it, test } from "vitest";
-import { decidePlan } from "../../../../../harness/converge/options.ts";
+import { decidePlan } from "../../../../../harness/converge/plan.ts";
 import {
   ClosedPool,
   type ReplicaThread,

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { findWorkload } from "../../../../../harness/cli/workloads.ts";
-import { decidePlan } from "../../../../../harness/converge/options.ts";
+import { decidePlan } from "../../../../../harness/converge/plan.ts";
 import { eventCount } from "../../../../../harness/converge/schedule/schedule.ts";
 import { ChunkRunner, Journal, ReplicaWorker } from "../../../../../harness/converge/threads/replica-worker.ts";
 import { loadAdapter } from "../../../workloads/crdts/fixture.ts";

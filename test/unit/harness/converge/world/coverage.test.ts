@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { possibleSometimes } from "../../../../../harness/converge/world/coverage.ts";
+import { possibleSometimes } from "../../../../../harness/converge/threads/replica-worker.ts";
 import { World } from "../../../../../harness/converge/world/world.ts";
 import { createAdapter as document } from "../../../../../workloads/crdts/types/document.ts";
 import { opCounterType } from "../../../../../workloads/crdts/types/operation-log.ts";

@@ -1,5 +1,5 @@
 import { expect, it } from "vitest";
-import { field } from "../../../../../harness/lock/redis/node-handle.ts";
+import { field } from "../../../../../harness/lock/redis/admin-client.ts";
 
 it("reads one field of INFO, whole and by its full name", () => {
   const info = "# Replication\r\nrole:slave\r\nmaster_host:127.0.0.1\r\nslave0:ip=1,port=2\r\nempty:\r\n";

@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest";
-import { ActiveFault } from "../../../../../../harness/lock/faults/proxy/proxy-core.ts";
+import { ActiveFault } from "../../../../../../harness/lock/faults/proxy/network-fault.ts";
 
 const aimedAt = (targets: string[]) =>
   new ActiveFault("f1", { prepare: () => () => ({}) }, { targets, parameters: {} });

@@ -1,0 +1,56 @@
+// What the run of each CRDT gets and gives. Random schedules, the exhaustive search and the zoo all use these types.
+import type { Status } from "../results/common-schema.ts";
+import type { ConvergeCrdt } from "../results/converge-schema.ts";
+import type { DecidedPlan } from "./plan.ts";
+import type { CounterexampleFile, ReplayContent } from "./replay-file.ts";
+import type { StartThread } from "./threads/replica-thread.ts";
+
+/** What was run and found: the converge part of a result, and the replay files that belong to it. */
+export interface ConvergeRun {
+  mode: DecidedPlan["mode"];
+  seed: number;
+  threads: number;
+  status: Status;
+  statusReason: string;
+  crdts: ConvergeCrdt[];
+  warnings: string[];
+  durationMs: number;
+  /** The replay files, by the name in `file` of a failure. */
+  files: Record<string, CounterexampleFile>;
+}
+
+/** The outcome for one CRDT. */
+export interface CrdtRun {
+  crdt: ConvergeCrdt;
+  files: Record<string, ReplayContent>;
+  warnings: string[];
+  interrupted: boolean;
+  /** True: the machine was too busy for a verdict. */
+  wasStarved?: boolean;
+}
+
+/** What the runs of all CRDTs have in common. */
+export interface RunContext {
+  plan: DecidedPlan;
+  startThread: StartThread;
+  /** Aborted: what was found so far is kept. */
+  signal: AbortSignal | undefined;
+  onProgress: ((progress: ConvergeProgress) => void) | undefined;
+  onDone?: ((run: CrdtRun) => void) | undefined;
+}
+
+export interface ConvergeProgress {
+  phase: "fuzz" | "zoo" | "exhaustive" | "shrink";
+  crdt: string;
+  /** Number of this CRDT, from 0, and how many there are. */
+  number: number;
+  of: number;
+  elapsedMs: number;
+  /** The time limit for this CRDT, if there is one. */
+  timeMs?: number | undefined;
+  schedules: number;
+  /** The number of schedules for this CRDT. Undefined: only time limits the run. */
+  schedulesInAll?: number | undefined;
+  schedulesPerSecond: number;
+  failed: number;
+}

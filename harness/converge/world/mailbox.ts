@@ -1,0 +1,113 @@
+/**
+ * All messages of a schedule, in flight or past, in the order of sending. Each property of a message is an array by message number. All
+ * schedules reuse these arrays.
+ */
+export class Mailbox {
+  count = 0;
+  readonly payload: unknown[] = [];
+  /** The sender's version at the export, for types that have one. */
+  readonly version: unknown[] = [];
+  readonly from: Int32Array;
+  /** `Region.session` of the sender. */
+  readonly fromSession: Int32Array;
+  readonly to: Int32Array;
+  /** The region that sent it last: the original sender, or one that forwarded it. */
+  readonly via: Int32Array;
+  readonly encoding: Int32Array;
+  /** The number of the message among those of its sender. A forwarded copy keeps the number of its original. */
+  readonly sequence: Int32Array;
+  /** How often it has arrived. */
+  readonly arrivals: Int32Array;
+  /** How many messages had reached the receiver before this one arrived for the first time. */
+  readonly firstArrivalAfter: Int32Array;
+  /** The message that this one is a forwarded copy of, else -1. */
+  readonly copyOf: Int32Array;
+  /** Fingerprint at the export, in schedules that take them. */
+  readonly fingerprint: Float64Array;
+  /**
+   * Sets of operations, as bit masks. `carried`: surely in the message. `needs`: what the message builds on. `knowledge`: all that the sender
+   * may have known. These may be in the message too, because a delta can have more than its receiver lacks.
+   */
+  readonly carried: Int32Array;
+  readonly needs: Int32Array;
+  readonly knowledge: Int32Array;
+  /** Numbers of the messages in flight, and of the past ones (delivered or lost), in order. */
+  readonly inFlight: Int32Array;
+  inFlightCount = 0;
+  readonly past: Int32Array;
+  pastCount = 0;
+  words = 1;
+
+  constructor(capacity: number, maxWords: number) {
+    this.from = new Int32Array(capacity);
+    this.fromSession = new Int32Array(capacity);
+    this.to = new Int32Array(capacity);
+    this.via = new Int32Array(capacity);
+    this.encoding = new Int32Array(capacity);
+    this.sequence = new Int32Array(capacity);
+    this.arrivals = new Int32Array(capacity);
+    this.firstArrivalAfter = new Int32Array(capacity);
+    this.copyOf = new Int32Array(capacity);
+    this.fingerprint = new Float64Array(capacity);
+    this.carried = new Int32Array(capacity * maxWords);
+    this.needs = new Int32Array(capacity * maxWords);
+    this.knowledge = new Int32Array(capacity * maxWords);
+    this.inFlight = new Int32Array(capacity);
+    this.past = new Int32Array(capacity);
+  }
+
+  begin(words: number): void {
+    this.words = words;
+    this.count = 0;
+    this.inFlightCount = 0;
+    this.pastCount = 0;
+  }
+
+  /** A new message in flight; the caller fills in its masks. Returns its number. */
+  post(from: number, fromSession: number, to: number, encoding: number, sequence: number, payload: unknown): number {
+    const message = this.count++;
+    this.payload[message] = payload;
+    this.version[message] = undefined;
+    this.from[message] = from;
+    this.fromSession[message] = fromSession;
+    this.to[message] = to;
+    this.via[message] = from;
+    this.encoding[message] = encoding;
+    this.sequence[message] = sequence;
+    this.arrivals[message] = 0;
+    this.firstArrivalAfter[message] = 0;
+    this.copyOf[message] = -1;
+    this.inFlight[this.inFlightCount++] = message;
+    return message;
+  }
+
+  /** Adds a copy of a message, which its receiver forwards to another region. */
+  copy(original: number, via: number, to: number, payload: unknown): number {
+    const { words } = this;
+    const message = this.post(
+      this.from[original]!,
+      this.fromSession[original]!,
+      to,
+      this.encoding[original]!,
+      this.sequence[original]!,
+      payload,
+    );
+    this.version[message] = this.version[original];
+    this.copyOf[message] = original;
+    this.via[message] = via;
+    for (let word = 0; word < words; word++) {
+      this.carried[message * words + word] = this.carried[original * words + word]!;
+      this.needs[message * words + word] = this.needs[original * words + word]!;
+      this.knowledge[message * words + word] = this.knowledge[original * words + word]!;
+    }
+    return message;
+  }
+
+  /** Removes the message at this index of `inFlight`, because it has arrived or is lost. */
+  takeOut(place: number): void {
+    const message = this.inFlight[place]!;
+    this.inFlightCount--;
+    for (let at = place; at < this.inFlightCount; at++) this.inFlight[at] = this.inFlight[at + 1]!;
+    this.past[this.pastCount++] = message;
+  }
+}
