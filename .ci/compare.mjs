@@ -66,7 +66,7 @@ for (const [kind, folder] of [
   ["converge", converge],
 ]) {
   const kept = join(out, "baseline", kind, "result.json");
-  // In short form there is no artifact: held against itself, the step runs all the same.
+  // In short form there is no artifact: held against itself, the step runs anyway.
   const base = values.baseline
     ? join(values.baseline, kind, "result.json")
     : values.short

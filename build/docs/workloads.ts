@@ -93,7 +93,7 @@ export function queuesPage(): string {
     `## Jobs\n\nNames for \`--job\`.\n\n${named(jobRegistry)}`,
     `## Topologies\n\nNames for \`--topology\`.\n\n${named(topologies)}`,
     `## Fault profiles\n\nNames for \`--faults\`.\n\n${named(faultProfiles)}`,
-    `## Presets\n\nNames for \`--preset\`. A preset sets the values of several options. Options that you set yourself go before it.\n\n${table(
+    `## Presets\n\nNames for \`--preset\`. A preset sets the values of several options. Your own options override it.\n\n${table(
       ["name", "what it is", "its values"],
       lockPresets.map(({ name, summary, values }) => [
         code(name),

@@ -231,7 +231,7 @@ function explainMistake({ first, second, moves }: Case, holds: readonly SeenHold
   if (unclaimed) {
     return {
       class: "not claimed",
-      message: `${capital(who(first))} and ${who(second)} both saw job ${job}. ${capital(who(unclaimed))} came too late to take it (${jobCommandText(unclaimed)} changed nothing), and did it all the same.`,
+      message: `${capital(who(first))} and ${who(second)} both saw job ${job}. ${capital(who(unclaimed))} came too late to take it (${jobCommandText(unclaimed)} changed nothing), and did it anyway.`,
       evidence: evidenceOf([first, second], [], [], [{ ...unclaimed, note: "changes nothing" }]),
       clarity: 4,
     };
@@ -313,7 +313,7 @@ function explainTakenBack(
   const took = `${who(by)}${restart ? ", started again," : ""} took it back (${jobCommandText(by)}), and ${by.worker === again.worker ? "" : `${who(again)} `}did it again`;
   if (end?.outcome === "stopping" && end.atNs < of.atNs) {
     const gave = isSameCopy(by, of) ? `${holder} put job ${job} back` : `${who(by)} took back job ${job}`;
-    const message = `${capital(howEnded(end))}. Then ${gave} (${jobCommandText(by)}), but ${holder} did it all the same. ${capital(who(again))} did it again.`;
+    const message = `${capital(howEnded(end))}. Then ${gave} (${jobCommandText(by)}), but ${holder} did it anyway. ${capital(who(again))} did it again.`;
     return { class: "given back", message, evidence: evidenceWith(), clarity: 5 };
   }
   if (end) {
@@ -332,7 +332,7 @@ function explainTakenBack(
     };
   }
   if (isSameCopy(by, of) && by.atNs < of.atNs) {
-    const message = `${capital(holder)} gave up job ${job}, and put it back into the queue (${jobCommandText(by)}). But ${duration(of.atNs - by.atNs)} later, it did the job all the same. ${capital(who(again))} did it again.`;
+    const message = `${capital(holder)} gave up job ${job}, and put it back into the queue (${jobCommandText(by)}). But ${duration(of.atNs - by.atNs)} later, it did the job anyway. ${capital(who(again))} did it again.`;
     return { class: "given up", message, evidence: evidenceWith(), clarity: 4 };
   }
   if (isSameCopy(by, of)) {

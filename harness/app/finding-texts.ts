@@ -78,7 +78,7 @@ export const appFindingTexts: Readonly<Record<string, FindingText>> = {
     fix: "When the program is told to end, let it finish and acknowledge its jobs, or stop them and put them back. It must not do both.",
   },
   "given up": {
-    title: "A copy gave up a job, and did it all the same",
+    title: "A copy gave up a job, and did it anyway",
     why: "A time limit ends only the waiting for a job. The job itself goes on, while the queue gives it to a worker again.",
     fix: `End the work, too, when its time is over, for example with an AbortSignal. ${idempotent}`,
   },

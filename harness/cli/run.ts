@@ -246,7 +246,7 @@ export class Run<Kind extends Result["kind"]> {
     }
   }
 
-  /** Notes that an error ended the work early. What was recorded until then is judged, stored and reported all the same. */
+  /** Notes that an error ended the work early. What was recorded until then is judged, stored and reported anyway. */
   breakOff(error: unknown): void {
     this.#brokeOff ??= error;
   }

@@ -57,7 +57,7 @@ export interface FaultDetail {
   target: string;
   params: Readonly<Record<string, number | string>>;
   /**
-   * `inject`: the fault began. `heal`: it ended. With `error`, this did not work. `observed`: the plan did not ask for it, but it happened,
+   * `inject`: the fault began. `heal`: it ended. If the event has an `error`, this did not work. `observed`: the plan did not ask for it, but it happened,
    * such as a failover.
    */
   action: "inject" | "heal" | "observed";
@@ -69,7 +69,6 @@ export interface FaultDetail {
   doneAtNs?: number | undefined;
   /** What the fault does to the servers, workers and clocks that a lock relies on. It is added when a history of an older version is read. */
   effects: FaultEffects;
-  error?: string;
 }
 
 /** The detail of a `witness` event. The event itself has job, key, execution, fencingToken and outcome (`accepted`, `fenced`, `would-refuse`). */

@@ -11,7 +11,7 @@ import type { Counterexample } from "./search/counterexample.ts";
 import { Campaign, type CampaignReport } from "./threads/campaign.ts";
 import { cutShortWarnings, describeFailures } from "./threads/failures.ts";
 import {
-  patientDeadlineMs,
+  longerDeadlineMs,
   type ReplicaThread,
   type StartThread,
   startInCallersThread,
@@ -63,9 +63,9 @@ export async function runConverge(options: ConvergeOptions): Promise<ConvergeRun
 
 function startThreadFor({ threads, stepDeadlineMs }: DecidedPlan, unguarded: "caller" | "worker"): StartThread {
   if (threads === 0 && unguarded === "caller") return startInCallersThread;
-  return (isPatient) => {
+  return (hasLongerDeadline) => {
     if (threads === 0) return startWorkerThread(undefined);
-    return startWorkerThread(isPatient ? patientDeadlineMs(stepDeadlineMs) : stepDeadlineMs);
+    return startWorkerThread(hasLongerDeadline ? longerDeadlineMs(stepDeadlineMs) : stepDeadlineMs);
   };
 }
 

@@ -160,46 +160,31 @@ export function journalsOf(folder: string): string[] {
     .map((name) => join(journals, name));
 }
 
-/** A line that was cut off by a kill or a full disk. In a history this is the last line; in a journal it may be any line. */
-export interface TornLine {
-  file: string;
-  line: number;
-  text: string;
-}
-
-interface MergeOutcome {
-  events: number;
-  torn: TornLine[];
-}
-
 /**
  * Merges the journals of all processes into one history, in the order of time. Events of the same time keep the order of
- * `files`. A journal is open only while its events are merged. The history gets its name only when it is complete. Last
- * lines that were cut off are left out and reported. The header says how many events there are.
+ * `files`. A journal is open only while its events are merged. The history gets its name only when it is complete. The
+ * header says how many events there are. A line that a kill has cut off is left out: a worker writes before each step that others
+ * can see, so the step of this line did not happen.
  * @throws StorageError when it cannot be written; the journals are as they were
  */
 export async function mergeJournals(
   files: readonly string[],
   options: { to: string; header: HistoryHeader },
-): Promise<MergeOutcome> {
+): Promise<void> {
   try {
-    return await merge(files, options);
+    await merge(files, options);
   } catch (error) {
     await rm(`${options.to}.partial`, { force: true });
     throw storageErrorOf(error, options.to);
   }
 }
 
-async function merge(
-  files: readonly string[],
-  { to, header }: { to: string; header: HistoryHeader },
-): Promise<MergeOutcome> {
-  const torn: TornLine[] = [];
+async function merge(files: readonly string[], { to, header }: { to: string; header: HistoryHeader }): Promise<void> {
   const waiting: Cursor[] = [];
   for (const [order, file] of files.entries()) {
     const firstNs = await firstTime(file);
     if (firstNs !== undefined)
-      waiting.push({ order, atNs: firstNs - HELD_BACK_NS, lines: [], next: 0, source: orderedLines(file, torn) });
+      waiting.push({ order, atNs: firstNs - HELD_BACK_NS, lines: [], next: 0, source: orderedLines(file) });
   }
   waiting.sort(byTime).reverse();
 
@@ -236,7 +221,6 @@ async function merge(
     await out.close();
   }
   await rename(partial, to);
-  return { events, torn };
 }
 
 /** The header, padded to a fixed length, so that the number of events can be filled in at the end. */
@@ -277,25 +261,20 @@ async function refill(cursor: Cursor): Promise<boolean> {
 const HELD_BACK_NS = 30e9;
 const JOURNAL_CHUNK = 1 << 18;
 
-async function* orderedLines(file: string, torn: TornLine[]): AsyncGenerator<TimedLine[]> {
+async function* orderedLines(file: string): AsyncGenerator<TimedLine[]> {
   let held: TimedLine[] = [];
   let latestNs = Number.NEGATIVE_INFINITY;
   let ordered = true;
-  const hold = (text: string, line: number) => {
-    if (text.trim() === "") return;
+  const hold = (text: string) => {
     const atNs = timeOf(text);
-    if (atNs === undefined) {
-      torn.push({ file, line, text });
-      return;
-    }
+    if (atNs === undefined) return;
     if (atNs >= latestNs) latestNs = atNs;
     else ordered = false;
     held.push({ atNs, text });
   };
-  for await (const { text, firstLine, tail } of readLines(file, JOURNAL_CHUNK)) {
-    let line = firstLine;
-    for (const each of text.split("\n")) hold(each, line++);
-    if (tail !== undefined) hold(tail, firstLine);
+  for await (const { text, tail } of readLines(file, JOURNAL_CHUNK)) {
+    for (const line of text.split("\n")) hold(line);
+    if (tail !== undefined) hold(tail);
     if (!ordered) held.sort((a, b) => a.atNs - b.atNs);
     ordered = true;
     const ready = held.findIndex(({ atNs }) => atNs > latestNs - HELD_BACK_NS);

@@ -196,7 +196,7 @@ function judgeTrial(
 /** A sentence about a planned fault that did not happen. */
 function missingFault(faults: readonly FaultRecord[]): string | undefined {
   const missing = faults.find(({ injectedAtMs, error }) => injectedAtMs === null || error !== undefined);
-  return missing && `The fault ${missing.name} did not come about.`;
+  return missing && `The fault ${missing.name} did not happen.`;
 }
 
 /** How often a key was granted again after its first holder. */

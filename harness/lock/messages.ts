@@ -138,7 +138,7 @@ export function endFromOutside(worker: number, { signal, stderr }: WorkerExit): 
     return new UnavailableError(
       `Worker ${worker} ran out of memory: Node ended it when its heap was full. Whether the lock, the job or the number of jobs ` +
         "filled it is not known. Run with fewer jobs at once (--concurrency, --rate), or with a larger heap " +
-        "(NODE_OPTIONS=--max-old-space-size=4096). If it happens all the same, look for what the lock keeps.",
+        "(NODE_OPTIONS=--max-old-space-size=4096). If it still happens, look for a memory leak in the lock.",
       { code: "WORKER_DIED" },
     );
   }

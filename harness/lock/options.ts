@@ -206,7 +206,7 @@ export const lockOptions = {
     group: trouble,
     type: oneOf(...lockPresets.map(({ name }) => name)),
     presets: lockPresets,
-    summary: "Set several options at once. Options that you set yourself go before it",
+    summary: "Set several options at once. Your own options override it",
   }),
   allowFaultsOnExternal: flag({
     group: trouble,
@@ -312,11 +312,11 @@ const rules: readonly Rule[] = [
   },
   ({ remoteWorkers, rate }) =>
     remoteWorkers > 0 && rate === "max"
-      ? "--rate max measures cost, and the way to another host would be part of it: leave out --remote-workers, or give a rate."
+      ? "--rate max measures cost, and the network delay to another host would be measured, too: leave out --remote-workers, or give a rate."
       : undefined,
   ({ remoteWorkers, redis }) =>
     remoteWorkers > 0 && redis.some(({ tls }) => tls)
-      ? "--remote-workers reach servers through the run's own port, where a certificate would be of the wrong name: use a server without TLS."
+      ? "--remote-workers reach servers through the run's own port, so the host name would not match the certificate: use a server without TLS."
       : undefined,
   ({ redis, redisBin, runtime }) =>
     runtime === "docker" && (redis.length > 0 || redisBin !== undefined)

@@ -199,7 +199,7 @@ export function refusal(differences: readonly Difference[]): string | undefined 
   const list = blocking.map(
     ({ what, base, head }) => `${visible(what, 60)}: ${visible(base, 120)} against ${visible(head, 120)}`,
   );
-  return `These results are not comparable. They differ in ${list.join("; ")}. --force compares them all the same.`;
+  return `These results are not comparable. They differ in ${list.join("; ")}. --force compares them anyway.`;
 }
 
 function text(value: unknown): string {

@@ -128,7 +128,7 @@ function faultSpans(evidence: readonly Evidence[], ms: (event: Evidence) => numb
   const spans: (FaultSpan & { id: string; healed: boolean })[] = [];
   for (const event of evidence) {
     if (event.op !== "fault" || event.phase === "fail") continue;
-    const { name, target, id, forMs } = event.detail ?? {};
+    const { name, target, id } = event.detail ?? {};
     const place = typeof id === "string" ? id : `${String(name)} ${String(target)}`;
     const running = spans.find((span) => span.id === place && !span.healed);
     if (running !== undefined && /heal|end/.test(event.outcome ?? "")) {
@@ -142,7 +142,7 @@ function faultSpans(evidence: readonly Evidence[], ms: (event: Evidence) => numb
         target: typeof target === "string" ? target : "",
         worker: workerOf(target),
         fromMs,
-        toMs: typeof forMs === "number" ? Math.min(endMs, fromMs + forMs) : endMs,
+        toMs: endMs,
         healed: false,
       });
     }

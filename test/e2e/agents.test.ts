@@ -165,7 +165,7 @@ test("Ctrl-C keeps what was answered and takes the rest out of the queue", async
   running.kill("SIGINT");
   const { exitCode, stdout } = await running;
   expect(exitCode).toBe(130);
-  // Nobody had answered yet: the run has a result all the same, and it says so.
+  // Nobody had answered yet: the run has a result anyway, and it says so.
   expect(parse(stdout)).toMatchObject({
     status: "interrupted",
     statusReason: expect.stringContaining("before an agent had answered"),

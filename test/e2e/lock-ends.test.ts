@@ -60,7 +60,7 @@ describe("however a run ends, nothing of it is left, and what was recorded can b
     // How long it went on is known from what it wrote down.
     const told = await startHarness(["report", "--reporter", "terminal"], cwd);
     expect(told.stdout).toMatch(/seed 1, [\d.]+ m?s in all\./);
-    // What was recorded can be judged and reported all the same.
+    // What was recorded can be judged and reported anyway.
     const checked = await startHarness(["check", "--write"], cwd);
     expect(checked.exitCode).toBe(130);
     expect(checked.stdout).toContain("INTERRUPTED");

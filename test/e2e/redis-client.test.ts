@@ -75,7 +75,7 @@ describe("ioredis", () => {
       dropNextReply();
       const outcome = client.incr("counter").catch((error: Error) => error.message);
       await new Promise((resolve) => client.once("ready", () => resolve(undefined)));
-      // Connected again, and answering: the command is forgotten, not late. It was applied all the same.
+      // Connected again, and answering: the command is forgotten, not late. It was applied anyway.
       expect(await client.get("counter")).toBe("1");
       if (limit.commandTimeout) expect(await outcome).toBe("Command timed out");
       else expect(await Promise.race([outcome, setTimeout(500, "nothing")])).toBe("nothing");

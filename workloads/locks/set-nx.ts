@@ -129,7 +129,7 @@ return "held"`;
 
 /**
  * KEYS: lock, mark. ARGV: token, horizon in ms, or 0 when the work was not done. Work that was done is marked even if the
- * lease ended meanwhile: it was done all the same.
+ * lease ended meanwhile: it was done anyway.
  */
 const RELEASE_AND_MARK = `
 if tonumber(ARGV[2]) > 0 then redis.call("SET", KEYS[2], ARGV[1], "PX", ARGV[2]) end

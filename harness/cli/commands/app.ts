@@ -84,7 +84,7 @@ async function makeAppRequest(
       roundMs,
       rounds: 1,
       topology: values.redis === undefined ? "single" : "external",
-      sparesServers: true,
+      refusesHarmfulFaults: true,
       hasForeignWorkers: true,
     };
     const faults = await readFaults(texts, baseFolder(origins.faults, context), planContext, context.cwd);

@@ -115,7 +115,7 @@ async function planRun(
     counts: { nodes: shape.nodes, workers: values.workers, sentinels: shape.sentinels },
     roundMs,
     rounds: values.rounds,
-    sparesServers: values.redis.length > 0 && !values.allowFaultsOnExternal,
+    refusesHarmfulFaults: values.redis.length > 0 && !values.allowFaultsOnExternal,
   };
   const faults = await readFaults(faultTexts(values), folderOf("faults"), faultContext, context.cwd);
   const time = readJobTime(values.jobTime, folderOf("jobTime"));

@@ -24,7 +24,7 @@ const REPEATS = 5;
 /**
  * Shrinks a schedule that fails by this oracle, and describes the remaining steps.
  * @param deep whether the deep oracles run. It must be the same as when the failure was found, because they can fail before other oracles
- * @returns undefined if the schedule does not fail by this oracle. If the shrunk schedule does not always fail, `oracle` of the result differs
+ * @returns a result with another `oracle` if the schedule or the shrunk schedule does not always fail by this one
  */
 export function shrinkAndDescribe(
   runner: Runner,
@@ -32,11 +32,10 @@ export function shrinkAndDescribe(
   oracle: string,
   deep: boolean,
   isOver?: IsOver,
-): Counterexample | undefined {
+): Counterexample {
   const found = describeSchedule(runner, schedule, deep);
-  if (found.oracle !== oracle) return undefined;
   const { recording, about } = found;
-  if (recording === undefined) return found;
+  if (found.oracle !== oracle || recording === undefined) return found;
   const events = eventCount(schedule);
   // If the failure shows at an event, it must still do so. A shorter schedule could fail in the final exchange, but would explain less.
   const atEvent = found.eventsBefore < events || found.failedAt < events;
@@ -210,7 +209,7 @@ export function unfinished(
 export function replayRecording(adapter: CrdtAdapter, recording: Recording, heartbeat?: Int32Array): Counterexample {
   refuseUndeclared(adapter, recording);
   const replayed = describeRecording(runnerOf(adapter, recording, heartbeat), recording);
-  if (replayed.oracle === "") refuseRefusals(recording, replayed);
+  if (replayed.oracle === "") throwIfOperationsAreRefused(recording, replayed);
   return replayed;
 }
 
@@ -245,7 +244,7 @@ const MAY_BE_REFUSED: ReadonlySet<string> = new Set(["decrement", "transfer", "c
  * because they would change nothing.
  * @throws StaleStep
  */
-function refuseRefusals({ steps }: Recording, replayed: Counterexample): void {
+function throwIfOperationsAreRefused({ steps }: Recording, replayed: Counterexample): void {
   const accepted = new Set<string>();
   const refusals = new Map<string, StaleStep>();
   for (const [at, step] of steps.entries()) {

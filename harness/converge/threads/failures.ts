@@ -5,8 +5,7 @@ import { NOT_REPEATABLE } from "../oracles/registry.ts";
 import type { CrdtRef, DecidedPlan } from "../plan.ts";
 import { crdtOf, type ReplayContent } from "../replay-file.ts";
 import type { Counterexample } from "../search/counterexample.ts";
-import type { FoundFailure } from "../search/found-failures.ts";
-import { bestFirst, bestOfEachCause } from "../search/found-failures.ts";
+import { bestFirst, bestOfEachCause, type FoundFailure } from "../search/found-failures.ts";
 import { absoluteNowMs, BrokenThread, OUT_OF_MEMORY } from "../world/heartbeat.ts";
 import type { PooledThread, ThreadPool } from "./replica-thread.ts";
 
@@ -88,8 +87,8 @@ async function shrunk(
 ): Promise<Counterexample> {
   if (failure.isBroken) return await asFound(pool, thread, failure);
   try {
-    const small = (await thread.call("shrink", failure, untilMs, minRuns)) ?? (await thread.call("describe", failure));
-    return small.oracle === failure.oracle ? small : notRepeated(failure, small);
+    const small = await thread.call("shrink", failure, untilMs, minRuns);
+    return small.oracle === failure.oracle ? small : hadOtherResult(failure, small);
   } catch (error) {
     if (!(error instanceof BrokenThread)) throw error;
     // A smaller schedule hangs or crashes. So the report has the one that was found.
@@ -105,7 +104,7 @@ async function asFound(pool: ThreadPool, thread: PooledThread, failure: FoundFai
       if (error instanceof BrokenThread && !error.wasStopped) return pool.callOnNewThread("describe", failure);
       throw error;
     });
-    if (described.oracle !== failure.oracle) return notRepeated(failure, described);
+    if (described.oracle !== failure.oracle) return hadOtherResult(failure, described);
     return failure.isBroken ? described : { ...described, shrinkingCutShort: true };
   } catch (error) {
     return brokeAgain(failure, error);
@@ -136,8 +135,8 @@ async function onNewThread(
   try {
     const oracle = await pool.callOnNewThread("failingOracle", recording);
     if (oracle === described.oracle && !isBroken) return described;
-    if (oracle !== "") return notRepeatable(failure, `it failed by ${oracle} in a new thread`);
-    return notRepeatable(failure, isBroken ? PASSED_WITH_TIME : PASSED_ON_NEW_THREAD);
+    if (oracle !== "") return unrepeatableFailure(failure, `it failed by ${oracle} in a new thread`);
+    return unrepeatableFailure(failure, isBroken ? PASSED_WITH_TIME : PASSED_ON_NEW_THREAD);
   } catch (error) {
     const isSameStep = error instanceof BrokenThread && error.event >= recording.steps.length - 1;
     return isBroken && isSameStep ? described : brokeAgain(failure, error);
@@ -150,8 +149,8 @@ const PASSED_WITH_TIME =
   "it passed in a new thread with more time. So the module keeps state or timers between schedules, or a step is slow (see --step-deadline)";
 
 /** A failure that does not occur again in the same schedule. */
-const notRepeated = (failure: FoundFailure, { oracle }: Counterexample): Counterexample =>
-  notRepeatable(failure, oracle === "" ? "it passed" : `it failed by ${oracle}`);
+const hadOtherResult = (failure: FoundFailure, { oracle }: Counterexample): Counterexample =>
+  unrepeatableFailure(failure, oracle === "" ? "it passed" : `it failed by ${oracle}`);
 
 /**
  * Describes a failure whose schedule broke the thread when it ran again.
@@ -159,13 +158,13 @@ const notRepeated = (failure: FoundFailure, { oracle }: Counterexample): Counter
  */
 function brokeAgain(failure: FoundFailure, error: unknown): Counterexample {
   if (!(error instanceof BrokenThread)) throw error;
-  if (!error.wasStopped) return notRepeatable(failure, `it ${error.message}`);
+  if (!error.wasStopped) return unrepeatableFailure(failure, `it ${error.message}`);
   const { oracle, eventsBefore } = failure;
   return withoutSteps(oracle, eventsBefore - 1, "no failure", "the run was ended before its steps could be described");
 }
 
 /** @param actual what the schedule did when it ran again */
-function notRepeatable({ oracle, about, eventsBefore, isBroken }: FoundFailure, actual: string): Counterexample {
+function unrepeatableFailure({ oracle, about, eventsBefore, isBroken }: FoundFailure, actual: string): Counterexample {
   const first = isBroken ? `the adapter ${about}, but ` : "";
   return withoutSteps(
     NOT_REPEATABLE,

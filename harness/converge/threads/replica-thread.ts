@@ -22,11 +22,11 @@ export interface ReplicaThread {
   close(): Promise<void>;
 }
 
-/** @param isPatient a step has more time than usual, to find out whether it hangs or is only slow */
-export type StartThread = (isPatient?: boolean) => Promise<ReplicaThread>;
+/** @param hasLongerDeadline a step has more time than usual, to find out whether it hangs or is only slow */
+export type StartThread = (hasLongerDeadline?: boolean) => Promise<ReplicaThread>;
 
 /** The time that a step has in a patient thread. On a busy machine, the first step of a new thread can take half a second. */
-export const patientDeadlineMs = (stepDeadlineMs: number): number => Math.max(2 * stepDeadlineMs, 2_000);
+export const longerDeadlineMs = (stepDeadlineMs: number): number => Math.max(2 * stepDeadlineMs, 2_000);
 
 /** The deadline for loading a module, which may take longer than a step. `createAdapter` has the same limit. */
 const LOAD_DEADLINE_MS = 20_000;
@@ -282,17 +282,17 @@ export class ThreadPool {
    * Starts a further thread. The adapter was loaded before, so an error now counts as a failure of the type. Earlier
    * findings are kept.
    */
-  private async startAgain(isPatient = false): Promise<ReplicaThread> {
+  private async startAgain(hasLongerDeadline = false): Promise<ReplicaThread> {
     try {
-      return await this.startOne(isPatient);
+      return await this.startOne(hasLongerDeadline);
     } catch (error) {
       if (!(error instanceof UsageError)) throw error;
       throw new BrokenThread(`could not be loaded again: ${error.message}`, { index: 0, event: 0, schedule: [] });
     }
   }
 
-  private async startOne(isPatient = false): Promise<ReplicaThread> {
-    const start = this.startPrepared(isPatient);
+  private async startOne(hasLongerDeadline = false): Promise<ReplicaThread> {
+    const start = this.startPrepared(hasLongerDeadline);
     this.beginning.add(start);
     try {
       return await start;
@@ -301,8 +301,8 @@ export class ThreadPool {
     }
   }
 
-  private async startPrepared(isPatient: boolean): Promise<ReplicaThread> {
-    const thread = await this.startThread(isPatient);
+  private async startPrepared(hasLongerDeadline: boolean): Promise<ReplicaThread> {
+    const thread = await this.startThread(hasLongerDeadline);
     this.running.add(thread);
     try {
       if (!this.isClosed) await this.prepare(thread);

@@ -87,8 +87,8 @@ export class ReplicaWorker {
     return { ...report, readsClock: this.clockReads() > before };
   }
 
-  /** Undefined: the schedule does not fail by this oracle any more. */
-  shrink(failure: FoundFailure, untilMs: number | undefined, minRuns: number): Counterexample | undefined {
+  /** If the schedule does not fail by its oracle any more, the result has another `oracle`. */
+  shrink(failure: FoundFailure, untilMs: number | undefined, minRuns: number): Counterexample {
     return this.opened.shrinkAndDescribe(failure, this.shrinkLimit(untilMs, minRuns));
   }
 
@@ -346,7 +346,7 @@ export class ChunkRunner {
     return { runner, schedule, deep: allOracles };
   }
 
-  shrinkAndDescribe(failure: FoundFailure, isOver?: IsOver): Counterexample | undefined {
+  shrinkAndDescribe(failure: FoundFailure, isOver?: IsOver): Counterexample {
     const { runner, schedule, deep } = this.runOf(failure);
     return shrinkAndDescribe(runner, schedule, failure.oracle, deep, isOver);
   }

@@ -69,7 +69,7 @@ export const exclusion: Check = {
     },
     "same holder": {
       title: "Two jobs of one worker held the same lock at the same time",
-      why: "For both jobs, the lock sent Redis the same value to say who the holder is. So it took the second job for the holder, and let it in.",
+      why: "For both jobs, the lock sent Redis the same value to say who the holder is. So it treated the second job as the holder, and let it in.",
       fix: "Make a new random value for each acquire, not one for each process. If a job may acquire a lock that it already has, tell the jobs of a process apart, such as with AsyncLocalStorage.",
     },
     "expired hold": {

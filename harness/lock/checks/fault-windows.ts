@@ -36,7 +36,7 @@ export const faultWindows = oncePerObject((index: RoundIndex): readonly FaultWin
 
 /** The events of faults that could not be injected. */
 export function failedInjections(index: RoundIndex): HistoryEvent[] {
-  return index.faults.filter((event) => actionOf(event) === "inject" && errorOf(event) !== undefined);
+  return index.faults.filter((event) => detailOf(event).action === "inject" && event.error !== undefined);
 }
 
 /** Do the two intervals overlap? Two that only touch do not. A fault of one instant counts if it lies in the interval. */
@@ -102,10 +102,10 @@ function readWindows(index: RoundIndex): FaultWindow[] {
   // After the event `healed` no fault is active. A fault without a healing of its own lasted one instant.
   const unhealedEndNs = index.milestones.has("healed") ? undefined : endOfRoundNs(index);
   for (const event of index.faults) {
-    const { id, target } = identityOf(event);
+    const { id, target, action } = detailOf(event);
     const windowId = `${id} ${target}`;
-    const error = errorOf(event);
-    if (actionOf(event) === "heal") {
+    const { error } = event;
+    if (action === "heal") {
       const window = windows.get(windowId);
       if (!window) continue;
       window.healed = event;
@@ -119,9 +119,8 @@ function readWindows(index: RoundIndex): FaultWindow[] {
 }
 
 function openWindow(event: HistoryEvent, unhealedEndNs: number | undefined): FaultWindow {
-  const { id, name, target } = identityOf(event);
+  const { id = "?", name = "?", target = "", params = {}, effects = {}, plannedAtMs = null, lasts } = detailOf(event);
   const { targets, workers, nodes } = parseTargets(target);
-  const { params = {}, effects = {}, plannedAtMs = null, lasts }: Partial<FaultDetail> = event.detail ?? {};
   return {
     id,
     name,
@@ -138,24 +137,7 @@ function openWindow(event: HistoryEvent, unhealedEndNs: number | undefined): Fau
   };
 }
 
-function identityOf({ detail = {} }: HistoryEvent): { id: string; name: string; target: string } {
-  const { id, name, target, targets } = detail;
-  const aimedAt = target ?? targets;
-  return {
-    id: String(id ?? name ?? "?"),
-    name: String(name ?? "?"),
-    target: Array.isArray(aimedAt) ? aimedAt.join(" ") : String(aimedAt ?? ""),
-  };
-}
-
-function actionOf({ detail }: HistoryEvent): unknown {
-  return detail?.action;
-}
-
-function errorOf({ detail, error }: HistoryEvent): string | undefined {
-  if (error !== undefined) return error;
-  return typeof detail?.error === "string" ? detail.error : undefined;
-}
+const detailOf = ({ detail = {} }: HistoryEvent): Partial<FaultDetail> => detail;
 
 /** A stretch of time, ns. */
 export interface Span {

@@ -181,7 +181,7 @@ const chosenTtlsMs = oncePerObject((index: RoundIndex): readonly number[] | unde
       [set, ...extensions.filter((event) => atNs(event) < hold.endNs)].flatMap((event) => ttlOf(event) ?? []),
     ),
   );
-  // If several workers asked at the same time, it is not known which of them wrote a key. Its TTL is known all the same.
+  // If several workers asked at the same time, it is not known which of them wrote a key. Its TTL is known anyway.
   const all = given.length > 0 ? given : serverKeys(index).storedKeys.flatMap(({ set }) => ttlOf(set) ?? []);
   return all.length === 0 ? undefined : [...new Set(all)];
 });

@@ -483,7 +483,7 @@ function renewalAfterRelease(
       excerpt(
         [hold.acquire.end, `${worker(hold.execution)} is granted ${hold.key}`],
         [returned, "its release has returned"],
-        [late, "the server is asked to keep its key all the same"],
+        [late, "the server is asked to keep its key anyway"],
       ),
   };
 }

@@ -166,7 +166,7 @@ function evidenceOf({ class: kind, hold, effect, because, promise }: LateEffect)
   const events = excerpt(
     [hold.acquire.end, `${worker(hold.execution)} is granted ${hold.key}`],
     [because, notes[kind]],
-    [effect, "it does its work all the same"],
+    [effect, "it does its work anyway"],
   );
   return kind === "after the promise" ? withEnd(events, hold.acquire.end, "promiseEndsAtNs", promise.endNs) : events;
 }

@@ -225,7 +225,7 @@ function describeTaken(
     evidence: () =>
       excerpt(
         [gaveUp, `its acquire comes back: ${gaveUp.outcome}`],
-        [stored.set, "the key is taken all the same"],
+        [stored.set, "the key is taken anyway"],
         [stored.lastSeen, "it is still there, and nobody knows that it holds it"],
       ),
   };

@@ -5,7 +5,7 @@ import type { FaultDetail, HistoryEvent, HistoryHeader } from "../../contracts/h
 import { historyHeaderSchema, OPERATIONS, PHASES } from "../../contracts/history-schema.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { faultNamed } from "../faults/registry.ts";
-import { HISTORY_FILE, JOURNALS_FOLDER, journalsOf, readLines, type TornLine } from "../journal.ts";
+import { HISTORY_FILE, JOURNALS_FOLDER, journalsOf, readLines } from "../journal.ts";
 import { decodeHistory } from "./export/binary.ts";
 import { binary } from "./export/registry.ts";
 
@@ -267,4 +267,11 @@ const optionalNumber = (value: unknown) => value === undefined || Number.isFinit
 
 function wrong(field: string, wanted: string, value: unknown): string {
   return `${field} is ${JSON.stringify(value) ?? "missing"}, not ${wanted}`;
+}
+
+/** A line that was cut off by a kill or a full disk. In a history this is the last line; in a journal it may be any line. */
+interface TornLine {
+  file: string;
+  line: number;
+  text: string;
 }

@@ -233,6 +233,7 @@ export function faultsText(plan: LockPlan, descriptions: readonly FaultDescripti
 export function describePlan(plan: LockPlan, descriptions: readonly FaultDescription[]): string {
   const { load, rounds, arms } = plan;
   const arrivals = rounds.reduce((sum, round) => sum + round.arrivals.length, 0);
+  const ifSet = (name: string, ms: number | undefined) => (ms === undefined ? "" : `, ${name} ${formatDurationMs(ms)}`);
   const facts: [string, string][] = [
     ["seed", String(plan.seed)],
     [
@@ -244,17 +245,17 @@ export function describePlan(plan: LockPlan, descriptions: readonly FaultDescrip
     [
       "load",
       load.kind === "max"
-        ? `as much as it takes, ${load.inFlight} in flight for each worker`
+        ? `as fast as possible, ${load.inFlight} in flight for each worker`
         : `${formatRate({ perMinute: load.perMinute })}, ${load.arrivals}, ${load.keys === "per-job" ? "a key for each job" : `${load.keys} keys`}: ${arrivals} jobs for each arm`,
     ],
     ["job", `${plan.job.name}, ${formatJobTime(plan.job.time)}`],
     [
       "lock",
-      `TTL ${formatDurationMs(plan.ttlMs)}${plan.commandTimeoutMs === undefined ? "" : `, command timeout ${formatDurationMs(plan.commandTimeoutMs)}`}, fencing ${plan.fencing}`,
+      `TTL ${formatDurationMs(plan.ttlMs)}${ifSet("renewed every", plan.renewEveryMs)}${ifSet("command timeout", plan.commandTimeoutMs)}, fencing ${plan.fencing}`,
     ],
     [
       "queue",
-      `visibility ${formatDurationMs(plan.visibilityMs)}, claims every ${formatDurationMs(plan.claimIntervalMs)}, acknowledged ${plan.ack} the lock, refused jobs: ${plan.onSkip}`,
+      `visibility ${formatDurationMs(plan.visibilityMs)}, claims every ${formatDurationMs(plan.claimIntervalMs)}, acknowledged ${plan.ack === "after" ? "after" : "before"} the release, refused jobs: ${plan.onSkip}`,
     ],
     ["rounds", `${rounds.length} of ${formatDurationMs(plan.roundMs)}, every arm once in each`],
   ];

@@ -31,10 +31,11 @@ export function* mistakesOfFault(fault: PlannedFault, description: FaultDescript
 }
 
 function* mistakesOfValue(name: string, parameter: FaultParameter, values: FaultParameters): Generator<string> {
-  const { needs, atLeast } = parameter;
+  const { needs, excludes, atLeast } = parameter;
   const wanted = wantedInstead(parameter, values[name]!);
   if (wanted) yield `${name} must be ${wanted}, not ${JSON.stringify(values[name])}`;
-  else if (needs && parameter.default === undefined && !(needs in values)) yield `${name} needs ${needs} beside it`;
+  else if (needs && parameter.default === undefined && !(needs in values)) yield `${name} also needs ${needs}`;
+  else if (excludes && excludes in values) yield `${name} and ${excludes} say the same thing twice`;
   else if (atLeast && Number(values[name]) < Number(values[atLeast])) yield `${name} must not be less than ${atLeast}`;
 }
 

@@ -66,12 +66,12 @@ function ofFailure({ detail = {}, error }: HistoryEvent): FaultFacts {
   return {
     id: String(id),
     name: String(name),
-    target: Array.isArray(target) ? target.join(" ") : String(target ?? ""),
+    target: String(target),
     params: { ...(params as FaultRecord["params"] | undefined) },
     plannedAtMs: typeof plannedAtMs === "number" ? plannedAtMs : null,
     injectedAtMs: null,
     healedAtMs: null,
-    error: `could not be injected: ${error ?? String(detail.error)}`,
+    error: `could not be injected: ${error}`,
   };
 }
 

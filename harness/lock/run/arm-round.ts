@@ -120,7 +120,7 @@ async function runLoad(options: ArmRoundOptions): Promise<void> {
     onPhase({ phase: "drain" });
     if (queue) {
       await unlessAborted(signal, production?.settled());
-      const limitMs = plan.ttlMs + 2 * plan.visibilityMs + longestJobMs(round) + DRAIN_GRACE_MS;
+      const limitMs = longestExecutionMs(plan, round) + 2 * plan.visibilityMs + DRAIN_GRACE_MS;
       const result = await unlessAborted(signal, drainQueue(queue, limitMs, signal));
       mark(journal, result.drained ? "drained" : "gave-up", undefined, result);
     }
@@ -142,13 +142,14 @@ async function verifyAnswers({ answers }: ArmRoundOptions, journal: Journal): Pr
   }
 }
 
-const longestJobMs = ({ arrivals }: PlannedRound): number =>
-  arrivals.reduce((longest, { durationUs }) => Math.max(longest, durationUs / 1000), 0);
+/** How long a worker may need for one job: it waits until another's lease ends, and then does the longest job. */
+const longestExecutionMs = ({ ttlMs }: Pick<LockPlan, "ttlMs">, { arrivals }: PlannedRound): number =>
+  ttlMs + arrivals.reduce((longest, { durationUs }) => Math.max(longest, durationUs / 1000), 0);
 
 async function endRound(options: ArmRoundOptions): Promise<void> {
   const { plan, round, journal, workers, witness, trace, finishGraceMs = FINISH_GRACE_MS, signal, onPhase } = options;
   onPhase({ phase: "end" });
-  const limitMs = plan.ttlMs + longestJobMs(round) + finishGraceMs;
+  const limitMs = longestExecutionMs(plan, round) + finishGraceMs;
   const killed = await workers.finish(signal.aborted ? ABORTED_FINISH_MS : limitMs);
   for (const name of killed) mark(journal, "worker-killed", undefined, { name });
   await trace?.stop();

@@ -165,7 +165,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     if (first === "ended") {
       await unwatch(fault);
       if (signal.aborted || (isControl && awaitsCommand(fault))) return;
-      record(fault, "inject", journal.now(), { error: `it waits for ${eventText(fault)}, and there were fewer` });
+      record(fault, "inject", journal.now(), { error: `it waits for ${eventText(fault)}, which never came` });
       return;
     }
     if (afterMs > 0) await sleepUnlessAborted(afterMs, signal);
@@ -283,11 +283,11 @@ async function watchForCommand(
   const { trigger } = fault;
   const { network } = system;
   if (trigger.kind !== "on") throw new Error(`${fault.name} waits for no command`);
-  if (!network?.onCommand) throw new Error("waiting for a command takes the harness's own proxy");
+  if (!network?.onCommand) throw new Error("waiting for a command needs the built-in proxy");
   const { event, command, keyPattern, nth, afterMs } = trigger;
   // A worker that is told to end finishes its jobs first, and needs the replies for this.
-  const holds = afterMs === 0 && effects.worker !== "told to end";
-  const watched = { nth, holds, extension: event === "extend", command, key: keyPattern };
+  const holdsReplies = afterMs === 0 && effects.worker !== "told to end";
+  const watched = { nth, holds: holdsReplies, extension: event === "extend", command, key: keyPattern };
   const ends = await Promise.all(
     countedTogether(entry, system).map((targets, index) =>
       network.onCommand?.(`${fault.id}-watch${index + 1}`, { ...watched, targets }, fire),

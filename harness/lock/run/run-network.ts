@@ -26,7 +26,7 @@ interface RunNetworkOptions {
   plan: Pick<LockPlan, "seed" | "workers" | "topology" | "rounds">;
   runId: string;
   supervisor: Supervisor;
-  /** A Toxiproxy server that takes the place of the harness's own proxy. */
+  /** A Toxiproxy server that takes the place of the built-in proxy. */
   toxiproxyUrl?: URL | undefined;
 }
 
@@ -111,7 +111,7 @@ function refuseServerLinks({ rounds, topology }: RunNetworkOptions["plan"]): voi
   const fault = rounds.flatMap(({ faults }) => faults).find((one) => isAboutServerLinks(one, topology));
   if (!fault) return;
   throw new UnavailableError(
-    `This system has one loopback address alone (127.0.0.1, as on macOS), so that the proxy cannot tell the connections of ` +
+    `This system has only one loopback address (127.0.0.1, as on macOS), so that the proxy cannot tell the connections of ` +
       `replicas and sentinels from those of others: ${fault.name} (${fault.id}) cannot be made here. Leave it out, or run it on Linux or in the image (docs/docker.md).`,
     { code: "ONE_LOOPBACK_ADDRESS" },
   );

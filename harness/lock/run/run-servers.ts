@@ -60,7 +60,7 @@ interface RunServersOptions {
   keyPrefix: string;
   /** Redis servers of the user, which run already. They are then the lock's nodes. */
   externalServers: readonly NodeAddress[];
-  /** A Toxiproxy server to use in place of the harness's own proxy. */
+  /** A Toxiproxy server to use in place of the built-in proxy. */
   toxiproxyUrl?: URL | undefined;
   runId: string;
 }

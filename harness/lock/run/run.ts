@@ -57,7 +57,7 @@ interface LockRunOptions {
   supervisor: Supervisor;
   /** Redis servers of the user, which run already. Empty: the run starts its own. */
   externalServers: readonly NodeAddress[];
-  /** A Toxiproxy server that takes the place of the harness's own proxy. */
+  /** A Toxiproxy server that takes the place of the built-in proxy. */
   toxiproxyUrl?: URL | undefined;
   /** Hosts that have joined, and run some of the workers. */
   hosts?: RemoteHosts | undefined;

@@ -296,7 +296,7 @@ export function readTriggers(stream: NodeJS.ReadableStream, { untilStopped, onTr
   stream.on("error", () => {});
 
   async function pass(line: TriggerLine): Promise<void> {
-    // If the worker has ended or does not stop, the fault goes on all the same.
+    // If the worker has ended or does not stop, the fault goes on anyway.
     if (line.stopsHere) await untilStopped().catch(() => {});
     onTrigger(line);
   }

@@ -446,7 +446,7 @@ interface TraceOptions {
   /** The lock's nodes, in the order `node:1`, `node:2`, ... */
   nodes: readonly RedisNodeHandle[];
   /**
-   * How the lock makes its Redis keys. If it is empty, the nodes are traced all the same, so that every arm has the same load.
+   * How the lock makes its Redis keys. If it is empty, the nodes are traced anyway, so that every arm has the same load.
    */
   templates: readonly KeyTemplate[];
   journal: Journal;

@@ -269,7 +269,7 @@ const LOOK_EVERY_MS = 5;
  * Counts the open timers and connections. The returned function says whether their number is back at this count, and
  * waits up to 0.1 s for that. If so, another worker can reuse the process.
  */
-export function cleanSlate(
+export function watchOpenResources(
   openNow: () => readonly string[] = () => process.getActiveResourcesInfo(),
 ): () => Promise<boolean> {
   const before = count(openNow());

@@ -70,9 +70,9 @@ export async function execute(delivery: Delivery, tools: ExecutionTools): Promis
   // While nobody knows whether the job is acknowledged, it may be delivered again. So the lock is not released, but expires.
   // The worker tries to acknowledge until the lease ends, or for as long as the queue does not deliver the job again.
   // A hold without a lease never expires. So the worker tries for ever.
-  const lapses = tools.lock.capabilities.lease !== "connection";
-  const lapsesAtNs = Math.max(leaseEndsAtNs, journal.now() + assignment.plan.visibilityMs * 1e6);
-  const deadlineNs = lapses ? lapsesAtNs : Number.POSITIVE_INFINITY;
+  const hasLease = tools.lock.capabilities.lease !== "connection";
+  const giveUpAtNs = Math.max(leaseEndsAtNs, journal.now() + assignment.plan.visibilityMs * 1e6);
+  const deadlineNs = hasLease ? giveUpAtNs : Number.POSITIVE_INFINITY;
   if ((await acknowledgeUntil(deadlineNs, delivery, tools, record)) !== "unknown") {
     await release(hold, delivery, tools, record, { done: true });
   } else endHold(hold, tools);
@@ -409,7 +409,7 @@ export function renewByHand(options: RenewalOptions): { stop(): void } {
       });
     record({ op: "extend", token, ...described(outcome), wallMs: options.wallMs() });
     if (over) return;
-    if (outcome.outcome === "not-owner") return lose("another has the lock, or nobody");
+    if (outcome.outcome === "not-owner") return lose("this worker no longer owns the key");
     if (outcome.outcome === "extended") {
       leaseEndsNs = atNs + ttlMs * 1e6;
       watchLease();

@@ -35,7 +35,7 @@ import { keysOf, parseMonitorLine } from "../trace/interpreter.ts";
 import { type KeyTemplate, namesOfOneKey, templatesOf } from "../trace/key-templates.ts";
 import { watchServer } from "../trace/node-trace.ts";
 import type { Workloads } from "./connected-worker.ts";
-import { type ConnectedWorker, cleanSlate, connectWorker, runSaturation } from "./connected-worker.ts";
+import { type ConnectedWorker, connectWorker, runSaturation, watchOpenResources } from "./connected-worker.ts";
 import { promised } from "./contract-answers.ts";
 import { capabilitiesOfLock } from "./verify-lock.ts";
 import type { WallClock } from "./wall-clock.ts";
@@ -53,7 +53,7 @@ export class LockWorker {
   private readonly clock: WallClock;
   private readonly reportBreach: (reason: string) => void;
   private readonly cpuLoad = createCpuLoad();
-  private readonly isClean = cleanSlate();
+  private readonly isClean = watchOpenResources();
   private loaded: { assignment: WorkerAssignment; workloads: Workloads } | undefined;
   private connected: ConnectedWorker | undefined;
   private stopReporting = (): void => {};

@@ -27,7 +27,7 @@ for (const ref of JSON.parse(process.argv[2]!) as { name: string; path: string }
     const failure = runner.run(schedule, true);
     if (failure === undefined) continue;
     const start = process.cpuUsage();
-    const { eventsAfter } = shrinkAndDescribe(runner, schedule, failure.oracle, true)!;
+    const { eventsAfter } = shrinkAndDescribe(runner, schedule, failure.oracle, true);
     const { user, system } = process.cpuUsage(start);
     shrunk.push({ name: ref.name, oracle: failure.oracle, eventsAfter, cpuMs: (user + system) / 1_000 });
     break;

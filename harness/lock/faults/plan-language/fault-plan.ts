@@ -40,7 +40,7 @@ export interface PlanContext {
   roundMs: number;
   rounds: number;
   /** True: the servers are not the run's own, and faults that would hurt others are refused. */
-  sparesServers?: boolean;
+  refusesHarmfulFaults?: boolean;
   /** True: the workers are somebody else's program. */
   hasForeignWorkers?: boolean;
 }
@@ -107,12 +107,16 @@ function whyImpossible(
   context: PlanContext,
 ): string | undefined {
   if (topologies && !topologies.includes(context.topology)) {
-    return `${name} takes another topology than ${context.topology}: ${topologies.join(" or ")}.`;
+    return `${name} does not work with the topology ${context.topology}. It needs ${topologies.join(" or ")}.`;
   }
   if (needsOwnWorker && context.hasForeignWorkers) {
     return `${name} acts inside a worker, and cannot be done to another program. worker-stop stops a whole process.`;
   }
-  if (needsOwnServer && context.topology === "external" && (needsOwnServer === "always" || context.sparesServers)) {
+  if (
+    needsOwnServer &&
+    context.topology === "external" &&
+    (needsOwnServer === "always" || context.refusesHarmfulFaults)
+  ) {
     const allow = needsOwnServer === "always" ? "" : " --allow-faults-on-external permits it.";
     return (
       `${name} would hurt others on servers that the run does not own. Faults of the network and of the workers hurt nobody ` +
@@ -203,7 +207,7 @@ function readParameters(
   for (const [name, parameter] of Object.entries(fault.parameters)) {
     const token = given.get(name);
     if (token && parameter.needs !== undefined && !given.has(parameter.needs)) {
-      throw planError(token, `${name}= needs ${parameter.needs}= beside it.`);
+      throw planError(token, `${name}= also needs ${parameter.needs}=.`);
     }
     if (token && parameter.excludes !== undefined && given.has(parameter.excludes)) {
       throw planError(token, `${name}= and ${parameter.excludes}= say the same thing twice: leave one of them out.`);

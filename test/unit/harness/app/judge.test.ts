@@ -205,7 +205,7 @@ test("a job that was added twice, or that its own copy put back, was not taken b
   expect(classOf([add(10), ...one, command(200, "1.1", "7", "LPUSH waiting 7"), ...other])).toEqual(["put back"]);
 });
 
-test("a copy that was told to end put its job back, and finished it all the same", () => {
+test("a copy that was told to end put its job back, and finished it anyway", () => {
   const told = at(150, { op: "worker", phase: "info", outcome: "stopping", worker: 2, incarnation: 1 });
   const first = [take(100, "2.1", "7"), told, command(160, "2.1", "7", "LPUSH waiting 7"), effect(190, 2, "7")];
   const trouble = [...first, take(310, "1.1", "7"), effect(400, 1, "7"), mark(9_000, "drained")];
@@ -214,7 +214,7 @@ test("a copy that was told to end put its job back, and finished it all the same
     {
       class: "given back",
       message:
-        "The test told worker 2 to end. Then worker 2 put job 7 back (LPUSH waiting 7), but worker 2 did it all the same. Worker 1 did it again.",
+        "The test told worker 2 to end. Then worker 2 put job 7 back (LPUSH waiting 7), but worker 2 did it anyway. Worker 1 did it again.",
     },
   ]);
 });
@@ -329,7 +329,7 @@ test("a job stays locked for a day if a copy claimed it and ended; a claim of so
   expect(judge(["7", "8"], claim(86_400_000), "gave-up")).toMatchObject(late);
 });
 
-test("without any fault: the copy that came too late did the job all the same, or did not look again", () => {
+test("without any fault: the copy that came too late did the job anyway, or did not look again", () => {
   const inCalm = (events: readonly HistoryEvent[]) =>
     judgeApp(plan, [inOrder(1, [mark(0, "load-start"), ...events])]).findings;
   const sees = (atMs: number, copy: string) =>
@@ -343,7 +343,7 @@ test("without any fault: the copy that came too late did the job all the same, o
     {
       class: "not claimed",
       message:
-        "Worker 1 and worker 2 both saw job 7. Worker 2 came too late to take it (ZREM waiting 7 changed nothing), and did it all the same.",
+        "Worker 1 and worker 2 both saw job 7. Worker 2 came too late to take it (ZREM waiting 7 changed nothing), and did it anyway.",
     },
   ]);
   const inTurn = [lock(10, 1, "lock:7"), effect(50, 1, "7"), unlock(60, 1, "lock:7")];
@@ -357,13 +357,13 @@ test("without any fault: the copy that came too late did the job all the same, o
   ]);
 });
 
-test("a copy that gives a job up, and does it later all the same", () => {
+test("a copy that gives a job up, and does it later anyway", () => {
   const gaveUp = [take(100, "1.1", "7"), command(2_100, "1.1", "7", "LPUSH waiting 7"), effect(2_600, 1, "7")];
   expect(judge(["7"], [...gaveUp, take(2_200, "2.1", "7"), effect(2_700, 2, "7")]).findings).toMatchObject([
     {
       class: "given up",
       message:
-        "Worker 1 gave up job 7, and put it back into the queue (LPUSH waiting 7). But 500 ms later, it did the job all the same. Worker 2 did it again.",
+        "Worker 1 gave up job 7, and put it back into the queue (LPUSH waiting 7). But 500 ms later, it did the job anyway. Worker 2 did it again.",
     },
   ]);
 });

@@ -58,7 +58,7 @@ test("with any number of copies and jobs, the faults do not get in each other's 
           roundMs: lastsMs,
           rounds: 1,
           topology: "single",
-          sparesServers: true,
+          refusesHarmfulFaults: true,
           hasForeignWorkers: true,
         };
         const planned = expandFaults(readFaultPlan({ name: "--faults", text: faults }, context), context, () =>

@@ -26,9 +26,9 @@ async function merge(journals: readonly string[]) {
     return file;
   });
   const to = join(folder, "history.ndjson");
-  const outcome = await mergeJournals(files, { to, header });
+  await mergeJournals(files, { to, header });
   const [first, ...rest] = readFileSync(to, "utf8").trimEnd().split("\n");
-  return { ...outcome, header: JSON.parse(first!) as unknown, lines: rest.map((line) => JSON.parse(line)) };
+  return { header: JSON.parse(first!) as unknown, lines: rest.map((line) => JSON.parse(line)) };
 }
 
 const line = (atNs: number, from: string) => `${JSON.stringify({ atNs, from })}\n`;
@@ -37,7 +37,6 @@ test("journals become one history in the order of time, under one header", async
   const merged = await merge([line(1, "a") + line(4, "a"), line(2, "b") + line(3, "b"), ""]);
   expect(merged.header).toEqual({ ...header, events: merged.lines.length });
   expect(merged.lines.map(({ atNs }) => atNs)).toEqual([1, 2, 3, 4]);
-  expect(merged.events).toBe(4);
   expect(existsSync(join(folder, "history.ndjson.partial"))).toBe(false);
 });
 
@@ -46,10 +45,9 @@ test("equal times keep the order of the journals, and the order within each", as
   expect(merged.lines.map(({ from }) => from)).toEqual(["a1", "a2", "b1"]);
 });
 
-test("torn lines are left out and reported, also where a later writer went on behind one", async () => {
+test("torn lines are left out, also where a later writer went on behind one", async () => {
   const merged = await merge([`${line(1, "a")}{"atNs":2,"fr`, `{"atNs":3,"fr${line(4, "b")}${line(5, "b")}`]);
   expect(merged.lines.map(({ atNs }) => atNs)).toEqual([1, 5]);
-  expect(merged.torn.map(({ line: number }) => number).sort()).toEqual([1, 2]);
 });
 
 test("any journals, out of order by less than 30 s: nothing is lost, everything is in order", async () => {
@@ -72,7 +70,6 @@ test("any journals, out of order by less than 30 s: nothing is lost, everything 
       const merged = await merge(journals.map((times) => times.map((atNs) => line(atNs, "x")).join("")));
       const expected = journals.flat().sort((a, b) => a - b);
       expect(merged.lines.map(({ atNs }) => atNs)).toEqual(expected);
-      expect(merged.torn).toEqual([]);
     }),
     { numRuns: 60 },
   );

@@ -58,7 +58,7 @@ test("entries wait for the end of the tick, unless flushed", async () => {
   journal.close();
 });
 
-test("entries may wait longer, and are written by themselves all the same", async () => {
+test("entries may wait longer, and are written by themselves anyway", async () => {
   const journal = open({ writeAfterMs: 5 });
   journal.record({ op: "arrive", phase: "invoke" });
   journal.record({ op: "arrive", phase: "ok" });

@@ -127,7 +127,7 @@ describe("a trial", () => {
     expect(played(100, neverDone).findings[0]).toMatchObject({ check: "lost work", class: "never executed" });
   });
 
-  test("one that did not come about says so", () => {
+  test("one that did not happen says so", () => {
     const { trials: judged } = judge(execution(second));
     expect(judged).toMatchObject([{ verdict: "unknown", doubt: "This had to happen, and did not: somebody worked." }]);
   });
@@ -193,7 +193,7 @@ describe("a defect that was found in virtual time", () => {
     expect(outlived).toMatchObject({ findings: [], trials: [{ verdict: "held" }] });
   });
 
-  test("has no verdict if a fault of its plan did not come about", () => {
+  test("has no verdict if a fault of its plan did not happen", () => {
     const kill: PlannedFault = {
       id: "f1",
       name: "worker-kill",
@@ -201,7 +201,7 @@ describe("a defect that was found in virtual time", () => {
       parameters: {},
       trigger: { kind: "at", atMs: 0 },
     };
-    const doubt = "The fault worker-kill did not come about.";
+    const doubt = "The fault worker-kill did not happen.";
     expect(played("ownership: deleted", execution(first), [kill]).trials).toMatchObject([
       { verdict: "unknown", doubt },
     ]);

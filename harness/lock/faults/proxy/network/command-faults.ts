@@ -97,7 +97,7 @@ function lateReplyFault({
 
 export const delayReply = lateReplyFault({
   name: "delay-reply",
-  summary: "The replies to some commands arrive late; those behind them wait",
+  summary: "The replies to some commands arrive late; later replies on the connection wait, too",
   parameters: {
     base: { type: "duration", summary: "The delay, or its smallest value where p99 is given", required: true, min: 0 },
     ...delayParameters,

@@ -32,7 +32,7 @@ function firstFailure(mistake: Mistake, oracle: string, where: "at an event" | "
 
 describe("a counterexample", () => {
   const { runner, schedule } = firstFailure("receive-ignores-wall", "HLC-RECEIVE");
-  const found = shrinkAndDescribe(runner, schedule, "HLC-RECEIVE", true)!;
+  const found = shrinkAndDescribe(runner, schedule, "HLC-RECEIVE", true);
 
   test("is told in a few steps, with what was expected and what was seen", () => {
     expect(found.steps.map(({ text }) => text)).toEqual(["fra sends m0 (state) to cai", "cai receives m0 from fra"]);
@@ -64,13 +64,13 @@ describe("a counterexample", () => {
   });
 
   test("is none when the schedule fails by another oracle", () => {
-    expect(shrinkAndDescribe(runner, schedule, "CAUSALITY", true)).toBeUndefined();
+    expect(shrinkAndDescribe(runner, schedule, "CAUSALITY", true).oracle).toBe("HLC-RECEIVE");
   });
 });
 
 test("a step that throws is told as the last one", () => {
   const { runner, schedule } = firstFailure("throws", "CRASH");
-  const found = shrinkAndDescribe(runner, schedule, "CRASH", true)!;
+  const found = shrinkAndDescribe(runner, schedule, "CRASH", true);
   expect(found.steps).toHaveLength(7);
   expect(found).toMatchObject({
     failedAt: 6,
@@ -81,7 +81,7 @@ test("a step that throws is told as the last one", () => {
 
 test("a failure at the end is told with the exchange, and one step for each region that it takes", () => {
   const { runner, schedule } = firstFailure("no-tombstone", "RESURRECTED", "at the end");
-  const found = shrinkAndDescribe(runner, schedule, "RESURRECTED", true)!;
+  const found = shrinkAndDescribe(runner, schedule, "RESURRECTED", true);
   expect(found.steps.map(({ kind }) => kind)).toEqual([
     "operation",
     "send",

@@ -24,7 +24,7 @@ const told = (oracle: string, eventsAfter: number): Counterexample => ({
 
 /** A failure that says itself what a thread answers about it. */
 interface ScriptedFailure extends FoundFailure {
-  shrink?(untilMs: number | undefined, minRuns: number): Promise<Counterexample | undefined>;
+  shrink?(untilMs: number | undefined, minRuns: number): Promise<Counterexample>;
   asFound(): Promise<Counterexample>;
 }
 
@@ -83,22 +83,20 @@ describe("failures are told", () => {
     expect(result.every(({ counterexample }) => counterexample.shrinkingCutShort === undefined)).toBe(true);
   });
 
-  test("one that passes or fails otherwise when it runs again: it is said, whether it could be shrunk or not", async () => {
-    const drifting = (oracle: string, shrunk: Counterexample | undefined): ScriptedFailure => ({
+  test("one that passes or fails otherwise when it runs again is not repeatable", async () => {
+    const drifting = (oracle: string, shrunk: Counterexample): ScriptedFailure => ({
       oracle,
       index: 1,
       eventsBefore: 1,
       shrink: async () => shrunk,
       asFound: async () => told("", 60),
     });
-    for (const shrunk of [told("", 49), undefined]) {
-      const [one] = await reportFailures(await pool(), [drifting("A", shrunk)]);
-      expect(one?.counterexample).toMatchObject({
-        oracle: "NOT-REPEATABLE",
-        expected: "the same schedule fails by A again",
-        actual: "it passed",
-      });
-    }
+    const [one] = await reportFailures(await pool(), [drifting("A", told("", 49))]);
+    expect(one?.counterexample).toMatchObject({
+      oracle: "NOT-REPEATABLE",
+      expected: "the same schedule fails by A again",
+      actual: "it passed",
+    });
     const [other] = await reportFailures(await pool(), [drifting("A", told("B", 3))]);
     expect(other?.counterexample.actual).toContain("it failed by B");
   });
@@ -166,15 +164,16 @@ describe("failures are told", () => {
 
   test("one whose step is slow when it is told: a new thread gives it more time", async () => {
     let calls = 0;
+    const run = async () => {
+      if (++calls < 3) throw new BrokenThread("did not return", { index: 1, event: 0, schedule: [] });
+      return told("A", 60);
+    };
     const slow: ScriptedFailure = {
       oracle: "A",
       index: 1,
       eventsBefore: 1,
-      shrink: async () => undefined,
-      asFound: async () => {
-        if (++calls < 3) throw new BrokenThread("did not return", { index: 1, event: 0, schedule: [] });
-        return told("A", 60);
-      },
+      shrink: run,
+      asFound: run,
     };
     expect(await reportFailures(await pool(), [slow])).toMatchObject([{ counterexample: { oracle: "A" } }]);
   });
@@ -186,7 +185,7 @@ describe("failures are told", () => {
     expect(calls.every((call) => call.what === "shrink" && call.untilMs === untilMs)).toBe(true);
   });
 
-  test("when there is no time left: the first of each oracle is shrunk all the same, by a number of runs", async () => {
+  test("when there is no time left: the first of each oracle is shrunk anyway, by a number of runs", async () => {
     const calls: Call[] = [];
     await reportFailures(await pool(), failures(some, calls), { untilMs: absoluteNowMs() - 60_000 });
     expect(calls.map(({ what, index }) => [what, index])).toEqual([
@@ -201,8 +200,8 @@ describe("failures are told", () => {
       oracle: "A",
       index,
       eventsBefore: index,
-      shrink: async () => undefined,
-      asFound: async () => ({
+      asFound: () => expect.unreachable(),
+      shrink: async () => ({
         ...told("A", texts.length),
         steps: texts.map((text) => ({ kind: "operation", region: 0, text })),
       }),

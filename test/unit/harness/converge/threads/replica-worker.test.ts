@@ -49,7 +49,7 @@ test("the limit of time for a long schedule ends with its run: its failure can b
   expect(found.counts).toEqual({ "DOUBLE-COUNT": 1 });
   const now = vi.spyOn(performance, "now").mockReturnValue(performance.now() + 3_600_000);
   onTestFinished(() => now.mockRestore());
-  const shrunk = chunks.shrinkAndDescribe(found.best[0]!)!;
+  const shrunk = chunks.shrinkAndDescribe(found.best[0]!);
   expect(shrunk.steps.length).toBeGreaterThan(0);
   expect(shrunk.steps.length).toBeLessThan(10);
 });

@@ -67,7 +67,7 @@ test("clients may send only their own changes, and get those of the others from 
 test("a client that sends its changes once loses them, and the server stays the server in the counterexample", () => {
   const { found, chunks } = run(engine(true));
   const [first] = found.best;
-  const shrunk = chunks.shrinkAndDescribe(first!)!;
+  const shrunk = chunks.shrinkAndDescribe(first!);
   expect(shrunk.eventsAfter).toBeLessThanOrEqual(8);
   expect(shrunk.steps.some(({ kind, region }) => kind === "operation" && region === 0)).toBe(false);
   expect(replayRecording(engine(true) as CrdtAdapter, shrunk.recording!)).toMatchObject({ oracle: first!.oracle });

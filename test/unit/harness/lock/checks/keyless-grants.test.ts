@@ -19,7 +19,7 @@ test("a grant with its key at the server: nothing to find", () => {
   expect(classes(set(510))).toEqual([]);
 });
 
-test("a grant without a key: the lock asked nobody, or Redis failed and it granted all the same", () => {
+test("a grant without a key: the lock asked nobody, or Redis failed and it granted anyway", () => {
   const [finding] = found();
   expect(finding).toMatchObject({ class: "no key", count: 1 });
   expect(finding?.message).toBe(

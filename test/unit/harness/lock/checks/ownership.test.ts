@@ -412,7 +412,7 @@ describe("histories of a busy machine", () => {
     expect(judged("redlock-article", "redlock", 1)).toEqual([]);
   });
 
-  test("a renewal that overwrites the next owner's key is found all the same", () => {
+  test("a renewal that overwrites the next owner's key is found anyway", () => {
     expect(judged("late-trace", "l12", 2)).toEqual([expect.objectContaining({ class: "replaced", count: 1 })]);
   });
 });

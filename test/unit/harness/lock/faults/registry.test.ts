@@ -25,10 +25,12 @@ test("the faults of servers have the names by which the simulation knows them", 
   expect(Object.values(serverFaults).map(({ name }) => name)).toEqual(Object.keys(serverFaults));
 });
 
-test("each fault has a run that shows it", () => {
+test("each fault has a run that shows it, in test/soak/shown/demonstrations.ts", () => {
   const shown = demonstrations.map(({ fault }) => fault.split(/[ ,]/)[0] ?? "");
   expect(
-    faultRegistry.filter(({ name, aliases = [] }) => ![name, ...aliases].some((one) => shown.includes(one))),
+    faultRegistry
+      .filter(({ name, aliases = [] }) => ![name, ...aliases].some((one) => shown.includes(one)))
+      .map(({ name }) => name),
   ).toEqual([]);
 });
 

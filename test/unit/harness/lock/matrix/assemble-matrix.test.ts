@@ -152,7 +152,7 @@ describe("the self-test of the checks", () => {
     expect(judged({ b: broke("ownership"), m: broke("hygiene") })).toEqual(["failed", "as expected", "false alarm"]);
   });
 
-  test("a scenario that did not come about leaves a broken lock open, and a sound one as it was", () => {
+  test("a scenario that did not happen leaves a broken lock open, and a sound one as it was", () => {
     expect(judged({ b: unreached, m: held })).toEqual(["unknown", "not reached", "as expected"]);
     expect(judged({ b: broke("ownership"), m: unreached })).toEqual(["passed", "as expected", "not reached"]);
     expect(judged({ b: broke("ownership"), m: { ...unreached, verdict: "not-applicable" } })).toEqual([

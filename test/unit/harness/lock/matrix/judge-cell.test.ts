@@ -100,7 +100,7 @@ describe("the verdict of a cell", () => {
     });
   });
 
-  test("unknown, and never held, when the scenario did not come about", () => {
+  test("unknown, and never held, when the scenario did not happen", () => {
     expect(judge([good], { scenario: scenarioOf("s", { reach: reach(false) }) })).toMatchObject({
       verdict: "unknown",
       reason: "This had to happen, and did not: the sky fell.",

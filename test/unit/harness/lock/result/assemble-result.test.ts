@@ -249,7 +249,7 @@ describe("status", () => {
       counts: { nodes: 1, workers: 4, sentinels: 0 },
       roundMs: 10_000,
       rounds: 2,
-      sparesServers: true,
+      refusesHarmfulFaults: true,
     };
     const faults = expandFaults(readFaultPlan({ name: "--faults", text: "article" }, context), context, (entry) =>
       randomStream(1, "faults", entry),

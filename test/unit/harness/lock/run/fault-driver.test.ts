@@ -189,7 +189,7 @@ test("an event that never comes, a failed injection and a failed healing are all
   const never = driver([planned({ trigger: { kind: "on", event: "extend", nth: 1, afterMs: 0 } })]);
   never.driven.start(nowNs());
   await never.driven.allOver();
-  expect(never.log).toEqual(["inject f1: it waits for extend number 1, and there were fewer"]);
+  expect(never.log).toEqual(["inject f1: it waits for extend number 1, which never came"]);
 
   const fault = planned({ trigger: { kind: "at", atMs: 1 }, forMs: 1 });
   const failing = driver([fault], { injectFails: new Error("no such process") });
@@ -277,7 +277,7 @@ describe("a fault that waits for a command", () => {
       await driven.injectInitial();
       driven.start(nowNs());
       await driven.allOver();
-      expect(log).toEqual(isControl ? [] : ["inject f1: it waits for SET NX number 2, and there were fewer"]);
+      expect(log).toEqual(isControl ? [] : ["inject f1: it waits for SET NX number 2, which never came"]);
       expect(ends).toEqual(["f1-watch1 ended"]);
     }
   });

@@ -23,7 +23,7 @@ test("a worker that stops itself is passed on only once it is stopped", async ()
   expect(seen).toEqual(["goes on", "stops"]);
 });
 
-test("one that is gone is passed on all the same; a line may come in pieces", async () => {
+test("one that is gone is passed on anyway; a line may come in pieces", async () => {
   const stream = new PassThrough();
   const seen: string[] = [];
   const untilStopped = () => Promise.reject(new Error("process 7 is gone"));

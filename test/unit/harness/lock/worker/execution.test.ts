@@ -200,7 +200,7 @@ test("unconfirmed at the end of the lease it is unknown, and the lock is not rel
   expect(log).not.toContain("> release");
 });
 
-test("a job that outlived its lease is acknowledged all the same", async () => {
+test("a job that outlived its lease is acknowledged anyway", async () => {
   const log = await steps({ plan: { ttlMs: 0 } });
   expect(log).toEqual([...granted, ...looked, ...effect, "ack invoke", "ack ok", ...releasedDone]);
 });
@@ -287,7 +287,7 @@ describe("a lock that its user renews", () => {
   test("is lost at once when another has it", async () => {
     const { log } = renewing(extended, { outcome: "not-owner" });
     await vi.advanceTimersByTimeAsync(2_000);
-    expect(log.slice(-2)).toEqual(["200 extend fail not-owner", "200 lost: another has the lock, or nobody"]);
+    expect(log.slice(-2)).toEqual(["200 extend fail not-owner", "200 lost: this worker no longer owns the key"]);
   });
 
   test("after an error is tried again at the next turn", async () => {

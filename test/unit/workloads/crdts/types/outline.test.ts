@@ -21,7 +21,7 @@ test.each([
 ])("%s is found by %s, in a few steps", async (name, oracle, step) => {
   const { found, chunks } = run(await loadAdapter(name), 2_000);
   const first = found.best.find((each) => each.oracle === oracle);
-  const shrunk = chunks.shrinkAndDescribe(first!)!;
+  const shrunk = chunks.shrinkAndDescribe(first!);
   expect(shrunk.eventsAfter).toBeLessThanOrEqual(10);
   expect(shrunk.steps.map(({ text }) => text).join()).toContain(step);
 });

@@ -238,7 +238,7 @@ describe("random plans", () => {
       );
     expect(names({}).has("redis-failover")).toBe(false);
     expect(names({ topology: "replicated" }).has("redis-failover")).toBe(true);
-    expect(names({ topology: "external", sparesServers: true }).has("redis-pause")).toBe(false);
+    expect(names({ topology: "external", refusesHarmfulFaults: true }).has("redis-pause")).toBe(false);
     expect(names({}).has("redis-pause")).toBe(true);
   });
 
@@ -309,7 +309,7 @@ describe("bad plans are refused, pointing at the piece", () => {
     ["worker-stop(for=1s, target=worker:5)", "there is no worker:5; there is worker:1 to worker:4."],
     ["worker-stop(for=1s, target=worker:3..5)", "there is no worker:5; there is worker:1 to worker:4."],
     ["worker-stop(for=1s, target=worker:3..2)", "counts backwards; write worker:2..3."],
-    ["partition(a=client:1)", "a= needs b= beside it"],
+    ["partition(a=client:1)", "a= also needs b="],
     ["partition(a=client:9, b=node:1)", "there is no client:9"],
     ["partition(a=client:any, b=node:1)", "a side is named, not drawn"],
     ["partition(a=client:1, b=nod:1)", 'Did you mean "node"?'],
@@ -327,12 +327,12 @@ describe("bad plans are refused, pointing at the piece", () => {
     expect(shown).toMatch(/\n {2}.*\n *\^+$/);
   });
 
-  test("what takes another topology, or would hurt others", () => {
+  test("what needs another topology, or would hurt others", () => {
     expect(messageOf("redis-failover(for=1s)")).toContain(
-      "redis-failover takes another topology than single: replicated or sentinel.",
+      "redis-failover does not work with the topology single. It needs replicated or sentinel.",
     );
     expect(explicit("redis-failover(for=1s)", { topology: "replicated" })[0]?.targets).toEqual(["node:1"]);
-    const external = { topology: "external", sparesServers: true } as const;
+    const external = { topology: "external", refusesHarmfulFaults: true } as const;
     expect(messageOf("redis-flush", external)).toContain("--allow-faults-on-external permits it");
     expect(explicit("redis-flush", { topology: "external" })).toHaveLength(1);
     for (const context of [external, { topology: "external" } as const]) {
@@ -345,7 +345,7 @@ describe("bad plans are refused, pointing at the piece", () => {
 
   test("on a server of somebody else a profile cuts off the run's own workers in place of a pause of the server", () => {
     const names = (context: object) => explicit("article", context).map(({ name }) => name);
-    expect(names({ topology: "external", sparesServers: true })).toEqual(
+    expect(names({ topology: "external", refusesHarmfulFaults: true })).toEqual(
       names({}).map((name) => (name === "redis-pause" ? "partition" : name)),
     );
   });
