@@ -39,7 +39,8 @@ describe("sentinels say who the primary is", () => {
 
   test("an old primary on the small side of a partition keeps granting", async () => {
     const cut = "partition(a=node:1, b=node:2+node:3+sentinel:1+sentinel:2+sentinel:3, at=0.3s)";
-    const trouble = ["--duration", "6s", "--visibility", "1s", "--ttl", "2500ms", "--keys", "1", "--on-skip", "drop"];
+    // The first grants after a slow failover come after their lease, so they are expired holds. The round must outlast them.
+    const trouble = ["--duration", "12s", "--visibility", "1s", "--ttl", "2500ms", "--keys", "1", "--on-skip", "drop"];
     const faults = `${cut}, refuse(target=client:2-node:1, at=0.3s)`;
     // One key, and jobs longer than the gaps between them: on each side somebody holds it nearly all the time, as soon as
     // what the replicas had of it at the cut is over.
