@@ -1,8 +1,8 @@
 import { tagOf, timesText } from "../harness/results/causes.ts";
 import type { Result } from "../harness/results/result-schema.ts";
-import type { BuiltInReporter } from "./document.ts";
 import {
   type Block,
+  type BuiltInReporter,
   type Cell,
   cellText,
   type ReportDocument,

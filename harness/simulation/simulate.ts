@@ -179,9 +179,9 @@ async function buildWorldAndRun(
   const queue = connectProducer ? undefined : model;
   const world = { time, network, queue, witness, startProcess, journalOf, addressOf };
   const workers = createRoundWorkers({
-    assignments: Array.from({ length: plan.workers }, (_, index) => assign(index + 1, 1)),
+    count: plan.workers,
+    assign,
     startProcess: (process) => startSimulatedWorker(process, world),
-    reassign: ({ worker, incarnation }) => assign(worker, incarnation + 1),
   });
   await workers.load();
   const { signal } = new AbortController();

@@ -8,11 +8,9 @@ import {
   type Triggers,
   type WorkerExit,
 } from "../lock/messages.ts";
-import type { WorkerProcess, WorkerProcessOptions } from "../lock/run/worker-process.ts";
-import { WorkerRefusal } from "../lock/run/worker-process.ts";
+import { type WorkerProcess, type WorkerProcessOptions, WorkerRefusal } from "../lock/run/worker-process.ts";
 import type { KeyTemplate } from "../lock/trace/key-templates.ts";
-import type { Workloads } from "../lock/worker/connected-worker.ts";
-import { type ConnectedWorker, connectWorker, runSaturation } from "../lock/worker/connected-worker.ts";
+import { type ConnectedWorker, connectWorker, runSaturation, type Workloads } from "../lock/worker/connected-worker.ts";
 import { findKeyTemplates, lockFactsOf, tryLock } from "../lock/worker/lock-worker.ts";
 import type { VirtualNetwork } from "./network.ts";
 import type { SimulatedQueue } from "./queue.ts";

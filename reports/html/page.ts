@@ -1,8 +1,15 @@
 import { createHash } from "node:crypto";
 import type { Status } from "../../harness/results/common-schema.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
-import type { BuiltInReporter } from "../document.ts";
-import { type Block, type Cell, cellText, type ReportDocument, type Section, type Table } from "../document.ts";
+import {
+  type Block,
+  type BuiltInReporter,
+  type Cell,
+  cellText,
+  type ReportDocument,
+  type Section,
+  type Table,
+} from "../document.ts";
 import { documentOf } from "../documents/registry.ts";
 import { enumerate, formatDuration, formatInstant, plural, unbroken } from "../format.ts";
 import { spokenVerdict } from "../summary/verdict.ts";

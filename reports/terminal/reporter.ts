@@ -1,8 +1,16 @@
 import type { Evidence } from "../../harness/contracts/check.ts";
 import { tagOf, timesText } from "../../harness/results/causes.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
-import type { BuiltInReporter, Paint, SpokenVerdict } from "../document.ts";
-import { type Block, type ReportDocument, type Section, type ShownCause, says } from "../document.ts";
+import {
+  type Block,
+  type BuiltInReporter,
+  type Paint,
+  type ReportDocument,
+  type Section,
+  type ShownCause,
+  type SpokenVerdict,
+  says,
+} from "../document.ts";
 import { documentOf } from "../documents/registry.ts";
 import { describeEvidence } from "../evidence/describe.ts";
 import { formatMs, formatNumber, shownFolder, visible } from "../format.ts";

@@ -2,8 +2,7 @@ import pc from "picocolors";
 import stringWidth from "string-width";
 import wrapAnsi from "wrap-ansi";
 import type { Status } from "../../harness/results/common-schema.ts";
-import type { Paint } from "../document.ts";
-import { type Cell, cellText, type Table, type Tone } from "../document.ts";
+import { type Cell, cellText, type Paint, type Table, type Tone } from "../document.ts";
 import { unbroken } from "../format.ts";
 
 /** Columns that a text takes on a terminal, colour codes not counted. */

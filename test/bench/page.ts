@@ -1,6 +1,5 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
-import type { Benchmark, Figure } from "./figure.ts";
-import { isMet } from "./figure.ts";
+import { type Benchmark, type Figure, isMet } from "./figure.ts";
 
 /** Where and when the figures were measured. */
 export interface Measurement {

@@ -4,8 +4,7 @@ import { type AnsweredShard, runOnAgents } from "../../converge/agents/campaign.
 import type { ConvergeProgress, ConvergeRun, CrdtRun } from "../../converge/crdt-run.ts";
 import { mergeRuns } from "../../converge/merge-shards.ts";
 import { ORACLES } from "../../converge/oracles/registry.ts";
-import type { ConvergePlan, CrdtRef } from "../../converge/plan.ts";
-import { decidePlan } from "../../converge/plan.ts";
+import { type ConvergePlan, type CrdtRef, decidePlan } from "../../converge/plan.ts";
 import {
   contentOf,
   counterexampleText,

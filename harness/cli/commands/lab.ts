@@ -4,8 +4,7 @@ import { renderLab, renderLabSteps } from "../../../workloads/lab/render.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { flag } from "../../core/config/option.ts";
 import { UsageError } from "../../core/errors.ts";
-import type { CommandIo } from "../command.ts";
-import { defineCommand } from "../command.ts";
+import { type CommandIo, defineCommand } from "../command.ts";
 
 const group = "Output";
 

@@ -19,8 +19,7 @@ import { storedRunOptions } from "../config/common-options.ts";
 import { outputRequest } from "../request.ts";
 import { type RunRequest, recordAndReport } from "../run.ts";
 import { findMatrixLocks } from "../workloads.ts";
-import type { ConvergeRequest } from "./converge-run.ts";
-import { beginConverge, convergeResult } from "./converge-run.ts";
+import { beginConverge, type ConvergeRequest, convergeResult } from "./converge-run.ts";
 import {
   cellsOfPlan,
   expectationsOfPlan,

@@ -29,8 +29,7 @@ import { outputRequest } from "../request.ts";
 import { recordAndReport, reportRun } from "../run.ts";
 import { findRunFolder, lastingPath, namesFile } from "../stored-run.ts";
 import { crdtOfCounterexample, findWorkload, loadJob, loadLock, type WorkloadKind } from "../workloads.ts";
-import type { ConvergeRequest } from "./converge-run.ts";
-import { beginConverge, convergeResult, superviseAdapters } from "./converge-run.ts";
+import { beginConverge, type ConvergeRequest, convergeResult, superviseAdapters } from "./converge-run.ts";
 import { refuseNotSimulated } from "./lock.ts";
 
 const { emitTest } = convergeOptions;

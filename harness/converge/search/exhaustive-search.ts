@@ -8,8 +8,15 @@ import { possibleKinds } from "../world/events.ts";
 import { HEARTBEAT } from "../world/heartbeat.ts";
 import { Runner } from "../world/runner.ts";
 import type { Failure, World } from "../world/world.ts";
-import type { Snapshot } from "./alphabet.ts";
-import { type Alphabet, type AlphabetSize, type Candidate, laterEvents, ownEvents, poolOf } from "./alphabet.ts";
+import {
+  type Alphabet,
+  type AlphabetSize,
+  type Candidate,
+  laterEvents,
+  ownEvents,
+  poolOf,
+  type Snapshot,
+} from "./alphabet.ts";
 import { FAILURES_PER_CAUSE, type FoundFailure } from "./found-failures.ts";
 
 export interface ExhaustiveOptions {

@@ -1,5 +1,4 @@
-import type { ConvergeFailure } from "../../results/converge-schema.ts";
-import { causeOf } from "../../results/converge-schema.ts";
+import { type ConvergeFailure, causeOf } from "../../results/converge-schema.ts";
 import { addCountsByName } from "../../statistics/sums.ts";
 import type { BrokenThread } from "../world/heartbeat.ts";
 

@@ -4,8 +4,7 @@ import { liveOperations } from "../oracles/judge-lists.ts";
 import { asItems, readView } from "../oracles/views.ts";
 import type { Cell, Group } from "../schedule/pool.ts";
 import { same, show } from "../values.ts";
-import type { Change } from "./region.ts";
-import { type Region, refusePromise } from "./region.ts";
+import { type Change, type Region, refusePromise } from "./region.ts";
 import type { World } from "./world.ts";
 
 /** Records the change by the region's last operation, so that a later undo can be checked. */

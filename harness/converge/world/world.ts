@@ -2,8 +2,7 @@ import type { CrdtAdapter, Encoding, Loss, OracleFacts, Replica, Stamp } from ".
 import type { Operation } from "../../contracts/crdt-fields.ts";
 import { nearestName } from "../../core/config/nearest.ts";
 import { UsageError } from "../../core/errors.ts";
-import type { Cell } from "../schedule/pool.ts";
-import { makePool, type OperationTemplate, POOLS, type Pool } from "../schedule/pool.ts";
+import { type Cell, makePool, type OperationTemplate, POOLS, type Pool } from "../schedule/pool.ts";
 import { EPOCH_MS } from "../schedule/schedule.ts";
 import { show } from "../values.ts";
 import { Coverage } from "./coverage.ts";

@@ -1,8 +1,13 @@
 import { chmodSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { shellQuote } from "../../core/config/option.ts";
-import type { FindSystem, RedisContainer, RedisInstallation } from "./find-system.ts";
-import { onPath, parseVersionOutput } from "./find-system.ts";
+import {
+  type FindSystem,
+  onPath,
+  parseVersionOutput,
+  type RedisContainer,
+  type RedisInstallation,
+} from "./find-system.ts";
 
 const ENGINES = ["docker", "podman"] as const;
 const IMAGE = "docker.io/library/redis:7.2";

@@ -3,8 +3,7 @@ import { join } from "node:path";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
 import { cacheFolder } from "../../core/folders.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
-import type { RedisInstallation } from "./find-system.ts";
-import { type FindSystem, thisMachine } from "./find-system.ts";
+import { type FindSystem, type RedisInstallation, thisMachine } from "./find-system.ts";
 import { createApt, hasApt } from "./private-copy.ts";
 
 const LIBRARY = "libfaketime.so.1";

@@ -3,13 +3,13 @@ import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import { cacheFolder } from "../../core/folders.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { findContainer } from "./container.ts";
-import type { RedisInstallation } from "./find-system.ts";
 import {
   type FindSystem,
   inspectServer,
   isAccepted,
   OLDEST_VERSION,
   onPath,
+  type RedisInstallation,
   SERVER_NAMES,
   thisMachine,
 } from "./find-system.ts";

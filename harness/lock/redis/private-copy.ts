@@ -4,8 +4,17 @@ import { join } from "node:path";
 import { z } from "zod";
 import { messageOf } from "../../core/errors.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
-import type { FindSystem, FoundHow, Ran, RedisInstallation } from "./find-system.ts";
-import { inspectServer, isAccepted, OLDEST_VERSION, onPath, versionOfPackage } from "./find-system.ts";
+import {
+  type FindSystem,
+  type FoundHow,
+  inspectServer,
+  isAccepted,
+  OLDEST_VERSION,
+  onPath,
+  type Ran,
+  type RedisInstallation,
+  versionOfPackage,
+} from "./find-system.ts";
 
 const MANIFEST = "holdfast.json";
 

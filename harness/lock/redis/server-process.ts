@@ -4,11 +4,9 @@ import { closeSync, openSync } from "node:fs";
 import { promisify } from "node:util";
 import { messageOf } from "../../core/errors.ts";
 import { processState, untilProcess } from "../../core/process-state.ts";
-import type { Supervisor } from "../../core/supervisor/parent.ts";
-import { spawnOwned } from "../../core/supervisor/parent.ts";
+import { type Supervisor, spawnOwned } from "../../core/supervisor/parent.ts";
 import { containerArguments, userOf } from "./container.ts";
-import type { RedisContainer, RedisInstallation } from "./find-system.ts";
-import { atLeast } from "./find-system.ts";
+import { atLeast, type RedisContainer, type RedisInstallation } from "./find-system.ts";
 
 export interface ServerExit {
   code: number | null;

@@ -404,12 +404,12 @@ function workersFor(
     ...servers.markOf(worker),
   });
   const workers = createRoundWorkers({
-    assignments: Array.from({ length: plan.workers }, (_, index) => assign(index + 1, 1)),
+    count: plan.workers,
+    assign,
     startProcess(worker) {
       const options = { ...worker, supervisor };
       return startProcess(hosts?.runsWorker(worker.assignment.worker) ? hosts.withProcess(options) : options);
     },
-    reassign: ({ worker, incarnation }) => assign(worker, incarnation + 1),
   });
   // Loading begins at once. The round waits for it, and gets its error there.
   workers.load().catch(() => {});

@@ -336,15 +336,16 @@ export interface RoundWorkers {
 }
 
 interface RoundWorkersOptions {
-  assignments: readonly WorkerAssignment[];
-  /** The assignment of a worker's next incarnation. */
-  reassign(assignment: WorkerAssignment): WorkerAssignment;
+  count: number;
+  /** The assignment of a process of a worker. Both numbers count from 1. */
+  assign(worker: number, incarnation: number): WorkerAssignment;
   startProcess(options: Pick<WorkerProcessOptions, "assignment" | "onTrigger" | "onBreach">): WorkerProcess;
 }
 
 export type StartWorkerProcess = (options: WorkerProcessOptions) => WorkerProcess;
 
-export function createRoundWorkers({ assignments, reassign, startProcess }: RoundWorkersOptions): RoundWorkers {
+export function createRoundWorkers({ count, assign, startProcess }: RoundWorkersOptions): RoundWorkers {
+  const assignments = Array.from({ length: count }, (_, index) => assign(index + 1, 1));
   let processes: WorkerProcess[] = [];
   let journal: Journal | undefined;
   let triggerListener: (line: TriggerLine) => boolean = () => false;
@@ -410,7 +411,7 @@ export function createRoundWorkers({ assignments, reassign, startProcess }: Roun
   }
 
   async function replace(process: WorkerProcess): Promise<void> {
-    const next = start(reassign(process.assignment));
+    const next = start(assign(process.assignment.worker, process.assignment.incarnation + 1));
     processes = processes.map((other) => (other === process ? next : other));
     record(next, "started");
     try {

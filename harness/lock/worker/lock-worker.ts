@@ -34,8 +34,13 @@ import { connectWitness } from "../run/witness.ts";
 import { keysOf, parseMonitorLine } from "../trace/interpreter.ts";
 import { type KeyTemplate, namesOfOneKey, templatesOf } from "../trace/key-templates.ts";
 import { watchServer } from "../trace/node-trace.ts";
-import type { Workloads } from "./connected-worker.ts";
-import { type ConnectedWorker, connectWorker, runSaturation, watchOpenResources } from "./connected-worker.ts";
+import {
+  type ConnectedWorker,
+  connectWorker,
+  runSaturation,
+  type Workloads,
+  watchOpenResources,
+} from "./connected-worker.ts";
 import { promised } from "./contract-answers.ts";
 import { capabilitiesOfLock } from "./verify-lock.ts";
 import type { WallClock } from "./wall-clock.ts";

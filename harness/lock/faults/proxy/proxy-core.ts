@@ -7,8 +7,7 @@ import { type DelayErrors, DelayLine, PreciseTimer } from "./connection/delay-li
 import { watching } from "./network/command-faults.ts";
 import { toxiproxyTimeout } from "./network/connection-faults.ts";
 import { networkFaultNamed } from "./network/registry.ts";
-import type { NetworkFault } from "./network-fault.ts";
-import { ActiveFault } from "./network-fault.ts";
+import { ActiveFault, type NetworkFault } from "./network-fault.ts";
 import { KnownScripts } from "./resp/command.ts";
 import { STRANGER, sourceAt, sourceOfProcess } from "./sources.ts";
 

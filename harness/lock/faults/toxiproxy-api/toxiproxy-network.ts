@@ -4,8 +4,7 @@ import { describeIssues, messageOf, UnavailableError, UsageError } from "../../.
 import { type FaultNetwork, nowNs } from "../fault.ts";
 import { withDefaults } from "../plan-language/parse.ts";
 import { networkFaultNamed } from "../proxy/network/registry.ts";
-import type { NetworkFault } from "../proxy/network-fault.ts";
-import { inDirections, numberParameter, textParameter } from "../proxy/network-fault.ts";
+import { inDirections, type NetworkFault, numberParameter, textParameter } from "../proxy/network-fault.ts";
 
 interface ToxiproxyOptions {
   /** `http://127.0.0.1:8474`. */

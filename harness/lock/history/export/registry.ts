@@ -1,6 +1,5 @@
 import type { HistoryEvent } from "../../../contracts/history.ts";
-import type { WholeHistory } from "./binary.ts";
-import { encodeHistory } from "./binary.ts";
+import { encodeHistory, type WholeHistory } from "./binary.ts";
 
 const COLUMNS = [
   "atNs",

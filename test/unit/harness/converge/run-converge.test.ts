@@ -2,8 +2,7 @@ import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
 import type { ConvergeProgress } from "../../../../harness/converge/crdt-run.ts";
 import { parseConvergePlan } from "../../../../harness/converge/plan.ts";
-import type { ConvergeOptions } from "../../../../harness/converge/run-converge.ts";
-import { runConverge } from "../../../../harness/converge/run-converge.ts";
+import { type ConvergeOptions, runConverge } from "../../../../harness/converge/run-converge.ts";
 import { convergeCrdtSchema } from "../../../../harness/results/converge-schema.ts";
 import type { Mistake } from "../../../fixtures/converge/document.ts";
 

@@ -1,6 +1,5 @@
 import { randomLcg, randomNormal } from "d3-random";
-import type { CompareOptions } from "../../../../reports/compare/judge.ts";
-import { judgeMetrics, type MetricPair } from "../../../../reports/compare/judge.ts";
+import { type CompareOptions, judgeMetrics, type MetricPair } from "../../../../reports/compare/judge.ts";
 import type { MetricSeries } from "../../../../reports/compare/series.ts";
 
 // Simulated machines, seeded. A family is one comparison of seven metrics; it raises a false alarm when any of them comes

@@ -3,8 +3,7 @@ import { EventEmitter } from "node:events";
 import { describe, expect, test } from "vitest";
 import { STORAGE, StorageError } from "../../../../../harness/core/storage-error.ts";
 import type { Supervisor } from "../../../../../harness/core/supervisor/parent.ts";
-import type { JudgeOrder } from "../../../../../harness/lock/matrix/judge-process.ts";
-import { createJudge } from "../../../../../harness/lock/matrix/judge-process.ts";
+import { createJudge, type JudgeOrder } from "../../../../../harness/lock/matrix/judge-process.ts";
 
 class FakeChild extends EventEmitter {
   connected = true;

@@ -28,8 +28,8 @@ function slowProcess() {
 test("a worker that is still starting when its round ends does no work in a later round", async () => {
   const [first, replacement] = [slowProcess(), slowProcess()];
   const workers = createRoundWorkers({
-    assignments: [{ worker: 1, incarnation: 1, arm: { lock: { path: "lock.js" } } } as WorkerAssignment],
-    reassign: (assignment) => ({ ...assignment, incarnation: 2 }),
+    count: 1,
+    assign: (worker, incarnation) => ({ worker, incarnation, arm: { lock: { path: "lock.js" } } }) as WorkerAssignment,
     startProcess(options) {
       const { process, calls } = options.assignment.incarnation === 1 ? first : replacement;
       const recycle = () => calls.push("back in the pool");

@@ -1,6 +1,8 @@
 import { describe, expect, it } from "vitest";
-import type { ReplyFault } from "../../../../../../../harness/lock/faults/proxy/connection/pending-replies.ts";
-import { PendingReplies } from "../../../../../../../harness/lock/faults/proxy/connection/pending-replies.ts";
+import {
+  PendingReplies,
+  type ReplyFault,
+} from "../../../../../../../harness/lock/faults/proxy/connection/pending-replies.ts";
 import { commandKind, encodeRequest } from "../../../../../../../harness/lock/faults/proxy/resp/command.ts";
 import { ReplyFramer, RequestFramer } from "../../../../../../../harness/lock/faults/proxy/resp/framers.ts";
 
