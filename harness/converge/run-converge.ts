@@ -3,15 +3,14 @@ import { installVersions } from "./adapter/load-adapter.ts";
 import type { ConvergeProgress, ConvergeRun, CrdtRun, RunContext } from "./crdt-run.ts";
 import { share } from "./merge-shards.ts";
 import { convergeDefaults } from "./options.ts";
-import type { CrdtRef, OpenPlan } from "./plan.ts";
-import { type DecidedPlan, decidePlan } from "./plan.ts";
+import { type CrdtRef, type DecidedPlan, decidePlan, type OpenPlan } from "./plan.ts";
 import type { ReplayContent } from "./replay-file.ts";
 import { runExhaustive } from "./run-exhaustive.ts";
 import type { Counterexample } from "./search/counterexample.ts";
 import { Campaign, type CampaignReport } from "./threads/campaign.ts";
 import { cutShortWarnings, describeFailures } from "./threads/failures.ts";
 import {
-  patientDeadlineMs,
+  longerDeadlineMs,
   type ReplicaThread,
   type StartThread,
   startInCallersThread,
@@ -63,9 +62,9 @@ export async function runConverge(options: ConvergeOptions): Promise<ConvergeRun
 
 function startThreadFor({ threads, stepDeadlineMs }: DecidedPlan, unguarded: "caller" | "worker"): StartThread {
   if (threads === 0 && unguarded === "caller") return startInCallersThread;
-  return (isPatient) => {
+  return (hasLongerDeadline) => {
     if (threads === 0) return startWorkerThread(undefined);
-    return startWorkerThread(isPatient ? patientDeadlineMs(stepDeadlineMs) : stepDeadlineMs);
+    return startWorkerThread(hasLongerDeadline ? longerDeadlineMs(stepDeadlineMs) : stepDeadlineMs);
   };
 }
 

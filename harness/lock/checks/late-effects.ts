@@ -2,8 +2,7 @@ import type { Check, Evidence } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { effectsByJob } from "./effects.ts";
-import type { FaultWindow } from "./fault-windows.ts";
-import { workerPauses } from "./fault-windows.ts";
+import { type FaultWindow, workerPauses } from "./fault-windows.ts";
 import { type Case, duration, endsAfter, excerpt, findingsOf, withEnd, worker } from "./findings.ts";
 import { renewalOf, storedKeysOf } from "./hold-commands.ts";
 import { type Hold, holdsOf, type LeasePromise, promiseOf } from "./holds.ts";
@@ -166,7 +165,7 @@ function evidenceOf({ class: kind, hold, effect, because, promise }: LateEffect)
   const events = excerpt(
     [hold.acquire.end, `${worker(hold.execution)} is granted ${hold.key}`],
     [because, notes[kind]],
-    [effect, "it does its work all the same"],
+    [effect, "it does its work anyway"],
   );
   return kind === "after the promise" ? withEnd(events, hold.acquire.end, "promiseEndsAtNs", promise.endNs) : events;
 }
