@@ -12,7 +12,7 @@ export interface Port {
 }
 
 /** An object whose members are all functions. */
-type Functions<Offered> = { [Name in keyof Offered]: (...args: never[]) => unknown };
+export type Functions<Offered> = { [Name in keyof Offered]: (...args: never[]) => unknown };
 
 type Message =
   /** Without an id, the caller does not wait for the result. */

@@ -6,8 +6,8 @@ import { addFigures } from "../results/add-figures.ts";
 import { uniteFindings } from "../results/causes.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import { addCounts } from "../results/unite-rounds.ts";
+import { type ProcessOwner, startSimulationProcess } from "./simulation-process.ts";
 import type { JudgedPart } from "./simulation-server.ts";
-import { startSimulationThread } from "./simulation-thread.ts";
 
 // A history has about 5.5 kB for each job and lock, and 72 hours have five million jobs. So a long run consists of parts. Each part is a usual run with a seed of
 // its own. It is judged as soon as it ends, and only its figures are kept.
@@ -18,23 +18,23 @@ export interface PlannedParts {
   planOf(part: number): LockPlan;
 }
 
-/** Each thread needs some hundred MB. */
-const MAX_THREADS = 4;
+/** Each process needs some hundred MB. */
+const MAX_PROCESSES = 4;
 
-/** Simulates and judges the parts after the first, until a part fails. They come in their order, whatever the number of threads is. */
+/** Simulates and judges the parts after the first, until a part fails. They come in their order, whatever the number of processes is. */
 export async function* laterParts(
   { count, planOf }: PlannedParts,
   meta: LockRunMeta,
-  signal: AbortSignal,
+  owner: ProcessOwner,
 ): AsyncGenerator<JudgedPart> {
-  const threads = Array.from({ length: Math.min(MAX_THREADS, availableParallelism()) }, () =>
-    startSimulationThread({ signal }),
+  const processes = Array.from({ length: Math.min(MAX_PROCESSES, availableParallelism()) }, () =>
+    startSimulationProcess(owner),
   );
   try {
-    for (let done = 1; done < count; done += threads.length) {
-      const running = threads
+    for (let done = 1; done < count; done += processes.length) {
+      const running = processes
         .slice(0, count - done)
-        .map((thread, index) => thread.judge(planOf(done + 1 + index), meta));
+        .map(({ call }, index) => call("judge", planOf(done + 1 + index), meta));
       for (const part of await Promise.allSettled(running)) {
         if (part.status === "rejected") throw part.reason;
         if (part.value.result.status === "failed") return yield part.value;
@@ -42,7 +42,7 @@ export async function* laterParts(
       }
     }
   } finally {
-    await Promise.all(threads.map((thread) => thread.close()));
+    for (const { end } of processes) end();
   }
 }
 

@@ -95,7 +95,12 @@ function trackAsyncStorages(): void {
 }
 
 /** Lets a callback see the present values of each `AsyncLocalStorage`. This is slow, so it is done only if a storage is in use. */
-const withStorages = (call: () => void) => (virtualTime().asyncStorages.size > 0 ? AsyncResource.bind(call) : call);
+function withStorages(call: () => void): () => void {
+  if (virtualTime().asyncStorages.size === 0) return call;
+  // `AsyncResource.bind` does the same, and takes much longer.
+  const resource = new AsyncResource("VirtualTimer");
+  return () => resource.runInAsyncScope(call);
+}
 
 /** As in Node, a timer with a longer time, a negative one or none at all takes one millisecond. */
 const LONGEST_TIMER_MS = 2 ** 31 - 1;

@@ -5,15 +5,18 @@ import type { Cell, CellOutcome } from "../lock/matrix/cells.ts";
 import type { RunCellsOptions } from "../lock/matrix/run-matrix.ts";
 import { cellFolder, storedOutcome, storeOutcome, storePlan } from "../lock/matrix/stored-cells.ts";
 import { notSimulated } from "./server-faults.ts";
-import { type SimulationThread, startSimulationThread } from "./simulation-thread.ts";
+import { startSimulationProcess } from "./simulation-process.ts";
+import type { SimulationServer } from "./simulation-server.ts";
 
 type SimulatedMatrixOptions = Pick<
   RunCellsOptions,
-  "cells" | "workloads" | "folder" | "signal" | "onCell" | "outcomes"
+  "cells" | "workloads" | "folder" | "supervisor" | "signal" | "onCell" | "outcomes"
 >;
 
-/** Each thread needs memory of its own. */
-const MAX_THREADS = 4;
+type RunCell = SimulationServer["runCell"];
+
+/** Each process needs memory of its own. */
+const MAX_PROCESSES = 4;
 
 /** Runs the cells of a matrix in virtual time, and stores each one as soon as it is judged. */
 export async function simulateMatrix(options: SimulatedMatrixOptions): Promise<void> {
@@ -23,27 +26,27 @@ export async function simulateMatrix(options: SimulatedMatrixOptions): Promise<v
     if (stored) outcomes.set(cell.id, stored);
   }
   const missing = cells.filter(({ id }) => !outcomes.has(id));
-  // A thread takes all cells of a lock. So only one thread has to load and to optimize its code.
+  // A process takes all cells of a lock. So only one process has to load and to optimize its code.
   const locks = [...new Set(missing.map(({ lock }) => lock))];
   function* takeCells(): Generator<Cell> {
     for (let next = locks.shift(); next; next = locks.shift()) yield* missing.filter(({ lock }) => lock === next);
   }
-  const length = Math.min(availableParallelism(), MAX_THREADS, locks.length);
-  const ends = await Promise.allSettled(Array.from({ length }, () => simulateOnOneThread(takeCells(), options)));
+  const length = Math.min(availableParallelism(), MAX_PROCESSES, locks.length);
+  const ends = await Promise.allSettled(Array.from({ length }, () => simulateInOneProcess(takeCells(), options)));
   const failed = ends.find((end) => end.status === "rejected");
   if (failed) throw failed.reason;
 }
 
-async function simulateOnOneThread(share: Iterable<Cell>, options: SimulatedMatrixOptions): Promise<void> {
+async function simulateInOneProcess(share: Iterable<Cell>, options: SimulatedMatrixOptions): Promise<void> {
   const { cells, folder, signal, onCell, outcomes } = options;
-  let thread = startSimulationThread({ signal });
+  let simulation = startSimulationProcess(options);
   const tell = (running: readonly string[], ended?: { cell: Cell; outcome: CellOutcome }) =>
     onCell({ done: outcomes.size, of: cells.length, running, ended });
-  const runCell: SimulationThread["runCell"] = (...order) =>
-    thread.runCell(...order).catch(async (error: unknown) => {
+  const runCell: RunCell = (...order) =>
+    simulation.call("runCell", ...order).catch((error: unknown) => {
       // Otherwise the remaining code of this cell would keep running during the next cell.
-      await thread.close();
-      thread = startSimulationThread({ signal });
+      simulation.end();
+      simulation = startSimulationProcess(options);
       return unknown(`It could not be simulated: ${messageOf(error)}`);
     });
   try {
@@ -56,14 +59,14 @@ async function simulateOnOneThread(share: Iterable<Cell>, options: SimulatedMatr
       tell([], { cell, outcome });
     }
   } finally {
-    await thread.close();
+    simulation.end();
   }
 }
 
 async function simulateCell(
   cell: Cell,
-  { workloads, folder: matrixFolder }: SimulatedMatrixOptions,
-  runCell: SimulationThread["runCell"],
+  { cells, workloads, folder: matrixFolder }: SimulatedMatrixOptions,
+  runCell: RunCell,
 ): Promise<CellOutcome> {
   const startedMs = performance.now();
   const folder = cellFolder(matrixFolder, cell);
@@ -78,6 +81,8 @@ async function simulateCell(
     scenarios: workloads.scenarios,
     scenario: cell.scenario.name,
     fenced: isFenced(cell, plan, workloads),
+    // The histories of a whole matrix have hundreds of MB. The replay command of a cell writes its history again.
+    writesAnyHistory: cells.every((other) => other.lock === cell.lock && other.scenario === cell.scenario),
   });
   return { ...outcome, durationMs: Math.round(performance.now() - startedMs) };
 }

@@ -1,10 +1,8 @@
 import { appendFileSync, closeSync, openSync, writeFileSync, writeSync } from "node:fs";
 import { join } from "node:path";
-import { parentPort, workerData } from "node:worker_threads";
 import type { ArmRound } from "../contracts/check.ts";
 import type { HistoryEvent, HistoryHeader } from "../contracts/history.ts";
 import type { LockPlan, PlannedArm } from "../contracts/lock-plan.ts";
-import { Channel, threadPort } from "../core/channel.ts";
 import { HISTORY_FILE } from "../lock/journal.ts";
 import type { LockRunMeta } from "../lock/judge-run.ts";
 import type { CellOutcome } from "../lock/matrix/cells.ts";
@@ -17,13 +15,16 @@ import { remembered } from "./library-copies.ts";
 import { type LoadWorkloads, loadCopies } from "./load-copies.ts";
 import { hasModel } from "./queue.ts";
 import { streamRound } from "./simulate.ts";
-import { showPulseIn } from "./virtual-time.ts";
 import type { StartProcess } from "./worker.ts";
 
-/** The functions that this thread calls in its parent. */
+/** The functions that this process calls in its parent. */
 export interface SimulationListener {
   /** Reports how many rounds of arms are complete. */
   progress(done: number): void;
+  /** True: events still happen. False: a simulation has ended. */
+  pulse(isRunning: boolean): void;
+  /** An error that nobody caught ends the process. */
+  crashed(message: string): void;
 }
 
 export interface JudgedPart {
@@ -32,19 +33,13 @@ export interface JudgedPart {
   lines?: string;
 }
 
-type CellOrder = Omit<JudgeOrder, "judge"> & Omit<NonNullable<JudgeOrder["judge"]>, "durationMs">;
+type CellOrder = Omit<JudgeOrder, "judge"> &
+  Omit<NonNullable<JudgeOrder["judge"]>, "durationMs"> & {
+    /** False: a cell that held gets no history. */
+    writesAnyHistory: boolean;
+  };
 
-/** Lets the thread that started this one call the functions of a `SimulationServer`. */
-export function serveSimulations(): void {
-  showPulseIn(workerData);
-  const port = threadPort(parentPort as NonNullable<typeof parentPort>);
-  const channel = new Channel<SimulationListener, SimulationServer>(
-    port,
-    new SimulationServer((done) => channel.notify("progress", done)),
-  );
-}
-
-/** The functions that the command calls in the thread of simulations. A simulated Redis is a `SimulatedServer`. */
+/** The functions that the command calls in the process of simulations. A simulated Redis is a `SimulatedServer`. */
 export class SimulationServer {
   private readonly tellProgress: (done: number) => void;
 
@@ -83,9 +78,13 @@ export class SimulationServer {
     return { result, lines: armRounds.flatMap((round) => round.events.map(lineOf)).join("") };
   }
 
-  /** Carries out the plan of a cell, writes its history, and judges it. The outcome has no duration: this thread has no true clock. */
-  async runCell(plan: LockPlan, { folder, header, scenario, scenarios, fenced }: CellOrder): Promise<CellOutcome> {
+  /** Carries out the plan of a cell, judges it, and writes its history. The outcome has no duration: this process has no true clock. */
+  async runCell(plan: LockPlan, order: CellOrder): Promise<CellOutcome> {
+    const { folder, header, fenced, writesAnyHistory } = order;
+    const scenario = await scenarioNamed(order.scenario, order.scenarios);
     const armRounds = await this.recordRounds(plan);
+    const outcome = judgeCell({ plan, scenario, armRounds, fenced, durationMs: 0 });
+    if (outcome.verdict === "held" && !writesAnyHistory) return outcome;
     const file = join(folder, HISTORY_FILE);
     writeFileSync(file, lineOf(header));
     for (const { events } of armRounds) {
@@ -98,7 +97,7 @@ export class SimulationServer {
             .join(""),
         );
     }
-    return judgeCell({ plan, scenario: await scenarioNamed(scenario, scenarios), armRounds, fenced, durationMs: 0 });
+    return outcome;
   }
 
   private async recordRounds(plan: LockPlan): Promise<ArmRound[]> {

@@ -29,11 +29,11 @@ const LATE_TURN_NS = 1e6;
 
 const inOrder = (a: VirtualEvent, b: VirtualEvent) => a.atNs - b.atNs || a.order - b.order;
 
-/** Changes with every event, so that another thread can detect that this thread is stuck. 0: no simulation runs. */
-let pulse = new Int32Array(1);
+/** Called with true before each event, and with false when a simulation ends. So another process can see that this one is stuck. */
+let pulse = (_isRunning: boolean): void => {};
 
-export function showPulseIn(shared: Int32Array<SharedArrayBuffer>): void {
-  pulse = shared as unknown as Int32Array<ArrayBuffer>;
+export function setPulse(listener: typeof pulse): void {
+  pulse = listener;
 }
 
 /**
@@ -154,7 +154,7 @@ export class VirtualTime {
       process.off("unhandledRejection", crash);
       for (const storage of this.asyncStorages) storage.disable();
     }
-    pulse[0] = 0;
+    pulse(false);
     if (this.failure) throw this.failure.error;
   }
 
@@ -211,7 +211,7 @@ export class VirtualTime {
       event.run = undefined;
       this.nowNs = event.atNs;
       this.switchTo(process);
-      pulse[0] = (pulse[0] as number) + 1;
+      pulse(true);
       try {
         run();
       } catch (error) {

@@ -1,7 +1,9 @@
+import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { parseLockPlan } from "../../harness/contracts/lock-plan.ts";
+import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { MatrixResult } from "../../harness/results/matrix-schema.ts";
 import { laterParts } from "../../harness/simulation/long-run.ts";
@@ -93,7 +95,10 @@ test("a run in parts ends at the first part that fails, and only this part has i
   // From the third part on, jobs outlive their lease.
   const planOf = (part: number) => (part < 3 ? plan : { ...plan, ttlMs: 1 });
   const parts = [];
-  for await (const { result, lines } of laterParts({ count: 9, planOf }, meta, new AbortController().signal))
+  const supervisor = await startSupervisor({ runId: randomUUID() });
+  onTestFinished(async () => void (await supervisor.close()));
+  const owner = { supervisor, signal: new AbortController().signal };
+  for await (const { result, lines } of laterParts({ count: 9, planOf }, meta, owner))
     parts.push([result.status, lines?.includes('"op":"acquire"')]);
   expect(parts).toEqual([
     ["passed", undefined],

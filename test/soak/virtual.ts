@@ -4,8 +4,8 @@ import { parseArgs } from "node:util";
 import { execa } from "execa";
 import { subjectOf } from "../../harness/cli/commands/explore.ts";
 import { findMatrixLocks } from "../../harness/cli/workloads.ts";
-import { FOR_SHORT_RUNS } from "../../harness/simulation/explore/process.ts";
 import type { Schedule } from "../../harness/simulation/explore/schedule.ts";
+import { FOR_SHORT_RUNS } from "../../harness/simulation/simulation-process.ts";
 import { bundleProgram } from "../bundle.ts";
 
 const SCHEDULES_EACH = 25_000;

@@ -100,7 +100,8 @@ async function recordSimulation(request: LockRequest, run: Run<"lock">, io: Comm
   });
   if (first.status === "failed" || io.signal.aborted) return resultSoFar(run.interruption());
   const showDone = showSimulated(parts.count - 1, "further parts", io.progress);
-  for await (const { result, lines } of laterParts(parts, metaNow(), io.signal)) {
+  const owner = { supervisor: await run.supervisor(), signal: io.signal };
+  for await (const { result, lines } of laterParts(parts, metaNow(), owner)) {
     const done = results.push(result);
     showDone(done - 1);
     if (lines !== undefined) {
@@ -123,18 +124,18 @@ const simulatedHeader = ({ folder, startedAt }: Run<"lock">): HistoryHeader => (
 });
 
 async function storeSimulatedHistory(plan: LockPlan, run: Run<"lock">, io: CommandIo) {
-  const { startSimulationThread } = await import("../../simulation/simulation-thread.ts");
+  const { startSimulationProcess } = await import("../../simulation/simulation-process.ts");
   const onProgress = showSimulated(turnsOf(plan).length, "rounds", io.progress);
-  const thread = startSimulationThread({ signal: io.signal, onProgress });
+  const simulation = startSimulationProcess({ supervisor: await run.supervisor(), signal: io.signal }, onProgress);
   try {
-    await thread.run(plan, join(run.folder.path, HISTORY_FILE), simulatedHeader(run));
+    await simulation.call("run", plan, join(run.folder.path, HISTORY_FILE), simulatedHeader(run));
   } catch (error) {
     if (!io.signal.aborted) {
       run.folder.discard();
       throw error;
     }
   } finally {
-    await thread.close();
+    simulation.end();
   }
 }
 

@@ -310,7 +310,8 @@ async function runMatrixCommand(request: MatrixRequest, io: CommandIo): Promise<
     run.begin(resultNow);
     try {
       const { cells, workloads } = request;
-      const options = { cells, workloads, outcomes, folder: folder.path, signal: io.signal };
+      const supervisor = await run.supervisor();
+      const options = { cells, workloads, outcomes, supervisor, folder: folder.path, signal: io.signal };
       const onCell = showProgress(io.progress);
       if (redis === undefined) {
         const { simulateMatrix } = await import("../../simulation/simulate-matrix.ts");
@@ -321,7 +322,6 @@ async function runMatrixCommand(request: MatrixRequest, io: CommandIo): Promise<
           redis,
           onCell,
           temporaryFolder: await run.temporaryFolder(),
-          supervisor: await run.supervisor(),
           capacity: request.sideBySide,
           startsAtOnce: availableParallelism(),
         });

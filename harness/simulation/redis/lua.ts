@@ -120,8 +120,44 @@ const LONG_INTEGERS = `local string = setmetatable({ format = function(text, ...
   return string.format(changed, unpack(values, 1, select("#", ...)))
 end }, { __index = string })`.replaceAll(/\s*\n\s*/g, " ");
 
-/** Runs a script as Redis does: Lua 5.1, one script at a time. */
+/** What a script sent, what it got, and what it returned. */
+interface ScriptRun {
+  script: string;
+  calls: { words: string[]; reply: Reply }[];
+  result: Reply;
+}
+
+const MOST_RUNS = 500;
+/** The latest run of each script, by its keys and arguments. */
+const runs = new Map<string, ScriptRun>();
+
+/**
+ * Runs a script as Redis does: Lua 5.1, one script at a time. A lock often sends the same script with the same arguments, to five
+ * servers or for each renewal. The script then sends the same commands as before, as long as it gets the same replies. So the
+ * slow interpreter is needed only if a reply differs.
+ */
 export function runScript(script: string, keys: string[], argv: string[], call: CallFromScript): Reply {
+  const name = JSON.stringify([script.length, keys, argv]);
+  const before = runs.get(name);
+  const calls: ScriptRun["calls"] = [];
+  const send = (words: string[]): Reply => {
+    const reply = call(words);
+    calls.push({ words, reply });
+    return reply;
+  };
+  if (before?.script === script && before.calls.every(({ words, reply }) => send(words) === reply))
+    return before.result;
+  // The commands that were just sent must not be carried out twice.
+  let position = 0;
+  const result = interpret(script, keys, argv, (words) =>
+    position++ < calls.length ? calls[position - 1]!.reply : send(words),
+  );
+  if (runs.size === MOST_RUNS) runs.clear();
+  if (!script.includes("random")) runs.set(name, { script, calls, result });
+  return result;
+}
+
+function interpret(script: string, keys: string[], argv: string[], call: CallFromScript): Reply {
   if (!engine) throw new Error("Scripts need the Lua interpreter: await loadLua() before the model gets commands.");
   callFromScript = call;
   failure = undefined;

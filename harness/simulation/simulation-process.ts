@@ -1,0 +1,131 @@
+import { Channel, childProcessPort, type Functions } from "../core/channel.ts";
+import { HarnessError } from "../core/errors.ts";
+import { builtFile } from "../core/folders.ts";
+import { processorTimeMs } from "../core/process-state.ts";
+import { type Supervisor, spawnOwned } from "../core/supervisor/parent.ts";
+import type { SimulationListener, SimulationServer } from "./simulation-server.ts";
+
+// Simulations run in a process, and not in a thread: nobody can end a thread that waits in a synchronous call.
+
+/** A process that computes this long without a message is stuck in the lock's own code, ms. To load the lock takes a while, too. */
+const SILENT_MS = 20_000;
+/** A process that has work, and uses no processor time for this long, waits in a synchronous call, ms. */
+const BLOCKED_MS = 30_000;
+const LOOK_EVERY_MS = 1_000;
+
+/**
+ * A schedule runs much code, and each part of it only a few times. V8 spends less processor time on it when it collects garbage
+ * less often, inlines fewer functions into others, and does both on one thread. V8 must not allocate in its old
+ * generation, because no object outlives its schedule.
+ */
+export const FOR_SHORT_RUNS = [
+  "--min-semi-space-size=16",
+  "--max-inlined-bytecode-size-cumulative=300",
+  "--single-threaded",
+  "--no-allocation-site-pretenuring",
+];
+
+export interface ProcessOwner {
+  supervisor: Supervisor;
+  /** Rejects the running call with the signal's reason. */
+  signal: AbortSignal;
+}
+
+export interface WatchedProcess<Offered extends Functions<Offered>> {
+  /** @throws HarnessError if the code under test keeps the process busy for ever, or blocks it */
+  call: Channel<Offered>["call"];
+  /** Begins the watch anew, because the process has shown that it goes on. False: pauses it, because no code under test runs. */
+  watch(isRunning: boolean): void;
+  /** Rejects the running call. */
+  fail(error: Error): void;
+  end(): void;
+}
+
+export type SimulationProcess = WatchedProcess<SimulationServer>;
+
+/**
+ * Starts a process in which lock plans are carried out in virtual time, one after the other.
+ * @param progress gets the number of complete rounds of the current plan
+ */
+export function startSimulationProcess(owner: ProcessOwner, progress = (_done: number) => {}): SimulationProcess {
+  const listener: SimulationListener = {
+    progress,
+    pulse: (isRunning) => started.watch(isRunning),
+    crashed: (message) => started.fail(new Error(message)),
+  };
+  // What a lock prints is dropped, as in a real worker.
+  const started: SimulationProcess = startWatchedProcess("harness/simulation/entry.js", "ignore", listener, owner);
+  return started;
+}
+
+export function startWatchedProcess<Offered extends Functions<Offered>, Listener extends Functions<Listener>>(
+  entry: string,
+  stderr: "inherit" | "ignore",
+  listener: Listener,
+  { supervisor, signal }: ProcessOwner,
+): WatchedProcess<Offered> {
+  const child = spawnOwned(supervisor, process.execPath, [...FOR_SHORT_RUNS, builtFile(entry)], {
+    stdio: ["ignore", "ignore", stderr, "ipc"],
+    serialization: "advanced",
+  });
+  const channel = new Channel<Offered, Listener>(childProcessPort(child, "The process that simulates"), listener);
+  const watchdog = new Watchdog();
+  let isWatched = false;
+  const watch = (isRunning: boolean) => {
+    watchdog.reset();
+    isWatched = isRunning;
+  };
+  const timer = setInterval(async () => {
+    const error = watchdog.look(await processorTimeMs(child.pid!));
+    if (error && isWatched) channel.close(error);
+  }, LOOK_EVERY_MS);
+  const abort = () => channel.close(signal.reason as Error);
+  if (signal.aborted) abort();
+  signal.addEventListener("abort", abort, { once: true });
+  return {
+    call(name, ...args) {
+      watch(true);
+      return channel.call(name, ...args).finally(() => watch(false));
+    },
+    watch,
+    fail: (error) => channel.close(error),
+    end() {
+      clearInterval(timer);
+      signal.removeEventListener("abort", abort);
+      child.removeAllListeners("message");
+      child.kill("SIGKILL");
+    },
+  };
+}
+
+/** Finds out from its processor time that a process is stuck. So it does not matter how busy the machine is. */
+export class Watchdog {
+  private usedMs = 0;
+  private usedAtResetMs = 0;
+  private idleMs = 0;
+
+  /** The process has shown that it goes on. */
+  reset(): void {
+    this.usedAtResetMs = this.usedMs;
+    this.idleMs = 0;
+  }
+
+  /** Call it once in `LOOK_EVERY_MS`, with the processor time of the process. Returns an error if the process is stuck. */
+  look(usedMs = this.usedMs): Error | undefined {
+    // The looks are counted, and the clock is not read, because the whole machine may have slept.
+    this.idleMs = usedMs > this.usedMs ? 0 : this.idleMs + LOOK_EVERY_MS;
+    this.usedMs = usedMs;
+    if (this.idleMs >= BLOCKED_MS) return stuck(BLOCKS, "call");
+    return usedMs - this.usedAtResetMs > SILENT_MS ? stuck(NEVER_AWAITS, "loop") : undefined;
+  }
+}
+
+const NEVER_AWAITS = `kept the simulation busy for ${SILENT_MS / 1_000} s without a pause. Look for a loop that never awaits`;
+const BLOCKS = `blocked the simulation for ${BLOCKED_MS / 1_000} s. Look for a synchronous call that waits, such as a read from a pipe or a call of native code`;
+
+/** The run has no verdict: a loop that waits for the clock ends on real processes, so the lock may be correct. */
+const stuck = (what: string, place: string): HarnessError =>
+  new HarnessError(
+    `The lock or the job ${what}. Virtual time stands still in such a ${place}, so there is no verdict. \`harness lock\` without --virtual can judge it.`,
+    { code: "NEVER_YIELDS", exitCode: 2 },
+  );
