@@ -24,12 +24,12 @@ import { type ConnectProducer, loadProducer, turnsOf } from "../lock/run/run.ts"
 import { sentinelAddress } from "../lock/run/run-servers.ts";
 import { createRoundWorkers } from "../lock/run/worker-process.ts";
 import { setSimulation } from "./current-simulation.ts";
+import { VirtualNetwork } from "./network.ts";
 import { hasModel, SimulatedQueue } from "./queue.ts";
 import { ReplicatingNode } from "./replication.ts";
 import { startSentinels } from "./sentinels.ts";
 import { simulatedFault } from "./server-faults.ts";
 import { SimulatedNode, SimulatedServer } from "./servers.ts";
-import { VirtualNetwork } from "./sockets.ts";
 import { traceServers } from "./trace.ts";
 import { type VirtualEvent, VirtualProcess, VirtualTime } from "./virtual-time.ts";
 import { SimulatedWitness } from "./witness.ts";
@@ -179,9 +179,9 @@ async function buildWorldAndRun(
   const queue = connectProducer ? undefined : model;
   const world = { time, network, queue, witness, startProcess, journalOf, addressOf };
   const workers = createRoundWorkers({
-    assignments: Array.from({ length: plan.workers }, (_, index) => assign(index + 1, 1)),
+    count: plan.workers,
+    assign,
     startProcess: (process) => startSimulatedWorker(process, world),
-    reassign: ({ worker, incarnation }) => assign(worker, incarnation + 1),
   });
   await workers.load();
   const { signal } = new AbortController();

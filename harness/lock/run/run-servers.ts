@@ -13,10 +13,11 @@ import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { FaultNetwork } from "../faults/fault.ts";
 import { faultNamed } from "../faults/registry.ts";
 import type { ClientMark } from "../messages.ts";
+import { roleOf } from "../redis/admin-client.ts";
 import { type FindFaketimeOptions, faketimeEnvironment } from "../redis/faketime.ts";
 import type { RedisInstallation } from "../redis/find-system.ts";
 import { removeKeysAfterDeath } from "../redis/leftover-keys.ts";
-import { type RedisNodeHandle, roleOf } from "../redis/node-handle.ts";
+import type { RedisNodeHandle } from "../redis/node-handle.ts";
 import { startRedisServer, type UnplannedExit } from "../redis/server.ts";
 import { clientOptions, connectExternal } from "../redis/topologies/external.ts";
 import { startTopology } from "../redis/topologies/registry.ts";
@@ -59,7 +60,7 @@ interface RunServersOptions {
   keyPrefix: string;
   /** Redis servers of the user, which run already. They are then the lock's nodes. */
   externalServers: readonly NodeAddress[];
-  /** A Toxiproxy server to use in place of the harness's own proxy. */
+  /** A Toxiproxy server to use in place of the built-in proxy. */
   toxiproxyUrl?: URL | undefined;
   runId: string;
 }

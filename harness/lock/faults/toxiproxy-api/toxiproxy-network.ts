@@ -1,10 +1,10 @@
 import { z } from "zod";
 import { type FaultParameters, numbered } from "../../../contracts/fault.ts";
 import { describeIssues, messageOf, UnavailableError, UsageError } from "../../../core/errors.ts";
-import { type FaultNetwork, type NetworkFault, nowNs } from "../fault.ts";
+import { type FaultNetwork, nowNs } from "../fault.ts";
 import { withDefaults } from "../plan-language/parse.ts";
 import { networkFaultNamed } from "../proxy/network/registry.ts";
-import { inDirections, numberParameter, textParameter } from "../proxy/network-fault.ts";
+import { inDirections, type NetworkFault, numberParameter, textParameter } from "../proxy/network-fault.ts";
 
 interface ToxiproxyOptions {
   /** `http://127.0.0.1:8474`. */

@@ -5,10 +5,9 @@ import {
   addFailures,
   countFailures,
   crashOf,
-  type FoundIn,
-  reportFailures,
-  shrinkTimeMs,
-} from "../../../../../harness/converge/threads/failures.ts";
+  type FoundFailure,
+} from "../../../../../harness/converge/search/found-failures.ts";
+import { reportFailures, shrinkTimeMs } from "../../../../../harness/converge/threads/failures.ts";
 import { type PooledThread, ThreadPool } from "../../../../../harness/converge/threads/replica-thread.ts";
 import { absoluteNowMs, BrokenThread, OUT_OF_MEMORY } from "../../../../../harness/converge/world/heartbeat.ts";
 
@@ -24,8 +23,8 @@ const told = (oracle: string, eventsAfter: number): Counterexample => ({
 });
 
 /** A failure that says itself what a thread answers about it. */
-interface FoundFailure extends FoundIn {
-  shrink?(untilMs: number | undefined, minRuns: number): Promise<Counterexample | undefined>;
+interface ScriptedFailure extends FoundFailure {
+  shrink?(untilMs: number | undefined, minRuns: number): Promise<Counterexample>;
   asFound(): Promise<Counterexample>;
 }
 
@@ -37,7 +36,7 @@ interface Call {
 }
 
 /** Failures that note how they are told. */
-function failures(list: readonly (readonly [string, number])[], calls: Call[], onShrink = () => {}): FoundFailure[] {
+function failures(list: readonly (readonly [string, number])[], calls: Call[], onShrink = () => {}): ScriptedFailure[] {
   return list.map(([oracle, index]) => ({
     oracle,
     index,
@@ -55,7 +54,7 @@ function failures(list: readonly (readonly [string, number])[], calls: Call[], o
 }
 
 async function pool(answer = async (): Promise<never> => expect.unreachable()): Promise<ThreadPool> {
-  const call = ((name: string, failure: Partial<FoundFailure>, untilMs: number | undefined, minRuns: number) =>
+  const call = ((name: string, failure: Partial<ScriptedFailure>, untilMs: number | undefined, minRuns: number) =>
     (name === "shrink" ? failure.shrink?.(untilMs, minRuns) : failure.asFound?.()) ?? answer()) as PooledThread["call"];
   const started = new ThreadPool(
     async () => ({ call, stop: () => {}, close: async () => {} }),
@@ -84,29 +83,27 @@ describe("failures are told", () => {
     expect(result.every(({ counterexample }) => counterexample.shrinkingCutShort === undefined)).toBe(true);
   });
 
-  test("one that passes or fails otherwise when it runs again: it is said, whether it could be shrunk or not", async () => {
-    const drifting = (oracle: string, shrunk: Counterexample | undefined): FoundFailure => ({
+  test("one that passes or fails otherwise when it runs again is not repeatable", async () => {
+    const drifting = (oracle: string, shrunk: Counterexample): ScriptedFailure => ({
       oracle,
       index: 1,
       eventsBefore: 1,
       shrink: async () => shrunk,
       asFound: async () => told("", 60),
     });
-    for (const shrunk of [told("", 49), undefined]) {
-      const [one] = await reportFailures(await pool(), [drifting("A", shrunk)]);
-      expect(one?.counterexample).toMatchObject({
-        oracle: "NOT-REPEATABLE",
-        expected: "the same schedule fails by A again",
-        actual: "it passed",
-      });
-    }
+    const [one] = await reportFailures(await pool(), [drifting("A", told("", 49))]);
+    expect(one?.counterexample).toMatchObject({
+      oracle: "NOT-REPEATABLE",
+      expected: "the same schedule fails by A again",
+      actual: "it passed",
+    });
     const [other] = await reportFailures(await pool(), [drifting("A", told("B", 3))]);
     expect(other?.counterexample.actual).toContain("it failed by B");
   });
 
   test("one that passes in a new thread: the module keeps state", async () => {
     const recording = { steps: [] } as unknown as NonNullable<Counterexample["recording"]>;
-    const failure: FoundFailure = {
+    const failure: ScriptedFailure = {
       oracle: "A",
       index: 1,
       eventsBefore: 1,
@@ -167,15 +164,16 @@ describe("failures are told", () => {
 
   test("one whose step is slow when it is told: a new thread gives it more time", async () => {
     let calls = 0;
-    const slow: FoundFailure = {
+    const run = async () => {
+      if (++calls < 3) throw new BrokenThread("did not return", { index: 1, event: 0, schedule: [] });
+      return told("A", 60);
+    };
+    const slow: ScriptedFailure = {
       oracle: "A",
       index: 1,
       eventsBefore: 1,
-      shrink: async () => undefined,
-      asFound: async () => {
-        if (++calls < 3) throw new BrokenThread("did not return", { index: 1, event: 0, schedule: [] });
-        return told("A", 60);
-      },
+      shrink: run,
+      asFound: run,
     };
     expect(await reportFailures(await pool(), [slow])).toMatchObject([{ counterexample: { oracle: "A" } }]);
   });
@@ -187,7 +185,7 @@ describe("failures are told", () => {
     expect(calls.every((call) => call.what === "shrink" && call.untilMs === untilMs)).toBe(true);
   });
 
-  test("when there is no time left: the first of each oracle is shrunk all the same, by a number of runs", async () => {
+  test("when there is no time left: the first of each oracle is shrunk anyway, by a number of runs", async () => {
     const calls: Call[] = [];
     await reportFailures(await pool(), failures(some, calls), { untilMs: absoluteNowMs() - 60_000 });
     expect(calls.map(({ what, index }) => [what, index])).toEqual([
@@ -198,12 +196,12 @@ describe("failures are told", () => {
   });
 
   test("the one with the fewest steps stands first, and one that was told before stands last", async () => {
-    const found = (index: number, texts: readonly string[]): FoundFailure => ({
+    const found = (index: number, texts: readonly string[]): ScriptedFailure => ({
       oracle: "A",
       index,
       eventsBefore: index,
-      shrink: async () => undefined,
-      asFound: async () => ({
+      asFound: () => expect.unreachable(),
+      shrink: async () => ({
         ...told("A", texts.length),
         steps: texts.map((text) => ({ kind: "operation", region: 0, text })),
       }),
