@@ -29,6 +29,8 @@ export interface ProcessOwner {
   supervisor: Supervisor;
   /** Rejects the running call with the signal's reason. */
   signal: AbortSignal;
+  /** True: nothing else runs beside this process. So V8 may optimize code and collect garbage on the other cores. */
+  isAlone?: boolean;
 }
 
 export interface WatchedProcess<Offered extends Functions<Offered>> {
@@ -62,9 +64,9 @@ export function startWatchedProcess<Offered extends Functions<Offered>, Listener
   entry: string,
   stderr: "inherit" | "ignore",
   listener: Listener,
-  { supervisor, signal }: ProcessOwner,
+  { supervisor, signal, isAlone }: ProcessOwner,
 ): WatchedProcess<Offered> {
-  const child = spawnOwned(supervisor, process.execPath, [...FOR_SHORT_RUNS, builtFile(entry)], {
+  const child = spawnOwned(supervisor, process.execPath, [...(isAlone ? [] : FOR_SHORT_RUNS), builtFile(entry)], {
     stdio: ["ignore", "ignore", stderr, "ipc"],
     serialization: "advanced",
   });

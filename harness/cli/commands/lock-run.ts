@@ -148,7 +148,8 @@ const simulatedHeader = ({ folder, startedAt }: Run<"lock">): HistoryHeader => (
 async function storeSimulatedHistory(plan: LockPlan, run: Run<"lock">, io: CommandIo) {
   const { startSimulationProcess } = await import("../../simulation/simulation-process.ts");
   const onProgress = showSimulated(turnsOf(plan).length, "rounds", io.progress);
-  const simulation = startSimulationProcess({ supervisor: await run.supervisor(), signal: io.signal }, onProgress);
+  const owner = { supervisor: await run.supervisor(), signal: io.signal, isAlone: true };
+  const simulation = startSimulationProcess(owner, onProgress);
   try {
     await simulation.call("run", plan, join(run.folder.path, HISTORY_FILE), simulatedHeader(run));
   } catch (error) {
