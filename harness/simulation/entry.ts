@@ -17,7 +17,10 @@ const { SimulationServer } = await import("./simulation-server.ts");
 const server = new SimulationServer((done) => channel.notify("progress", done));
 const channel = new Channel<SimulationListener, typeof server>(parentProcessPort(), server);
 process.on("disconnect", () => trueExit());
-process.on("uncaughtExceptionMonitor", (error) => channel.notify("crashed", messageOf(error)));
+process.on("uncaughtException", (error) => {
+  // A simulation that runs has its own listener.
+  if (process.listenerCount("uncaughtException") === 1) channel.notify("crashed", messageOf(error));
+});
 
 let nextPulseMs = 0;
 setPulse((isRunning) => {

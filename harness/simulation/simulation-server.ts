@@ -23,7 +23,7 @@ export interface SimulationListener {
   progress(done: number): void;
   /** True: events still happen. False: a simulation has ended. */
   pulse(isRunning: boolean): void;
-  /** An error that nobody caught ends the process. */
+  /** Nobody caught an error. The process cannot be used any more. */
   crashed(message: string): void;
 }
 

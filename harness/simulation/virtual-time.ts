@@ -141,9 +141,9 @@ export class VirtualTime {
    * @throws the error that was given to `fail`
    */
   async run(isOver?: () => boolean): Promise<void> {
-    // Node reports an unhandled rejection when the queues are empty, so before the next event.
+    // Node reports an unhandled rejection, or an error in a `nextTick`, before the next event.
     const crash = (error: unknown) => this.current.crash(error);
-    process.on("unhandledRejection", crash);
+    process.on("unhandledRejection", crash).on("uncaughtException", crash);
     try {
       for (let waits = 0; waits <= MOST_WAITS; waits += 1) {
         await this.runEvents(isOver);
@@ -151,7 +151,7 @@ export class VirtualTime {
         await new Promise((resolve) => realSetTimeout(resolve, WAIT_MS));
       }
     } finally {
-      process.off("unhandledRejection", crash);
+      process.off("unhandledRejection", crash).off("uncaughtException", crash);
       for (const storage of this.asyncStorages) storage.disable();
     }
     pulse(false);
@@ -187,7 +187,13 @@ export class VirtualTime {
             return;
           }
           if (!drainQueues) break;
-          drainQueues();
+          try {
+            drainQueues();
+          } catch (error) {
+            // Only Node can put its queues in order after an error in a `nextTick`. So it must get the error.
+            goOnSoon();
+            throw error;
+          }
         }
         if (this.standstill) void this.standstill.then(goOnSoon);
         else goOnSoon();

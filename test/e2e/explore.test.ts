@@ -118,6 +118,7 @@ test.each([
     "nobody waits for this",
   ],
   ["process.exit", "process.exit(3);", "process.exit(3) was called"],
+  ["an error in a nextTick", 'process.nextTick(() => { throw new Error("thrown in a tick"); });', "thrown in a tick"],
 ])("%s ends its worker, and a lock that ends every worker fails", async (_, line, said) => {
   const cwd = folderForTest();
   const lock = join(cwd, "ends-workers.mjs");
