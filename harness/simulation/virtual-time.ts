@@ -29,11 +29,11 @@ const LATE_TURN_NS = 1e6;
 
 const inOrder = (a: VirtualEvent, b: VirtualEvent) => a.atNs - b.atNs || a.order - b.order;
 
-/** Changes with every event, so that another thread can detect that this thread is stuck. 0: no simulation runs. */
-let pulse = new Int32Array(1);
+/** Called with true before each event, and with false when a simulation ends. So another process can see that this one is stuck. */
+let pulse = (_isRunning: boolean): void => {};
 
-export function showPulseIn(shared: Int32Array<SharedArrayBuffer>): void {
-  pulse = shared as unknown as Int32Array<ArrayBuffer>;
+export function setPulse(listener: typeof pulse): void {
+  pulse = listener;
 }
 
 /**
@@ -141,9 +141,9 @@ export class VirtualTime {
    * @throws the error that was given to `fail`
    */
   async run(isOver?: () => boolean): Promise<void> {
-    // Node reports an unhandled rejection when the queues are empty, so before the next event.
+    // Node reports an unhandled rejection, or an error in a `nextTick`, before the next event.
     const crash = (error: unknown) => this.current.crash(error);
-    process.on("unhandledRejection", crash);
+    process.on("unhandledRejection", crash).on("uncaughtException", crash);
     try {
       for (let waits = 0; waits <= MOST_WAITS; waits += 1) {
         await this.runEvents(isOver);
@@ -151,10 +151,10 @@ export class VirtualTime {
         await new Promise((resolve) => realSetTimeout(resolve, WAIT_MS));
       }
     } finally {
-      process.off("unhandledRejection", crash);
+      process.off("unhandledRejection", crash).off("uncaughtException", crash);
       for (const storage of this.asyncStorages) storage.disable();
     }
-    pulse[0] = 0;
+    pulse(false);
     if (this.failure) throw this.failure.error;
   }
 
@@ -187,7 +187,13 @@ export class VirtualTime {
             return;
           }
           if (!drainQueues) break;
-          drainQueues();
+          try {
+            drainQueues();
+          } catch (error) {
+            // Only Node can put its queues in order after an error in a `nextTick`. So it must get the error.
+            goOnSoon();
+            throw error;
+          }
         }
         if (this.standstill) void this.standstill.then(goOnSoon);
         else goOnSoon();
@@ -211,7 +217,7 @@ export class VirtualTime {
       event.run = undefined;
       this.nowNs = event.atNs;
       this.switchTo(process);
-      pulse[0] = (pulse[0] as number) + 1;
+      pulse(true);
       try {
         run();
       } catch (error) {
