@@ -107,9 +107,6 @@ function withStorages(call: () => void): () => void {
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
 let lastTimerId = 0;
 
-/** The usual delay of a Node timer, ns. So a lock that renews its key exactly when the lease ends is too late. */
-const LATE_NS = 1e6;
-
 /** A timer, with the methods of Node's. */
 class VirtualTimer {
   private event: VirtualEvent | undefined;
@@ -131,7 +128,7 @@ class VirtualTimer {
   }
 
   private arm(): void {
-    this.event = this.time.at(this.time.nowNs + this.delayNs + LATE_NS, this.fire, this.process);
+    this.event = this.time.at(this.time.nowNs + this.delayNs + this.time.timerLateNs, this.fire, this.process);
     this.event.isTimer = true;
     if (this.holdsOpen) this.process.open.Timeout += 1;
   }

@@ -35,7 +35,7 @@ import { type VirtualEvent, VirtualProcess, VirtualTime } from "./virtual-time.t
 import { SimulatedWitness } from "./witness.ts";
 import { areKeysKnown, type StartProcess, startSimulatedWorker } from "./worker.ts";
 
-export interface ToSimulate {
+export interface ToSimulate extends Pick<RoundToSimulate, "areTimersExact"> {
   plan: LockPlan;
   /** Default: that of the plan. */
   seed?: number;
@@ -53,11 +53,11 @@ export interface Simulated extends CheckOutcome {
  * Carries out a lock plan in virtual time, and judges it. The same input gives the same output, to the byte. This thread must
  * have been made ready for it by `prepareThread`.
  */
-export async function simulate({ plan, seed = plan.seed, startProcess, checks }: ToSimulate): Promise<Simulated> {
+export async function simulate({ plan, seed = plan.seed, checks, ...rest }: ToSimulate): Promise<Simulated> {
   const armRounds: ArmRound[] = [];
   for (const turn of turnsOf(plan)) {
     const events: HistoryEvent[] = [];
-    await streamRound({ seed, startProcess, ...turn }, (event) => events.push(event));
+    await streamRound({ seed, ...rest, ...turn }, (event) => events.push(event));
     events.sort((a, b) => a.atNs - b.atNs);
     armRounds.push({ arm: turn.arm.name, round: turn.round.round, events });
   }
@@ -72,6 +72,8 @@ export interface RoundToSimulate {
   seed: number;
   /** The start of the round, ns since the start of the run. */
   startNs?: number;
+  /** True: timers fire without their usual delay. */
+  areTimersExact?: boolean | undefined;
   startProcess: StartProcess;
 }
 
@@ -103,6 +105,7 @@ async function runInVirtualTime(options: RoundWithQueue, onEvent: (event: Histor
   const { round, arm, seed, startNs = 0 } = options;
   const random = randomStream(seed, "simulation", arm.name, round.round).float;
   const time = new VirtualTime(startNs);
+  if (options.areTimersExact) time.timerLateNs = 0;
   const network = new VirtualNetwork(time, random);
   setSimulation({ time, network, random });
   let over = false;

@@ -43,6 +43,8 @@ export function setPulse(listener: typeof pulse): void {
  */
 export class VirtualTime {
   nowNs: number;
+  /** A Node timer is up to 1 ms late. With this delay, a lock that renews its key exactly when the lease ends is too late. */
+  timerLateNs = 1e6;
   /** The process whose code runs now. */
   current: VirtualProcess;
   /** The storages that simulated code has used. They are disabled when `run` ends. */

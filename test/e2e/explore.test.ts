@@ -100,6 +100,19 @@ test("a WATCH that two jobs of one worker share is found by an aimed schedule", 
   expect(defects.find(({ tag }) => tag === "ownership: deleted")?.foundAfter).toBeLessThan(40);
 });
 
+test("a timer that outlives a failed release is one defect, and a renewal that races with the expiry needs exact timing", async () => {
+  const lock = resolve("test/fixtures/locks/leaks-its-timer.ts");
+  const run = startHarness(["explore", "--lock", lock, "--seed", "1", "--time", "1m", "--json"], folderForTest());
+  run.stderr.on("data", (text: Buffer) => {
+    if (text.includes("Found: After a release")) run.kill("SIGINT");
+  });
+  const { defects } = exploreResultSchema.parse(JSON.parse((await run).stdout));
+  expect(defects.filter(({ inherent }) => !inherent)).toMatchObject([
+    { tag: "exclusion: broken promise", needsExactTiming: true },
+    { tag: "orphan lock: renewed after a failed release", needsExactTiming: false },
+  ]);
+});
+
 test("only a defect of a search can be compared with a real run", async () => {
   const cwd = folderForTest();
   writeFileSync(join(cwd, "plan.json"), "{}");

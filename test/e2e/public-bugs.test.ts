@@ -106,7 +106,7 @@ const BUGS: readonly Bug[] = [
     lock: "broken-renewal-outlives-release",
     sound: "set-nx-renewing",
     situation: { "job-time": "constant(200ms)", faults: "error-reply(command=EVAL, script=del, nth=1)" },
-    shows: [/^orphan lock: kept alive/],
+    shows: [/^orphan lock: renewed after a failed release/],
   },
   {
     what: "a crash leaves a key without a TTL",

@@ -154,7 +154,12 @@ export const renewalOf = oncePerObject((index: RoundIndex): "auto" | "manual" | 
  * never got the lock. Then the command belongs to a job that asks for the key just then.
  * @param showsOwner true: the command extended the key with the token of the holder, which no job does while it asks
  */
-function isOfRival(index: RoundIndex, event: HistoryEvent, { key, execution }: Hold, showsOwner: boolean): boolean {
+export function isOfRival(
+  index: RoundIndex,
+  event: HistoryEvent,
+  { key, execution }: Hold,
+  showsOwner: boolean,
+): boolean {
   const caller = callerOfCommand(index, event);
   if (caller !== undefined && caller !== execution.worker) return true;
   if (showsOwner) return false;

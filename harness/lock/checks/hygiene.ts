@@ -39,6 +39,7 @@ export const hygiene: Check = {
       title: "The lock left timers or connections open after it was closed",
       why: "A process that wants to end is kept alive by them.",
       fix: "Clear all timers and close all connections in close(), and return only when this is done.",
+      followsFrom: ["orphan lock: renewed after a failed release"],
     },
     "renewal after release": {
       suspicion: true,

@@ -45,7 +45,12 @@ export const liveness: Check = {
       title: "The lock was released, but its key stayed in Redis",
       why: "The lock sent no release, or its release deleted nothing. The key keeps everybody out until it expires.",
       fix: "Release in a `finally`, so that it also happens when the job throws. Release the same key with the same token as at the acquire, and in the same database. Check that the release deleted it.",
-      followsFrom: ["hygiene: renewal after release", "ownership: extended", "orphan lock: no TTL"],
+      followsFrom: [
+        "orphan lock: renewed after a failed release",
+        "hygiene: renewal after release",
+        "ownership: extended",
+        "orphan lock: no TTL",
+      ],
     },
     "left by a refusal": {
       title: "An acquire took the key, but did not grant the lock",

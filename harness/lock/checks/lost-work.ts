@@ -58,6 +58,7 @@ export const lostWork: Check = {
         "liveness: left by a refusal",
         "hang: acquire",
         "orphan lock: kept alive",
+        "orphan lock: renewed after a failed release",
         "fencing: worker's clock",
         "fencing: token went backwards",
       ],

@@ -12,8 +12,10 @@ import {
   type Span,
   serverClockStep,
 } from "./fault-windows.ts";
-import { type Case, commandOf, duration, excerpt, findingsOf, worker } from "./findings.ts";
+import { type Case, commandOf, count, duration, excerpt, findingsOf, worker } from "./findings.ts";
+import { isOfRival, storedKeysOf } from "./hold-commands.ts";
 import { type Hold, holdsOf } from "./holds.ts";
+import { carries } from "./key-replay/commands.ts";
 import type { StoredKey } from "./key-replay/known-keys.ts";
 import {
   capabilitiesOf,
@@ -49,6 +51,12 @@ export const orphanLock: Check = {
       why: "Without a majority the lock is refused, but the keys that it has written stay. Until they expire, others may not get a majority either.",
       fix: "When acquire fails, delete its keys on every server, also on those that did not answer.",
     },
+    "renewed after a failed release": {
+      title: "After a release that failed, the lock went on renewing its key, so nobody could get it",
+      why: "The release did not delete the key, and the renewal timer was not stopped. The key does not expire while this process lives.",
+      fix: "Stop the renewal timer before you send the release. If the release throws, the lines after it do not run.",
+      followsFrom: ["hygiene: renewal after release"],
+    },
     "kept alive": {
       title: "A key that nobody held stayed for longer than its TTL",
       why: "Its TTL was longer than the worker had asked for, or a renewal did not stop when its worker gave up the lock. The key keeps everybody out.",
@@ -81,7 +89,7 @@ function casesIn(index: RoundIndex, { ttlMs }: LockPlan): Case[] {
       (window) => makesServerUnreachable(window) && reachesNode(window, stored.node),
     );
     const overNs = gap.endNs - gap.startNs - coveredNs(gap, stopped) - ttlMs * 1e6 - marginNs(stored.node);
-    return overNs > 0 ? [describe(index, stored, gap)] : [];
+    return overNs > 0 ? [renewedAfterRelease(index, stored, gap) ?? describe(index, stored, gap)] : [];
   });
 }
 
@@ -132,6 +140,34 @@ function longestWithoutHolder({ startNs, endNs }: Span, holds: readonly Hold[]):
   }
   if (endNs - reached > longest.endNs - longest.startNs) longest = { startNs: reached, endNs };
   return longest;
+}
+
+/** Undefined: the holder did not renew the key for a whole TTL after its release. A few late renewals may have been held up by a fault. */
+function renewedAfterRelease(index: RoundIndex, stored: StoredKey, gap: Span): Case | undefined {
+  const hold = holdsOf(index).find((one) => one.key === stored.key && storedKeysOf(index)(one).includes(stored));
+  const returned = hold?.execution.releases.at(-1)?.end;
+  if (!hold || !returned || stored.ttlMs === null) return undefined;
+  const atNs = carriedOutNs(index);
+  const renewals = stored.extensions.filter(
+    (event) =>
+      atNs(event) > Math.max(returned.atNs, gap.startNs) &&
+      !isOfRival(index, event, hold, carries(event.detail as CommandDetail, stored)),
+  );
+  const [first, last] = [renewals[0], renewals.at(-1)];
+  if (!first || !last || atNs(last) - atNs(first) < stored.ttlMs * 1e6) return undefined;
+  return {
+    index,
+    class: "renewed after a failed release",
+    weight: gap.endNs - gap.startNs,
+    message: `The release of ${stored.key} by ${worker(hold.execution)} left the key on node ${stored.node}. After it, the lock renewed the key ${count(renewals.length, "time")}. So the key stood for ${duration(gap.endNs - gap.startNs)} although nobody held the lock.`,
+    evidence: () =>
+      excerpt(
+        [hold.acquire.end, `${worker(hold.execution)} is granted ${stored.key}`],
+        [returned, "its release is over, and the key stays"],
+        [first, "the lock renews the key anyway"],
+        [last, "it still does"],
+      ),
+  };
 }
 
 function describe(index: RoundIndex, stored: StoredKey, gap: Span): Case {

@@ -89,7 +89,8 @@ export function createPlayer(subject: Subject): Player {
     const plan = planIfPossible(schedule, subject);
     if (!plan) return undefined;
     const startProcess = await remembered(startersByJob, plan.job.path, starterFor);
-    const { armRounds, findings, notJudged } = await simulate({ plan, startProcess, checks });
+    const { areTimersExact } = schedule;
+    const { armRounds, findings, notJudged } = await simulate({ plan, startProcess, checks, areTimersExact });
     const round = armRounds[0]!;
     const [checkError] = notJudged.map(
       ({ check, error }) =>

@@ -20,7 +20,7 @@ export interface Seen {
 export const isSameMistake = (seen: Seen, known: Seen): boolean =>
   isConsequence(seen, known) ||
   [waitsForServers, grantsLate].some((shows) => shows(known) && shows(seen)) ||
-  MISTAKES.some(({ tags, explains }) => hasRoot(known, ...tags) && explains(seen));
+  MISTAKES.some(({ tags, explains }) => hasRoot(known, ...tags) && explains(seen, known));
 
 /** True if a job went on after its lease. This is one limit of all locks, whatever ended the lease and whatever harm came of it. */
 export const outlivedLease = (seen: Seen): boolean =>
@@ -40,7 +40,7 @@ function isConsequence(seen: Seen, known: Seen): boolean {
 const WITHOUT_KEY = ["validity: no key", "validity: no majority", "validity: another's key"];
 
 /** Mistakes that do harm in many ways. Such a mistake explains a harm only if the schedule has the trouble that the mistake needs. */
-const MISTAKES: readonly { tags: readonly string[]; explains(seen: Seen): boolean }[] = [
+const MISTAKES: readonly { tags: readonly string[]; explains(seen: Seen, known: Seen): boolean }[] = [
   {
     tags: ["exclusion: worker's clock"],
     explains: (seen) => hasFault(seen, "worker-clock") && !hasRoot(seen, "fencing", "hang", "hygiene"),
@@ -63,6 +63,14 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: Seen): boolea
       (hasRoot(seen, "exclusion: broken promise") && showsDeletion(seen)) ||
       // A lock that does not wait for the work does not catch its error either. An error of Redis would be another reason.
       (hasRoot(seen, "hygiene: unplanned exit") && !hasErrors(seen)),
+  },
+  {
+    tags: ["renewal: ran out"],
+    // Near a fault, the checks do not say that the renewals stopped by themselves.
+    explains: (seen, known) =>
+      hasRoot(seen, "exclusion: broken promise") &&
+      rootOf(seen).evidence.some(({ detail }) => detail?.kind === "expired") &&
+      (seen.schedule.concurrency !== undefined || known.schedule.concurrency === undefined),
   },
 ];
 

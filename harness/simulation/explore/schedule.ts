@@ -4,7 +4,10 @@ import { UsageError } from "../../core/errors.ts";
 import { classOf } from "../../lock/checks/registry.ts";
 
 /** One situation that a lock is put into: some jobs that want the same key, and what goes wrong meanwhile. */
-export type Schedule = Readonly<z.infer<typeof scheduleSchema>>;
+export type Schedule = Readonly<z.infer<typeof scheduleSchema>> & {
+  /** Only the test whether a schedule is reliable sets it. So no stored schedule has it. */
+  readonly areTimersExact?: boolean;
+};
 export type ScheduledFault = Schedule["faults"][number];
 
 /** No whole number of seconds, so that a lock that rounds it is found. */

@@ -86,7 +86,8 @@ function withOtherTiming(schedule: Schedule, variant: number): Schedule {
     // A job that ends earlier is like a fault that comes later. A longer job could outlive its lease.
     return { key: job.key, atMs: lastMs, forMs: Math.max(1, job.forMs - random.whole(0, JITTER_MS)) };
   });
-  return { ...schedule, jobs, seed: random.whole(0, 0x7fff_ffff) };
+  // A real timer may be on time. Then a renewal at the very end of the lease still finds its key.
+  return { ...schedule, jobs, areTimersExact: variant % 2 === 1, seed: random.whole(0, 0x7fff_ffff) };
 }
 
 /** Schedules that are a little smaller. Steps go before jobs: with many jobs, there are more ways to do without a step. */

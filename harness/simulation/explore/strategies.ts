@@ -173,6 +173,9 @@ function* withRenewals({ worker, commands }: Holder, schedule: Schedule, nodes: 
   // The same, but one server lacks the key. A renewal may write it there, and must not do so after the release.
   const lacksKey = errorReply({ worker, forMs: 0, command: commandAfter(0, 1, commands[0]!.name) });
   if (nodes > 1) yield { ...ending, faults: [lacksKey, slow(100)] };
+  // The release gets an error. The renewals must stop anyway, so that the key expires.
+  const failedRelease = errorReply({ worker, forMs: 0, command: commandAfter(70, 1, commands.at(-1)!.name) });
+  yield { ...schedule, jobs: [jobAt(0, 100), jobAt(400, 300)], faults: [failedRelease] };
   // Another job of the same worker ends right after a renewal. This must not stop the renewals.
   const beside = [jobAt(0, 2.1 * TTL_MS), jobAt(renewalMs - 50, 100, "k2")];
   yield { ...schedule, workers: 1, concurrency: 3, jobs: beside };

@@ -22,8 +22,19 @@ test("a renewal that removes the TTL is named", () => {
   expect(finding?.message).toContain("it has no TTL after SET k1 t1 XX");
 });
 
-test("a key that something goes on renewing after the hold was over", () => {
-  expect(classes([set, ...holder(500), renew(900), renew(1700), renew(2600)])).toEqual(["kept alive"]);
+test("a key that its holder goes on renewing after a release that did not delete it", () => {
+  const renewals = [renew(900), renew(1700), renew(2600)];
+  expect(found([set, ...holder(500), ...renewals])).toMatchObject([
+    { class: "renewed after a failed release", message: expect.stringContaining("renewed the key 3 times") },
+  ]);
+  // A fault may hold up some renewals. Then they come together.
+  expect(classes([set, ...holder(500), renew(1000), renew(1001), polled(2600, "t1", 1)])).toEqual(["kept alive"]);
+  // The key is renewed by those who ask for it.
+  const asking = [900, 1700, 2600].flatMap((atMs, number) => [
+    ...attempt(2, [atMs - 5, atMs + 5], { job: `j${number + 2}` }),
+    command(atMs, "PEXPIRE k1 1000", { by: "127.0.0.1:5002" }),
+  ]);
+  expect(classes([set, ...holder(500), ...asking])).toEqual(["kept alive"]);
 });
 
 test("renewed while its holder believes: nothing to find", () => {

@@ -3,7 +3,7 @@ import type { Finding } from "../../../../../harness/contracts/check.ts";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import { isSameMistake, type Seen } from "../../../../../harness/simulation/explore/same-mistake.ts";
 import type { Schedule } from "../../../../../harness/simulation/explore/schedule.ts";
-import { command, execution, runOf } from "../../lock/checks/hand-written.ts";
+import { command, execution, keyspace, runOf } from "../../lock/checks/hand-written.ts";
 
 /** @param tags of the findings, with the root first */
 function seen(tags: string[], faults: string[], settings: Partial<Schedule> = {}, events: HistoryEvent[] = []): Seen {
@@ -53,6 +53,23 @@ test("an early release explains a deleted key and an error of the job, but no ex
   expect(isSameMistake(seen([TWO_HOLDERS], ["worker-kill"], {}, [command(5, "SET k1 a NX")]), known)).toBe(false);
   expect(isSameMistake(seen(["hygiene: unplanned exit"], [], { jobsThrow: true }), known)).toBe(true);
   expect(isSameMistake(seen(["hygiene: unplanned exit"], ["error-reply"]), known)).toBe(false);
+});
+
+test("renewals that stop without any fault explain an expired key, but only with the trouble that they need", () => {
+  const expired = (settings: Partial<Schedule>) =>
+    seen([TWO_HOLDERS], ["worker-kill"], settings, [keyspace(5, "expired")]);
+  const known = seen(["renewal: ran out", TWO_HOLDERS], [], { concurrency: 3 });
+  expect(isSameMistake(expired({ concurrency: 3 }), known)).toBe(true);
+  expect(isSameMistake(expired({}), known)).toBe(false);
+  expect(isSameMistake(expired({}), seen(["renewal: ran out", TWO_HOLDERS], []))).toBe(true);
+  expect(isSameMistake(seen([TWO_HOLDERS], [], { concurrency: 3 }, [command(5, "DEL k1")]), known)).toBe(false);
+});
+
+test("a timer that outlives a failed release explains the key that stays, and the timer that stays", () => {
+  const known = seen(["orphan lock: renewed after a failed release"], ["error-reply"]);
+  for (const tag of ["liveness: left by a release", "lost work: never executed", "hygiene: leftovers"])
+    expect(isSameMistake(seen([tag], ["redis-pause"]), known)).toBe(true);
+  expect(isSameMistake(seen(["hygiene: leftovers"], []), known)).toBe(false);
 });
 
 test("calls that wait for silent servers are one mistake, and a call that waits for a dead worker is another", () => {
