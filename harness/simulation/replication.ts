@@ -121,7 +121,7 @@ export class ReplicatingNode {
     replicaof: {
       arity: 3,
       run: ({ args }) => {
-        if (args[1]!.toUpperCase() !== "NO") throw new NotSimulatedError("replicaof");
+        if (args[1]!.toUpperCase() !== "NO") throw new NotSimulatedError("REPLICAOF");
         if (this.primary) this.follow(undefined);
         return OK;
       },
@@ -130,7 +130,7 @@ export class ReplicatingNode {
     config: {
       arity: -3,
       run: ({ args: [, , directive, value] }) => {
-        if (directive !== "replica-read-only") throw new NotSimulatedError("config");
+        if (directive !== "replica-read-only") throw new NotSimulatedError("CONFIG");
         if (value === undefined) return new MapReply([directive, this.readOnly]);
         this.readOnly = value;
         return OK;

@@ -163,7 +163,7 @@ class Sentinel implements MonitoredServer {
       case "slaves":
         return this.group.nodes.filter((node) => node !== primary).map(describe("slave"));
       default:
-        throw new NotSimulatedError(`sentinel ${subcommand}`);
+        throw new NotSimulatedError(`SENTINEL ${subcommand?.toUpperCase()}`);
     }
   }
 }

@@ -10,7 +10,16 @@ import type { CellFault } from "../../results/matrix-schema.ts";
 import { findMargins, firstRenewalMsOf, longLease, type Margin, type Renewals } from "./margins.ts";
 import { createPlayer, type Player, type Subject } from "./play.ts";
 import { type KnownDefect, LONG_JOB, RENEW_EVERY_MS, type Schedule } from "./schedule.ts";
-import { type Defect, type Example, type SearchOptions, search, searchAgain, type Tried } from "./search.ts";
+import {
+  type Defect,
+  type Example,
+  isCommandOfLock,
+  type SearchOptions,
+  search,
+  searchAgain,
+  type Tried,
+} from "./search.ts";
+import { contention } from "./strategies.ts";
 
 /** What the process of a search tells the one that started it. */
 export interface ExplorerListener {
@@ -96,6 +105,9 @@ export class Explorer {
       return outcome;
     };
     const { renewal, firstRenewalMs, warnings } = await observeRenewal(subject.lock, play);
+    const calm = await observeWithoutFaults(subject.lock, play);
+    doubt ??= calm.doubt;
+    warnings.push(...calm.warnings);
     const capabilities = { ...subject.lock.capabilities, renewal: renewal === "unknown" ? "none" : renewal };
     const options: SearchOptions = {
       ...wanted,
@@ -149,6 +161,31 @@ const tooBusy = (usedMs: number, wantedMs: number): string =>
 const MARGINS_MISSING = "The time was too short to measure everything that the lock tolerates. More --time helps.";
 
 const ownLeaseMs = (index: RoundIndex): number => (capabilitiesOf(index).choosesTtl ? (chosenTtlMs(index) ?? 0) : 0);
+
+/** Plays jobs without any fault. A search finds little in a lock that never frees its key, or whose commands it does not see. */
+async function observeWithoutFaults(
+  lock: MatrixLock,
+  play: SearchOptions["play"],
+): Promise<Pick<Explored, "doubt" | "warnings">> {
+  const index = indexRound((await play(contention(lock)))!.round);
+  const releases = index.armRound.events.filter(({ op, phase }) => op === "release" && phase !== "invoke");
+  if (releases.length === 0) return { doubt: undefined, warnings: [] };
+  if (releases.every(({ error }) => error !== undefined))
+    return {
+      doubt: `Without any fault, each release of the lock ended with an error: ${releases[0]!.error}`,
+      warnings: [],
+    };
+  if (index.trace.some(isCommandOfLock) || capabilitiesOf(index).lease === "connection")
+    return { doubt: undefined, warnings: [] };
+  const namesKeys = index.trace.some(({ detail }) => detail?.kind === "watching");
+  return namesKeys ? { doubt: WRONG_KEYS, warnings: [] } : { doubt: undefined, warnings: [KEYS_NOT_KNOWN] };
+}
+
+const WRONG_KEYS =
+  "The lock was granted, but Redis got no command for a key that `redisKeys` names. Make it name the keys that the lock writes.";
+
+const KEYS_NOT_KNOWN =
+  "The keys of this lock in Redis are not known. So no fault was aimed at its commands, and the checks did not judge them.";
 
 /** Plays one job that outlives the lease. This shows whether the lock renews itself, and whether it can tell the job of a loss. */
 async function observeRenewal(

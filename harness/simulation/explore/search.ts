@@ -382,7 +382,7 @@ const findingsOf = (cause: Cause, { findings }: Played) =>
   findings.filter((finding) => cause.findings.some((other) => other === finding));
 
 /** True for a command that the lock sent for one of its keys. */
-const isCommandOfLock = ({ op, key, detail }: HistoryEvent): boolean =>
+export const isCommandOfLock = ({ op, key, detail }: HistoryEvent): boolean =>
   op === "trace" &&
   key !== undefined &&
   detail?.kind === "command" &&

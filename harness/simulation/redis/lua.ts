@@ -2,6 +2,7 @@ import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { pathToFileURL } from "node:url";
 import { builtFile } from "../../core/folders.ts";
+import { NotSimulatedError } from "./commands/server.ts";
 import {
   Double,
   ErrorReply,
@@ -23,7 +24,7 @@ interface LuaEngine {
 }
 interface LuaPackage {
   LuaEngine: new (exports: unknown) => LuaEngine;
-  load(options: { profile: string }): Promise<{
+  load(options: { profile: string; redisProps: typeof REDIS_MEMBERS }): Promise<{
     /** The package does not document these two properties. So package.json names its exact version. */
     exports: unknown;
     handlers: { props(...args: unknown[]): unknown };
@@ -45,6 +46,20 @@ function luaPackage(): string {
   return existsSync(built) ? pathToFileURL(built).href : "lua-redis-wasm";
 }
 
+/** The members of `redis` that the package lacks, as a server without users and without a debugger has them. */
+const REDIS_MEMBERS = {
+  REDIS_VERSION: { value: "7.0.15" },
+  REDIS_VERSION_NUM: { value: 0x07_00_0f },
+  replicate_commands: { returns: true },
+  acl_check_cmd: { returns: true },
+  breakpoint: { returns: false },
+  debug: { returns: null },
+};
+
+/** Parts of a script that would act in another way than in Redis: flags, a choice of what is replicated, and RESP 3. */
+const NOT_SIMULATED =
+  /^#!lua +\S.*|redis\.set_repl\b|redis\.setresp *\( *3 *\)|return *\{ *(double|map|set|big_number|verbatim_string) *=/;
+
 let engine: LuaEngine | undefined;
 let callFromScript: CallFromScript | undefined;
 /** An internal error during a script. It is kept here, and thrown again after the interpreter has returned. */
@@ -57,7 +72,7 @@ let failure: { error: unknown } | undefined;
 export async function loadLua(): Promise<void> {
   if (engine) return;
   const { load, LuaEngine } = (await import(luaPackage())) as LuaPackage;
-  const module = await load({ profile: "redis-7.0" });
+  const module = await load({ profile: "redis-7.0", redisProps: REDIS_MEMBERS });
   const call = (args: Buffer[]): LuaValue => {
     try {
       return toLua(callFromScript!(args.map((arg) => arg.toString("latin1"))));
@@ -87,8 +102,11 @@ const compiled = new Map<string, Buffer>();
 
 /** A short script that calls the compiled one. A script with a syntax error stays as it is, so that the interpreter reports the error. */
 function compile(lua: LuaEngine, script: string): Buffer {
+  const [unknown] = NOT_SIMULATED.exec(script) ?? [];
+  if (unknown !== undefined) throw new NotSimulatedError(`"${unknown}" in a script`);
   if (compiled.size === MOST_COMPILED) compiled.clear();
-  const source = bytesOf(script.includes("string.format") ? `${LONG_INTEGERS} ${script}` : script);
+  const code = script.replace(/^#!lua\b/, "");
+  const source = bytesOf(code.includes("string.format") ? `${LONG_INTEGERS} ${code}` : code);
   const place = `${CACHE}()[${compiled.size}]`;
   const store = bytesOf(`${place} = loadstring(ARGV[1], "@user_script") return ${place} and 1`);
   const short = lua.evalWithArgs(store, [], [source]) === 1 ? bytesOf(`return ${place}()`) : source;

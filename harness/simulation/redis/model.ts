@@ -243,7 +243,7 @@ export class RedisModel {
     const command = commands[name];
     if (!command && !serverCommand) {
       client.isAborted = true;
-      if (isRedisCommand(name)) throw new NotSimulatedError(name);
+      if (isRedisCommand(name)) throw new NotSimulatedError(name.toUpperCase());
       const rest = args.slice(1).map((arg) => `'${arg.split("\0", 1)[0]}' `);
       return new ErrorReply(`ERR unknown command '${args[0]}', with args beginning with: ${rest.join("")}`);
     }
@@ -323,7 +323,7 @@ export class RedisModel {
       const command = commands[name] ?? scriptCommands[name];
       if (!command) {
         if (serverCommands[name]) return new ErrorReply("ERR This Redis command is not allowed from script");
-        if (isRedisCommand(name)) throw new NotSimulatedError(name);
+        if (isRedisCommand(name)) throw new NotSimulatedError(name.toUpperCase());
         return new ErrorReply("ERR Unknown Redis command called from script");
       }
       if (!fits(command, words)) return new ErrorReply("ERR Wrong number of args calling Redis command from script");

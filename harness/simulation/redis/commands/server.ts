@@ -27,12 +27,10 @@ export interface ServerCommand {
 
 export const DATABASES = 16;
 
-/** The lock sent a command that Redis has, but this model lacks. So the lock cannot be simulated. */
+/** The lock uses something that Redis has, but this model lacks. So the lock cannot be simulated. */
 export class NotSimulatedError extends UnavailableError {
-  constructor(command: string) {
-    super(
-      `The simulated Redis does not know ${command.toUpperCase()}, which the lock sends. Use a real Redis: harness lock`,
-    );
+  constructor(what: string) {
+    super(`The simulated Redis does not know ${what}, which the lock sends. Use a real Redis: harness lock`);
   }
 }
 
@@ -185,7 +183,7 @@ function manageClient(args: readonly string[], client: Client): Reply {
   if (action === "GETNAME") return client.givenName === "" ? null : client.givenName;
   if (action === "SETNAME") client.givenName = args[2] ?? "";
   if (action === "SETNAME" || action === "NO-EVICT") return OK;
-  if (CLIENT_ACTIONS.has(action)) throw new NotSimulatedError(`client ${action}`);
+  if (CLIENT_ACTIONS.has(action)) throw new NotSimulatedError(`CLIENT ${action.toUpperCase()}`);
   // Newer clients send SETINFO or MAINT_NOTIFICATIONS, and go on if the server does not know them.
   return new ErrorReply(`ERR unknown subcommand '${args[1]}'. Try CLIENT HELP.`);
 }
@@ -198,7 +196,7 @@ function manageScripts(args: readonly string[], server: Server): Reply {
     return sha1(args[2]!);
   }
   if (action === "EXISTS" && args.length > 2) return args.slice(2).map((sha) => Number(scripts.has(sha.toLowerCase())));
-  if (action !== "FLUSH") throw new NotSimulatedError(`script ${action}`);
+  if (action !== "FLUSH") throw new NotSimulatedError(`SCRIPT ${action}`);
   scripts.clear();
   return OK;
 }

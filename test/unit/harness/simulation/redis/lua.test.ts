@@ -26,3 +26,21 @@ test("a script that draws random numbers draws new ones in each run", () => {
   const script = "return math.random(1000000)";
   expect(run(script, [])).not.toBe(run(script, []));
 });
+
+// The values are those of redis-server 7.0.15.
+test.each([
+  ["return redis.replicate_commands()", 1],
+  ["return redis.REDIS_VERSION_NUM", 458767],
+  ["return redis.acl_check_cmd('get', 'a')", 1],
+  ["#!lua\nreturn 7", 7],
+  ["local set = {} return #set", 0],
+])("%j gives what Redis gives", (script, result) => {
+  expect(run(script, [])).toBe(`: ${result}`);
+});
+
+test.each(["#!lua flags=no-writes\nreturn 1", "redis.setresp(3)", "redis.set_repl(0)", "return {double=1.5}"])(
+  "%j is refused, because it would act in another way than in Redis",
+  (script) => {
+    expect(() => run(script, [])).toThrow(/^The simulated Redis does not know ".+" in a script/);
+  },
+);
