@@ -27,7 +27,7 @@ const CLASSES = {
   },
   "token went backwards": {
     title: "A later holder got a lower fencing token",
-    why: "The resource refuses the new holder and accepts the old one. This happens if the counter is lost, or is not counted where the key is taken.",
+    why: "The resource refuses the new holder and accepts the old one. This happens if the counter is lost, if it is not counted where the key is taken, or if the token is no counter at all.",
     followsFrom: ["fencing: worker's clock"],
     fix: COUNT_WITH_THE_KEY,
   },

@@ -37,13 +37,14 @@ interface Overlapping {
   ttlMs: number;
 }
 
-/** Looks for six common mistakes of locks. Each has one function, which can be read without the others. */
+/** Looks for seven common mistakes of locks. Each has one function, which can be read without the others. */
 export function findMistake(index: RoundIndex, overlap: Overlapping): Mistake | undefined {
   return (
     comparesClocks(index, overlap) ??
     removedByScore(index, overlap) ??
     promisedTooLong(index, overlap) ??
     stoppedRenewing(index, overlap) ??
+    sharedValue(index, overlap) ??
     releasedEarly(index, overlap) ??
     sameHolder(index, overlap)
   );
@@ -221,6 +222,28 @@ function stepBetween(index: RoundIndex, hold: Hold, fromNs: number, toNs: number
   return undefined;
 }
 
+/** Another acquire sent the value that the key already had, and was refused. Its release then passed the check of the owner. */
+function sharedValue(index: RoundIndex, { earlier, later }: Overlapping): Mistake | undefined {
+  const stored = lastStoredKeyOf(index, earlier);
+  if (stored?.end?.how !== "deleted" || !isName(stored.value)) return undefined;
+  const { set, value, end } = stored;
+  if (carriedOutNs(index)(end.event) > later.startNs || !wordsOf(end.event).includes(value)) return undefined;
+  const again = index.trace
+    .slice(index.trace.indexOf(set) + 1, index.trace.indexOf(end.event))
+    .find(
+      (event) =>
+        isTry(event) && event.key === set.key && event.detail?.node === stored.node && wordsOf(event).includes(value),
+    );
+  if (!again || !isDuringOtherAcquire(index, earlier, again, end.event)) return undefined;
+  return {
+    class: "released early",
+    reason: `two acquires had sent the same value, so the refused one could delete the key by ${commandOf(end.event)}. Make a new random value for each acquire`,
+    event: end.event,
+    note: "the refused acquire deletes the key",
+    call: [again, "another acquire sends the value that the key already has"],
+  };
+}
+
 /** The first worker deleted its own key while its job still ran: the command has the value of the key, or comes from the same connection. */
 function releasedEarly(index: RoundIndex, { earlier, later }: Overlapping): Mistake | undefined {
   const atNs = carriedOutNs(index);
@@ -263,9 +286,14 @@ function releaseOfOtherJob(index: RoundIndex, { execution, key }: Hold, atNs: nu
 /** True if it is not known whose key this is, and another acquire was under way from its start to its end. That one may have given it back. */
 function mayBeGivenBack(index: RoundIndex, hold: Hold, { set, end }: StoredKey): boolean {
   if (valueOwners(index).writesTokens || ownerOfWrite(index, set) !== undefined) return false;
+  return isDuringOtherAcquire(index, hold, set, end!.event);
+}
+
+/** True if one acquire of another execution was under way at both commands. */
+function isDuringOtherAcquire(index: RoundIndex, hold: Hold, first: HistoryEvent, last: HistoryEvent): boolean {
   const atNs = carriedOutNs(index);
   const coversKey = ({ invoke, end: returned }: RecordedCall) =>
-    invoke !== undefined && invoke.atNs <= atNs(set) && (!returned || returned.atNs >= atNs(end!.event));
+    invoke !== undefined && invoke.atNs <= atNs(first) && (!returned || returned.atNs >= atNs(last));
   return [...index.executions.values()].some(
     (other) => other !== hold.execution && other.key === hold.key && other.acquires.some(coversKey),
   );
@@ -280,13 +308,18 @@ function sameHolder(index: RoundIndex, { earlier, later }: Overlapping): Mistake
   if (first && second && first.node !== second.node && first.value !== second.value) return undefined;
   const ofFirst = changesDuring(index, earlier);
   const writes = ofFirst.filter(({ detail }) => !/EXPIRE|DEL|UNLINK/.test(String(detail?.command)));
-  for (const event of changesDuring(index, later)) {
-    const { command, node } = event.detail as CommandDetail;
+  const ofSecond = changesDuring(index, later);
+  for (const event of ofSecond) {
+    const { command, node, physicalKey } = event.detail as CommandDetail;
     if (isTry(event) || /DEL|UNLINK/.test(command)) continue;
     // If both acquires ran at once, the commands of one of them are in both lists. Then the same command must have come twice.
     const sent = writes
       .filter((write) => write !== event && write.detail?.node === node)
-      .filter((write) => !ofFirst.includes(event) || write.detail?.command === command)
+      .filter(
+        (write) =>
+          (!ofFirst.includes(event) && !ofSecond.includes(write)) ||
+          (write.detail?.command === command && write.detail.physicalKey === physicalKey),
+      )
       .flatMap(wordsOf);
     if (!wordsOf(event).some((word) => isName(word) && sent.includes(word))) continue;
     return {

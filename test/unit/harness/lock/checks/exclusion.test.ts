@@ -693,3 +693,31 @@ test("a worker is not said to release early if the key may be that of another wo
   ];
   expect(classesOf([...overlap, ...refused])).toEqual(["broken promise"]);
 });
+
+test("a value that a waiting job wrote to another key is not the value of the first holder", () => {
+  const events = [
+    ...execution({ worker: 1, job: "j1", acquire: [0, 30], release: [99] }),
+    ...execution({ worker: 1, job: "j2", acquire: [10, 60], release: [99] }),
+    command(15, "SADD k1 value-of-second-job"),
+    command(50, "SET k1 value-of-second-job PX 1000"),
+  ];
+  expect(classes(events)).toEqual(["broken promise"]);
+});
+
+test("two acquires with one value: the refused one deletes the key, and the finding says so", () => {
+  const refused = { worker: 1, job: "j2", key: "k1", execution: "j2/1@1.1" };
+  const [finding] = found([
+    ...execution({ worker: 1, job: "j1", acquire: [0, 10, { token: "t1" }], release: [500, 505] }),
+    event([1, "acquire", "invoke", refused]),
+    command(5, "SET k1 host-and-time NX PX 1000"),
+    command(6, "SET k1 host-and-time NX PX 1000"),
+    command(15, "DEL k1", { by: "lua", scriptArgs: ["k1", "host-and-time"] }),
+    event([20, "acquire", "fail", { ...refused, outcome: "refused" }]),
+    ...execution({ worker: 2, job: "j3", acquire: [100, 120, { token: "t3" }], release: [300, 305] }),
+    command(110, "SET k1 another-value NX PX 1000", { by: "127.0.0.1:5002" }),
+  ]);
+  expect(finding).toMatchObject({
+    class: "released early",
+    message: expect.stringContaining("had sent the same value"),
+  });
+});
