@@ -25,7 +25,10 @@ export function judgeOutcome(
   }
   const idle = runs.filter(({ crdt }) => crdt.schedules === 0 || crdt.events === 0).map(({ crdt }) => crdt.name);
   if (idle.length > 0) {
-    return { status: "unknown", statusReason: `Nothing ran of ${idle.join(", ")}: give it more time or schedules.` };
+    return {
+      status: "unknown",
+      statusReason: `No step of ${idle.join(", ")} ran: give it more time, schedules or operations.`,
+    };
   }
   const starved = runs.find(({ wasStarved }) => wasStarved)?.crdt;
   if (starved) {

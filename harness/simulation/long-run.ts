@@ -21,11 +21,15 @@ export interface PlannedParts {
 /** Each process needs some hundred MB. */
 const MAX_PROCESSES = 4;
 
-/** Simulates and judges the parts after the first, until a part fails. They come in their order, whatever the number of processes is. */
+/**
+ * Simulates and judges the parts after the first, until a part fails. They come in their order, whatever the number of processes is.
+ * @param onProgress gets the number of later parts that are done. Parts that run side by side are counted together
+ */
 export async function* laterParts(
   { count, planOf }: PlannedParts,
   meta: LockRunMeta,
   owner: ProcessOwner,
+  onProgress = (_done: number) => {},
 ): AsyncGenerator<JudgedPart> {
   const processes = Array.from({ length: Math.min(MAX_PROCESSES, availableParallelism()) }, () =>
     startSimulationProcess(owner),
@@ -40,6 +44,7 @@ export async function* laterParts(
         if (part.value.result.status === "failed") return yield part.value;
         yield { result: withoutDetails(part.value.result) };
       }
+      onProgress(done - 1 + running.length);
     }
   } finally {
     for (const { end } of processes) end();

@@ -20,6 +20,7 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
       {
         id: "defects",
         title: worst ? "Other findings" : "What was found",
+        lead: worst && "The first defect is not in this list. It stands with the verdict.",
         blocks: [{ causes: others.map((defect) => causeOfDefect(result, defect)) }],
       },
       {
@@ -37,7 +38,7 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
       {
         id: "margins",
         title: "What the lock tolerates",
-        lead: `One fault at a time, with a lease of ${formatDuration(ttlMs)}. Beyond it, something breaks.`,
+        lead: `One fault at a time, with a lease of ${formatDuration(ttlMs)}. Beyond these times, something breaks. If your lock derives its times from the TTL, they grow with it: for a TTL of 30 s, multiply them by ${formatNumber(30_000 / ttlMs)}.`,
         blocks: [{ list: margins.map(({ told }) => told) }],
       },
       {

@@ -173,7 +173,7 @@ export function describeEvent(event: Evidence): string {
     case "round":
       return outcome === "" ? "round" : `round: ${outcome}`;
     case "sample":
-      return "is measured";
+      return "reports on its process";
     case "witness":
       return "records an effect";
     case "trace":

@@ -42,14 +42,14 @@ export function convergeHeadline(result: ConvergeResult): string {
     sentences.push(`${visible(worst.name, 60)}: ${oracleTitle(oracle)}${often}.`);
   }
   if (broke.length > 1) sentences.push(`${broke.length} of ${others.length} data types failed.`);
-  const held = others.filter((crdt) => crdtVerdict(crdt) === "held");
+  const held = others.filter((crdt) => crdtVerdict(crdt) === "held" && crdt.events > 0);
   if (held.length > 0) {
     const schedules = held.reduce((sum, crdt) => sum + crdt.schedules, 0);
     const who =
       held.length > 3 ? plural(held.length, "data type") : enumerate(held.map(({ name }) => visible(name, 60)));
     sentences.push(`${who} converged in all of ${plural(schedules, "test run")}.`);
   }
-  return sentences.join(" ") || "Nothing ran.";
+  return sentences.join(" ") || "No verdict.";
 }
 
 /** The title of an oracle. For a user's oracle, this is its name. */

@@ -110,14 +110,13 @@ export function exploredSentences({ explored = [], trials = [] }: LockResult): s
 }
 
 /** Warns of the limit of locks that passed the short-lease trial without fencing tokens. */
-export function limitSentences({ status, trials = [], plan }: LockResult): string[] {
+export function limitSentences({ status, trials = [] }: LockResult): string[] {
   const limited = trials.filter(({ scenario, fenced }) => scenario === "short-lease" && !fenced);
   if (status !== "passed" || limited.length === 0) return [];
   const names = enumerate(limited.map(({ arm }) => visible(arm, 60)));
-  const lease = plan.ttlMs === undefined ? "" : ` (${formatDuration(plan.ttlMs)})`;
-  const renew = limited.every(({ renewed }) => renewed) ? "" : "renew the lock while the job runs, and ";
+  const use = limited.every(({ renewed }) => renewed) ? "Use" : "Renew the lock while the job runs, and use";
   return [
-    `With ${names}, a worker that stands still for longer than its lease${lease} can still do a job twice: ${renew}use fencing tokens.`,
+    `With ${names}, a job can still run twice if its lease ends while the worker stands still. A pause shorter than the TTL can be enough. ${use} fencing tokens.`,
   ];
 }
 

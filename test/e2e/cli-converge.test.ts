@@ -42,6 +42,8 @@ describe("a wrong one fails, with counterexamples", () => {
     expect(result.findings.length).toBeGreaterThan(0);
     const [failure] = result.crdts[0].failures;
     const file = join("harness-results", "latest", failure.file);
+    expect((await harness("replay", file, "--dry-run")).exitCode).toBe(0);
+    expect((await harness("replay", file, "--real", "--virtual")).exitCode).toBe(64);
     const replayed = await harness("replay", file, "--json");
     expect(replayed.exitCode).toBe(1);
     const [again] = JSON.parse(replayed.stdout).crdts[0].failures;

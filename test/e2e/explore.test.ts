@@ -50,6 +50,11 @@ test("a release without a check of the owner is found; its plan shows it again, 
   const edited = await startHarness(["replay", "./edited.json", "--virtual"], cwd);
   expect([edited.exitCode, edited.stderr]).toEqual([64, expect.stringContaining("its last server is node:1")]);
 
+  Object.assign(plan.rounds[0].faults[0], { name: "error-reply", targets: ["client:1"] });
+  writeFileSync(join(cwd, "edited.json"), JSON.stringify({ ...plan, proxied: false }));
+  const direct = await startHarness(["replay", "./edited.json", "--virtual"], cwd);
+  expect([direct.exitCode, direct.stderr]).toEqual([64, expect.stringContaining("needs the proxy")]);
+
   const onRedis = await startHarness(["replay", file, "--real", "--json"], cwd);
   expect(onRedis.stderr).toMatch(/(It happens|the defect did not happen) on real processes and a real Redis/);
 

@@ -106,6 +106,14 @@ test("a run in parts ends at the first part that fails, and only this part has i
   ]);
 });
 
+test("the first progress of a long run names its parts, and guesses no time", async () => {
+  const run = startHarness(["lock", "--virtual", "--duration", "1h"], folderForTest());
+  run.stderr.on("data", (text: Buffer) => {
+    if (text.includes("simulating")) run.kill("SIGINT");
+  });
+  expect((await run).stderr).toMatch(/^simulating part 1 of \d+: 0 of \d+ rounds · [\d:]+$/m);
+});
+
 test("what cannot be simulated is refused before anything starts", async () => {
   const { exitCode, stderr } = await startHarness(["lock", "--virtual", "--rate", "max"], folderForTest());
   expect(exitCode).toBe(64);

@@ -219,14 +219,15 @@ export function gravestDefectsFirst(defects: readonly ConfirmedDefect[]): Confir
   return defects.toSorted((a, b) => rank(a) - rank(b));
 }
 
-/** Writes the files of all defects. The gravest one has the number 1. */
+/** Writes the files of all defects. The one that a test asks for has the number 1, or else the gravest one. */
 function storeDefects(
   defects: readonly ConfirmedDefect[],
   request: ExploreRequest,
   run: Run<"explore">,
   cwd: string,
 ): Pick<ExploreResult, "defects" | "findings"> {
-  const inOrder = gravestDefectsFirst(defects);
+  const isAsked = ({ tag, inherent }: ConfirmedDefect) => Number(!inherent && tag === request.defect?.tag);
+  const inOrder = gravestDefectsFirst(defects).toSorted((a, b) => isAsked(b) - isAsked(a));
   const findings = inOrder.flatMap((defect) => defect.findings);
   return {
     defects: inOrder.map((defect, index) => store(defect, { number: index + 1, findings, request, run, cwd })),

@@ -48,6 +48,8 @@ export interface LockRequest extends ResolvedRequest {
   runtime?: "process" | "docker";
   /** The address at which other hosts join, and how many workers run there. */
   remote?: { workers: number; host: string; port: number; token: string | undefined; cwd: string } | undefined;
+  /** Changes the result before it is stored. */
+  amend?: ((result: LockResult) => LockResult) | undefined;
 }
 
 /** Runs the plan, stores the result, and makes the reports. Returns the exit code. */
@@ -57,41 +59,44 @@ export async function runLockCommand(request: LockRequest, io: CommandIo): Promi
 
 /** Runs `harness lock` without its reports. */
 export async function recordLockRun(request: LockRequest, io: CommandIo): Promise<RecordedRun<LockResult>> {
-  return await recordRun({ kind: "lock", request, io }, async (run) => {
-    if (request.virtual) return await recordSimulation(request, run, io);
-    const redis = await run.findRedis(request);
-    const environment = await prepareServerEnvironment(request.plan, redis, {
-      supervisor: await run.supervisor(),
-      onProgress: (line) => io.progress.note(line),
-    });
-    const { folder } = run;
-    let storedPlan = folder.writePlan(request.plan);
-    const metaNow = (interrupted: string | undefined): LockRunMeta => ({
-      ...run.envelope(),
-      ...metaOf(request, storedPlan),
-      interrupted,
-    });
-    run.begin((reason) => unfinished(request, metaNow(reason)));
+  const { virtual, amend = (result) => result } = request;
+  const record = virtual ? recordSimulation : recordOnServers;
+  return await recordRun({ kind: "lock", request, io }, async (run) => amend(await record(request, run, io)));
+}
 
-    const { ownLocks, plan } = request;
-    const search =
-      ownLocks.length === 0 ? undefined : (await import("./lock-search.ts")).searchOwnLocks(ownLocks, plan, run, io);
-    const { error, hadServers } = await runAndStoreHistory(request, { run, redis, environment, io, search });
-    const { explored = [], trials = [], warnings = [], doubts = [] } = (await search?.end()) ?? {};
-    if (error instanceof HarnessError && !io.signal.aborted && !(hadServers && (await hasBegun(folder.path, error)))) {
-      // Nothing was recorded, and the message says why. So the folder is not needed.
-      folder.discard();
-      throw error;
-    }
-    if (error !== undefined) run.breakOff(error);
-    const played = withTrials(request.plan, trials);
-    storedPlan = folder.writePlan(played);
-    const meta = metaNow(run.interruption());
-    run.save(meta.interrupted ?? NOT_JUDGED);
-    const allWarnings = [...(meta.warnings ?? []), ...warnings];
-    const result = await judge(played, folder, { ...meta, warnings: allWarnings, unknown: doubts }, explored);
-    return explored.length === 0 ? result : { ...result, explored };
+async function recordOnServers(request: LockRequest, run: Run<"lock">, io: CommandIo): Promise<LockResult> {
+  const redis = await run.findRedis(request);
+  const environment = await prepareServerEnvironment(request.plan, redis, {
+    supervisor: await run.supervisor(),
+    onProgress: (line) => io.progress.note(line),
   });
+  const { folder } = run;
+  let storedPlan = folder.writePlan(request.plan);
+  const metaNow = (interrupted: string | undefined): LockRunMeta => ({
+    ...run.envelope(),
+    ...metaOf(request, storedPlan),
+    interrupted,
+  });
+  run.begin((reason) => unfinished(request, metaNow(reason)));
+
+  const { ownLocks, plan } = request;
+  const search =
+    ownLocks.length === 0 ? undefined : (await import("./lock-search.ts")).searchOwnLocks(ownLocks, plan, run, io);
+  const { error, hadServers } = await runAndStoreHistory(request, { run, redis, environment, io, search });
+  const { explored = [], trials = [], warnings = [], doubts = [] } = (await search?.end()) ?? {};
+  if (error instanceof HarnessError && !io.signal.aborted && !(hadServers && (await hasBegun(folder.path, error)))) {
+    // Nothing was recorded, and the message says why. So the folder is not needed.
+    folder.discard();
+    throw error;
+  }
+  if (error !== undefined) run.breakOff(error);
+  const played = withTrials(request.plan, trials);
+  storedPlan = folder.writePlan(played);
+  const meta = metaNow(run.interruption());
+  run.save(meta.interrupted ?? NOT_JUDGED);
+  const allWarnings = [...(meta.warnings ?? []), ...warnings];
+  const result = await judge(played, folder, { ...meta, warnings: allWarnings, unknown: doubts }, explored);
+  return explored.length === 0 ? result : { ...result, explored };
 }
 
 const withTrials = (plan: LockPlan, more: readonly PlannedTrial[]): LockPlan =>
@@ -110,7 +115,8 @@ async function recordSimulation(request: LockRequest, run: Run<"lock">, io: Comm
   });
   let resultSoFar = (interrupted: string | undefined) => unfinished(request, metaNow(interrupted));
   run.begin((reason) => resultSoFar(reason));
-  await storeSimulatedHistory(plan, run, io);
+  const startedMs = performance.now();
+  await storeSimulatedHistory(request, run, io);
   const first = await judge(plan, run.folder, metaNow(run.interruption()));
   if (!parts) return first;
 
@@ -121,11 +127,13 @@ async function recordSimulation(request: LockRequest, run: Run<"lock">, io: Comm
     ...run.envelope(),
   });
   if (first.status === "failed" || io.signal.aborted) return resultSoFar(run.interruption());
-  const showDone = showSimulated(parts.count - 1, "further parts", io.progress);
+  const showDone = showSimulated(io.progress, (done) => `simulating: ${done + 1} of ${parts.count} parts`, {
+    count: parts.count - 1,
+    startedMs,
+  });
   const owner = { supervisor: await run.supervisor(), signal: io.signal };
-  for await (const { result, lines } of laterParts(parts, metaNow(), owner)) {
+  for await (const { result, lines } of laterParts(parts, metaNow(), owner, showDone)) {
     const done = results.push(result);
-    showDone(done - 1);
     if (lines !== undefined) {
       // The folder gets history and plan of the part that failed, so that `harness check` and `harness replay` show the failure.
       const failed = parts.planOf(done);
@@ -145,9 +153,16 @@ const simulatedHeader = ({ folder, startedAt }: Run<"lock">): HistoryHeader => (
   startedAtMonotonicNs: "0",
 });
 
-async function storeSimulatedHistory(plan: LockPlan, run: Run<"lock">, io: CommandIo) {
+async function storeSimulatedHistory({ plan, parts }: LockRequest, run: Run<"lock">, io: CommandIo) {
   const { startSimulationProcess } = await import("../../simulation/simulation-process.ts");
-  const onProgress = showSimulated(turnsOf(plan).length, "rounds", io.progress);
+  const count = turnsOf(plan).length;
+  const part = parts ? ` part 1 of ${parts.count}` : "";
+  // The later parts run side by side, and have no trials. So the first part does not tell how long they take.
+  const onProgress = showSimulated(
+    io.progress,
+    (done) => `simulating${part}: ${done} of ${count} rounds`,
+    parts ? {} : { count },
+  );
   const owner = { supervisor: await run.supervisor(), signal: io.signal, isAlone: true };
   const simulation = startSimulationProcess(owner, onProgress);
   try {
@@ -162,13 +177,21 @@ async function storeSimulatedHistory(plan: LockPlan, run: Run<"lock">, io: Comma
   }
 }
 
-/** Shows the progress of a simulation. Call the returned function with the number of rounds or parts that are done. */
-function showSimulated(count: number, unit: string, progress: Progress): (done: number) => void {
-  const startedMs = performance.now();
+/**
+ * Shows the progress of a simulation. Call the returned function with the number of steps that are done.
+ * @param count the number of steps until the run ends. Without it, the whole time is not estimated
+ * @param startedMs when the run began
+ */
+function showSimulated(
+  progress: Progress,
+  phaseOf: (done: number) => string,
+  { count, startedMs = performance.now() }: { count?: number; startedMs?: number },
+): (done: number) => void {
+  const beforeMs = performance.now() - startedMs;
   const show = (done: number) => {
     const elapsedMs = performance.now() - startedMs;
-    const totalMs = (elapsedMs * count) / Math.max(1, done);
-    progress.update({ phase: `simulating: ${done} of ${count} ${unit}`, elapsedMs, totalMs });
+    const totalMs = count && done > 0 ? beforeMs + ((elapsedMs - beforeMs) * count) / done : undefined;
+    progress.update({ phase: phaseOf(done), elapsedMs, totalMs });
   };
   show(0);
   return show;

@@ -1,7 +1,7 @@
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { basename, dirname, join, relative, resolve } from "node:path";
 import { causeOfDefect } from "../../../reports/documents/explore.ts";
-import { type PlannedFault, parseTargets } from "../../contracts/fault.ts";
+import { awaitsCommand, type PlannedFault, parseTargets } from "../../contracts/fault.ts";
 import { type LockPlan, parseLockPlan } from "../../contracts/lock-plan.ts";
 import type { ModuleRef } from "../../contracts/module-ref.ts";
 import type { ConvergeRun } from "../../converge/crdt-run.ts";
@@ -13,11 +13,13 @@ import type { Counterexample } from "../../converge/search/counterexample.ts";
 import { REGION_IDS } from "../../converge/world/region.ts";
 import { flag, type OptionValues, shellQuote } from "../../core/config/option.ts";
 import { impossible, UsageError } from "../../core/errors.ts";
+import { networkFaults } from "../../lock/faults/proxy/network/registry.ts";
 import { faultNamed, faultRegistry } from "../../lock/faults/registry.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { describePlan } from "../../lock/plan/make-lock-plan.ts";
 import { completeFault, mistakesOfFault } from "../../lock/plan/stored-fault.ts";
 import { topologyNamed } from "../../lock/plan/topologies.ts";
+import { NO_CONTROL } from "../../lock/result/status.ts";
 import { tagOf } from "../../results/causes.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { defectFile, PLAN_FILE, RESULT_FILE, readResult, serializePlan } from "../../results/store.ts";
@@ -62,10 +64,16 @@ export const command = defineCommand({
     const output = await outputRequest(options, context);
     const converge = { ...output, emitTest: pathOf(values.emitTest, origins.emitTest, context) };
     checkTestFile(converge.emitTest);
-    if (named !== undefined && isCounterexample(resolve(io.cwd, named))) {
-      return await replayCounterexample(named, converge, io);
+    if (values.real && values.virtual) throw impossible("--real and --virtual exclude each other: give one.");
+    const counterexample = named !== undefined && isCounterexample(resolve(io.cwd, named)) ? named : undefined;
+    const path = counterexample === undefined ? planPath(named, io.cwd) : resolve(io.cwd, counterexample);
+    const defect = defectOf(path);
+    if (values.real && !defect) {
+      throw impossible(
+        `--real needs a defect of harness explore in the folder of its run, such as harness-results/latest/defect-1.json. ${path} is not one. Without --real, a plan runs on real processes, too.`,
+      );
     }
-    const path = planPath(named, io.cwd);
+    if (counterexample !== undefined) return await replayCounterexample(counterexample, converge, values.dryRun, io);
     const replay = `npx harness replay ${shellQuote(relative(io.cwd, path) || path)}`;
     if (isConvergePlan(path)) {
       const plan = readConvergePlan(path);
@@ -77,14 +85,6 @@ export const command = defineCommand({
       return await runConvergeCommand(
         { ...converge, plan, replay, config: { plan: path, seed: String(plan.seed) } },
         io,
-      );
-    }
-    if (values.real && values.virtual) throw impossible("--real and --virtual exclude each other: give one.");
-    const isDefect = /^defect-\d+\.json$/.test(basename(path));
-    const defect = values.real || isDefect ? defectOf(path) : undefined;
-    if (values.real && !defect) {
-      throw impossible(
-        `--real needs a defect of harness explore in the folder of its run, such as harness-results/latest/defect-1.json. ${path} is not one. Without --real, a plan runs on real processes, too.`,
       );
     }
     const plan = await readLockPlan(path, values);
@@ -103,12 +103,12 @@ export const command = defineCommand({
       externalServers: values.redis,
       redisBin: pathOf(values.redisBin, origins.redisBin, context),
       runtime: values.runtime,
+      amend: defect && ((result: LockResult) => aboutDefect(result, defect)),
     };
     const recorded = await recordLockRun(request, io);
     const exitCode = await reportRun(recorded, request, io);
-    if (defect && values.real) io.stderr(`\n${onRealServers(defect, recorded.result)}\n`);
-    if (defect && values.virtual && recorded.result.status === "unknown" && !shows(recorded.result, defect))
-      io.stderr(`\nThe defect did not happen again: ${defect.title}.\n`);
+    if (defect && recorded.result.status !== "interrupted")
+      io.stderr(`\n${outcomeOf(defect, recorded.result, plan)}\n`);
     if (defect?.inherent) io.stderr(`\nThis is a limit of leases, and \`harness explore\` does not count it.\n`);
     return exitCode;
   },
@@ -124,21 +124,36 @@ interface FoundDefect {
 
 /** The defect that this plan shows. Undefined: `harness explore` did not write the plan. */
 function defectOf(path: string): FoundDefect | undefined {
-  const result = existsSync(join(dirname(path), RESULT_FILE)) ? readResult(dirname(path)) : undefined;
-  if (result?.kind !== "explore") return undefined;
+  if (!/^defect-\d+\.json$/.test(basename(path)) || !existsSync(join(dirname(path), RESULT_FILE))) return undefined;
+  const result = readResult(dirname(path));
+  if (result.kind !== "explore") return undefined;
   const defect = result.defects.find(({ file }) => file === basename(path));
   return defect && { tag: defect.tag, title: causeOfDefect(result, defect).title, inherent: defect.inherent };
 }
 
-const shows = ({ findings }: LockResult, { tag }: FoundDefect): boolean =>
-  findings.some((finding) => tagOf(finding) === tag);
+/** The result with the defect as its first finding, so that the headline names it. The plan of a defect never has a control. */
+export function aboutDefect(result: LockResult, { tag }: FoundDefect): LockResult {
+  return {
+    ...result,
+    findings: result.findings.toSorted((a, b) => Number(tagOf(b) === tag) - Number(tagOf(a) === tag)),
+    statusReason: result.statusReason.replace(NO_CONTROL, "A replay plays only one schedule, so it cannot pass."),
+  };
+}
 
-function onRealServers(defect: FoundDefect, result: LockResult): string {
-  const { title } = defect;
-  if (shows(result, defect)) return `It happens on real processes and a real Redis, too: ${title}.`;
+/** Says whether the defect happened again. If it did not, says why, and what to do. */
+export function outcomeOf({ tag, title }: FoundDefect, result: LockResult, plan: LockPlan): string {
+  const where = result.simulated ? "in virtual time" : "on real processes and a real Redis";
+  if (result.findings.some((finding) => tagOf(finding) === tag))
+    return `It happens ${result.simulated ? "again" : `${where}, too`}: ${title}.`;
+  const missed = result.faults.filter(({ injectedAtMs }) => injectedAtMs === null).map(({ id }) => id);
+  const why = faultsOf(plan).some((fault) => missed.includes(fault.id) && awaitsCommand(fault))
+    ? " A fault did not happen, because the lock did not send the command that it waits for."
+    : result.simulated
+      ? ""
+      : " If the lock is unchanged, it may happen in another run, because real delays vary.";
   return (
-    `In this run, the defect did not happen on real processes and a real Redis: ${title}. ` +
-    "Real packets and timers have other delays than simulated ones. So it may happen in another run."
+    `In this run, the defect did not happen ${where}: ${title}.${why} ` +
+    "To check a changed lock, run the regression test of the defect, or search again with `harness explore`."
   );
 }
 
@@ -227,13 +242,16 @@ const faultsOf = ({ rounds, trials = [] }: LockPlan): PlannedFault[] => [
 
 function refuseWrongFaults(plan: LockPlan): void {
   const refused = (message: string) => new UsageError(message, { code: "BAD_PLAN" });
-  for (const fault of faultsOf(plan)) {
+  for (const fault of plan.rounds.flatMap(({ faults }) => faults)) {
     const description = faultNamed(fault.name);
     if (!description)
       throw refused(`The plan has a fault "${fault.name}", which this version of Holdfast does not know.`);
     const [mistake] = mistakesOfFault(fault, description);
     if (mistake) throw refused(`The fault ${fault.id} (${fault.name}) of the plan is wrong: ${mistake}.`);
+    if (!plan.proxied && (awaitsCommand(fault) || networkFaults.some(({ name }) => name === description.name)))
+      throw refused(`The fault ${fault.id} (${fault.name}) needs the proxy, but the plan has "proxied": false.`);
   }
+  for (const trial of plan.trials ?? []) refuseWrongFaults(trial.plan);
 }
 
 /** Whether a file is the plan of a convergence run. If it cannot be read, the answer is no, and the next reader throws the error. */
@@ -257,6 +275,7 @@ function readConvergePlan(path: string): ConvergePlan {
 async function replayCounterexample(
   named: string,
   output: Omit<ConvergeRequest, "plan" | "config" | "replay">,
+  isDryRun: boolean,
   io: CommandIo,
 ): Promise<number> {
   const shown = lastingPath(named, io.cwd);
@@ -275,6 +294,10 @@ async function replayCounterexample(
     threads: 1,
     oracles: all ? "all" : "tiers",
   };
+  if (isDryRun) {
+    io.stdout(text);
+    return 0;
+  }
   const replay = `npx harness replay ${shellQuote(shown)}`;
   const request = { ...output, plan, replay, config: { replay: shown, seed: String(seed) } };
   return await recordAndReport({ kind: "converge", request, io }, async (run) => {

@@ -279,7 +279,7 @@ function fromCode(table: OptionTable, given: Readonly<Record<string, unknown>>, 
     if (value === undefined || aboutTheCall.has(name)) continue;
     const found = byName.get(name);
     if (found === undefined) {
-      const hint = didYouMean(name, [...byName.keys(), ...aboutTheCall]);
+      const hint = didYouMean(name, new Set([...byName.keys(), ...aboutTheCall]));
       throw new UsageError(`${caller} has no option "${name}".${hint}`, { code: "UNKNOWN_OPTION" });
     }
     const { key, option } = found;

@@ -32,7 +32,7 @@ export const hygiene: Check = {
     },
     "unplanned exit": {
       title: "A worker process ended by itself",
-      why: "No fault had ended it. The last line of its error output, if there is one, is in the finding.",
+      why: "The test did not kill it. Most often, nobody caught an error, such as the error of a command in a timer.",
       fix: "Correct the error that ended the process, or return it to the caller.",
     },
     leftovers: {
@@ -100,23 +100,46 @@ export const hygiene: Check = {
 
 function processCases(index: RoundIndex): Case[] {
   const cases: Case[] = [];
-  const add = (kind: string, event: HistoryEvent, message: string, note: string) =>
+  const add = (kind: string, event: HistoryEvent, said: string, note: string) => {
+    // The text of an error may have its own full stop.
+    const message = said.replace(/(?<!\.)\.\.$/, ".");
     cases.push({ index, class: kind, weight: 0, message, evidence: () => excerpt([event, note]) });
+  };
   for (const event of index.samples) {
     const { unhandled, leftOpen, closingForMs, closeError } = event.detail ?? {};
     if (typeof closeError === "string") {
-      add("unhandled error", event, `close() of the lock of ${worker(event)} threw: ${closeError}.`, "it throws");
+      add(
+        "unhandled error",
+        event,
+        `close() of the lock of ${worker(event)} threw: ${closeError}.`,
+        `close() threw: ${closeError}`,
+      );
     }
     if (typeof closingForMs === "number") {
       const waited = duration(closingForMs * 1e6);
-      add("leftovers", event, `close() of the lock of ${worker(event)} had not come back after ${waited}.`, "it waits");
+      add(
+        "leftovers",
+        event,
+        `close() of the lock of ${worker(event)} had not come back after ${waited}.`,
+        "close() has not come back",
+      );
     }
     if (typeof unhandled === "string") {
-      add("unhandled error", event, `${worker(event)} had an error that nobody handled: ${unhandled}.`, "unhandled");
+      add(
+        "unhandled error",
+        event,
+        `${worker(event)} had an error that nobody handled: ${unhandled}.`,
+        `nobody handled this error: ${unhandled}`,
+      );
     }
     if (Array.isArray(leftOpen) && leftOpen.length > 0) {
       const kinds = [...new Set(leftOpen.map(String))].join(", ");
-      add("leftovers", event, `After the lock of ${worker(event)} was closed, ${kinds} stayed open.`, "still open");
+      add(
+        "leftovers",
+        event,
+        `After the lock of ${worker(event)} was closed, ${kinds} stayed open.`,
+        `the lock is closed, but this stays open: ${kinds}`,
+      );
     }
   }
   for (const { ended } of index.incarnations.values()) {

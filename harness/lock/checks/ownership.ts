@@ -4,7 +4,7 @@ import { type Case, count, duration, excerpt, findingsOf } from "./findings.ts";
 import { type Hold, holdsOf } from "./holds.ts";
 import type { Interference } from "./key-replay/commands.ts";
 import { keyIdOf, type StoredKey } from "./key-replay/known-keys.ts";
-import { isTry } from "./redis-commands.ts";
+import { isTry, keyChangeOf } from "./redis-commands.ts";
 import { indexRound, lockRounds, type RoundIndex } from "./round-index.ts";
 import { serverKeys } from "./server-keys.ts";
 import { senderOfCommand } from "./trace-senders.ts";
@@ -120,7 +120,12 @@ function outdatedLook(index: RoundIndex, stored: StoredKey, sent: HistoryEvent):
   const own = index.trace
     .slice(0, index.trace.indexOf(sent))
     .filter(({ detail }) => detail?.node === node && detail.client === client);
-  const onKey = own.filter((event) => event.detail?.physicalKey === physicalKey && !isTry(event));
+  // After a pause, a renewal timer may fire between the GET and the command.
+  const isLateRenewal = ({ atNs, detail }: HistoryEvent) =>
+    atNs > stored.set.atNs && keyChangeOf(detail as CommandDetail)?.kind === "expire";
+  const onKey = own.filter(
+    (event) => event.detail?.physicalKey === physicalKey && !isTry(event) && !isLateRenewal(event),
+  );
   const [before, read] = [onKey.at(-2), onKey.at(-1)];
   if (client === "lua" || read?.detail?.command !== "GET" || read.atNs >= stored.set.atNs) return [];
   const { end } =

@@ -48,6 +48,9 @@ function listed(failures: readonly ShownFinding[]): string {
     .join(" ");
 }
 
+export const NO_CONTROL =
+  "The same jobs did not run without a lock. So it is not known whether these faults can make a job run twice. Only a run with a control can pass.";
+
 function doubtOf({ plan, arms, trials, faults, power, notJudged, unknown }: StatusInput): string | undefined {
   if (notJudged.length > 0) {
     return sentence(
@@ -65,8 +68,7 @@ function doubtOf({ plan, arms, trials, faults, power, notJudged, unknown }: Stat
   }
   if (costOnly(plan)) return nothingMeasured(arms, plan);
   if (!arms.some(({ role }) => role === "lock")) return "Only controls ran, so there is no lock to judge.";
-  if (!power)
-    return "The same jobs did not run without a lock. So it is not known whether these faults can make a job run twice. Only a run with a control can pass.";
+  if (!power) return NO_CONTROL;
   if (!power.enough) return powerReason(power, plan);
   // This includes a mistake from virtual time that could not be played on real processes.
   const open = trials.filter(({ verdict }) => verdict === "unknown");

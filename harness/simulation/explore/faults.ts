@@ -151,6 +151,14 @@ export const faultKindsOf = ({ capabilities: { nodes } }: ScenarioLock): readonl
 
 /** Commands by which most locks acquire, look, release and renew. `EVAL` stands for scripts sent by their hash, too. */
 const USUAL_COMMANDS = ["SET|SETNX|EVAL", "GET|EVAL", "DEL|UNLINK|EVAL", "PEXPIRE|EXPIRE|SET|EVAL"];
+
+/** Leaves out the names that the lock never sent, because they would confuse the reader of a step. All stay if it sent none of them. */
+const onlySent = (names: string, sent: readonly string[]): string =>
+  names
+    .split("|")
+    .filter((name) => sent.includes(name))
+    .join("|") || names;
+
 export const ORDINALS = ["first", "second", "third", "fourth"];
 
 /** One command of a worker, as a part of a fault. @param names such as `SET|EVAL` */
@@ -170,7 +178,7 @@ export function drawFault(random: RandomStream, { workers, kinds, commands }: To
   // Jobs come at multiples of 100 ms. If a fault began at the same moment, chance would decide on real processes which comes first.
   const atMs = Math.max(0, random.whole(0, 15) * 100 - 30);
   const isKnown = commands.length > 0 && random.float() < 0.5;
-  const names = isKnown ? random.pick(commands) : random.pick(USUAL_COMMANDS);
+  const names = isKnown ? random.pick(commands) : onlySent(random.pick(USUAL_COMMANDS), commands);
   const ordinal = ORDINALS[nth - 1]!;
   const kind = random.pick(kinds);
   const isOfWorker = kind === stopOf || kind === deathOf;

@@ -64,15 +64,22 @@ export function timeScale(endMs: number): Place {
   };
 }
 
+/** `j2/1@2.1` -> `job j2`, and `j2/3@2.1` -> `job j2, delivery 3`. */
+const executionText = (execution: string): string =>
+  execution.replace(/^(.*)\/(\d+)@[\d.]+$/, (_, job, nth) => `job ${job}${nth === "1" ? "" : `, delivery ${nth}`}`);
+
 const laneTitle = ({ worker, execution }: Lane, y: number): Markup =>
-  html`<text class="label strong halo" x="0" y="${y - 22}">worker ${worker}<tspan class="label" dx="6">${execution === undefined ? "" : clip(execution, 26)}</tspan></text>`;
+  html`<text class="label strong halo" x="0" y="${y - 22}">worker ${worker}<tspan class="label" dx="6">${execution === undefined ? "" : clip(executionText(execution), 32)}</tspan></text>`;
 
 function drawLane(lane: Lane, index: number, place: Place, y: number): Markup {
   const colour = laneColours[index % laneColours.length] ?? "s1";
   let lastNumber = Number.NEGATIVE_INFINITY;
+  // The last command of a lane is often the one that did the harm. So it keeps its label.
+  const last = lane.marks.at(-1);
   const marks = lane.marks.map(({ kind, atMs, number, command }) => {
+    const hidesLast = last?.command && number !== last.number && place.share(last.atMs) - place.share(atMs) <= 6;
     // Where marks are close together, only some have a number, so that the numbers also fit on a phone.
-    const numbered = place.share(atMs) - lastNumber > 6;
+    const numbered = !hidesLast && place.share(atMs) - lastNumber > 6;
     if (numbered) lastNumber = place.share(atMs);
     return html`<use href="#shape-${shapes[kind]}" x="${place.at(atMs)}" y="${y}" data-n="${number}"/>${numbered && html`<text class="number halo" x="${place.at(atMs)}" y="${y - 10}" text-anchor="${place.share(atMs) > 96 ? "end" : "middle"}">${number}${command !== undefined && ` ${clip(command, 12)}`}</text>`}`;
   });

@@ -32,6 +32,12 @@ describe("the words of a convergence result", () => {
     );
   });
 
+  it("do not say that a data type converged if no step of it ran", () => {
+    const result = convergeResult();
+    const crdts = result.crdts.map((crdt) => ({ ...crdt, schedules: 1, events: 0 }));
+    expect(convergeHeadline({ ...result, status: "unknown", crdts })).toBe("No verdict.");
+  });
+
   it("say whom a write waits for, where that is the price of having no conflict", () => {
     const result = convergeResult();
     const [crdt] = result.crdts;

@@ -122,7 +122,7 @@ describe("the trials", () => {
 
   it("show the limit of a lock without fencing, and what helps; a fenced one has none", () => {
     expect(limitSentences(tried())).toEqual([
-      "With set-nx, a worker that stands still for longer than its lease (15 s) can still do a job twice: renew the lock while the job runs, and use fencing tokens.",
+      "With set-nx, a job can still run twice if its lease ends while the worker stands still. A pause shorter than the TTL can be enough. Renew the lock while the job runs, and use fencing tokens.",
     ]);
     expect(limitSentences(tried({ renewed: true }))[0]).toMatch(/twice: use fencing tokens\.$/);
     expect(limitSentences(tried({ fenced: true }))).toEqual([]);

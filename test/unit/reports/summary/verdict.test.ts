@@ -22,7 +22,7 @@ it("gives the reason where the headline does not have it", () => {
 
 it("a lock that passed is told with its limit, and a lock with fencing tokens has none", () => {
   const reasonOf = (fenced: boolean) => spokenVerdict({ ...lockResult(), trials: [{ ...trial, fenced }] }).reason;
-  const limit = "a worker that stands still for longer than its lease can still do a job twice";
+  const limit = "a job can still run twice if its lease ends while the worker stands still";
   expect(reasonOf(false)).toContain(limit);
   expect(reasonOf(true)).not.toContain(limit);
 });

@@ -188,3 +188,8 @@ describe("replay", () => {
     await expect(replay(gone, inline)).rejects.toMatchObject({ exitCode: 64 });
   });
 });
+
+test("the list of the options names each one once", async () => {
+  const error = await resolveLock({ zzz: 1 } as LockRunOptions).catch(String);
+  expect(String(error).match(/\bconfig\b/g)).toHaveLength(1);
+});

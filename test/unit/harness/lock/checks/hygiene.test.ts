@@ -361,3 +361,13 @@ test("a script that Redis has forgotten, and that is not sent again", () => {
   // A server that stands still carries out the flush only later.
   expect(classes([...failing, fault(300, "inject", { ...flush, doneAtNs: 505e6 }), ended])).toEqual([]);
 });
+
+test("the evidence names the error and what stays open, and a message has one full stop", () => {
+  expect(found([sample(5, { unhandled: "No writes." })])).toMatchObject([
+    {
+      message: "worker 1 had an error that nobody handled: No writes.",
+      evidence: [{ note: "nobody handled this error: No writes." }],
+    },
+  ]);
+  expect(found([sample(5, { leftOpen: ["Timeout"] })])[0]?.evidence[0]?.note).toContain("stays open: Timeout");
+});

@@ -55,6 +55,11 @@ describe("a key's owner deletes it", () => {
       expect(times(stolen)).toEqual([300, 1010.2, 1200, 1400]);
     });
 
+    test("the evidence has the GET also if a renewal came before the DEL", () => {
+      const findings = found([...stolen, command(1399, "PEXPIRE k1 1000")]);
+      expect(findings.find((one) => one.class === "deleted")?.evidence[0]?.atNs).toBe(300e6);
+    });
+
     test("the evidence has the command that ended its WATCH", () => {
       expect(times([...stolen, command(299, "WATCH k1"), command(301, "EXEC")])).toEqual([
         299, 300, 301, 1010.2, 1200, 1400,

@@ -29,3 +29,18 @@ it("draws a stop for as long as the run knows that it lasted, and keeps its name
   expect(text.match(/paused by this test<\/text>/g)).toHaveLength(1);
   expect(text).toMatch(/text-anchor="end">paused by this test/);
 });
+
+it("labels the last command of a worker, also if another one comes just before it", () => {
+  const sent = (atMs: number, command: string) =>
+    ({ ...evidence[0], atNs: atMs * 1e6, op: "trace", detail: { kind: "command", worker: 1, command } }) as Evidence;
+  const { text } = eventTimeline([sent(0, "GET"), sent(1299, "PEXPIRE"), sent(1300, "DEL")], "x");
+  expect(text.match(/\d [A-Z]+(?=<)/g)).toEqual(["1 GET", "3 DEL"]);
+});
+
+it("names the job of a lane in words", () => {
+  const { text } = eventTimeline(
+    withoutFaults.map((event) => ({ ...event, execution: "j2/3@2.1" })),
+    "x",
+  );
+  expect(text).toContain(">job j2, delivery 3<");
+});
