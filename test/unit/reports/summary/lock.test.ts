@@ -124,7 +124,7 @@ describe("the trials", () => {
     expect(limitSentences(tried())).toEqual([
       "With set-nx, a job can still run twice if its lease ends while the worker stands still. A pause shorter than the TTL can be enough. Renew the lock while the job runs, and use fencing tokens.",
     ]);
-    expect(limitSentences(tried({ renewed: true }))[0]).toMatch(/twice: use fencing tokens\.$/);
+    expect(limitSentences(tried({ renewed: true }))[0]).toMatch(/enough\. Use fencing tokens\.$/);
     expect(limitSentences(tried({ fenced: true }))).toEqual([]);
   });
 });
