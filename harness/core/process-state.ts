@@ -1,6 +1,4 @@
-import { execFile } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
-import { promisify } from "node:util";
 
 type ProcessState = "running" | "stopped" | "gone";
 
@@ -59,9 +57,11 @@ function fieldsFromProc(pid: number): string[] | undefined {
 }
 
 async function askPs(field: "state" | "time", pid: number): Promise<string | undefined> {
-  const { stdout } = await promisify(execFile)("ps", ["-o", `${field}=`, "-p", String(pid)]).catch(() => ({
-    stdout: "",
-  }));
+  // Every command loads this file at its start, and Linux never needs the module.
+  const { execFile } = await import("node:child_process");
+  const stdout = await new Promise<string>((resolve) =>
+    execFile("ps", ["-o", `${field}=`, "-p", String(pid)], (error, text) => resolve(error ? "" : text)),
+  );
   return stdout.trim() || undefined;
 }
 
