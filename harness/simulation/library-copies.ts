@@ -2,9 +2,9 @@ import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname } from "node:path";
 import { compileFunction } from "node:vm";
-import { remembered } from "../lock/checks/collections.ts";
 import { currentSimulation } from "./current-simulation.ts";
 import { CLIENTS } from "./module-scopes.ts";
+import { remembered } from "./remembered.ts";
 import type { VirtualProcess } from "./virtual-time.ts";
 
 /** These packages are slow to load, too, and keep no state of a lock: the decorators of murlock, and the encoding of BullMQ. */

@@ -6,13 +6,13 @@ import { UnavailableError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
 import { exportedFunction, importFile, loadModule, typeScriptLoader } from "../core/load-module.ts";
 import { randomStream } from "../core/random-stream.ts";
-import { remembered } from "../lock/checks/collections.ts";
 import type { Workloads } from "../lock/worker/connected-worker.ts";
 import { createLockOf, jobOf } from "../lock/worker/lock-worker.ts";
 import { currentSimulation, setSimulation } from "./current-simulation.ts";
 import { requireInProcess } from "./library-copies.ts";
 import { CLIENTS, enterScope, installScopes, type ModuleCache, type ModuleScope } from "./module-scopes.ts";
 import { VirtualNetwork } from "./network.ts";
+import { remembered } from "./remembered.ts";
 import { VirtualProcess, VirtualTime } from "./virtual-time.ts";
 
 // Simulated processes get copies of their modules (see `module-scopes.ts`). Each copy takes time to load and to optimize. So there are as

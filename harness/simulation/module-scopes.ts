@@ -2,7 +2,7 @@ import Module, { register } from "node:module";
 import { sep } from "node:path";
 import { pathToFileURL } from "node:url";
 import { builtFile } from "../core/folders.ts";
-import { remembered } from "../lock/checks/collections.ts";
+import { remembered } from "./remembered.ts";
 
 // Real processes share no variables, so simulated processes must not share any. But they all run in one thread, where Node loads each
 // module only once. This file makes Node load a copy for the process that runs now, in two ways:

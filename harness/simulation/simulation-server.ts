@@ -3,7 +3,6 @@ import { join } from "node:path";
 import type { ArmRound } from "../contracts/check.ts";
 import type { HistoryEvent, HistoryHeader } from "../contracts/history.ts";
 import type { LockPlan, PlannedArm } from "../contracts/lock-plan.ts";
-import { remembered } from "../lock/checks/collections.ts";
 import { HISTORY_FILE } from "../lock/journal.ts";
 import type { LockRunMeta } from "../lock/judge-run.ts";
 import type { CellOutcome } from "../lock/matrix/cells.ts";
@@ -14,6 +13,7 @@ import { turnsOf } from "../lock/run/run.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import { type LoadWorkloads, loadCopies } from "./load-copies.ts";
 import { hasModel } from "./queue.ts";
+import { remembered } from "./remembered.ts";
 import { streamRound } from "./simulate.ts";
 import type { StartProcess } from "./worker.ts";
 

@@ -1,5 +1,4 @@
 import { setImmediate } from "node:timers/promises";
-import { remembered } from "../lock/checks/collections.ts";
 import type { Journal } from "../lock/journal.ts";
 import {
   type ArmedTrigger,
@@ -14,6 +13,7 @@ import { type ConnectedWorker, connectWorker, runSaturation, type Workloads } fr
 import { findKeyTemplates, lockFactsOf, tryLock } from "../lock/worker/lock-worker.ts";
 import type { VirtualNetwork } from "./network.ts";
 import type { SimulatedQueue } from "./queue.ts";
+import { remembered } from "./remembered.ts";
 import { VirtualProcess, type VirtualTime } from "./virtual-time.ts";
 import type { SimulatedWitness } from "./witness.ts";
 

@@ -1,0 +1,10 @@
+/** The value of a key in a map. If the map has none, the value is made and stored. */
+export function remembered<Key, Value>(
+  map: { get(key: Key): Value | undefined; set(key: Key, value: Value): unknown },
+  key: Key,
+  make: (key: Key) => Value,
+): Value {
+  const value = map.get(key) ?? make(key);
+  map.set(key, value);
+  return value;
+}
