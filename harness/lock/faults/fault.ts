@@ -62,7 +62,7 @@ export interface CommandWatch {
   /** The commands on the links of these targets count. None: those on every link. */
   targets: readonly string[];
   /** True: from the nth command on, the client gets no replies to such commands until the watch ends. */
-  holds: boolean;
+  holdsReplies: boolean;
 }
 
 /** Everything that a fault may act on during a round. */

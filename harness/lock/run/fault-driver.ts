@@ -287,7 +287,7 @@ async function watchForCommand(
   const { event, command, keyPattern, nth, afterMs } = trigger;
   // A worker that is told to end finishes its jobs first, and needs the replies for this.
   const holdsReplies = afterMs === 0 && effects.worker !== "told to end";
-  const watched = { nth, holds: holdsReplies, extension: event === "extend", command, key: keyPattern };
+  const watched = { nth, holdsReplies, extension: event === "extend", command, key: keyPattern };
   const ends = await Promise.all(
     countedTogether(entry, system).map((targets, index) =>
       network.onCommand?.(`${fault.id}-watch${index + 1}`, { ...watched, targets }, fire),

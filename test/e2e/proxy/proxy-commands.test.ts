@@ -241,7 +241,7 @@ describe("onCommand", () => {
     const client = redis.client("client:1");
     await inject("error-reply", { command: "SET", nth: 1 });
     let applied = 0;
-    const watch = { command: "SET", nth: 1, targets: [], holds: true };
+    const watch = { command: "SET", nth: 1, targets: [], holdsReplies: true };
     const end = await redis.proxy.onCommand("w5", watch, () => applied++);
     await expect(client.set("a", "1")).rejects.toThrow("READONLY");
     await until(async () => applied === 1);
@@ -255,7 +255,7 @@ describe("onCommand", () => {
     let applied = 0;
     const end = await redis.proxy.onCommand(
       "w3",
-      { command: "SET NX", key: "lock:*", nth: 2, targets: [], holds: true },
+      { command: "SET NX", key: "lock:*", nth: 2, targets: [], holdsReplies: true },
       () => applied++,
     );
     expect(await client.set("lock:a", "1", "NX")).toBe("OK");
@@ -276,7 +276,7 @@ describe("onCommand", () => {
     const client = redis.client("client:1");
     const token = "0c1b4c1e-2f56";
     let renewals = 0;
-    const end = await redis.proxy.onCommand("w4", { extension: true, nth: 1, targets: [], holds: false }, () => {
+    const end = await redis.proxy.onCommand("w4", { extension: true, nth: 1, targets: [], holdsReplies: false }, () => {
       renewals++;
     });
     await client.set("lock:a", token, "PX", 10_000, "NX");
@@ -292,7 +292,7 @@ describe("onCommand", () => {
     const client = redis.client("client:1");
     await client.ping();
     let applied = 0;
-    const watch = { command: "SET", nth: 1, targets: [], holds: false };
+    const watch = { command: "SET", nth: 1, targets: [], holdsReplies: false };
     const end = await redis.proxy.onCommand("w2", watch, () => applied++);
     await inject("partition", {}, ["client:1"]);
     const reply = client.set("a", "1");

@@ -243,10 +243,10 @@ const scriptCommands = new Map([
 /**
  * Notifies the run when the nth selected command has been applied, so that a fault can start at that moment.
  *
- * With `holds`, the client does not get the reply, nor those to its later selected commands, before the watch ends. The
+ * With `holdsReplies`, the client does not get the reply, nor those to its later selected commands, before the watch ends. The
  * fault is then in force before the client goes on.
  */
-export const watching = ({ command = "", key = "", nth, holds, extension }: CommandWatch): ProxyBehaviour => ({
+export const watching = ({ command = "", key = "", nth, holdsReplies, extension }: CommandWatch): ProxyBehaviour => ({
   prepare() {
     const matches = commandMatcher({ command, key });
     const isExtension = extension ? extensionRecognizer() : () => true;
@@ -260,8 +260,8 @@ export const watching = ({ command = "", key = "", nth, holds, extension }: Comm
           if (!matches(command) || !isExtension(link, command)) return undefined;
           count++;
           if (count === nth) {
-            if (holds) heldSource = link.source;
-            return { kind: "delay-reply", ms: holds ? untilOver : 0, onArrival: () => link.reportCommand() };
+            if (holdsReplies) heldSource = link.source;
+            return { kind: "delay-reply", ms: holdsReplies ? untilOver : 0, onArrival: () => link.reportCommand() };
           }
           const isHeld = heldSource === link.source && !isLaterConnection;
           return isHeld ? { kind: "delay-reply", ms: untilOver } : undefined;

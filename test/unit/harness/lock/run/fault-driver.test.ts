@@ -245,7 +245,7 @@ describe("a fault that waits for a command", () => {
         key: "lock:*",
         nth: 2,
         targets: ["worker:2"],
-        holds: true,
+        holdsReplies: true,
       }),
     ]);
     driven.start(nowNs());
