@@ -82,13 +82,18 @@ test("a defect is told while the search goes on, and an interrupted search keeps
   expect(defects[0]?.steps).toEqual(["Between its first GET and the next DEL, worker 1 stood still for 1.3 s."]);
 });
 
-test("a renewal that counts a server without the key for its majority is found", async () => {
-  const lock = resolve("test/fixtures/locks/counts-every-reply.ts");
+/** Searches a lock of the fixtures, and ends the search when it has printed this text. */
+async function defectsUntil(file: string, told: string) {
+  const lock = resolve("test/fixtures/locks", file);
   const run = startHarness(["explore", "--lock", lock, "--seed", "1", "--time", "1m", "--json"], folderForTest());
   run.stderr.on("data", (text: Buffer) => {
-    if (text.includes("Found: Two workers held")) run.kill("SIGINT");
+    if (text.includes(told)) run.kill("SIGINT");
   });
-  const { defects } = exploreResultSchema.parse(JSON.parse((await run).stdout));
+  return exploreResultSchema.parse(JSON.parse((await run).stdout)).defects;
+}
+
+test("a renewal that counts a server without the key for its majority is found", async () => {
+  const defects = await defectsUntil("counts-every-reply.ts", "Found: Two workers held");
   expect(defects.find(({ tag }) => tag === "exclusion: broken promise")?.steps).toEqual([
     expect.stringContaining("its first SET, and got an error"),
     expect.stringContaining("did not reach server 2"),
@@ -96,22 +101,12 @@ test("a renewal that counts a server without the key for its majority is found",
 });
 
 test("a WATCH that two jobs of one worker share is found by an aimed schedule", async () => {
-  const lock = resolve("test/fixtures/locks/shares-its-watch.mjs");
-  const run = startHarness(["explore", "--lock", lock, "--seed", "1", "--time", "1m", "--json"], folderForTest());
-  run.stderr.on("data", (text: Buffer) => {
-    if (text.includes("Found: A worker deleted")) run.kill("SIGINT");
-  });
-  const { defects } = exploreResultSchema.parse(JSON.parse((await run).stdout));
+  const defects = await defectsUntil("shares-its-watch.mjs", "Found: A worker deleted");
   expect(defects.find(({ tag }) => tag === "ownership: deleted")?.foundAfter).toBeLessThan(40);
 });
 
 test("a timer that outlives a failed release is one defect, and a renewal that races with the expiry needs exact timing", async () => {
-  const lock = resolve("test/fixtures/locks/leaks-its-timer.ts");
-  const run = startHarness(["explore", "--lock", lock, "--seed", "1", "--time", "1m", "--json"], folderForTest());
-  run.stderr.on("data", (text: Buffer) => {
-    if (text.includes("Found: After a release")) run.kill("SIGINT");
-  });
-  const { defects } = exploreResultSchema.parse(JSON.parse((await run).stdout));
+  const defects = await defectsUntil("leaks-its-timer.ts", "Found: After a release");
   expect(defects.filter(({ inherent }) => !inherent)).toMatchObject([
     { tag: "exclusion: broken promise", needsExactTiming: true },
     { tag: "orphan lock: renewed after a failed release", needsExactTiming: false },
