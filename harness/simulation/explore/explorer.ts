@@ -107,7 +107,7 @@ export class Explorer {
     const { renewal, firstRenewalMs, warnings } = await observeRenewal(subject.lock, play);
     const calm = await observeWithoutFaults(subject.lock, play);
     doubt ??= calm.doubt;
-    warnings.push(...calm.warnings);
+    if (calm.warning) warnings.push(calm.warning);
     const capabilities = { ...subject.lock.capabilities, renewal: renewal === "unknown" ? "none" : renewal };
     const options: SearchOptions = {
       ...wanted,
@@ -166,19 +166,15 @@ const ownLeaseMs = (index: RoundIndex): number => (capabilitiesOf(index).chooses
 async function observeWithoutFaults(
   lock: MatrixLock,
   play: SearchOptions["play"],
-): Promise<Pick<Explored, "doubt" | "warnings">> {
+): Promise<{ doubt?: string; warning?: string }> {
   const index = indexRound((await play(contention(lock)))!.round);
   const releases = index.armRound.events.filter(({ op, phase }) => op === "release" && phase !== "invoke");
-  if (releases.length === 0) return { doubt: undefined, warnings: [] };
+  if (releases.length === 0) return {};
   if (releases.every(({ error }) => error !== undefined))
-    return {
-      doubt: `Without any fault, each release of the lock ended with an error: ${releases[0]!.error}`,
-      warnings: [],
-    };
-  if (index.trace.some(isCommandOfLock) || capabilitiesOf(index).lease === "connection")
-    return { doubt: undefined, warnings: [] };
+    return { doubt: `Without any fault, each release of the lock ended with an error: ${releases[0]!.error}` };
+  if (index.trace.some(isCommandOfLock) || capabilitiesOf(index).lease === "connection") return {};
   const namesKeys = index.trace.some(({ detail }) => detail?.kind === "watching");
-  return namesKeys ? { doubt: WRONG_KEYS, warnings: [] } : { doubt: undefined, warnings: [KEYS_NOT_KNOWN] };
+  return namesKeys ? { doubt: WRONG_KEYS } : { warning: KEYS_NOT_KNOWN };
 }
 
 const WRONG_KEYS =
