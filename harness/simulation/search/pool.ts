@@ -1,0 +1,85 @@
+/** Runs one schedule, usually in another process. It gets a second call before the first has ended, and must queue it. */
+export type Runner<Schedule, Outcome> = (schedule: Schedule) => Promise<Outcome>;
+
+export interface Campaign<Schedule, Outcome> {
+  /** The next schedule. Undefined: there is none, unless a later outcome gives rise to one. */
+  next(): Schedule | undefined;
+  /** Gets the outcomes in the order of their schedules. Returns true to end the campaign. */
+  consume(schedule: Schedule, outcome: Outcome): boolean | Promise<boolean>;
+}
+
+/** How many schedules are drawn before their outcomes are known. It must not depend on the number of cores. */
+export const AHEAD = 48;
+/** With a second schedule in its queue, a runner does not wait for this process. */
+const AT_ONCE = 2;
+
+interface Task<Schedule, Outcome> {
+  schedule: Schedule;
+  outcome: Promise<Outcome>;
+  settle(outcome: Promise<Outcome>): void;
+}
+
+/**
+ * Runs the schedules of a campaign on several runners. `next` and `consume` are called in the same order however many runners there are, and
+ * however fast each one is. So a campaign that learns from outcomes gives the same findings on every machine.
+ * @param runners each one takes part as soon as it is ready
+ * @throws the error of the first schedule that has one, or of a runner that did not start
+ */
+export async function runInOrder<Schedule, Outcome>(
+  runners: readonly (Runner<Schedule, Outcome> | Promise<Runner<Schedule, Outcome>>)[],
+  campaign: Campaign<Schedule, Outcome>,
+): Promise<void> {
+  const drawn: Task<Schedule, Outcome>[] = [];
+  const waiting: Task<Schedule, Outcome>[] = [];
+  const free: Runner<Schedule, Outcome>[] = [];
+  const dispatch = () => {
+    while (waiting.length > 0 && free.length > 0) {
+      const [task, runner] = [waiting.shift()!, free.shift()!];
+      const release = () => {
+        free.push(runner);
+        dispatch();
+      };
+      const outcome = runner(task.schedule);
+      outcome.then(release, release);
+      task.settle(outcome);
+    }
+  };
+  const join = (runner: Runner<Schedule, Outcome>) => {
+    free.push(...new Array(AT_ONCE).fill(runner));
+    dispatch();
+  };
+  let notStarted: Promise<never> | undefined;
+  for (const runner of runners) {
+    const joined = Promise.resolve(runner).then(join);
+    joined.catch(() => {
+      notStarted = joined as Promise<never>;
+      join(() => joined as Promise<never>);
+    });
+  }
+  try {
+    for (;;) {
+      while (drawn.length < AHEAD) {
+        const schedule = campaign.next();
+        if (schedule === undefined) break;
+        const task = taskOf<Schedule, Outcome>(schedule);
+        drawn.push(task);
+        waiting.push(task);
+      }
+      dispatch();
+      const first = drawn.shift();
+      if (!first || (await campaign.consume(first.schedule, await (notStarted ?? first.outcome)))) return;
+    }
+  } finally {
+    waiting.length = 0;
+  }
+}
+
+function taskOf<Schedule, Outcome>(schedule: Schedule): Task<Schedule, Outcome> {
+  let settle: Task<Schedule, Outcome>["settle"] = () => {};
+  const outcome = new Promise<Outcome>((resolve) => {
+    settle = resolve;
+  });
+  // The campaign may end before it asks for this outcome.
+  outcome.catch(() => {});
+  return { schedule, outcome, settle };
+}
