@@ -92,6 +92,7 @@ export default defineConfig({
           exclude: long,
         },
       },
+      { test: { ...onTheCommand, name: "compatibility", include: ["test/compatibility/*.test.ts"] } },
       { test: { ...onTheCommand, name: "e2e-long", sequence: { groupOrder: 1 }, include: long } },
     ],
   },

@@ -1,0 +1,18 @@
+// jiti test/compatibility/record.ts CHECKOUT COMMIT: records what the release in a built checkout promises to its users.
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { RELEASES, SURFACE } from "./package.ts";
+import { recordFiles } from "./record-files.ts";
+import { surfaceOf } from "./surface.ts";
+
+const [checkout, commit] = process.argv.slice(2);
+if (checkout === undefined || commit === undefined) throw new Error("Name a built checkout and its commit.");
+const root = resolve(checkout);
+const archive = join(RELEASES, `${commit}.tar.gz`);
+if (existsSync(archive)) throw new Error(`${archive} exists. What a release has recorded never changes.`);
+
+const surface = await surfaceOf(root);
+const commands = surface.flatMap((line) => /^command (.+)/.exec(line)?.[1] ?? []);
+await recordFiles(root, commands, archive);
+const earlier = readFileSync(SURFACE, "utf8").trimEnd().split("\n");
+writeFileSync(SURFACE, `${[...new Set([...earlier, ...surface])].sort().join("\n")}\n`);
