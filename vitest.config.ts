@@ -5,9 +5,14 @@ import { BaseSequencer, type TestSpecification } from "vitest/node";
  * Unit tests that get a process for each file: they need a Redis server, or replace modules or globals permanently. All other unit tests share
  * their processes, so that they do not load the sources again for each file.
  */
-const isolated = ["workloads/locks", "workloads/queues", "harness/simulation", "harness/cli/commands"].map(
-  (folder) => `test/unit/${folder}/**/*.test.ts`,
-);
+const isolated = [
+  "workloads/locks",
+  "workloads/queues",
+  "harness/simulation",
+  "harness/lock/virtual",
+  "harness/lock/explore",
+  "harness/cli/commands",
+].map((folder) => `test/unit/${folder}/**/*.test.ts`);
 
 /**
  * End-to-end tests that take a minute or so each: of the package as its users get it, of the pages, of many hosts and

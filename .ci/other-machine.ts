@@ -4,7 +4,7 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { chmodSync, chownSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { findRedis } from "../harness/lock/redis/find.ts";
+import { findRedis } from "../harness/redis/find.ts";
 import { linkProgramsWithoutRedis } from "../test/fixtures/redis/programs-without-redis.ts";
 
 const NOBODY = 65_534;

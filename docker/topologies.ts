@@ -1,9 +1,9 @@
 // The compose files of the topologies, from the same facts as the local ones: how many servers there are and their
 // directives. `npx jiti docker/write.ts` writes them; a test holds the stored files against what comes out here.
 import { stringify } from "yaml";
-import { type TopologyShape, topologies } from "../harness/lock/plan/topologies.ts";
-import { serverConfig } from "../harness/lock/redis/server-process.ts";
-import { PRIMARY_NAME, QUORUM, SETTINGS } from "../harness/lock/redis/topologies/sentinel.ts";
+import { serverConfig } from "../harness/redis/server-process.ts";
+import { PRIMARY_NAME, QUORUM, SETTINGS } from "../harness/redis/topologies/sentinel.ts";
+import { type TopologyShape, topologies } from "../harness/redis/topologies/shapes.ts";
 
 /** The version of the image that servers run. */
 export const REDIS_IMAGE = "docker.io/library/redis:7.2";

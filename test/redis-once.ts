@@ -1,4 +1,4 @@
-import { findRedis } from "../harness/lock/redis/find.ts";
+import { findRedis } from "../harness/redis/find.ts";
 
 /** Finds a Redis before the first test, or fetches one, so that no test waits for a download or makes its own. */
 export async function setup(): Promise<void> {

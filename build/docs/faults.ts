@@ -1,6 +1,6 @@
 import { machineNeeds } from "../../harness/cli/commands/list.ts";
 import type { FaultDescription, FaultParameter } from "../../harness/contracts/fault.ts";
-import { faultRegistry } from "../../harness/lock/faults/registry.ts";
+import { faultRegistry } from "../../harness/faults/registry.ts";
 import { code, page, sentence, table } from "./markdown.ts";
 
 const groups = { network: "Network", redis: "Redis", worker: "Workers" } as const;

@@ -1,8 +1,8 @@
 import type { LockFamily } from "../../harness/contracts/module-ref.ts";
 import type { Scenario } from "../../harness/contracts/scenario.ts";
-import { faultProfiles } from "../../harness/lock/faults/profiles.ts";
+import { faultProfiles } from "../../harness/faults/profiles.ts";
 import { lockPresets } from "../../harness/lock/options.ts";
-import { topologies } from "../../harness/lock/plan/topologies.ts";
+import { topologies } from "../../harness/redis/topologies/shapes.ts";
 import { builtInReporters } from "../../reports/registry.ts";
 import { crdtRegistry } from "../../workloads/crdts/registry.ts";
 import { zoo } from "../../workloads/crdts/zoo.ts";

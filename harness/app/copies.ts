@@ -3,8 +3,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { messageOf, UsageError } from "../core/errors.ts";
 import { blankSecrets } from "../core/secrets.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
-import { type FaultWorker, nowNs } from "../lock/faults/fault.ts";
-import type { Journal } from "../lock/journal.ts";
+import { type FaultWorker, nowNs } from "../faults/fault.ts";
+import type { Journal } from "../history/journal.ts";
 import { type Program, type ProgramExit, type ProgramOptions, startProgram } from "./program.ts";
 
 interface CopiesOptions {

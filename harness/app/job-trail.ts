@@ -1,6 +1,6 @@
 import { exists, getKeyIndexes, hasFlag } from "@ioredis/commands";
 import type { HistoryEvent } from "../contracts/history.ts";
-import { groupBy } from "../lock/checks/collections.ts";
+import { groupBy } from "../core/collections.ts";
 import { lockName, partsOf } from "./locks.ts";
 import { type JobCommand, jobCommandOf, takeOf } from "./taken-back.ts";
 

@@ -1,5 +1,5 @@
 import type { ArmRound, Finding } from "../contracts/check.ts";
-import { groupBy } from "../lock/checks/collections.ts";
+import { groupBy } from "../core/collections.ts";
 import { capital } from "../results/causes.ts";
 import { type CopyFault, copyFaults, type Explained, targets } from "./cause-words.ts";
 import { explainAll } from "./duplicate-causes.ts";

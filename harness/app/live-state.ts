@@ -1,4 +1,4 @@
-import type { FaultWorker } from "../lock/faults/fault.ts";
+import type { FaultWorker } from "../faults/fault.ts";
 import type { ArmedTrigger, TriggerEvent, TriggerLine } from "../lock/messages.ts";
 import type { LockStep } from "./lock-traffic.ts";
 import { lockName } from "./locks.ts";

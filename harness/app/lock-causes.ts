@@ -1,7 +1,7 @@
 import type { Finding } from "../contracts/check.ts";
 import type { HistoryEvent } from "../contracts/history.ts";
-import { groupBy } from "../lock/checks/collections.ts";
-import { isInterruption, reachesWorker } from "../lock/checks/fault-windows.ts";
+import { groupBy } from "../core/collections.ts";
+import { isInterruption, reachesWorker } from "../history/fault-windows.ts";
 import { duration } from "../lock/checks/findings.ts";
 import { capital } from "../results/causes.ts";
 import { type CopyFault, classOfFault, type Explained, evidenceOf, targets, whatHappened } from "./cause-words.ts";

@@ -1,5 +1,5 @@
 import type { HistoryEvent } from "../contracts/history.ts";
-import { groupBy } from "../lock/checks/collections.ts";
+import { groupBy } from "../core/collections.ts";
 
 /** All locks in a round whose keys have the same pattern. */
 export interface SeenLock {

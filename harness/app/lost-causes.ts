@@ -1,6 +1,6 @@
 import type { Evidence } from "../contracts/check.ts";
 import type { HistoryEvent } from "../contracts/history.ts";
-import { isInterruption, reachesWorker } from "../lock/checks/fault-windows.ts";
+import { isInterruption, reachesWorker } from "../history/fault-windows.ts";
 import { capital } from "../results/causes.ts";
 import { type CopyFault, howEnded, whatHappened, who } from "./cause-words.ts";
 import { effectsOf } from "./locks.ts";

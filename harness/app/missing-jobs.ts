@@ -1,6 +1,6 @@
 import type { ArmRound, Evidence, Finding } from "../contracts/check.ts";
 import type { HistoryEvent } from "../contracts/history.ts";
-import { groupBy } from "../lock/checks/collections.ts";
+import { groupBy } from "../core/collections.ts";
 import { capital } from "../results/causes.ts";
 import { copyFaults, howEnded } from "./cause-words.ts";
 import { wordsOf } from "./job-trail.ts";

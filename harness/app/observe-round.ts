@@ -3,7 +3,7 @@ import type { Redis } from "ioredis";
 import type { HistoryEvent } from "../contracts/history.ts";
 import { messageOf, UnavailableError } from "../core/errors.ts";
 import type { NodeAddress } from "../core/redis-url.ts";
-import type { Journal } from "../lock/journal.ts";
+import type { Journal } from "../history/journal.ts";
 import { parseMonitorLine } from "../lock/trace/interpreter.ts";
 import { watchServer } from "../lock/trace/node-trace.ts";
 import { type EffectWatch, type SeenEffect, watchEffects } from "./effects.ts";

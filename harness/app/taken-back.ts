@@ -1,5 +1,5 @@
 import { commandText, type HistoryEvent, type TraceDetail } from "../contracts/history.ts";
-import { groupBy } from "../lock/checks/collections.ts";
+import { groupBy } from "../core/collections.ts";
 import { lockName } from "./locks.ts";
 
 /** What a command of a copy did to a job. It is a part of the detail of a `trace` event with the name of this job. */

@@ -97,7 +97,7 @@ const names: Readonly<Record<string, () => Promise<readonly { name: string }[]>>
   scenario: async () => (await import("../../workloads/scenarios/registry.ts")).scenarioRegistry,
   crdt: async () => (await import("../../workloads/crdts/registry.ts")).crdtRegistry,
   reporter: async () => (await import("../../reports/registry.ts")).builtInReporters,
-  faults: async () => (await import("../lock/faults/profiles.ts")).faultProfiles,
+  faults: async () => (await import("../faults/profiles.ts")).faultProfiles,
 };
 
 /**

@@ -12,9 +12,9 @@ import { messageOf, UnavailableError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
 import { type NodeAddress, printableAddress } from "../core/redis-url.ts";
 import type { WorkerAssignment } from "../lock/messages.ts";
-import { adminClient } from "../lock/redis/admin-client.ts";
-import { clientOptions } from "../lock/redis/topologies/external.ts";
 import type { SentModule } from "../lock/remote/wire.ts";
+import { adminClient } from "../redis/admin-client.ts";
+import { clientOptions } from "../redis/topologies/external.ts";
 import { findWorkload } from "./workloads.ts";
 
 /** The user's own modules that a remote host needs, by their local path. */

@@ -2,10 +2,11 @@ import type { ArmRound, CheckedRun, Finding } from "../contracts/check.ts";
 import type { LockPlan, PlannedArm, PlannedTrial } from "../contracts/lock-plan.ts";
 import type { Scenario } from "../contracts/scenario.ts";
 import { builtFile } from "../core/folders.ts";
+import { loadStartNs } from "../history/fault-windows.ts";
+import { indexRound, type RoundIndex } from "../history/round-index.ts";
 import { groupByCause, tagOf, uniteFindings } from "../results/causes.ts";
 import type { ArmResult, ExploredLock, FaultRecord, LockResult, TrialResult } from "../results/lock-schema.ts";
 import { sum } from "../statistics/sums.ts";
-import { loadStartNs } from "./checks/fault-windows.ts";
 import { duration } from "./checks/findings.ts";
 import { chosenTtlMs, renewalOf } from "./checks/hold-commands.ts";
 import { holdsOf } from "./checks/holds.ts";
@@ -19,7 +20,6 @@ import {
   runChecks,
   showHarm,
 } from "./checks/registry.ts";
-import { indexRound, type RoundIndex } from "./checks/round-index.ts";
 import { MAX_LATE_NS, traceLateness } from "./checks/trace-times.ts";
 import { excused, isLimit, nobodyRenews, unreached, whyTooLate } from "./matrix/judge-cell.ts";
 import { adviceOf } from "./result/advice.ts";

@@ -21,8 +21,8 @@ import {
 } from "../core/config/option.ts";
 import { formatDurationMs } from "../core/config/units.ts";
 import { impossible } from "../core/errors.ts";
+import { topologyNames } from "../redis/topologies/shapes.ts";
 import { parseJobTime, type WrittenJobTime } from "./plan/job-time.ts";
-import { topologyNames } from "./plan/topologies.ts";
 
 const load = "Load";
 const lock = "Lock";

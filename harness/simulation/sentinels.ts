@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { PRIMARY_NAME, QUORUM, SETTINGS } from "../lock/redis/topologies/sentinel.ts";
-import type { Failover, SentinelGroup } from "../lock/redis/topologies/topology.ts";
+import { PRIMARY_NAME, QUORUM, SETTINGS } from "../redis/topologies/sentinel.ts";
+import type { Failover, SentinelGroup } from "../redis/topologies/topology.ts";
 import { NotSimulatedError } from "./redis/commands/server.ts";
 import { MapReply, NULL_ARRAY, type Reply } from "./redis/resp.ts";
 import { connectServers, ReplicatingNode } from "./replication.ts";

@@ -1,8 +1,8 @@
 import type { PlannedFault } from "../contracts/fault.ts";
 import type { LockPlan } from "../contracts/lock-plan.ts";
 import { UsageError } from "../core/errors.ts";
-import type { FaultDefinition } from "../lock/faults/fault.ts";
-import { faultNamed, type ServerFaultName } from "../lock/faults/registry.ts";
+import type { FaultDefinition } from "../faults/fault.ts";
+import { faultNamed, type ServerFaultName } from "../faults/registry.ts";
 import { commandHasFlag, READ_ONLY } from "./redis/commands/command.ts";
 import type { SimulatedServer } from "./servers.ts";
 

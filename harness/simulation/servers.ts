@@ -1,7 +1,7 @@
 import type { Redis } from "ioredis";
 import type { NodeAddress } from "../core/redis-url.ts";
-import type { RedisNodeHandle } from "../lock/redis/node-handle.ts";
-import type { RedisServer } from "../lock/redis/server.ts";
+import type { RedisNodeHandle } from "../redis/node-handle.ts";
+import type { RedisServer } from "../redis/server.ts";
 import type { Listener, Side, VirtualNetwork, Way } from "./network.ts";
 import { type CommandLine, RedisModel, type RedisModelOptions } from "./redis/model.ts";
 import { ORCHESTRATOR, VirtualProcess, type VirtualTime } from "./virtual-time.ts";

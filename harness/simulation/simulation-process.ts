@@ -3,7 +3,7 @@ import { HarnessError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
 import { processorTimeMs } from "../core/process-state.ts";
 import { type Supervisor, spawnOwned } from "../core/supervisor/parent.ts";
-import type { SimulationListener, SimulationServer } from "./simulation-server.ts";
+import type { SimulationListener, SimulationServer } from "../lock/virtual/simulation-server.ts";
 
 // Simulations run in a process, and not in a thread: nobody can end a thread that waits in a synchronous call.
 
@@ -56,7 +56,7 @@ export function startSimulationProcess(owner: ProcessOwner, progress = (_done: n
     crashed: (message) => started.fail(new Error(message)),
   };
   // What a lock prints is dropped, as in a real worker.
-  const started: SimulationProcess = startWatchedProcess("harness/simulation/entry.js", "ignore", listener, owner);
+  const started: SimulationProcess = startWatchedProcess("harness/lock/virtual/entry.js", "ignore", listener, owner);
   return started;
 }
 

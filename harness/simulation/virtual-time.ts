@@ -1,6 +1,6 @@
 import type { AsyncLocalStorage } from "node:async_hooks";
 import TinyQueue from "tinyqueue";
-import type { ClockChange } from "../lock/faults/fault.ts";
+import type { ClockChange } from "../faults/fault.ts";
 import { enterScope, type ModuleScope } from "./module-scopes.ts";
 
 /** Wall clock of every simulated process when virtual time begins: 2026-01-01T00:00:00Z, ms since the epoch. */

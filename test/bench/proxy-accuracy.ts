@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
-import { reduceTimerSlack } from "../../harness/lock/faults/proxy/connection/delay-line.ts";
-import { type FaultProxy, startFaultProxy } from "../../harness/lock/faults/proxy/fault-proxy.ts";
+import { reduceTimerSlack } from "../../harness/faults/proxy/connection/delay-line.ts";
+import { type FaultProxy, startFaultProxy } from "../../harness/faults/proxy/fault-proxy.ts";
 import { type Benchmark, type Figure, median } from "./figure.ts";
 import { withRedis } from "./redis.ts";
 

@@ -2,8 +2,8 @@ import { execFile } from "node:child_process";
 import { once } from "node:events";
 import { promisify } from "node:util";
 import { Redis } from "ioredis";
-import { startFaultProxy } from "../../harness/lock/faults/proxy/fault-proxy.ts";
-import { freePort } from "../../harness/lock/redis/server.ts";
+import { startFaultProxy } from "../../harness/faults/proxy/fault-proxy.ts";
+import { freePort } from "../../harness/redis/server.ts";
 import { type Benchmark, type Figure, median } from "./figure.ts";
 import { BenchServers } from "./proxy-redis.ts";
 

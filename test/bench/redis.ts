@@ -2,9 +2,9 @@ import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
-import { findRedis } from "../../harness/lock/redis/find.ts";
-import type { RedisInstallation } from "../../harness/lock/redis/find-system.ts";
-import { type RedisServer, startRedisServer } from "../../harness/lock/redis/server.ts";
+import { findRedis } from "../../harness/redis/find.ts";
+import type { RedisInstallation } from "../../harness/redis/find-system.ts";
+import { type RedisServer, startRedisServer } from "../../harness/redis/server.ts";
 
 /** A supervisor ends all processes with the name of its run. So each server here gets another name. */
 let servers = 0;

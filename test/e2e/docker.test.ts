@@ -5,9 +5,9 @@ import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { parse } from "yaml";
-import { topologies } from "../../harness/lock/plan/topologies.ts";
-import { findRedis } from "../../harness/lock/redis/find.ts";
-import { freePort } from "../../harness/lock/redis/server.ts";
+import { findRedis } from "../../harness/redis/find.ts";
+import { freePort } from "../../harness/redis/server.ts";
+import { topologies } from "../../harness/redis/topologies/shapes.ts";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
 import { bin, folderForTest, startHarness, until } from "./run-harness.ts";
 

@@ -5,8 +5,8 @@ import { execa } from "execa";
 import { describe, expect, onTestFinished, test } from "vitest";
 import type { HistoryEvent } from "../../harness/contracts/history.ts";
 import { exclusion } from "../../harness/lock/checks/exclusion.ts";
-import { freePort } from "../../harness/lock/redis/server.ts";
 import { readStoredRun, type StoredRun } from "../../harness/lock/result/recheck.ts";
+import { freePort } from "../../harness/redis/server.ts";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
 import { bin, folderForTest, latestRun, startHarness, until } from "./run-harness.ts";
 

@@ -1,7 +1,7 @@
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { type ProxyServer, runProxyServer } from "../../harness/lock/faults/toxiproxy-api/run-proxy-server.ts";
+import { type ProxyServer, runProxyServer } from "../../harness/faults/toxiproxy-api/run-proxy-server.ts";
 import { armOf, folderForTest, runLock, startHarness } from "./run-harness.ts";
 
 let server: ProxyServer;

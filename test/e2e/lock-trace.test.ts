@@ -5,12 +5,12 @@ import { Redis } from "ioredis";
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import type { TraceDetail } from "../../harness/contracts/history.ts";
 import { type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
-import { serverFaults } from "../../harness/lock/faults/registry.ts";
-import type { Journal, JournalEntry } from "../../harness/lock/journal.ts";
-import { findRedis } from "../../harness/lock/redis/find.ts";
-import { startTopology } from "../../harness/lock/redis/topologies/registry.ts";
-import type { RunningTopology } from "../../harness/lock/redis/topologies/topology.ts";
+import { serverFaults } from "../../harness/faults/registry.ts";
+import type { Journal, JournalEntry } from "../../harness/history/journal.ts";
 import { startTrace, type TraceRecorder } from "../../harness/lock/trace/node-trace.ts";
+import { findRedis } from "../../harness/redis/find.ts";
+import { startTopology } from "../../harness/redis/topologies/registry.ts";
+import type { RunningTopology } from "../../harness/redis/topologies/topology.ts";
 
 let supervisor: Supervisor;
 let single: RunningTopology;

@@ -6,9 +6,9 @@ import { setTimeout } from "node:timers/promises";
 import { Redis } from "ioredis";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
 import { makeOwnedFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
-import { adminClient, answers } from "../../harness/lock/redis/admin-client.ts";
-import { findRedis } from "../../harness/lock/redis/find.ts";
-import { freePort, type RedisServer, startRedisServer } from "../../harness/lock/redis/server.ts";
+import { adminClient, answers } from "../../harness/redis/admin-client.ts";
+import { findRedis } from "../../harness/redis/find.ts";
+import { freePort, type RedisServer, startRedisServer } from "../../harness/redis/server.ts";
 
 let supervisor: Supervisor;
 let server: RedisServer;

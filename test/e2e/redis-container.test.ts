@@ -6,9 +6,9 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { processState } from "../../harness/core/process-state.ts";
 import { makeOwnedFolder, startSupervisor } from "../../harness/core/supervisor/parent.ts";
-import { findRedis } from "../../harness/lock/redis/find.ts";
-import { type RedisInstallation, thisMachine } from "../../harness/lock/redis/find-system.ts";
-import { startRedisServer } from "../../harness/lock/redis/server.ts";
+import { findRedis } from "../../harness/redis/find.ts";
+import { type RedisInstallation, thisMachine } from "../../harness/redis/find-system.ts";
+import { startRedisServer } from "../../harness/redis/server.ts";
 
 const engine = mkdtempSync(join(tmpdir(), "fake-engine-"));
 let redis: RedisInstallation;

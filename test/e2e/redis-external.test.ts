@@ -7,16 +7,11 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vites
 import { UnavailableError, UsageError } from "../../harness/core/errors.ts";
 import { parseRedisUrl } from "../../harness/core/redis-url.ts";
 import { makeOwnedFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
-import { findRedis } from "../../harness/lock/redis/find.ts";
-import type { RedisInstallation } from "../../harness/lock/redis/find-system.ts";
-import { deleteOwnKeys } from "../../harness/lock/redis/leftover-keys.ts";
-import {
-  freePort,
-  type RedisServer,
-  type RedisServerOptions,
-  startRedisServer,
-} from "../../harness/lock/redis/server.ts";
-import { connectExternal } from "../../harness/lock/redis/topologies/external.ts";
+import { findRedis } from "../../harness/redis/find.ts";
+import type { RedisInstallation } from "../../harness/redis/find-system.ts";
+import { deleteOwnKeys } from "../../harness/redis/leftover-keys.ts";
+import { freePort, type RedisServer, type RedisServerOptions, startRedisServer } from "../../harness/redis/server.ts";
+import { connectExternal } from "../../harness/redis/topologies/external.ts";
 
 const keyPrefix = "holdfast:test-run:";
 let redis: RedisInstallation;

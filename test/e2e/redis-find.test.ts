@@ -4,9 +4,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeEach, describe, expect, it, onTestFinished } from "vitest";
 import { killGroupOf } from "../../harness/core/supervisor/process-identity.ts";
-import { findRedis } from "../../harness/lock/redis/find.ts";
-import { thisMachine } from "../../harness/lock/redis/find-system.ts";
-import { hasApt } from "../../harness/lock/redis/private-copy.ts";
+import { findRedis } from "../../harness/redis/find.ts";
+import { thisMachine } from "../../harness/redis/find-system.ts";
+import { hasApt } from "../../harness/redis/private-copy.ts";
 import { linkProgramsWithoutRedis } from "../fixtures/redis/programs-without-redis.ts";
 
 let folder: string;

@@ -9,9 +9,9 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vites
 import { UnavailableError } from "../../harness/core/errors.ts";
 import { processState } from "../../harness/core/process-state.ts";
 import { makeOwnedFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
-import { findRedis } from "../../harness/lock/redis/find.ts";
-import type { RedisInstallation } from "../../harness/lock/redis/find-system.ts";
-import { type RedisServer, type RedisServerOptions, startRedisServer } from "../../harness/lock/redis/server.ts";
+import { findRedis } from "../../harness/redis/find.ts";
+import type { RedisInstallation } from "../../harness/redis/find-system.ts";
+import { type RedisServer, type RedisServerOptions, startRedisServer } from "../../harness/redis/server.ts";
 
 let redis: RedisInstallation;
 let supervisor: Supervisor;

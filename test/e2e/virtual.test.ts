@@ -4,9 +4,9 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { parseLockPlan } from "../../harness/contracts/lock-plan.ts";
 import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
+import { laterParts } from "../../harness/lock/virtual/long-run.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { MatrixResult } from "../../harness/results/matrix-schema.ts";
-import { laterParts } from "../../harness/simulation/long-run.ts";
 import { meta } from "../unit/harness/lock/result/meta.ts";
 import { folderForTest, latestRun, startHarness } from "./run-harness.ts";
 

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { execa } from "execa";
 import { readMeasuredPart } from "../../build/docs/matrix-page.ts";
-import { groupBy } from "../../harness/lock/checks/collections.ts";
+import { groupBy } from "../../harness/core/collections.ts";
 import { type MatrixCell, matrixResultSchema } from "../../harness/results/matrix-schema.ts";
 
 /** Chance decides some cells, so two runs never agree in all of them. */

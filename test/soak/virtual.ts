@@ -4,7 +4,7 @@ import { parseArgs } from "node:util";
 import { execa } from "execa";
 import { subjectOf } from "../../harness/cli/commands/explore.ts";
 import { findMatrixLocks } from "../../harness/cli/workloads.ts";
-import type { Schedule } from "../../harness/simulation/explore/schedule.ts";
+import type { Schedule } from "../../harness/lock/explore/schedule.ts";
 import { FOR_SHORT_RUNS } from "../../harness/simulation/simulation-process.ts";
 import { bundleProgram } from "../bundle.ts";
 

@@ -36,7 +36,7 @@ const sound = {
   "harness/app/run.ts": 'export { run } from "../lock/run.ts";\n',
   "harness/results/schema.ts": "export const version = 1;\n",
   "harness/lock/run.ts": "export const run = 1;\n",
-  "harness/lock/journal.ts": 'import { writeSync } from "node:fs";\nexport const write = writeSync;\n',
+  "harness/history/journal.ts": 'import { writeSync } from "node:fs";\nexport const write = writeSync;\n',
   "harness/cli/bin.ts":
     'import { run } from "../lock/run.ts";\nimport { lock } from "../../workloads/locks/a.ts";\nexport default [run, lock];\n',
   "workloads/locks/a.ts":

@@ -5,8 +5,8 @@ import type { AppPlan, EffectSource, RequestIdentity, Work } from "../../app/pla
 import { type Resolved, shellQuote } from "../../core/config/option.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
-import { expandFaults, type PlanContext } from "../../lock/faults/plan-language/fault-plan.ts";
-import { faultRegistry } from "../../lock/faults/registry.ts";
+import { expandFaults, type PlanContext } from "../../faults/plan-language/fault-plan.ts";
+import { faultRegistry } from "../../faults/registry.ts";
 import { defineCommand } from "../command.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";

@@ -5,7 +5,7 @@ import { assembleAppResult } from "../../app/assemble-result.ts";
 import { appPlanSchema } from "../../app/plan.ts";
 import { flag } from "../../core/config/option.ts";
 import { impossible, UsageError } from "../../core/errors.ts";
-import { readStoredHistory, tornWarnings, whatIsMissing } from "../../lock/history/read.ts";
+import { readStoredHistory, tornWarnings, whatIsMissing } from "../../history/read.ts";
 import { assembleMatrixResult } from "../../lock/matrix/assemble-matrix.ts";
 import { recheckCells } from "../../lock/matrix/judge-stored.ts";
 import { recheck } from "../../lock/result/recheck.ts";

@@ -8,7 +8,7 @@ import { formatDurationMs } from "../../core/config/units.ts";
 import { HarnessError, UnavailableError, UsageError } from "../../core/errors.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
 import { type Supervisor, spawnOwned, startSupervisor } from "../../core/supervisor/parent.ts";
-import { HISTORY_FILE } from "../../lock/journal.ts";
+import { HISTORY_FILE } from "../../history/journal.ts";
 import type { CompareResult } from "../../results/compare-schema.ts";
 import { parseResult, type Result, type RunResult } from "../../results/result-schema.ts";
 import { uniteRounds } from "../../results/unite-rounds.ts";

@@ -6,9 +6,9 @@ import { flag, listOption, redisUrl, shellQuote, text } from "../../core/config/
 import { impossible, messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import { lockOptions } from "../../lock/options.ts";
-import { findRedis } from "../../lock/redis/find.ts";
-import { findLeftoverRuns, isRunName, type LeftoverSearch, removeLeftoverRun } from "../../lock/redis/leftover-keys.ts";
-import { withExternalServer } from "../../lock/redis/topologies/external.ts";
+import { findRedis } from "../../redis/find.ts";
+import { findLeftoverRuns, isRunName, type LeftoverSearch, removeLeftoverRun } from "../../redis/leftover-keys.ts";
+import { withExternalServer } from "../../redis/topologies/external.ts";
 import { quantile, sorted } from "../../statistics/quantiles.ts";
 import { defineCommand } from "../command.ts";
 import { wrap } from "../terminal.ts";

@@ -7,12 +7,9 @@ import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { type Resolved, shellQuote } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
 import { gravestFirst } from "../../lock/checks/registry.ts";
-import type { MatrixLock } from "../../lock/matrix/cells.ts";
-import type { ExploredDefect, ExploreResult } from "../../results/explore-schema.ts";
-import { defectFile, serializePlan } from "../../results/store.ts";
-import type { Explored } from "../../simulation/explore/explorer.ts";
-import { planOf, type Subject } from "../../simulation/explore/play.ts";
-import { type ConfirmedDefect, explore } from "../../simulation/explore/process.ts";
+import type { Explored } from "../../lock/explore/explorer.ts";
+import { planOf, type Subject } from "../../lock/explore/play.ts";
+import { type ConfirmedDefect, explore } from "../../lock/explore/process.ts";
 import {
   type KnownDefect,
   parseKnownDefect,
@@ -20,7 +17,10 @@ import {
   type Schedule,
   stepsOf,
   TTL_MS,
-} from "../../simulation/explore/schedule.ts";
+} from "../../lock/explore/schedule.ts";
+import type { MatrixLock } from "../../lock/matrix/cells.ts";
+import type { ExploredDefect, ExploreResult } from "../../results/explore-schema.ts";
+import { defectFile, serializePlan } from "../../results/store.ts";
 import { type CommandIo, defineCommand } from "../command.ts";
 import { exploreOptions } from "../config/command-options.ts";
 import { commonOptions } from "../config/common-options.ts";

@@ -25,12 +25,12 @@ const listings: Readonly<Record<string, Listing>> = {
   },
   faults: {
     summary: "Faults for --faults, with their parameters",
-    load: async () => (await import("../../lock/faults/registry.ts")).faultRegistry,
+    load: async () => (await import("../../faults/registry.ts")).faultRegistry,
     text: (faults, width) => faultTexts(faults as readonly FaultDescription[], width),
   },
   profiles: {
     summary: "Named fault plans for --faults",
-    load: async () => (await import("../../lock/faults/profiles.ts")).faultProfiles,
+    load: async () => (await import("../../faults/profiles.ts")).faultProfiles,
   },
   presets: {
     summary: "Sets of values for --preset",
@@ -50,7 +50,7 @@ const listings: Readonly<Record<string, Listing>> = {
   },
   topologies: {
     summary: "Redis topologies for --topology",
-    load: async () => (await import("../../lock/plan/topologies.ts")).topologies,
+    load: async () => (await import("../../redis/topologies/shapes.ts")).topologies,
   },
   checks: {
     summary: "Checks that a history goes through",

@@ -7,21 +7,21 @@ import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import { StorageError } from "../../core/storage-error.ts";
-import { faultRegistry } from "../../lock/faults/registry.ts";
-import { readStoredHistory, tornWarnings } from "../../lock/history/read.ts";
-import { HISTORY_FILE, JOURNALS_FOLDER, storeHistory } from "../../lock/journal.ts";
+import { faultRegistry } from "../../faults/registry.ts";
+import { HISTORY_FILE, JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
+import { readStoredHistory, tornWarnings } from "../../history/read.ts";
 import { assembleLockResult, type LockRunMeta, resultOfRun } from "../../lock/judge-run.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { faultsText, planNotes } from "../../lock/plan/make-lock-plan.ts";
-import type { RedisInstallation } from "../../lock/redis/find-system.ts";
 import type { RemoteHosts } from "../../lock/remote/hosts.ts";
 import { newToken } from "../../lock/remote/wire.ts";
 import { type LockProgress, startServersAndRun, turnsOf } from "../../lock/run/run.ts";
 import { prepareServerEnvironment, type ServerEnvironment } from "../../lock/run/run-servers.ts";
 import { WorkerRefusal } from "../../lock/run/worker-process.ts";
+import type { PlannedParts } from "../../lock/virtual/long-run.ts";
+import type { RedisInstallation } from "../../redis/find-system.ts";
 import type { ExploredLock, LockResult } from "../../results/lock-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
-import type { PlannedParts } from "../../simulation/long-run.ts";
 import { SIMULATED } from "../../simulation/server-faults.ts";
 import type { CommandIo } from "../command.ts";
 import { sentModules } from "../other-machines.ts";
@@ -120,7 +120,7 @@ async function recordSimulation(request: LockRequest, run: Run<"lock">, io: Comm
   const first = await judge(plan, run.folder, metaNow(run.interruption()));
   if (!parts) return first;
 
-  const { laterParts, uniteParts } = await import("../../simulation/long-run.ts");
+  const { laterParts, uniteParts } = await import("../../lock/virtual/long-run.ts");
   const results = [first];
   resultSoFar = (interrupted) => ({
     ...uniteParts(results, { plan, planned: parts.count, interrupted }),

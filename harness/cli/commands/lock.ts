@@ -9,16 +9,16 @@ import { formatDurationMs } from "../../core/config/units.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
-import { type FaultPlan, type PlanContext, resolveEntries } from "../../lock/faults/plan-language/fault-plan.ts";
-import { type FaultEntry, parseEntries } from "../../lock/faults/plan-language/parse.ts";
-import { faultNamed, faultRegistry } from "../../lock/faults/registry.ts";
-import { refuseIfUnable } from "../../lock/faults/toxiproxy-api/toxiproxy-network.ts";
+import { type FaultPlan, type PlanContext, resolveEntries } from "../../faults/plan-language/fault-plan.ts";
+import { type FaultEntry, parseEntries } from "../../faults/plan-language/parse.ts";
+import { faultNamed, faultRegistry } from "../../faults/registry.ts";
+import { refuseIfUnable } from "../../faults/toxiproxy-api/toxiproxy-network.ts";
 import { planTrials } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { countParts, type LockValues, lockOptions, refuseImpossible } from "../../lock/options.ts";
 import { parseRecordedMs, type WrittenJobTime } from "../../lock/plan/job-time.ts";
 import { describePlan, type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
-import { topologyNamed } from "../../lock/plan/topologies.ts";
+import { topologyNamed } from "../../redis/topologies/shapes.ts";
 import { serializePlan } from "../../results/store.ts";
 import { notSimulated } from "../../simulation/server-faults.ts";
 import { defineCommand } from "../command.ts";
@@ -256,7 +256,7 @@ export async function readFaults(
       continue;
     }
     // The YAML reader is loaded only if it is needed.
-    const { parseStructured } = await import("../../lock/faults/plan-language/plan-file.ts");
+    const { parseStructured } = await import("../../faults/plan-language/plan-file.ts");
     const path = resolve(folder, text.trim());
     const source = isFile
       ? { name: relative(cwd, path), text: readText(path, `--faults ${text}`) }

@@ -8,8 +8,8 @@ import type { Scenario } from "../../contracts/scenario.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { flagName, isGiven, type Resolved, shellQuote } from "../../core/config/option.ts";
 import { UsageError } from "../../core/errors.ts";
-import { formatFaults } from "../../lock/faults/plan-language/parse.ts";
-import { faultRegistry } from "../../lock/faults/registry.ts";
+import { formatFaults } from "../../faults/plan-language/parse.ts";
+import { faultRegistry } from "../../faults/registry.ts";
 import { assembleMatrixResult, type Expectation, expectationsOf } from "../../lock/matrix/assemble-matrix.ts";
 import { planOfCell } from "../../lock/matrix/cell-plan.ts";
 import {
@@ -314,7 +314,7 @@ async function runMatrixCommand(request: MatrixRequest, io: CommandIo): Promise<
       const options = { cells, workloads, outcomes, supervisor, folder: folder.path, signal: io.signal };
       const onCell = showProgress(io.progress);
       if (redis === undefined) {
-        const { simulateMatrix } = await import("../../simulation/simulate-matrix.ts");
+        const { simulateMatrix } = await import("../../lock/virtual/simulate-matrix.ts");
         await simulateMatrix({ ...options, onCell });
       } else {
         await runCells({

@@ -1,6 +1,6 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
-import { groupBy, oncePerObject } from "./collections.ts";
-import { clockErrorNs, type Execution, type RoundIndex } from "./round-index.ts";
+import { groupBy, oncePerObject } from "../../core/collections.ts";
+import { clockErrorNs, type Execution, type RoundIndex } from "../../history/round-index.ts";
 
 /** The work that one execution really did. It counts once, even if a client sent it several times. */
 export interface ExecutionEffect {

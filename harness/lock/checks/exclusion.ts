@@ -1,6 +1,6 @@
 import type { Check, CheckedRun, Evidence, Finding } from "../../contracts/check.ts";
 import type { CommandDetail, FaultDetail, HistoryEvent } from "../../contracts/history.ts";
-import { greatest, groupBy, oncePerObject } from "./collections.ts";
+import { greatest, groupBy, oncePerObject } from "../../core/collections.ts";
 import {
   type BrokenAssumption,
   brokenAssumptionsBetween,
@@ -11,7 +11,8 @@ import {
   reachesNode,
   reachesWorker,
   workerPauseAt,
-} from "./fault-windows.ts";
+} from "../../history/fault-windows.ts";
+import { capabilitiesOf, type Execution, indexRound, lockRounds, type RoundIndex } from "../../history/round-index.ts";
 import { commandOf, count, duration, endsAfter, excerpt, withArticle, withEnd, worker } from "./findings.ts";
 import {
   commandsByToken,
@@ -26,7 +27,6 @@ import type { StoredKey } from "./key-replay/known-keys.ts";
 import { findMistake, type Lease, type Mistake } from "./overlap-mistakes.ts";
 import { isChange, isTry, ttlOf } from "./redis-commands.ts";
 import { lateByMachineMs } from "./renewal.ts";
-import { capabilitiesOf, type Execution, indexRound, lockRounds, type RoundIndex } from "./round-index.ts";
 import { serverKeys } from "./server-keys.ts";
 import { carriedOutNs } from "./trace-times.ts";
 

@@ -1,11 +1,11 @@
 import type { Check, CheckedRun } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
-import { greatest, groupBy } from "./collections.ts";
-import { brokenAssumptionsBetween } from "./fault-windows.ts";
+import { greatest, groupBy } from "../../core/collections.ts";
+import { brokenAssumptionsBetween } from "../../history/fault-windows.ts";
+import { indexRound, lockRounds, type RoundIndex } from "../../history/round-index.ts";
 import { type Case, excerpt, findingsOf, withArticle, worker } from "./findings.ts";
 import { renewalOf } from "./hold-commands.ts";
 import { type Hold, holdsOf, promiseOf } from "./holds.ts";
-import { indexRound, lockRounds, type RoundIndex } from "./round-index.ts";
 import { serverKeys } from "./server-keys.ts";
 
 type Broken = Case & { class: keyof typeof CLASSES };

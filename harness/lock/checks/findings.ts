@@ -1,7 +1,7 @@
 import type { Evidence, Finding } from "../../contracts/check.ts";
 import { type CommandDetail, commandText, type HistoryEvent } from "../../contracts/history.ts";
-import { greatest, groupBy } from "./collections.ts";
-import type { RoundIndex } from "./round-index.ts";
+import { greatest, groupBy } from "../../core/collections.ts";
+import type { RoundIndex } from "../../history/round-index.ts";
 
 /** One mistake that a check found. All mistakes of one kind together become one finding. */
 export interface Case {

@@ -1,6 +1,5 @@
 import type { Check, CheckedRun } from "../../contracts/check.ts";
-import { coveredNs, endOfRoundNs, type Span, workerPauses } from "./fault-windows.ts";
-import { type Case, duration, excerpt, findingsOf, worker } from "./findings.ts";
+import { coveredNs, endOfRoundNs, type Span, workerPauses } from "../../history/fault-windows.ts";
 import {
   capabilitiesOf,
   clockErrorNs,
@@ -9,7 +8,8 @@ import {
   lockRounds,
   type RecordedCall,
   type RoundIndex,
-} from "./round-index.ts";
+} from "../../history/round-index.ts";
+import { type Case, duration, excerpt, findingsOf, worker } from "./findings.ts";
 import { type TakenTime, takenTimesOf } from "./taken-times.ts";
 
 /** Each call of the lock returns within its time limit. It may return an error. */

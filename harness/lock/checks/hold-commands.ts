@@ -1,11 +1,11 @@
 import type { CommandDetail, HistoryEvent, TraceDetail } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { groupBy, oncePerObject } from "./collections.ts";
+import { groupBy, oncePerObject } from "../../core/collections.ts";
+import { capabilitiesOf, type RoundIndex } from "../../history/round-index.ts";
 import { type Hold, holdsOf } from "./holds.ts";
 import { carries } from "./key-replay/commands.ts";
 import type { StoredKey } from "./key-replay/known-keys.ts";
 import { ttlOf, valuesOf, writeOf } from "./redis-commands.ts";
-import { capabilitiesOf, type RoundIndex } from "./round-index.ts";
 import { serverKeys } from "./server-keys.ts";
 import { callerOfCommand, ownerOfWrite } from "./trace-senders.ts";
 import { carriedOutNs } from "./trace-times.ts";

@@ -1,7 +1,13 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
-import { oncePerObject } from "./collections.ts";
-import { endOfRoundNs, faultWindows } from "./fault-windows.ts";
-import { clockErrorNs, type Execution, type Incarnation, type RecordedCall, type RoundIndex } from "./round-index.ts";
+import { oncePerObject } from "../../core/collections.ts";
+import { endOfRoundNs, faultWindows } from "../../history/fault-windows.ts";
+import {
+  clockErrorNs,
+  type Execution,
+  type Incarnation,
+  type RecordedCall,
+  type RoundIndex,
+} from "../../history/round-index.ts";
 
 // The checks know four times of a lock, and have one word for each:
 // - A hold (`Hold`): the worker believes that it has the lock. It begins with the grant, which is the return of acquire.

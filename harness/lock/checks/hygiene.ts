@@ -1,7 +1,7 @@
 import type { Check, CheckedRun } from "../../contracts/check.ts";
 import { type CommandDetail, commandText, type HistoryEvent, type TraceDetail } from "../../contracts/history.ts";
+import { greatest, groupBy } from "../../core/collections.ts";
 import { lastErrorLine } from "../../core/errors.ts";
-import { greatest, groupBy } from "./collections.ts";
 import {
   brokenAssumptionsBetween,
   doneNs,
@@ -10,13 +10,13 @@ import {
   intersects,
   isInterruption,
   reachesWorker,
-} from "./fault-windows.ts";
+} from "../../history/fault-windows.ts";
+import { capabilitiesOf, indexRound, lockRounds, type RoundIndex } from "../../history/round-index.ts";
 import { type Case, count, duration, excerpt, findingsOf, worker } from "./findings.ts";
 import { commandsByToken, commandsOfHold, storedKeysOfToken, type TracedCommand } from "./hold-commands.ts";
 import { type Hold, holdsOf } from "./holds.ts";
 import type { StoredKey } from "./key-replay/known-keys.ts";
 import { isTry, keyChangeOf } from "./redis-commands.ts";
-import { capabilitiesOf, indexRound, lockRounds, type RoundIndex } from "./round-index.ts";
 import { mayHaveFailed } from "./taken-times.ts";
 import { COMMAND_TIME_ERROR_NS, carriedOutNs, isTimeKnown } from "./trace-times.ts";
 

@@ -1,13 +1,13 @@
 import type { Check, Evidence } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { type FaultWindow, workerPauses } from "../../history/fault-windows.ts";
+import { capabilitiesOf, indexRound, lockRounds, type RoundIndex } from "../../history/round-index.ts";
 import { effectsByJob } from "./effects.ts";
-import { type FaultWindow, workerPauses } from "./fault-windows.ts";
 import { type Case, duration, endsAfter, excerpt, findingsOf, withEnd, worker } from "./findings.ts";
 import { renewalOf, storedKeysOf } from "./hold-commands.ts";
 import { type Hold, holdsOf, type LeasePromise, promiseOf } from "./holds.ts";
 import { ttlOf } from "./redis-commands.ts";
-import { capabilitiesOf, indexRound, lockRounds, type RoundIndex } from "./round-index.ts";
 import { serverKeys } from "./server-keys.ts";
 import { carriedOutNs } from "./trace-times.ts";
 

@@ -1,12 +1,8 @@
 import type { Check, CheckedRun, Evidence } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { oncePerObject } from "./collections.ts";
-import { brokenAssumptionsBetween } from "./fault-windows.ts";
-import { type Case, commandOf, duration, excerpt, findingsOf, withArticle, worker } from "./findings.ts";
-import { shortestTtlMs, storedKeysOfToken } from "./hold-commands.ts";
-import { isGranted } from "./holds.ts";
-import { FREE, linearize, MAX_ORDERS, type ModelOperation, type Unexplained } from "./linearize.ts";
+import { oncePerObject } from "../../core/collections.ts";
+import { brokenAssumptionsBetween } from "../../history/fault-windows.ts";
 import {
   capabilitiesOf,
   clockErrorNs,
@@ -16,7 +12,11 @@ import {
   lockRounds,
   type RecordedCall,
   type RoundIndex,
-} from "./round-index.ts";
+} from "../../history/round-index.ts";
+import { type Case, commandOf, duration, excerpt, findingsOf, withArticle, worker } from "./findings.ts";
+import { shortestTtlMs, storedKeysOfToken } from "./hold-commands.ts";
+import { isGranted } from "./holds.ts";
+import { FREE, linearize, MAX_ORDERS, type ModelOperation, type Unexplained } from "./linearize.ts";
 import { serverKeys } from "./server-keys.ts";
 import { isOutcomeUnknown, leftoverOf, mayHaveFailed, takenWithoutGrant } from "./taken-times.ts";
 import { carriedOutNs } from "./trace-times.ts";

@@ -1,8 +1,7 @@
 import type { Check, CheckedRun } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { groupBy } from "./collections.ts";
-import { effectsByJob } from "./effects.ts";
+import { groupBy } from "../../core/collections.ts";
 import {
   allowedWaitNs,
   coveredNs,
@@ -15,8 +14,7 @@ import {
   machineWaitNs,
   reachesWorker,
   type Span,
-} from "./fault-windows.ts";
-import { type Case, count, duration, excerpt, findingsOf, worker } from "./findings.ts";
+} from "../../history/fault-windows.ts";
 import {
   type Attempt,
   capabilitiesOf,
@@ -26,7 +24,9 @@ import {
   isUnsuccessful,
   lockRounds,
   type RoundIndex,
-} from "./round-index.ts";
+} from "../../history/round-index.ts";
+import { effectsByJob } from "./effects.ts";
+import { type Case, count, duration, excerpt, findingsOf, worker } from "./findings.ts";
 import { leftoverOf, type TakenTime, takenTimesOf } from "./taken-times.ts";
 import { carriedOutNs } from "./trace-times.ts";
 

@@ -1,11 +1,8 @@
 import type { Check, Finding } from "../../contracts/check.ts";
 import type { HistoryEvent, WitnessDetail } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { greatest, groupBy } from "./collections.ts";
-import { effectsByJob } from "./effects.ts";
-import { allowedWaitNs, faultWindows, isInterruption } from "./fault-windows.ts";
-import { count, duration, excerpt, worker } from "./findings.ts";
-import { holdsOf } from "./holds.ts";
+import { greatest, groupBy } from "../../core/collections.ts";
+import { allowedWaitNs, faultWindows, isInterruption } from "../../history/fault-windows.ts";
 import {
   capabilitiesOf,
   type Execution,
@@ -14,7 +11,10 @@ import {
   isUnsuccessful,
   type RecordedCall,
   type RoundIndex,
-} from "./round-index.ts";
+} from "../../history/round-index.ts";
+import { effectsByJob } from "./effects.ts";
+import { count, duration, excerpt, worker } from "./findings.ts";
+import { holdsOf } from "./holds.ts";
 import { takenTimesOf } from "./taken-times.ts";
 
 /** What happened to the jobs of a round. */

@@ -1,7 +1,7 @@
 import type { Check } from "../../contracts/check.ts";
 import { type CommandDetail, commandText, type HistoryEvent } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { greatest, groupBy } from "./collections.ts";
+import { greatest, groupBy } from "../../core/collections.ts";
 import {
   coveredNs,
   faultWindows,
@@ -11,12 +11,7 @@ import {
   reachesNode,
   type Span,
   serverClockStep,
-} from "./fault-windows.ts";
-import { type Case, commandOf, count, duration, excerpt, findingsOf, worker } from "./findings.ts";
-import { isOfRival, storedKeysOf } from "./hold-commands.ts";
-import { type Hold, holdsOf } from "./holds.ts";
-import { carries } from "./key-replay/commands.ts";
-import type { StoredKey } from "./key-replay/known-keys.ts";
+} from "../../history/fault-windows.ts";
 import {
   capabilitiesOf,
   type Execution,
@@ -24,7 +19,12 @@ import {
   lockRounds,
   type RecordedCall,
   type RoundIndex,
-} from "./round-index.ts";
+} from "../../history/round-index.ts";
+import { type Case, commandOf, count, duration, excerpt, findingsOf, worker } from "./findings.ts";
+import { isOfRival, storedKeysOf } from "./hold-commands.ts";
+import { type Hold, holdsOf } from "./holds.ts";
+import { carries } from "./key-replay/commands.ts";
+import type { StoredKey } from "./key-replay/known-keys.ts";
 import { serverKeys } from "./server-keys.ts";
 import { refusedWriterOf } from "./taken-times.ts";
 import { carriedOutNs, isTimeKnown, worstLatenessNs } from "./trace-times.ts";

@@ -1,12 +1,18 @@
 import type { CommandDetail, HistoryEvent } from "../../contracts/history.ts";
-import { groupBy, oncePerObject } from "./collections.ts";
-import { type FaultWindow, faultWindows, intersects, isInterruption, reachesWorker } from "./fault-windows.ts";
+import { groupBy, oncePerObject } from "../../core/collections.ts";
+import {
+  type FaultWindow,
+  faultWindows,
+  intersects,
+  isInterruption,
+  reachesWorker,
+} from "../../history/fault-windows.ts";
+import type { RecordedCall, RoundIndex } from "../../history/round-index.ts";
 import { commandOf, duration, worker } from "./findings.ts";
 import { lastStoredKeyOf, storedKeysOf } from "./hold-commands.ts";
 import { type Hold, holdsOf, type LeasePromise } from "./holds.ts";
 import type { StoredKey } from "./key-replay/known-keys.ts";
 import { isChange, isTry, MIN_TOKEN_LENGTH } from "./redis-commands.ts";
-import type { RecordedCall, RoundIndex } from "./round-index.ts";
 import { serverKeys } from "./server-keys.ts";
 import { ownerOfWrite, senderOfCommand } from "./trace-senders.ts";
 import { carriedOutNs } from "./trace-times.ts";

@@ -1,11 +1,11 @@
 import type { Check, CheckedRun } from "../../contracts/check.ts";
 import type { CommandDetail, HistoryEvent } from "../../contracts/history.ts";
+import { indexRound, lockRounds, type RoundIndex } from "../../history/round-index.ts";
 import { type Case, count, duration, excerpt, findingsOf } from "./findings.ts";
 import { type Hold, holdsOf } from "./holds.ts";
 import type { Interference } from "./key-replay/commands.ts";
 import { keyIdOf, type StoredKey } from "./key-replay/known-keys.ts";
 import { isTry, keyChangeOf } from "./redis-commands.ts";
-import { indexRound, lockRounds, type RoundIndex } from "./round-index.ts";
 import { serverKeys } from "./server-keys.ts";
 import { senderOfCommand } from "./trace-senders.ts";
 import { COMMAND_TIME_ERROR_NS, carriedOutNs } from "./trace-times.ts";

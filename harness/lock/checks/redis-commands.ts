@@ -1,5 +1,5 @@
 import type { CommandDetail, HistoryEvent, TraceDetail } from "../../contracts/history.ts";
-import { oncePerObject } from "./collections.ts";
+import { oncePerObject } from "../../core/collections.ts";
 
 /** What a command does to its key, if the key is in the state that the command asks for. */
 export type KeyChange =

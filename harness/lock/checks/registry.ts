@@ -1,7 +1,8 @@
 import type { Check, CheckedRun, Finding, FindingClass } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
+import { groupBy } from "../../core/collections.ts";
+import { indexRound } from "../../history/round-index.ts";
 import { tagOf } from "../../results/causes.ts";
-import { groupBy } from "./collections.ts";
 import { duplicates } from "./duplicates.ts";
 import { exclusion } from "./exclusion.ts";
 import { fencing } from "./fencing.ts";
@@ -15,7 +16,6 @@ import { lostWork } from "./lost-work.ts";
 import { orphanLock } from "./orphan-lock.ts";
 import { ownership } from "./ownership.ts";
 import { renewal } from "./renewal.ts";
-import { indexRound } from "./round-index.ts";
 import { withSenders } from "./trace-senders.ts";
 import { validity } from "./validity.ts";
 

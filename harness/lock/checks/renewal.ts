@@ -1,7 +1,7 @@
 import type { Check } from "../../contracts/check.ts";
 import { type CommandDetail, commandText, type HistoryEvent } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { groupBy, oncePerObject } from "./collections.ts";
+import { groupBy, oncePerObject } from "../../core/collections.ts";
 import {
   brokenAssumptionsBetween,
   type FaultWindow,
@@ -9,12 +9,7 @@ import {
   intersects,
   machineDelayMs,
   type Span,
-} from "./fault-windows.ts";
-import { type Case, duration, excerpt, findingsOf, worker } from "./findings.ts";
-import { renewalCommandsOf, renewalOf, storedKeysOf, storedKeysOfToken } from "./hold-commands.ts";
-import { type Hold, holdsOf } from "./holds.ts";
-import type { StoredKey } from "./key-replay/known-keys.ts";
-import { ttlOf } from "./redis-commands.ts";
+} from "../../history/fault-windows.ts";
 import {
   capabilitiesOf,
   type Execution,
@@ -23,7 +18,12 @@ import {
   loopDelayMs,
   type RoundIndex,
   SAMPLE_EVERY_NS,
-} from "./round-index.ts";
+} from "../../history/round-index.ts";
+import { type Case, duration, excerpt, findingsOf, worker } from "./findings.ts";
+import { renewalCommandsOf, renewalOf, storedKeysOf, storedKeysOfToken } from "./hold-commands.ts";
+import { type Hold, holdsOf } from "./holds.ts";
+import type { StoredKey } from "./key-replay/known-keys.ts";
+import { ttlOf } from "./redis-commands.ts";
 import { serverKeys } from "./server-keys.ts";
 import { carriedOutNs, isTimeKnown } from "./trace-times.ts";
 

@@ -1,9 +1,9 @@
 import type { HistoryEvent, TraceDetail } from "../../contracts/history.ts";
-import { oncePerObject } from "./collections.ts";
-import { faultWindows, reachesNode } from "./fault-windows.ts";
+import { oncePerObject } from "../../core/collections.ts";
+import { faultWindows, reachesNode } from "../../history/fault-windows.ts";
+import type { RoundIndex } from "../../history/round-index.ts";
 import { CommandReplay, type Interference } from "./key-replay/commands.ts";
 import { KnownKeys, type StoredKey } from "./key-replay/known-keys.ts";
-import type { RoundIndex } from "./round-index.ts";
 import { traceLateness } from "./trace-times.ts";
 import { valueOwners } from "./value-owners.ts";
 

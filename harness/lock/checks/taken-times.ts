@@ -1,13 +1,19 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { greatest, groupBy, oncePerObject } from "./collections.ts";
-import { endOfRoundNs, faultWindows, intersects, isInterruption } from "./fault-windows.ts";
+import { greatest, groupBy, oncePerObject } from "../../core/collections.ts";
+import { endOfRoundNs, faultWindows, intersects, isInterruption } from "../../history/fault-windows.ts";
+import {
+  capabilitiesOf,
+  clockErrorNs,
+  type Execution,
+  type RecordedCall,
+  type RoundIndex,
+} from "../../history/round-index.ts";
 import { commandOf } from "./findings.ts";
 import { renewalOf } from "./hold-commands.ts";
 import { type Hold, holdsOf, isGranted } from "./holds.ts";
 import type { StoredKey } from "./key-replay/known-keys.ts";
 import { isCollectionChange, isTry, ttlOf } from "./redis-commands.ts";
-import { capabilitiesOf, clockErrorNs, type Execution, type RecordedCall, type RoundIndex } from "./round-index.ts";
 import { serverKeys } from "./server-keys.ts";
 import { senderOfCommand } from "./trace-senders.ts";
 import { COMMAND_TIME_ERROR_NS, carriedOutNs } from "./trace-times.ts";

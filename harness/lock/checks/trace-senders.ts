@@ -1,8 +1,8 @@
 import type { CheckedRun, Finding } from "../../contracts/check.ts";
 import type { CommandDetail, HistoryEvent, TraceDetail } from "../../contracts/history.ts";
-import { oncePerObject } from "./collections.ts";
+import { oncePerObject } from "../../core/collections.ts";
+import { indexRound, type RoundIndex } from "../../history/round-index.ts";
 import { isTry, MIN_TOKEN_LENGTH, valuesOf, writeOf } from "./redis-commands.ts";
-import { indexRound, type RoundIndex } from "./round-index.ts";
 import { carriedOutNs } from "./trace-times.ts";
 
 /**

@@ -1,7 +1,7 @@
 import type { HistoryEvent, TraceDetail } from "../../contracts/history.ts";
-import { groupBy, oncePerObject } from "./collections.ts";
-import { faultWindows, reachesNode } from "./fault-windows.ts";
-import type { RoundIndex } from "./round-index.ts";
+import { groupBy, oncePerObject } from "../../core/collections.ts";
+import { faultWindows, reachesNode } from "../../history/fault-windows.ts";
+import type { RoundIndex } from "../../history/round-index.ts";
 
 /** How exactly the time of a command at a server is known, ns. */
 export const COMMAND_TIME_ERROR_NS = 50e6;

@@ -1,14 +1,14 @@
 import type { Check } from "../../contracts/check.ts";
 import type { CommandDetail, HistoryEvent, TraceDetail } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { groupBy, oncePerObject } from "./collections.ts";
-import { type FaultWindow, faultWindows, serverClockStep, workerPauses } from "./fault-windows.ts";
+import { groupBy, oncePerObject } from "../../core/collections.ts";
+import { type FaultWindow, faultWindows, serverClockStep, workerPauses } from "../../history/fault-windows.ts";
+import { capabilitiesOf, indexRound, lockRounds, type RoundIndex } from "../../history/round-index.ts";
 import { type Case, duration, excerpt, findingsOf, worker } from "./findings.ts";
 import { renewalOf, storedKeysOf, triesFor } from "./hold-commands.ts";
 import { type Hold, holdsOf, promiseOf } from "./holds.ts";
 import type { StoredKey } from "./key-replay/known-keys.ts";
 import { keyChangeOf, ttlOf } from "./redis-commands.ts";
-import { capabilitiesOf, indexRound, lockRounds, type RoundIndex } from "./round-index.ts";
 import { serverKeys } from "./server-keys.ts";
 import { LONG_LEASE_FACTOR } from "./taken-times.ts";
 import { senderOfCommand } from "./trace-senders.ts";

@@ -1,7 +1,7 @@
 import type { HistoryEvent, TraceDetail } from "../../contracts/history.ts";
-import { groupBy, oncePerObject } from "./collections.ts";
+import { groupBy, oncePerObject } from "../../core/collections.ts";
+import type { RoundIndex } from "../../history/round-index.ts";
 import { MIN_TOKEN_LENGTH, writeOf } from "./redis-commands.ts";
-import type { RoundIndex } from "./round-index.ts";
 import { ownerOfWrite } from "./trace-senders.ts";
 import { COMMAND_TIME_ERROR_NS, carriedOutNs } from "./trace-times.ts";
 

@@ -2,10 +2,10 @@ import type { TopologyName } from "../../contracts/fault.ts";
 import type { LockPlan, PlannedArrival, PlannedTrial } from "../../contracts/lock-plan.ts";
 import type { Scenario, ScenarioPlan } from "../../contracts/scenario.ts";
 import { randomStream } from "../../core/random-stream.ts";
-import { expandFaults, type PlanContext, readFaultPlan } from "../faults/plan-language/fault-plan.ts";
-import { faultRegistry } from "../faults/registry.ts";
+import { expandFaults, type PlanContext, readFaultPlan } from "../../faults/plan-language/fault-plan.ts";
+import { faultRegistry } from "../../faults/registry.ts";
+import { topologyNamed } from "../../redis/topologies/shapes.ts";
 import { defaultClaimIntervalMs, planArrivals } from "../plan/make-lock-plan.ts";
-import { topologyNamed } from "../plan/topologies.ts";
 import type { Cell, MatrixLock, MatrixWorkloads } from "./cells.ts";
 
 /** The plan of a cell: a lock run of one arm and one round. Pure: the same cell always gives the same plan. */

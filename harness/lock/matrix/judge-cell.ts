@@ -1,12 +1,12 @@
 import type { ArmRound, Finding } from "../../contracts/check.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
+import { faultWindows, isInterruption, machineDelayMs } from "../../history/fault-windows.ts";
+import { capabilitiesOf, indexRound, type RoundIndex } from "../../history/round-index.ts";
 import { capital, groupByCause, HARM, tagOf } from "../../results/causes.ts";
 import type { CellFault } from "../../results/matrix-schema.ts";
-import { faultWindows, isInterruption, machineDelayMs } from "../checks/fault-windows.ts";
 import { renewalOf } from "../checks/hold-commands.ts";
 import { certainFindings, checkRegistry, classOf, runChecks } from "../checks/registry.ts";
-import { capabilitiesOf, indexRound, type RoundIndex } from "../checks/round-index.ts";
 import { traceLateness } from "../checks/trace-times.ts";
 import type { CellOutcome } from "./cells.ts";
 

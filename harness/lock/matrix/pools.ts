@@ -2,7 +2,7 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
-import type { RedisInstallation } from "../redis/find-system.ts";
+import type { RedisInstallation } from "../../redis/find-system.ts";
 import { CLIENTS_AT_LEAST } from "../run/run-network.ts";
 import {
   prepareServerEnvironment,

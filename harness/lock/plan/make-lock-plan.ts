@@ -5,8 +5,8 @@ import type { JobTime, LockPlan, PlannedArm, PlannedArrival, PlannedRound } from
 import type { ModuleRef } from "../../contracts/module-ref.ts";
 import { formatDurationMs, formatRate } from "../../core/config/units.ts";
 import { type RandomStream, randomStream } from "../../core/random-stream.ts";
-import { expandFaults, type FaultPlan, type PlanContext } from "../faults/plan-language/fault-plan.ts";
-import { formatFaults } from "../faults/plan-language/parse.ts";
+import { expandFaults, type FaultPlan, type PlanContext } from "../../faults/plan-language/fault-plan.ts";
+import { formatFaults } from "../../faults/plan-language/parse.ts";
 import type { LockValues } from "../options.ts";
 import { formatJobTime } from "./job-time.ts";
 

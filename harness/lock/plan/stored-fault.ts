@@ -1,6 +1,6 @@
 import type { FaultDescription, FaultParameter, FaultParameters, PlannedFault } from "../../contracts/fault.ts";
-import { linksBetween, withDefaults } from "../faults/plan-language/parse.ts";
-import { faultNamed } from "../faults/registry.ts";
+import { linksBetween, withDefaults } from "../../faults/plan-language/parse.ts";
+import { faultNamed } from "../../faults/registry.ts";
 
 /** Gives each parameter that a stored fault lacks its default, as the plan language does. */
 export const completeFault = (fault: PlannedFault): PlannedFault => ({

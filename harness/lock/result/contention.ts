@@ -1,13 +1,13 @@
 import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { groupBy } from "../../core/collections.ts";
+import { faultWindows, pausesWorker } from "../../history/fault-windows.ts";
+import { capabilitiesOf, type Execution, isUnsuccessful, type RoundIndex } from "../../history/round-index.ts";
 import type { Contention } from "../../results/lock-schema.ts";
 import { summariseLatencies } from "../../statistics/histogram.ts";
 import { sum } from "../../statistics/sums.ts";
-import { groupBy } from "../checks/collections.ts";
-import { faultWindows, pausesWorker } from "../checks/fault-windows.ts";
 import { commandsOfHold } from "../checks/hold-commands.ts";
 import { type Hold, holdsOf, isGranted } from "../checks/holds.ts";
 import { longestOrphanNs } from "../checks/orphan-lock.ts";
-import { capabilitiesOf, type Execution, isUnsuccessful, type RoundIndex } from "../checks/round-index.ts";
 import { deadGrants } from "../checks/validity.ts";
 
 /** Figures of a lock in a round in which several workers asked for the same keys. */

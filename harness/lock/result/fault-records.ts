@@ -2,11 +2,11 @@ import type { ArmRound } from "../../contracts/check.ts";
 import { awaitsCommand, type PlannedFault } from "../../contracts/fault.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { PlannedArm } from "../../contracts/lock-plan.ts";
+import { oncePerObject } from "../../core/collections.ts";
+import { faultNamed } from "../../faults/registry.ts";
+import { type FaultWindow, failedInjections, faultWindows, loadStartNs } from "../../history/fault-windows.ts";
+import { indexRound, type RoundIndex } from "../../history/round-index.ts";
 import type { FaultRecord } from "../../results/lock-schema.ts";
-import { oncePerObject } from "../checks/collections.ts";
-import { type FaultWindow, failedInjections, faultWindows, loadStartNs } from "../checks/fault-windows.ts";
-import { indexRound, type RoundIndex } from "../checks/round-index.ts";
-import { faultNamed } from "../faults/registry.ts";
 
 /** The part of a plan that says which faults each round has. */
 interface PlannedFaults {

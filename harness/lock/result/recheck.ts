@@ -3,11 +3,11 @@ import type { ArmRound, CheckedRun } from "../../contracts/check.ts";
 import { type LockPlan, parseLockPlan } from "../../contracts/lock-plan.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { UsageError } from "../../core/errors.ts";
+import { readStoredHistory, type StoredHistory, whatIsMissing } from "../../history/read.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import type { Result } from "../../results/result-schema.ts";
 import { PLAN_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
-import { readStoredHistory, type StoredHistory, whatIsMissing } from "../history/read.ts";
 import { assembleLockResult, CHECK_ERROR, judgeRun } from "../judge-run.ts";
 
 export type StoredRun = CheckedRun & StoredHistory;

@@ -1,10 +1,5 @@
 import type { ArmRound } from "../../contracts/check.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import type { JobCounts } from "../../results/lock-schema.ts";
-import { rateOverRounds } from "../../statistics/intervals.ts";
-import type { Start } from "../../statistics/starts.ts";
-import { duplicatesOf } from "../checks/duplicates.ts";
-import { differingRows, effectsByJob } from "../checks/effects.ts";
 import {
   endOfRoundNs,
   faultWindows,
@@ -13,10 +8,15 @@ import {
   loadStartNs,
   makesServerUnreachable,
   reachesWorker,
-} from "../checks/fault-windows.ts";
+} from "../../history/fault-windows.ts";
+import { type Execution, indexRound, type RecordedCall, type RoundIndex } from "../../history/round-index.ts";
+import type { JobCounts } from "../../results/lock-schema.ts";
+import { rateOverRounds } from "../../statistics/intervals.ts";
+import type { Start } from "../../statistics/starts.ts";
+import { duplicatesOf } from "../checks/duplicates.ts";
+import { differingRows, effectsByJob } from "../checks/effects.ts";
 import { type Hold, holdsOf } from "../checks/holds.ts";
 import { jobFates, lostUpdatesOf } from "../checks/lost-work.ts";
-import { type Execution, indexRound, type RecordedCall, type RoundIndex } from "../checks/round-index.ts";
 import { contentionOf, type RoundContention } from "./contention.ts";
 
 /** The facts of one round of one arm, from which the figures are made. Times are ns since the start of the run. */

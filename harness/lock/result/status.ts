@@ -1,17 +1,17 @@
 import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { groupBy } from "../../core/collections.ts";
+import { type FaultWindow, faultWindows, intersects, isInterruption } from "../../history/fault-windows.ts";
+import type { RoundIndex } from "../../history/round-index.ts";
 import { ENOUGH, powerOfCounts } from "../../results/add-figures.ts";
 import { groupByCause, type ShownFinding, sentence, timesText } from "../../results/causes.ts";
 import type { Status } from "../../results/common-schema.ts";
 import type { ArmResult, Bounds, FaultRecord, Power, TrialResult } from "../../results/lock-schema.ts";
 import { upperBound95 } from "../../statistics/intervals.ts";
 import { sum } from "../../statistics/sums.ts";
-import { groupBy } from "../checks/collections.ts";
 import { type Duplicate, duplicatesOf } from "../checks/duplicates.ts";
 import { effectsByJob } from "../checks/effects.ts";
-import { type FaultWindow, faultWindows, intersects, isInterruption } from "../checks/fault-windows.ts";
 import { duration } from "../checks/findings.ts";
 import { classOf } from "../checks/registry.ts";
-import type { RoundIndex } from "../checks/round-index.ts";
 
 interface StatusInput {
   plan: LockPlan;

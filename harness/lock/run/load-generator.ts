@@ -2,7 +2,7 @@ import type { PlannedArrival } from "../../contracts/lock-plan.ts";
 import type { QueuedJob, QueueProducer } from "../../contracts/queue.ts";
 import { messageOf } from "../../core/errors.ts";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
-import type { Journal } from "../journal.ts";
+import type { Journal } from "../../history/journal.ts";
 
 /** Timers are late by up to a millisecond. So the timer ends this early, and short naps fill the rest, µs. */
 const WAKE_EARLY_US = 1_200;

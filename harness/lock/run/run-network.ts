@@ -2,14 +2,14 @@ import { numbered, type PlannedFault, type TopologyName } from "../../contracts/
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
-import type { FaultNetwork } from "../faults/fault.ts";
-import { type FaultProxy, startFaultProxy } from "../faults/proxy/fault-proxy.ts";
-import { canComeFrom, sourceAddress } from "../faults/proxy/sources.ts";
-import { faultNamed } from "../faults/registry.ts";
-import { ToxiproxyNetwork } from "../faults/toxiproxy-api/toxiproxy-network.ts";
+import type { FaultNetwork } from "../../faults/fault.ts";
+import { type FaultProxy, startFaultProxy } from "../../faults/proxy/fault-proxy.ts";
+import { canComeFrom, sourceAddress } from "../../faults/proxy/sources.ts";
+import { faultNamed } from "../../faults/registry.ts";
+import { ToxiproxyNetwork } from "../../faults/toxiproxy-api/toxiproxy-network.ts";
+import type { NodeNetwork, Upstream } from "../../redis/node-handle.ts";
+import { topologyNamed } from "../../redis/topologies/shapes.ts";
 import type { ClientMark } from "../messages.ts";
-import { topologyNamed } from "../plan/topologies.ts";
-import type { NodeNetwork, Upstream } from "../redis/node-handle.ts";
 
 /** The proxy between the workers and the lock's nodes. */
 export interface RunNetwork {

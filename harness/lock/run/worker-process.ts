@@ -6,8 +6,8 @@ import { blankSecrets } from "../../core/secrets.ts";
 import { StorageError } from "../../core/storage-error.ts";
 import { type Supervisor, spawnOwned } from "../../core/supervisor/parent.ts";
 import { withinTime } from "../../core/waiting.ts";
-import { type FaultWorker, nowNs } from "../faults/fault.ts";
-import type { Journal } from "../journal.ts";
+import { type FaultWorker, nowNs } from "../../faults/fault.ts";
+import type { Journal } from "../../history/journal.ts";
 import {
   type ArmedTrigger,
   endFromOutside,

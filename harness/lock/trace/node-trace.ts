@@ -5,10 +5,10 @@ import { Redis } from "ioredis";
 import type { CommandDetail, TraceDetail } from "../../contracts/history.ts";
 import { messageOf } from "../../core/errors.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
-import { encodeRequest } from "../faults/proxy/resp/command.ts";
-import type { Journal } from "../journal.ts";
-import type { RedisNodeHandle } from "../redis/node-handle.ts";
-import { clientOptions } from "../redis/topologies/external.ts";
+import { encodeRequest } from "../../faults/proxy/resp/command.ts";
+import type { Journal } from "../../history/journal.ts";
+import type { RedisNodeHandle } from "../../redis/node-handle.ts";
+import { clientOptions } from "../../redis/topologies/external.ts";
 import { ARGUMENT_LENGTH, createInterpreter, parseMonitorLine, type TracedLine } from "./interpreter.ts";
 import { type KeyTemplate, keyReader } from "./key-templates.ts";
 

@@ -6,7 +6,7 @@ import type { LockPlan } from "../../contracts/lock-plan.ts";
 import type { QueueModule } from "../../contracts/queue.ts";
 import { messageOf } from "../../core/errors.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
-import type { Journal } from "../journal.ts";
+import type { Journal } from "../../history/journal.ts";
 import type { ArmedTrigger, Triggers, WorkerAssignment } from "../messages.ts";
 import type { WitnessClient } from "../run/witness.ts";
 import { acquireAnswer, ContractBreach, lostNotice, promised, releaseAnswer } from "./contract-answers.ts";

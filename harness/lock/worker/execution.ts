@@ -10,7 +10,7 @@ import type { Delivery, DeliveryGoneError } from "../../contracts/queue.ts";
 import { messageOf } from "../../core/errors.ts";
 import { blankSecrets } from "../../core/secrets.ts";
 import { withinTime } from "../../core/waiting.ts";
-import type { Journal, JournalEntry, OfDelivery } from "../journal.ts";
+import type { Journal, JournalEntry, OfDelivery } from "../../history/journal.ts";
 import type { Triggers, WorkerAssignment } from "../messages.ts";
 import type { WitnessClient } from "../run/witness.ts";
 import { acquireAnswer, ContractBreach, extendAnswer, promised, releaseAnswer } from "./contract-answers.ts";

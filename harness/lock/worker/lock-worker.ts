@@ -18,9 +18,9 @@ import { messageOf } from "../../core/errors.ts";
 import { exportedFunction, loadModule } from "../../core/load-module.ts";
 import { keepSecret } from "../../core/secrets.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
+import type { ClockChange } from "../../faults/fault.ts";
+import { type Journal, openJournal } from "../../history/journal.ts";
 import { isChange, writeOf } from "../checks/redis-commands.ts";
-import type { ClockChange } from "../faults/fault.ts";
-import { type Journal, openJournal } from "../journal.ts";
 import {
   type ArmedTrigger,
   type ClientMark,

@@ -1,6 +1,6 @@
 import { performance } from "node:perf_hooks";
 import type { Clock } from "../../contracts/clock.ts";
-import type { ClockChange } from "../faults/fault.ts";
+import type { ClockChange } from "../../faults/fault.ts";
 
 /**
  * The worker's wall clock: `Date` and `performance.timeOrigin` of the whole process, so that libraries that read

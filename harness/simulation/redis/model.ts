@@ -1,5 +1,5 @@
 import { exists as isRedisCommand } from "@ioredis/commands";
-import { keyMatcher } from "../../lock/faults/proxy/resp/command.ts";
+import { keyMatcher } from "../../faults/proxy/resp/command.ts";
 import { Client } from "./client.ts";
 import { type Command, commandHasFlag, fullNameOf, parseInteger, Wait } from "./commands/command.ts";
 import { hashCommands, setCommands } from "./commands/hashes-and-sets.ts";

@@ -2,8 +2,8 @@
 // memory, as JSON. Each time is measured by the clock and as processor time.
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { readStoredHistory } from "../../../harness/history/read.ts";
 import { runChecks } from "../../../harness/lock/checks/registry.ts";
-import { readStoredHistory } from "../../../harness/lock/history/read.ts";
 import { assembleLockResult } from "../../../harness/lock/judge-run.ts";
 import { htmlReporter } from "../../../reports/html/page.ts";
 import { syntheticPlan } from "../synthetic-history.ts";

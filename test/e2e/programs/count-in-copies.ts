@@ -1,6 +1,7 @@
 // Calls `createLock` of each given file twice in each of four simulated processes. Prints a line for each file, with what the calls returned.
+
+import { loadCopies } from "../../../harness/lock/virtual/load-copies.ts";
 import { currentSimulation, setSimulation } from "../../../harness/simulation/current-simulation.ts";
-import { loadCopies } from "../../../harness/simulation/load-copies.ts";
 import { prepareThread } from "../../../harness/simulation/replace-globals.ts";
 import { VirtualProcess, VirtualTime } from "../../../harness/simulation/virtual-time.ts";
 

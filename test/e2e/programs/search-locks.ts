@@ -1,12 +1,12 @@
 // Searches one lock after the other for mistakes, as `harness explore` does, but in one process: node search-locks.mjs SUBJECTS, as JSON. Prints a
 // line for each lock.
-import type { Defect } from "../../../harness/simulation/explore/search.ts";
+import type { Defect } from "../../../harness/lock/explore/search.ts";
 import { prepareThread } from "../../../harness/simulation/replace-globals.ts";
 
 const trueNowMs = performance.now.bind(performance);
 const trueExit = process.exit.bind(process);
 await prepareThread();
-const { Explorer } = await import("../../../harness/simulation/explore/explorer.ts");
+const { Explorer } = await import("../../../harness/lock/explore/explorer.ts");
 
 for (const subject of JSON.parse(process.argv[2]!)) {
   const defects: Defect[] = [];

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import { afterAll, afterEach, beforeAll, describe, expect, it } from "vitest";
 import { withSides } from "../../../harness/contracts/fault.ts";
-import { sourceAddress } from "../../../harness/lock/faults/proxy/sources.ts";
+import { sourceAddress } from "../../../harness/faults/proxy/sources.ts";
 import { isPending, type ProxiedRedis, startProxiedRedis, until } from "./proxied-redis.ts";
 
 let redis: ProxiedRedis;

@@ -5,8 +5,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Toxiproxy } from "toxiproxy-node-client";
 import { afterAll, afterEach, beforeAll, describe, expect, it } from "vitest";
-import { type ProxyServer, runProxyServer } from "../../../harness/lock/faults/toxiproxy-api/run-proxy-server.ts";
-import { ToxiproxyNetwork } from "../../../harness/lock/faults/toxiproxy-api/toxiproxy-network.ts";
+import { type ProxyServer, runProxyServer } from "../../../harness/faults/toxiproxy-api/run-proxy-server.ts";
+import { ToxiproxyNetwork } from "../../../harness/faults/toxiproxy-api/toxiproxy-network.ts";
 import { isPending, type ProxiedRedis, RawClient, startProxiedRedis, until } from "./proxied-redis.ts";
 
 let redis: ProxiedRedis;

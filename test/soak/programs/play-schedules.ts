@@ -1,13 +1,13 @@
 // Plays the schedules of `harness explore` one after the other: node play-schedules.mjs SUBJECT SEED COUNT HASHES. Prints a line for each part:
 // how many were played, what they found, and a hash of all events.
 import { createHash } from "node:crypto";
-import type { Subject } from "../../../harness/simulation/explore/play.ts";
+import type { Subject } from "../../../harness/lock/explore/play.ts";
 import { prepareThread } from "../../../harness/simulation/replace-globals.ts";
 import type { PlayedPart } from "../virtual.ts";
 
 await prepareThread();
-const { createPlayer } = await import("../../../harness/simulation/explore/play.ts");
-const { drawSchedule } = await import("../../../harness/simulation/explore/strategies.ts");
+const { createPlayer } = await import("../../../harness/lock/explore/play.ts");
+const { drawSchedule } = await import("../../../harness/lock/explore/strategies.ts");
 const { randomStream } = await import("../../../harness/core/random-stream.ts");
 const { tagOf } = await import("../../../harness/results/causes.ts");
 

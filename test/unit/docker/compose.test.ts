@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
 import { z } from "zod";
 import { composeFiles, REDIS_IMAGE } from "../../../docker/topologies.ts";
-import { topologies } from "../../../harness/lock/plan/topologies.ts";
+import { topologies } from "../../../harness/redis/topologies/shapes.ts";
 
 const docker = resolve("docker");
 const read = (...path: string[]) => readFileSync(join(docker, ...path), "utf8");

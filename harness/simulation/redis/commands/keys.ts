@@ -1,4 +1,4 @@
-import { keyMatcher } from "../../../lock/faults/proxy/resp/command.ts";
+import { keyMatcher } from "../../../faults/proxy/resp/command.ts";
 import { SortedSet, type Value } from "../keyspace.ts";
 import { ErrorReply, OK, type Reply, Status } from "../resp.ts";
 import { type Call, type Command, parseBigInteger, parseInteger, syntaxError } from "./command.ts";

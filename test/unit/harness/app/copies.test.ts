@@ -5,7 +5,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { keepLine, quotedLines, startCopies } from "../../../../harness/app/copies.ts";
 import { keepSecret } from "../../../../harness/core/secrets.ts";
 import type { Supervisor } from "../../../../harness/core/supervisor/parent.ts";
-import type { Journal, JournalEntry } from "../../../../harness/lock/journal.ts";
+import type { Journal, JournalEntry } from "../../../../harness/history/journal.ts";
 
 test("of an error with a long stack trace, its message is quoted", () => {
   const lines: string[] = [];

@@ -2,12 +2,8 @@ import { expect, test } from "vitest";
 import { calmFacts, planTrouble } from "../../../../harness/app/trouble.ts";
 import type { HistoryEvent } from "../../../../harness/contracts/history.ts";
 import { randomStream } from "../../../../harness/core/random-stream.ts";
-import {
-  expandFaults,
-  type PlanContext,
-  readFaultPlan,
-} from "../../../../harness/lock/faults/plan-language/fault-plan.ts";
-import { faultRegistry } from "../../../../harness/lock/faults/registry.ts";
+import { expandFaults, type PlanContext, readFaultPlan } from "../../../../harness/faults/plan-language/fault-plan.ts";
+import { faultRegistry } from "../../../../harness/faults/registry.ts";
 
 const event = (atMs: number, job: string, op: "trace" | "effect", detail = {}): HistoryEvent => ({
   atNs: atMs * 1e6,

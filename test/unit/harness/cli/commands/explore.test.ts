@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { regressionTest, statusOfSearch } from "../../../../../harness/cli/commands/explore.ts";
 import { explore } from "../../../../../harness/cli/library/runs.ts";
-import { parseKnownDefect, parseSchedule } from "../../../../../harness/simulation/explore/schedule.ts";
+import { parseKnownDefect, parseSchedule } from "../../../../../harness/lock/explore/schedule.ts";
 
 const schedule = {
   workers: 2,

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
+import { indexRound } from "../../../../../harness/history/round-index.ts";
 import { duplicates, duplicatesOf } from "../../../../../harness/lock/checks/duplicates.ts";
-import { indexRound } from "../../../../../harness/lock/checks/round-index.ts";
 import { event, execution, fault, ready, runOf, witnessed, worker } from "./hand-written.ts";
 
 const found = (events: HistoryEvent[]) => duplicates.check(runOf(events));

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
+import { indexRound } from "../../../../../harness/history/round-index.ts";
 import { differingRows } from "../../../../../harness/lock/checks/effects.ts";
-import { indexRound } from "../../../../../harness/lock/checks/round-index.ts";
 import { runOf, witnessed } from "./hand-written.ts";
 
 const row = (atMs: number, id: string, document: string, value: number, outcome = "accepted") =>

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import type { Check } from "../../../../../harness/contracts/check.ts";
-import { groupBy } from "../../../../../harness/lock/checks/collections.ts";
+import { groupBy } from "../../../../../harness/core/collections.ts";
+import { indexRound, lockRounds, type RoundIndex } from "../../../../../harness/history/round-index.ts";
 import { type Case, excerpt, findingsOf, worker } from "../../../../../harness/lock/checks/findings.ts";
 import { holdsOf } from "../../../../../harness/lock/checks/holds.ts";
-import { indexRound, lockRounds, type RoundIndex } from "../../../../../harness/lock/checks/round-index.ts";
 import { execution, runOf } from "./hand-written.ts";
 
 // The example of harness/lock/checks/README.md. The check `hygiene` already finds this mistake, and knows its exceptions.

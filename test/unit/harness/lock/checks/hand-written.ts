@@ -1,7 +1,7 @@
 import type { CheckedRun } from "../../../../../harness/contracts/check.ts";
 import type { HistoryEvent, Operation, Phase } from "../../../../../harness/contracts/history.ts";
 import type { LockPlan, PlannedArm } from "../../../../../harness/contracts/lock-plan.ts";
-import { faultNamed } from "../../../../../harness/lock/faults/registry.ts";
+import { faultNamed } from "../../../../../harness/faults/registry.ts";
 
 /** One line of a hand-written history: time in ms, then what happened. */
 export type Line = [atMs: number, op: Operation, phase: Phase, rest?: Partial<HistoryEvent>];

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
+import { indexRound } from "../../../../../harness/history/round-index.ts";
 import { renewalOf } from "../../../../../harness/lock/checks/hold-commands.ts";
-import { indexRound } from "../../../../../harness/lock/checks/round-index.ts";
 import { attempt, command, execution, keyspace, ready, runOf } from "./hand-written.ts";
 
 const [HOLDER, OTHER] = [{ by: "127.0.0.1:1" }, { by: "127.0.0.1:2" }];

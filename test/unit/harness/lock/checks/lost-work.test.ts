@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
+import { indexRound } from "../../../../../harness/history/round-index.ts";
 import { jobFates, lostWork } from "../../../../../harness/lock/checks/lost-work.ts";
-import { indexRound } from "../../../../../harness/lock/checks/round-index.ts";
 import {
   arrival,
   attempt,

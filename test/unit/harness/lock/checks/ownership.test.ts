@@ -1,9 +1,9 @@
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
+import { indexRound } from "../../../../../harness/history/round-index.ts";
 import { ownership } from "../../../../../harness/lock/checks/ownership.ts";
 import { runChecks } from "../../../../../harness/lock/checks/registry.ts";
-import { indexRound } from "../../../../../harness/lock/checks/round-index.ts";
 import { serverKeys } from "../../../../../harness/lock/checks/server-keys.ts";
 import { blind, command, execution, fault, keyspace, planOf, polled, runOf } from "./hand-written.ts";
 

@@ -2,8 +2,8 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import type { Check } from "../../../../../harness/contracts/check.ts";
+import { faultRegistry } from "../../../../../harness/faults/registry.ts";
 import { checkRegistry, runChecks, showHarm } from "../../../../../harness/lock/checks/registry.ts";
-import { faultRegistry } from "../../../../../harness/lock/faults/registry.ts";
 import { command, execution, runOf } from "./hand-written.ts";
 
 const events = execution({ worker: 1, acquire: [0, 10], release: [20, 21] });

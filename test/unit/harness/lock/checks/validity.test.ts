@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
-import { indexRound } from "../../../../../harness/lock/checks/round-index.ts";
+import { indexRound } from "../../../../../harness/history/round-index.ts";
 import { deadGrants, validity } from "../../../../../harness/lock/checks/validity.ts";
 import { blind, command, event, execution, fault, planOf, ready, runOf } from "./hand-written.ts";
 

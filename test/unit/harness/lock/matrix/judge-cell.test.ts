@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import type { Scenario } from "../../../../../harness/contracts/scenario.ts";
+import { indexRound } from "../../../../../harness/history/round-index.ts";
 import { runChecks } from "../../../../../harness/lock/checks/registry.ts";
-import { indexRound } from "../../../../../harness/lock/checks/round-index.ts";
 import {
   isLimit,
   judgeCell,

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import type { JobTime } from "../../../../../harness/contracts/lock-plan.ts";
 import { resolveOptions } from "../../../../../harness/core/config/option.ts";
-import { type PlanContext, readFaultPlan } from "../../../../../harness/lock/faults/plan-language/fault-plan.ts";
-import { formatFaults } from "../../../../../harness/lock/faults/plan-language/parse.ts";
+import { type PlanContext, readFaultPlan } from "../../../../../harness/faults/plan-language/fault-plan.ts";
+import { formatFaults } from "../../../../../harness/faults/plan-language/parse.ts";
 import { lockOptions } from "../../../../../harness/lock/options.ts";
 import {
   describePlan,
@@ -12,7 +12,7 @@ import {
   planNotes,
 } from "../../../../../harness/lock/plan/make-lock-plan.ts";
 import { serializePlan } from "../../../../../harness/results/store.ts";
-import { descriptions } from "../faults/plan-language/descriptions.ts";
+import { descriptions } from "../../faults/plan-language/descriptions.ts";
 
 const faultContext: PlanContext = {
   faults: descriptions,

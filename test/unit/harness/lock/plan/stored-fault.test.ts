@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { type FaultParameters, type PlannedFault, withSides } from "../../../../../harness/contracts/fault.ts";
 import { randomStream } from "../../../../../harness/core/random-stream.ts";
-import { expandFaults, readFaultPlan } from "../../../../../harness/lock/faults/plan-language/fault-plan.ts";
-import { definitionOf, faultRegistry } from "../../../../../harness/lock/faults/registry.ts";
+import { expandFaults, readFaultPlan } from "../../../../../harness/faults/plan-language/fault-plan.ts";
+import { definitionOf, faultRegistry } from "../../../../../harness/faults/registry.ts";
 import { completeFault, mistakesOfFault } from "../../../../../harness/lock/plan/stored-fault.ts";
 
 const LINK = "client:1-node:1";

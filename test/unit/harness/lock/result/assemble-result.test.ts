@@ -4,13 +4,13 @@ import type { PlannedFault } from "../../../../../harness/contracts/fault.ts";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import type { LockPlan } from "../../../../../harness/contracts/lock-plan.ts";
 import { randomStream } from "../../../../../harness/core/random-stream.ts";
-import { runChecks } from "../../../../../harness/lock/checks/registry.ts";
 import {
   expandFaults,
   type PlanContext,
   readFaultPlan,
-} from "../../../../../harness/lock/faults/plan-language/fault-plan.ts";
-import { faultRegistry } from "../../../../../harness/lock/faults/registry.ts";
+} from "../../../../../harness/faults/plan-language/fault-plan.ts";
+import { faultRegistry } from "../../../../../harness/faults/registry.ts";
+import { runChecks } from "../../../../../harness/lock/checks/registry.ts";
 import { assembleLockResult, type LockRunMeta, traceWarnings } from "../../../../../harness/lock/judge-run.ts";
 import { type LockResult, lockResultSchema } from "../../../../../harness/results/lock-schema.ts";
 import {

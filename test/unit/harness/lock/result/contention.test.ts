@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
-import { indexRound } from "../../../../../harness/lock/checks/round-index.ts";
+import { indexRound } from "../../../../../harness/history/round-index.ts";
 import { contentionOf } from "../../../../../harness/lock/result/contention.ts";
 import { attempt, command, execution, fault, polled, ready, runOf, worker } from "../checks/hand-written.ts";
 

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
-import { indexRound } from "../../../../../harness/lock/checks/round-index.ts";
+import { indexRound } from "../../../../../harness/history/round-index.ts";
 import { recoveryOf } from "../../../../../harness/lock/result/fault-records.ts";
 
 const grantsAt = (...timesMs: number[]) =>

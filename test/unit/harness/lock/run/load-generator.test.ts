@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { QueuedJob, QueueProducer } from "../../../../../harness/contracts/queue.ts";
-import type { Journal, JournalEntry } from "../../../../../harness/lock/journal.ts";
+import type { Journal, JournalEntry } from "../../../../../harness/history/journal.ts";
 import { produce, warmUpProducer } from "../../../../../harness/lock/run/load-generator.ts";
 
 const startNs = process.hrtime.bigint();

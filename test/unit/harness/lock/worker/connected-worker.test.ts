@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import type { AcquireOutcome, Lock } from "../../../../../harness/contracts/lock-adapter.ts";
-import { openJournal } from "../../../../../harness/lock/journal.ts";
+import { openJournal } from "../../../../../harness/history/journal.ts";
 import type { WorkerAssignment } from "../../../../../harness/lock/messages.ts";
 import {
   type ConnectedWorker,

@@ -6,7 +6,7 @@ import type {
   ReleaseOutcome,
 } from "../../../../../harness/contracts/lock-adapter.ts";
 import type { Delivery } from "../../../../../harness/contracts/queue.ts";
-import type { Journal, JournalEntry } from "../../../../../harness/lock/journal.ts";
+import type { Journal, JournalEntry } from "../../../../../harness/history/journal.ts";
 import { createTriggers, type WorkerAssignment } from "../../../../../harness/lock/messages.ts";
 import { type ExecutionTools, execute, renewByHand } from "../../../../../harness/lock/worker/execution.ts";
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { findRedis } from "../../../../../harness/lock/redis/find.ts";
+import { findRedis } from "../../../../../harness/redis/find.ts";
 import { commandHasFlag } from "../../../../../harness/simulation/redis/commands/command.ts";
 import { loadLua, ownerScript } from "../../../../../harness/simulation/redis/lua.ts";
 import { RedisModel } from "../../../../../harness/simulation/redis/model.ts";

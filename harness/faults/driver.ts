@@ -1,0 +1,309 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import { awaitsCommand, type FaultEffects, type PlannedFault } from "../contracts/fault.ts";
+import type { FaultDetail } from "../contracts/history.ts";
+import { messageOf } from "../core/errors.ts";
+import { sleepUnlessAborted } from "../core/waiting.ts";
+import type { FaultDefinition, Injection, SystemUnderTest } from "../faults/fault.ts";
+import { withDefaults } from "../faults/plan-language/parse.ts";
+import { definitionOf as registered } from "../faults/registry.ts";
+import type { Journal } from "../history/journal.ts";
+import type { ArmedTrigger, TriggerEvent, TriggerLine } from "../lock/messages.ts";
+
+/** Injects and heals the faults of one round of one arm, and records the real times of both. */
+interface FaultDriver {
+  /**
+   * Injects the faults that are in force from the beginning, before the first job arrives. For faults that wait for a
+   * command, the network begins to watch.
+   */
+  injectInitial(): Promise<void>;
+  /** Starts the timers of all other faults. `loadStartNs` is ns since the start of the run. */
+  start(loadStartNs: number): void;
+  /** The events that a worker must count, for the faults that wait for them. */
+  triggersFor(worker: number): ArmedTrigger[];
+  /** A worker reported the event that a fault waits for. Gives false when the fault waits no more. */
+  triggered(line: TriggerLine): boolean;
+  /** Resolves when every fault has been injected and healed, or has missed its moment. */
+  allOver(): Promise<void>;
+  /** Heals every fault that is in force. Never rejects: the journal has the errors. */
+  healAll(): Promise<void>;
+  /** Names of the faults in force. */
+  active(): string[];
+}
+
+interface FaultDriverOptions {
+  faults: readonly PlannedFault[];
+  /** A simulation has its own way to inject some faults. Default: the registry. */
+  definitionOf?: ((name: string) => FaultDefinition) | undefined;
+  system: SystemUnderTest;
+  journal: Journal;
+  /** CLOCK_MONOTONIC at the start of the run, ns. */
+  startNs: bigint;
+  roundMs: number;
+  /** True: the arm has no lock. A fault that waits for a command of a lock then never comes, and this is no failure. */
+  isControl?: boolean;
+  /** A signal that is aborted when an active fault has served its purpose. The fault is then healed early. */
+  fulfilled?(fault: PlannedFault): AbortSignal | undefined;
+  signal: AbortSignal;
+}
+
+/** A fault that waits for an event. */
+interface Waiting {
+  fault: PlannedFault;
+  aimsAtWorkers: boolean;
+  seen: number;
+  fire(): void;
+  event: Promise<"fired">;
+}
+
+/**
+ * How long the load waits for a fault that is to be in force from the beginning, ms. A server that another fault has
+ * stopped carries out the fault's command only later.
+ */
+const INITIAL_LIMIT_MS = 1_000;
+
+export function driveFaults(options: FaultDriverOptions): FaultDriver {
+  const { faults, system, journal, startNs, roundMs, fulfilled, signal } = options;
+  const { definitionOf = registered, isControl = false } = options;
+  const inForce = new Map<PlannedFault, Injection>();
+  /** From the start of the injection to the end of the healing. */
+  const begun = new Set<PlannedFault>();
+  const initial = new Map<PlannedFault, Promise<void>>();
+  const running: Promise<void>[] = [];
+  const onEvents = faults.filter(({ trigger }) => trigger.kind === "on").map((fault) => waitingFor(fault, system));
+  const waiting = new Map(onEvents.map((entry) => [entry.fault.id, entry]));
+  const watches = new Map<PlannedFault, CommandTrigger>();
+  let loadStart = 0;
+  let over = false;
+
+  const effectsOf = ({ name, parameters }: PlannedFault) => definitionOf(name).effects(parameters);
+
+  const record = (
+    fault: PlannedFault,
+    action: "inject" | "heal",
+    atNs: number,
+    { error, doneAtNs }: { error?: unknown; doneAtNs?: number } = {},
+  ) => {
+    const detail: FaultDetail = {
+      id: fault.id,
+      name: fault.name,
+      target: fault.targets.join(" "),
+      params: fault.parameters,
+      effects: effectsOf(fault),
+      action,
+      plannedAtMs: fault.trigger.kind === "at" ? fault.trigger.atMs : null,
+      doneAtNs,
+    };
+    journal.record({
+      op: "fault",
+      phase: "info",
+      atNs,
+      outcome: action,
+      error: error === undefined ? undefined : messageOf(error),
+      detail: { ...detail },
+    });
+  };
+
+  async function inject(fault: PlannedFault): Promise<void> {
+    const definition = definitionOf(fault.name);
+    const calledNs = journal.now();
+    try {
+      // A plan cannot know whether faults that wait for events overlap. Healing the second one would restore the settings of the first, which would then never end.
+      if (definition.group === "redis" && definition.lasts && [...begun].some((other) => mayClash(other, fault)))
+        throw new Error(`the server has another ${fault.name} already`);
+      begun.add(fault);
+      const injection = await ("inject" in definition
+        ? definition.inject(system, { ...fault, parameters: withDefaults(definition, fault.parameters) })
+        : setOnNetwork(system, fault));
+      inForce.set(fault, injection);
+      const returnedNs = journal.now();
+      const { injectedAtNs } = injection;
+      const tookEffectNs = definition.lasts ? returnedNs : calledNs;
+      const atNs = injectedAtNs === undefined ? tookEffectNs : Number(injectedAtNs - startNs);
+      record(fault, "inject", atNs, definition.lasts ? {} : { doneAtNs: returnedNs });
+    } catch (error) {
+      record(fault, "inject", journal.now(), { error });
+    }
+  }
+
+  async function heal(fault: PlannedFault): Promise<void> {
+    const injection = inForce.get(fault);
+    inForce.delete(fault);
+    if (!injection?.heal) return;
+    try {
+      const endedNs = await injection.heal();
+      record(fault, "heal", typeof endedNs === "bigint" ? Number(endedNs - startNs) : journal.now());
+    } catch (error) {
+      record(fault, "heal", journal.now(), { error });
+    }
+  }
+
+  /** Injects a fault and heals it. A fault without `for` lasts until the end of the load. */
+  async function injectAndHeal(fault: PlannedFault): Promise<void> {
+    await (initial.get(fault) ?? inject(fault));
+    await unwatch(fault);
+    const forMs = fault.forMs ?? Math.max(0, roundMs - sinceLoadStartMs());
+    const early = fulfilled?.(fault);
+    const ends = early ? AbortSignal.any([signal, early]) : signal;
+    if (definitionOf(fault.name).lasts) await sleepUnlessAborted(forMs, ends);
+    await heal(fault);
+    begun.delete(fault);
+  }
+
+  const sinceLoadStartMs = () => (journal.now() - loadStart) / 1e6;
+
+  async function atTime(fault: PlannedFault, atMs: number): Promise<void> {
+    await sleepUnlessAborted(atMs - sinceLoadStartMs(), signal);
+    if (!signal.aborted) await injectAndHeal(fault);
+  }
+
+  /** Waits for the event of a fault. If the load ends before the event came, the fault could not be injected. */
+  async function afterEvent(fault: PlannedFault, afterMs: number): Promise<void> {
+    const entry = waiting.get(fault.id);
+    const ended = sleepUnlessAborted(roundMs - sinceLoadStartMs(), signal).then(() => "ended" as const);
+    const first = await Promise.race([entry?.event, ended]);
+    waiting.delete(fault.id);
+    if (first === "ended") {
+      await unwatch(fault);
+      if (signal.aborted || (isControl && awaitsCommand(fault))) return;
+      record(fault, "inject", journal.now(), { error: `it waits for ${eventText(fault)}, which never came` });
+      return;
+    }
+    if (afterMs > 0) await sleepUnlessAborted(afterMs, signal);
+    if (signal.aborted) await unwatch(fault);
+    else await injectAndHeal(fault);
+  }
+
+  async function watch(entry: Waiting): Promise<void> {
+    watches.set(entry.fault, await watchForCommand(system, entry, effectsOf(entry.fault)));
+  }
+
+  async function unwatch(fault: PlannedFault): Promise<void> {
+    const ending = watches.get(fault);
+    watches.delete(fault);
+    await ending?.end().catch((error: unknown) => record(fault, "heal", journal.now(), { error }));
+  }
+
+  return {
+    async injectInitial() {
+      for (const fault of faults) {
+        if (fault.trigger.kind !== "at" || fault.trigger.atMs !== 0) continue;
+        const injected = inject(fault);
+        initial.set(fault, injected);
+        await Promise.race([injected, sleep(INITIAL_LIMIT_MS, undefined, { ref: false })]);
+      }
+      for (const entry of waiting.values()) if (awaitsCommand(entry.fault)) await watch(entry);
+    },
+    start(loadStartNs) {
+      loadStart = loadStartNs;
+      for (const fault of faults) {
+        const { trigger } = fault;
+        running.push(trigger.kind === "at" ? atTime(fault, trigger.atMs) : afterEvent(fault, trigger.afterMs));
+      }
+    },
+    triggersFor(worker) {
+      return onEvents.flatMap((entry) => armedTrigger(entry, effectsOf(entry.fault), worker) ?? []);
+    },
+    triggered({ faultId }) {
+      const entry = waiting.get(faultId);
+      if (entry?.fault.trigger.kind !== "on" || over) return false;
+      entry.seen += 1;
+      // If the fault is aimed at workers, each of them counts by itself. Otherwise the events are counted here.
+      if (entry.aimsAtWorkers || entry.seen === entry.fault.trigger.nth) entry.fire();
+      return true;
+    },
+    async allOver() {
+      await Promise.all(running);
+    },
+    async healAll() {
+      over = true;
+      for (const fault of [...watches.keys()]) await unwatch(fault);
+      for (const fault of [...inForce.keys()].reverse()) await heal(fault);
+    },
+    active: () => [...inForce.keys()].map(({ name }) => name),
+  };
+}
+
+async function setOnNetwork({ network }: SystemUnderTest, fault: PlannedFault): Promise<Injection> {
+  if (!network) throw new Error(`${fault.name} needs the fault proxy, and this run has none`);
+  const { atNs: injectedAtNs } = await network.setFault(fault.id, fault);
+  return { injectedAtNs, heal: async () => (await network.clearFault(fault.id)).atNs };
+}
+
+function waitingFor(fault: PlannedFault, { workers }: SystemUnderTest): Waiting {
+  let fire = () => {};
+  const event = new Promise<"fired">((resolve) => {
+    fire = () => resolve("fired");
+  });
+  const aimsAtWorkers = fault.targets.every((target) => workers.some(({ name }) => name === target));
+  return { fault, aimsAtWorkers, seen: 0, fire, event };
+}
+
+function eventText({ trigger }: PlannedFault): string {
+  return trigger.kind === "on" ? `${trigger.command ?? trigger.event} number ${trigger.nth}` : "its time";
+}
+
+function armedTrigger(
+  { fault, aimsAtWorkers }: Waiting,
+  effects: FaultEffects,
+  worker: number,
+): ArmedTrigger | undefined {
+  const { trigger } = fault;
+  if (trigger.kind !== "on" || awaitsCommand(fault)) return undefined;
+  const event = trigger.event as TriggerEvent;
+  if (!aimsAtWorkers) return { faultId: fault.id, event, nth: 0, stopHere: false };
+  if (!fault.targets.includes(`worker:${worker}`)) return undefined;
+  // The worker stops itself at the event, so that nothing further happens before a stop or a kill takes effect.
+  const stopHere = (effects.worker === "stopped" || effects.worker === "killed") && trigger.afterMs === 0;
+  return { faultId: fault.id, event, nth: trigger.nth, stopHere };
+}
+
+/** True for the same fault on the same target, if one of the two waits for an event. */
+const mayClash = (one: PlannedFault, other: PlannedFault): boolean =>
+  one.name === other.name &&
+  (one.trigger.kind === "on" || other.trigger.kind === "on") &&
+  one.targets.some((target) => other.targets.includes(target));
+
+/** A running watch for a command. */
+interface CommandTrigger {
+  /** Releases the replies that were held back for the fault, and ends the watch. */
+  end(): Promise<void>;
+}
+
+/**
+ * Watches for the nth command that a fault waits for. Only commands on the links that the fault is aimed at count. Redis has
+ * carried the command out when `fire` is called. The client gets the reply only when the watch ends, so that the fault is in
+ * force by then, unless the fault is to start some time later.
+ */
+async function watchForCommand(
+  system: SystemUnderTest,
+  entry: Waiting,
+  effects: FaultEffects,
+): Promise<CommandTrigger> {
+  const { fault, fire } = entry;
+  const { trigger } = fault;
+  const { network } = system;
+  if (trigger.kind !== "on") throw new Error(`${fault.name} waits for no command`);
+  if (!network?.onCommand) throw new Error("waiting for a command needs the built-in proxy");
+  const { event, command, keyPattern, nth, afterMs } = trigger;
+  // A worker that is told to end finishes its jobs first, and needs the replies for this.
+  const holdsReplies = afterMs === 0 && effects.worker !== "told to end";
+  const watched = { nth, holdsReplies, extension: event === "extend", command, key: keyPattern };
+  const ends = await Promise.all(
+    countedTogether(entry, system).map((targets, index) =>
+      network.onCommand?.(`${fault.id}-watch${index + 1}`, { ...watched, targets }, fire),
+    ),
+  );
+  return {
+    async end() {
+      await Promise.all(ends.map((end) => end?.()));
+    },
+  };
+}
+
+/** The targets whose commands are counted together. Each worker has a count of its own. */
+function countedTogether({ fault, aimsAtWorkers }: Waiting, { nodes, topology }: SystemUnderTest): string[][] {
+  if (aimsAtWorkers) return fault.targets.map((target) => [target]);
+  // Clients send no commands on the links of servers.
+  const servers = [...nodes, ...(topology.sentinelGroup?.sentinels ?? [])];
+  return [fault.targets.filter((target) => !servers.some(({ name }) => target.startsWith(`${name}-`)))];
+}

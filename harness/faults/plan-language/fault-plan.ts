@@ -1,0 +1,490 @@
+import type {
+  FaultDescription,
+  FaultParameters,
+  FaultTrigger,
+  PlannedFault,
+  Sides,
+  TopologyName,
+} from "../../contracts/fault.ts";
+import { didYouMean } from "../../core/config/nearest.ts";
+import { formatDurationMs, parseDurationMs, parseInteger, UnitError } from "../../core/config/units.ts";
+import { UsageError } from "../../core/errors.ts";
+import type { RandomStream } from "../../core/random-stream.ts";
+import { type FaultProfile, faultProfiles } from "../profiles.ts";
+import {
+  defaultOf,
+  defaultTargets,
+  type FaultEntry,
+  findFault,
+  linksBetween,
+  parseEntries,
+  planError,
+  readParameter,
+  readSide,
+  readTargets,
+  readToken,
+  type Source,
+  type TargetCounts,
+  type TargetTerm,
+  type Token,
+  unquote,
+} from "./parse.ts";
+import { drawFault, type RandomFaults, readRandomFaults } from "./random.ts";
+
+/** What a plan must fit. */
+export interface PlanContext {
+  faults: readonly FaultDescription[];
+  counts: TargetCounts;
+  topology: TopologyName;
+  /** Length of a round's load, ms. */
+  roundMs: number;
+  rounds: number;
+  /** True: the servers are not the run's own, and faults that would hurt others are refused. */
+  refusesHarmfulFaults?: boolean;
+  /** True: the workers are somebody else's program. */
+  hasForeignWorkers?: boolean;
+}
+
+/**
+ * A checked plan. Random choices and repetitions are still open: `expandFaults` makes the faults of a round from it.
+ */
+export interface FaultPlan {
+  specs: readonly (FaultSpec | RandomFaults)[];
+  /** The name of the profile, if the plan consists of a single profile. */
+  profile?: string | undefined;
+}
+
+/** One entry of a plan, its values in canonical units. */
+interface FaultSpec {
+  fault: FaultDescription;
+  parameters: FaultParameters;
+  sides: Sides | undefined;
+  timing: { kind: "at"; atMs: number; everyMs: number | undefined } | EventTrigger;
+  /** Undefined: the fault lasts until the end of the round, or it happens at one instant. */
+  forMs: number | undefined;
+  terms: readonly TargetTerm[];
+  /** Where errors point: at the start or duration, and at the target. */
+  tokens: { timing: Token; target: Token };
+}
+
+type EventTrigger = Extract<FaultTrigger, { kind: "on" }>;
+
+/**
+ * Reads a plan that is written in the plan language. Names of profiles may stand among the faults. Throws `UsageError`.
+ */
+export function readFaultPlan(source: Source, context: PlanContext): FaultPlan {
+  return resolveEntries(parseEntries(source), context);
+}
+
+/** Finds what the entries of a plan name, and checks it. Throws `UsageError`. */
+export function resolveEntries(entries: readonly FaultEntry[], context: PlanContext): FaultPlan {
+  refuseNoneBesideOthers(entries);
+  const isPossible = (fault: FaultDescription) => whyImpossible(fault, context) === undefined;
+  const specs = entries.flatMap((entry): FaultPlan["specs"] => {
+    if (entry.name.text === "random") return [readRandomFaults(entry, context.faults.filter(isPossible))];
+    const profile = entry.arguments.length === 0 ? profileOf(entry) : undefined;
+    if (profile) return profileSpecs(profile, context);
+    const fault = findFault(entry.name, context.faults, ["random", ...faultProfiles.map(({ name }) => name)]);
+    const reason = whyImpossible(fault, context);
+    if (reason !== undefined) throw planError(entry.name, reason);
+    return [resolveEntry(entry, fault, context.counts)];
+  });
+  const [only, ...others] = entries;
+  return { specs, profile: only && others.length === 0 ? profileOf(only)?.name : undefined };
+}
+
+function refuseNoneBesideOthers(entries: readonly FaultEntry[]): void {
+  const none = entries.find(({ name }) => name.text === "none");
+  const other = entries.find(({ name }) => name.text !== "none");
+  if (none && other) {
+    throw planError(none.name, `none stands for no faults, and ${other.name.text} is one: leave one of them out.`);
+  }
+}
+
+/** Why this run cannot have the fault; undefined if it can. */
+function whyImpossible(
+  { name, topologies, needsOwnServer, needsOwnWorker }: FaultDescription,
+  context: PlanContext,
+): string | undefined {
+  if (topologies && !topologies.includes(context.topology)) {
+    return `${name} does not work with the topology ${context.topology}. It needs ${topologies.join(" or ")}.`;
+  }
+  if (needsOwnWorker && context.hasForeignWorkers) {
+    return `${name} acts inside a worker, and cannot be done to another program. worker-stop stops a whole process.`;
+  }
+  if (
+    needsOwnServer &&
+    context.topology === "external" &&
+    (needsOwnServer === "always" || context.refusesHarmfulFaults)
+  ) {
+    const allow = needsOwnServer === "always" ? "" : " --allow-faults-on-external permits it.";
+    return (
+      `${name} would hurt others on servers that the run does not own. Faults of the network and of the workers hurt nobody ` +
+      `else: partition(for=2s) cuts off this run's workers only. Without --redis the run starts servers of its own.${allow}`
+    );
+  }
+  return undefined;
+}
+
+const profileOf = (entry: FaultEntry): FaultProfile | undefined =>
+  faultProfiles.find((profile) => profile.name === entry.name.text);
+
+function profileSpecs(profile: FaultProfile, context: PlanContext): FaultPlan["specs"] {
+  if (context.roundMs < profile.minRoundMs) {
+    const least = formatDurationMs(profile.minRoundMs * context.rounds);
+    throw new UsageError(
+      `The fault profile ${profile.name} needs rounds of at least ${formatDurationMs(profile.minRoundMs)}, and these last ` +
+        `${formatDurationMs(context.roundMs)}. The shortest --duration that fits ${roundsText(context.rounds)} is ${least}.`,
+      { code: "FAULT_DOES_NOT_FIT" },
+    );
+  }
+  const text = profile.text(context.roundMs);
+  // For the workers, a partition looks like a pause. Other users of the server do not notice it.
+  const gentle = context.topology === "external" ? text.replaceAll("redis-pause(", "partition(") : text;
+  const source = { name: `profile ${profile.name}`, text: gentle };
+  return readFaultPlan(source, context).specs;
+}
+
+const roundsText = (rounds: number): string => (rounds === 1 ? "one round" : `${rounds} rounds`);
+
+/** Parameters that every fault has: when it happens, and to whom. */
+const commonParameters = ["at", "every", "for", "on", "nth", "after", "target"] as const;
+type CommonParameters = Partial<Record<(typeof commonParameters)[number], Token>>;
+
+function resolveEntry(entry: FaultEntry, fault: FaultDescription, counts: TargetCounts): FaultSpec {
+  const common: CommonParameters = {};
+  const given = new Map<string, Token>();
+  for (const { name, value } of entry.arguments) {
+    if (given.has(name.text)) throw planError(name, `${name.text} is given twice.`);
+    given.set(name.text, value);
+    // A parameter of the fault overrides a common parameter of the same name, such as `nth` of reset-after-apply.
+    if (Object.hasOwn(fault.parameters, name.text)) continue;
+    const known = commonParameters.find((candidate) => candidate === name.text);
+    if (!known) {
+      const names = [...Object.keys(fault.parameters), ...commonParameters];
+      throw planError(name, `${fault.name} has no parameter "${name.text}".${didYouMean(name.text, names)}`);
+    }
+    common[known] = value;
+  }
+  if (common.for && !fault.lasts) {
+    throw planError(common.for, `${fault.name} happens at one instant and takes no for=.`);
+  }
+  const { parameters, sides } = readParameters(entry, fault, given, counts);
+  return {
+    fault,
+    parameters,
+    sides,
+    timing: readTiming(common),
+    forMs: common.for && readPositiveMs(common.for),
+    terms: resolveTargets(fault, sides, common.target, counts),
+    tokens: {
+      timing: common.at ?? common.every ?? common.on ?? common.for ?? entry.name,
+      target: common.target ?? entry.name,
+    },
+  };
+}
+
+function resolveTargets(
+  fault: FaultDescription,
+  sides: Sides | undefined,
+  target: Token | undefined,
+  counts: TargetCounts,
+): TargetTerm[] {
+  if (target && sides) throw planError(target, "the sides are named already: leave out target=.");
+  if (target) return readTargets(target, fault, counts);
+  return sides ? linksBetween(sides) : defaultTargets(fault, counts);
+}
+
+/** Reads the parameters of the fault itself. */
+function readParameters(
+  entry: FaultEntry,
+  fault: FaultDescription,
+  given: ReadonlyMap<string, Token>,
+  counts: TargetCounts,
+): Pick<FaultSpec, "parameters" | "sides"> {
+  const sides: string[][] = [];
+  const values: Record<string, number | string> = {};
+  for (const [name, parameter] of Object.entries(fault.parameters)) {
+    const token = given.get(name);
+    if (token && parameter.needs !== undefined && !given.has(parameter.needs)) {
+      throw planError(token, `${name}= also needs ${parameter.needs}=.`);
+    }
+    if (token && parameter.excludes !== undefined && given.has(parameter.excludes)) {
+      throw planError(token, `${name}= and ${parameter.excludes}= say the same thing twice: leave one of them out.`);
+    }
+    const byDefault = defaultOf(parameter);
+    if (token && parameter.type === "endpoints") {
+      const side = readSide(token, counts);
+      sides.push(side);
+      values[name] = side.join("+");
+    } else if (token) values[name] = readToken(token, (text) => readParameter(parameter, text));
+    else if (byDefault !== undefined) values[name] = byDefault;
+    else if (parameter.required) {
+      throw planError(entry.name, `${fault.name} needs ${name}=: ${parameter.summary}.`);
+    }
+  }
+  for (const [name, { atLeast }] of Object.entries(fault.parameters)) {
+    const token = given.get(name);
+    if (!token || atLeast === undefined || Number(values[name]) >= Number(values[atLeast] ?? 0)) continue;
+    throw planError(token, `${name}= must not be less than ${atLeast}=, which is ${given.get(atLeast)?.text}.`);
+  }
+  const [a, b] = sides;
+  return { parameters: values, sides: a && b && { a, b } };
+}
+
+function readTiming({ at, every, on, nth, after }: CommonParameters): FaultSpec["timing"] {
+  if (on) {
+    const clash = at ?? every;
+    if (clash) {
+      throw planError(clash, "a fault starts at a time or on an event, not both: leave out at=, every= or on=.");
+    }
+    const trigger = readEvent(on);
+    if (nth) trigger.nth = readToken(nth, parseCount);
+    if (after) trigger.afterMs = readToken(after, parseDurationMs);
+    return trigger;
+  }
+  const stray = nth ?? after;
+  if (stray) throw planError(stray, "nth= and after= count from an event: add on=grant or another.");
+  const everyMs = every && readPositiveMs(every);
+  return { kind: "at", atMs: at ? readToken(at, (text) => parseDurationMs(text)) : (everyMs ?? 0), everyMs };
+}
+
+const events: readonly EventTrigger["event"][] = ["grant", "extend", "release", "effect", "command"];
+
+/** Reads `grant`, `command(SET, "lock:*")`, or `grant#3` for faults that have a parameter `nth` of their own. */
+function readEvent(token: Token): EventTrigger {
+  const [, name = "", inner, count = "1"] = /^([a-z]+)\s*(?:\((.*)\))?(?:#(\d+))?$/is.exec(token.text) ?? [];
+  const nth = readToken(token, () => parseCount(count));
+  const event = events.find((candidate) => candidate === name.toLowerCase());
+  if (!event) throw planError(token, `there is no event "${token.text}".${didYouMean(name || token.text, events)}`);
+  const trigger: EventTrigger = { kind: "on", event, nth, afterMs: 0 };
+  if (event !== "command") {
+    if (inner !== undefined) throw planError(token, `the event ${event} takes nothing in parentheses.`);
+    return trigger;
+  }
+  const [command = "", ...rest] = (inner ?? "").split(",");
+  if (command.trim() === "") {
+    throw planError(token, 'which command? Write on=command(SET) or on=command(SET, "lock:*").');
+  }
+  trigger.command = command.trim().toUpperCase();
+  const keyPattern = unquote(rest.join(","));
+  if (keyPattern !== "") trigger.keyPattern = keyPattern;
+  return trigger;
+}
+
+function readPositiveMs(token: Token): number {
+  const ms = readToken(token, (text) => parseDurationMs(text));
+  if (ms <= 0) throw planError(token, "it must be longer than 0.");
+  return ms;
+}
+
+function parseCount(text: string): number {
+  const count = parseInteger(text);
+  if (count < 1) throw new UnitError(`${count} is too small: counting starts at 1.`);
+  return count;
+}
+
+/** One start of a fault. Its targets may still have to be drawn. */
+interface Occurrence extends Omit<FaultSpec, "timing"> {
+  /** Index of its entry in the plan. */
+  entry: number;
+  trigger: FaultTrigger;
+  /**
+   * True: the fault was drawn. Unless it is a network fault, it must not overlap any fault of its group on the same
+   * target.
+   */
+  isRandom: boolean;
+}
+
+/**
+ * Makes the explicit faults of one round: writes out repetitions, draws `any` targets and random faults, names all
+ * targets.
+ * @param streamOf the random stream of an entry, by its index in the plan
+ * @throws UsageError if a fault does not fit into the round or overlaps another: the same fault on the same target at
+ * the same time
+ */
+export function expandFaults(
+  plan: FaultPlan,
+  context: PlanContext,
+  streamOf: (index: number) => RandomStream,
+): PlannedFault[] {
+  const schedule = new TargetSchedule();
+  const placed: (Occurrence & { targets: readonly string[] })[] = [];
+  const place = (occurrence: Occurrence, random: RandomStream) =>
+    placed.push({ targets: schedule.reserve(occurrence, random), ...occurrence });
+
+  const occurrences = plan.specs.flatMap((spec, index) => ("kind" in spec ? [] : occurrencesOf(spec, index, context)));
+  const hasDrawnTarget = ({ terms }: Occurrence) => terms.some(({ isDrawn }) => isDrawn);
+  // Explicit faults are placed first, so that drawn ones avoid them.
+  for (const occurrence of occurrences) {
+    if (!hasDrawnTarget(occurrence)) place(occurrence, streamOf(occurrence.entry));
+  }
+  for (const [index, spec] of plan.specs.entries()) {
+    const random = streamOf(index);
+    if ("kind" in spec) {
+      for (let count = 0; count < spec.count; count++) {
+        place(drawOccurrence(spec, index, context, random, schedule), random);
+      }
+    } else {
+      for (const one of occurrences) if (one.entry === index && hasDrawnTarget(one)) place(one, random);
+    }
+  }
+
+  return placed.sort(byStart).map(({ fault, targets, parameters, sides, trigger, forMs }, position) => {
+    const planned: PlannedFault = { id: `f${position + 1}`, name: fault.name, targets, parameters, trigger };
+    if (forMs !== undefined) planned.forMs = forMs;
+    if (sides) planned.sides = sides;
+    return planned;
+  });
+}
+
+/** By start. Faults that wait for an event come last, in the order of the plan. */
+function byStart(a: Occurrence, b: Occurrence): number {
+  const startMs = ({ trigger }: Occurrence) => (trigger.kind === "at" ? trigger.atMs : Number.MAX_VALUE);
+  return startMs(a) - startMs(b) || a.entry - b.entry;
+}
+
+function occurrencesOf(spec: FaultSpec, entry: number, context: PlanContext): Occurrence[] {
+  const { fault, timing } = spec;
+  const { roundMs } = context;
+  const startMs = timing.kind === "at" ? timing.atMs : timing.afterMs;
+  const lastsMs = fault.lasts ? (spec.forMs ?? roundMs - startMs) : 0;
+  if (startMs + lastsMs > roundMs || startMs >= roundMs) throw tooLong(spec, startMs, lastsMs, context);
+  const occurrence = (trigger: FaultTrigger, forMs: number): Occurrence => ({
+    ...spec,
+    entry,
+    trigger,
+    forMs: fault.lasts ? forMs : undefined,
+    isRandom: false,
+  });
+  if (timing.kind === "on") return [occurrence(timing, lastsMs)];
+  const { everyMs } = timing;
+  if (everyMs === undefined) return [occurrence({ kind: "at", atMs: startMs }, lastsMs)];
+  const repeated: Occurrence[] = [];
+  const eachLastsMs = spec.forMs ?? (fault.lasts ? everyMs : 0);
+  for (
+    let atMs = startMs;
+    atMs < roundMs && atMs + eachLastsMs <= roundMs;
+    atMs = startMs + repeated.length * everyMs
+  ) {
+    repeated.push(occurrence({ kind: "at", atMs }, eachLastsMs));
+  }
+  return repeated;
+}
+
+function tooLong({ fault, tokens }: FaultSpec, startMs: number, lastsMs: number, { roundMs, rounds }: PlanContext) {
+  // A fault that starts at the end of the round, or lasts until then, needs at least 1 ms.
+  const neededMs = Math.ceil(Math.max(startMs + Math.max(lastsMs, 0), startMs + 1));
+  return planError(
+    tokens.timing,
+    `${fault.name} does not fit into a round of ${formatDurationMs(roundMs)}: it needs ${formatDurationMs(neededMs)}. ` +
+      `The shortest --duration that fits ${roundsText(rounds)} is ${formatDurationMs(neededMs * rounds)}.`,
+  );
+}
+
+/** Draws faults until one finds a free target. */
+function drawOccurrence(
+  spec: RandomFaults,
+  entry: number,
+  context: PlanContext,
+  random: RandomStream,
+  schedule: TargetSchedule,
+): Occurrence {
+  if (spec.of.length === 0) throw planError(spec.name, "there is no fault that could be drawn.");
+  for (let attempt = 0; attempt < 200; attempt += 1) {
+    const { fault, parameters, atMs, forMs } = drawFault(spec, context.roundMs, random);
+    const terms = defaultTargets(fault, context.counts);
+    const occurrence: Occurrence = {
+      entry,
+      fault,
+      parameters,
+      sides: undefined,
+      trigger: { kind: "at", atMs },
+      forMs,
+      // A fault with its own default target keeps it. For example, not every node can fail over.
+      terms: fault.defaultTarget === undefined ? terms.map(({ names }) => ({ names, isDrawn: true })) : terms,
+      tokens: { timing: spec.name, target: spec.name },
+      isRandom: true,
+    };
+    if (schedule.hasRoom(occurrence)) return occurrence;
+  }
+  throw planError(
+    spec.name,
+    `${spec.count} random faults find no room in a round; ask for fewer, or for a longer round.`,
+  );
+}
+
+/** Knows when each target has each fault, and refuses overlaps. */
+class TargetSchedule {
+  /** By the name of a fault and a target, and by the group of the fault and a target. */
+  private readonly windows = new Map<string, { fromMs: number; toMs: number }[]>();
+  private readonly events = new Set<string>();
+
+  /** Draws the targets that are open, and reserves all of them for the occurrence. */
+  reserve(occurrence: Occurrence, random: RandomStream): string[] {
+    const { fault, terms, tokens } = occurrence;
+    const reserved: string[] = [];
+    const isTaken = (target: string) => reserved.includes(target) || this.isTaken(occurrence, target);
+    for (const { names, isDrawn } of terms) {
+      if (names.length === 0) {
+        throw planError(tokens.target, `there is nothing that ${fault.name} could be aimed at.`);
+      }
+      if (isDrawn) {
+        const free = names.filter((target) => !isTaken(target));
+        if (free.length === 0) throw overlap(occurrence, tokens.target, "every target that it could be aimed at");
+        reserved.push(random.pick(free));
+      } else {
+        const taken = names.find(isTaken);
+        if (taken) throw overlap(occurrence, tokens.timing, taken);
+        reserved.push(...names);
+      }
+    }
+    for (const target of reserved) this.add(occurrence, target);
+    return reserved;
+  }
+
+  hasRoom(occurrence: Occurrence): boolean {
+    return occurrence.terms.every(({ names }) => names.some((target) => !this.isTaken(occurrence, target)));
+  }
+
+  private isTaken(occurrence: Occurrence, target: string): boolean {
+    const { fault, trigger, forMs = 0, isRandom } = occurrence;
+    if (trigger.kind === "on") return this.events.has(eventKey(occurrence, target));
+    const { atMs } = trigger;
+    if (isRandom && fault.group !== "network") {
+      const others = this.windows.get(`${fault.group} ${target}`) ?? [];
+      const isNear = others.some(({ fromMs, toMs }) => atMs < toMs + recoveryMs && fromMs < atMs + forMs + recoveryMs);
+      if (isNear) return true;
+    }
+    // A window does not contain its end. Faults at one instant overlap only if the instant is the same.
+    return (this.windows.get(`${fault.name} ${target}`) ?? []).some(({ fromMs, toMs }) =>
+      forMs === 0 ? atMs === fromMs : atMs < toMs && fromMs < atMs + forMs,
+    );
+  }
+
+  private add(occurrence: Occurrence, target: string): void {
+    const { fault, trigger, forMs = 0 } = occurrence;
+    if (trigger.kind === "on") {
+      this.events.add(eventKey(occurrence, target));
+      return;
+    }
+    for (const key of [`${fault.name} ${target}`, `${fault.group} ${target}`]) {
+      const windows = this.windows.get(key) ?? [];
+      windows.push({ fromMs: trigger.atMs, toMs: trigger.atMs + forMs });
+      this.windows.set(key, windows);
+    }
+  }
+}
+
+/** A random fault of a server or worker keeps this distance from its other faults, so that it can recover from a kill, ms. */
+const recoveryMs = 500;
+
+const eventKey = ({ fault, trigger }: Occurrence, target: string): string =>
+  `${fault.name} ${target} ${JSON.stringify(trigger)}`;
+
+function overlap({ fault, trigger, forMs = 0 }: Occurrence, token: Token, target: string) {
+  if (trigger.kind === "on") return planError(token, `${target} has ${fault.name} on this event already.`);
+  const [from, to] = [formatDurationMs(trigger.atMs), formatDurationMs(trigger.atMs + forMs)];
+  const when = forMs === 0 ? `at ${from}` : `between ${from} and ${to}`;
+  return planError(token, `${fault.name} overlaps another ${fault.name}: ${target} has it already ${when}.`);
+}

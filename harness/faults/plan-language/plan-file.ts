@@ -1,0 +1,97 @@
+import { isMap, isScalar, isSeq, LineCounter, type Node, parseDocument } from "yaml";
+import { UsageError } from "../../core/errors.ts";
+import { type FaultEntry, parseEntries, planError, type Source, type Token, tokenAt } from "./parse.ts";
+
+/**
+ * Reads the entries of a plan in YAML or JSON: a list, at the top or under `faults`. An element is a text of the plan
+ * language, or a map such as `{name: redis-pause, every: 10s, for: 2s}`. Throws `UsageError` that points into the file.
+ */
+export function parseStructured(source: Source): FaultEntry[] {
+  const lines = new LineCounter();
+  const document = parseDocument(source.text, { lineCounter: lines });
+  const [error] = document.errors;
+  if (error) {
+    const { line, col } = lines.linePos(error.pos[0]);
+    const reason = error.message.split("\n")[0]?.replace(/ at line \d+, column \d+:?$/, "") ?? "";
+    throw new UsageError(`${source.name}:${line}:${col}: it is neither YAML nor JSON: ${reason}`, {
+      code: "BAD_FAULT_PLAN",
+    });
+  }
+  const top = document.contents;
+  if (top === null) return [];
+  const list = isMap(top) ? faultsOf(top, source) : top;
+  if (isScalar(list) && typeof list.value === "string") return entriesIn(list, source);
+  if (isMap(list)) return [mapEntry(list, source)];
+  if (!isSeq(list)) throw planError(tokenOf(list, source), "expected a list of faults.");
+  return list.items.flatMap((item) => {
+    if (isScalar(item) && typeof item.value === "string") return entriesIn(item, source);
+    if (isMap(item)) return [mapEntry(item, source)];
+    throw planError(
+      tokenOf(item as Node, source),
+      "expected a fault: a text such as redis-pause(for=2s), or a map with its name.",
+    );
+  });
+}
+
+type YamlMap = Extract<Node, { items: unknown }> & { get(key: string, keepScalar: true): unknown };
+
+function faultsOf(top: YamlMap, source: Source): Node {
+  if (top.get("name", true) !== undefined) return top as unknown as Node;
+  const list = top.get("faults", true) as Node | undefined;
+  if (!list)
+    throw planError(
+      tokenOf(top as unknown as Node, source),
+      "expected a list of faults, or a map with one under `faults`.",
+    );
+  return list;
+}
+
+/** Reads a text in the file. Errors point into the file, if the text stands there without escapes. */
+function entriesIn(scalar: Node & { value: unknown }, source: Source): FaultEntry[] {
+  const text = String(scalar.value);
+  const start = source.text.indexOf(text, scalar.range?.[0] ?? 0);
+  if (start === -1 || start > (scalar.range?.[1] ?? 0)) return parseEntries({ name: source.name, text });
+  const shift = (token: Token): Token => ({ ...token, source, start: token.start + start, end: token.end + start });
+  return parseEntries({ name: source.name, text }).map((entry) => ({
+    name: shift(entry.name),
+    arguments: entry.arguments.map(({ name, value }) => ({ name: shift(name), value: shift(value) })),
+  }));
+}
+
+function mapEntry(map: Node & { items: readonly unknown[] }, source: Source): FaultEntry {
+  let name: Token | undefined;
+  const given: { name: Token; value: Token }[] = [];
+  for (const pair of map.items as readonly { key: Node; value: Node | null }[]) {
+    const key = tokenOf(pair.key, source);
+    const value = isAbsent(pair.value) ? undefined : valueAt(pair.value, source);
+    if (!value) throw planError(key, `${key.text} has no value.`);
+    if (key.text === "name" || key.text === "fault") name = value;
+    else given.push({ name: key, value });
+  }
+  if (!name) throw planError(tokenOf(map, source), "this fault has no name.");
+  return { name, arguments: given };
+}
+
+const isAbsent = (node: Node | null): node is null => node === null || (isScalar(node) && node.value === null);
+
+/** The value of a parameter. A list of targets becomes a text with +, as in the plan language. */
+function valueAt(node: Node, source: Source): Token {
+  if (isSeq(node))
+    return tokenOf(node, source, node.items.map((item) => (isScalar(item) ? String(item.value) : "")).join("+"));
+  if (isScalar(node)) return tokenOf(node, source);
+  throw planError(tokenOf(node, source), "expected a single value, such as 2s.");
+}
+
+function tokenOf(node: Node, source: Source, text?: string): Token {
+  const [start, end] = node.range ?? [0, 1];
+  return tokenAt(
+    source,
+    start,
+    Math.max(end, start + 1),
+    text ?? (isScalar(node) ? scalarText(node.value, source, start, end) : undefined),
+  );
+}
+
+/** Numbers stay as they are written: 1.50 does not become 1.5. */
+const scalarText = (value: unknown, source: Source, start: number, end: number): string =>
+  typeof value === "string" ? value : source.text.slice(start, end).trim();

@@ -1,0 +1,258 @@
+import { connect, type OnReadOpts, type Socket, type TcpNetConnectOpts } from "node:net";
+import { randomStream } from "../../../core/random-stream.ts";
+import type { ActiveFault, Direction, Link, LinkFault } from "../network-fault.ts";
+import type { KnownScripts } from "../resp/command.ts";
+import type { BusyPoll } from "./busy-poll.ts";
+import type { DelayLine } from "./delay-line.ts";
+import { type Answer, type Flow, ReplyFlow, RequestFlow } from "./flow.ts";
+import { PendingReplies, type Words } from "./pending-replies.ts";
+
+/** Where a node really is. */
+export type Upstream = { host: string; port: number } | { path: string };
+
+/** What all connections of a proxy share. */
+export interface SharedState {
+  seed: number;
+  delayLine: DelayLine;
+  busyPoll: BusyPoll;
+  scripts: KnownScripts;
+  /** A watch has seen the command that it waits for. */
+  onWatchedCommand(watchId: string): void;
+  /** The proxy has connected to a server for this source. The server sees the connection under this address. */
+  onConnected(source: string, address: string): void;
+  /** A server has replied to a source whose commands are reported. */
+  onReply(exchange: Exchange): void;
+  onClose(connection: Connection): void;
+}
+
+/** What a client asked and what the server answered. */
+export interface Exchange extends Answer {
+  source: string;
+  /** One request, or all requests of a transaction. */
+  requests: readonly Words[];
+}
+
+interface ConnectionOptions {
+  source: string;
+  node: string;
+  index: number;
+  /** Whether each command and its reply are reported. */
+  reportsCommands?: boolean | undefined;
+}
+
+interface AttachedFault {
+  readonly fault: ActiveFault;
+  /** What the fault does to this connection. */
+  readonly effect: LinkFault;
+}
+
+/** A client's connection to the proxy and the proxy's own to the node, with the faults between them. */
+export class Connection {
+  readonly source: string;
+  readonly node: string;
+  readonly shared: SharedState;
+  readonly pendingReplies: PendingReplies;
+  /** The faults that look at commands. */
+  commandFaults: readonly AttachedFault[] = [];
+  private faults: readonly AttachedFault[] = [];
+  /** Faults that took bytes away. When such a fault is over the connection is reset, since TCP has no gaps. */
+  private readonly lossyFaults = new Set<ActiveFault>();
+  private isClosed = false;
+  /** Which connection of this source to this node it is, from 0. */
+  private readonly index: number;
+  private readonly client: Socket;
+  private readonly upstream: Socket;
+  private readonly requests: RequestFlow;
+  private readonly replies: ReplyFlow;
+
+  constructor(
+    client: Socket,
+    address: Upstream,
+    { source, node, index, reportsCommands = false }: ConnectionOptions,
+    shared: SharedState,
+  ) {
+    this.pendingReplies = new PendingReplies({ keepsRequests: reportsCommands });
+    this.source = source;
+    this.node = node;
+    this.index = index;
+    this.shared = shared;
+    const memory = new ReadMemory();
+    this.client = client;
+    this.upstream = connect({
+      allowHalfOpen: true,
+      noDelay: true,
+      onread: memory.onread,
+      ...(address as TcpNetConnectOpts),
+    });
+    this.upstream.once("connect", () => {
+      const { localAddress, localPort } = this.upstream;
+      shared.onConnected(source, `${localAddress}:${localPort}`);
+    });
+    this.requests = new RequestFlow(client, this.upstream, this);
+    this.replies = new ReplyFlow(this.upstream, client, this);
+    client.on("data", (chunk: Buffer) => this.requests.receive(chunk));
+    memory.flow = this.replies;
+    this.followEnd(client, this.requests);
+    this.followEnd(this.upstream, this.replies);
+  }
+
+  /** Puts faults on the connection, at once. */
+  attach(faults: readonly ActiveFault[]): void {
+    const added = faults.flatMap((fault): AttachedFault[] => {
+      const effect = fault.attachTo(this.linkFor(fault));
+      return effect ? [{ fault, effect }] : [];
+    });
+    if (this.isClosed) for (const { effect } of added) effect.end?.();
+    else if (added.length > 0) this.setFaults([...this.faults, ...added]);
+  }
+
+  /** Takes a fault off the connection. Bytes that it held go on; if it took bytes away, the connection is reset. */
+  detach(fault: ActiveFault): void {
+    const attached = this.faults.find((each) => each.fault === fault);
+    if (!attached) return;
+    this.setFaults(this.faults.filter((each) => each !== attached));
+    attached.effect.end?.();
+    if (this.lossyFaults.has(fault)) {
+      this.reset();
+      return;
+    }
+    for (const [direction, flow] of this.flows) {
+      flow.queue.release(fault, { ignoresDelays: attached.effect.shape?.[direction] !== undefined });
+      flow.updateMode();
+    }
+  }
+
+  /** The fault loses everything in this direction from here on. */
+  loseFrom(direction: Direction, fault: ActiveFault): void {
+    this.lossyFaults.add(fault);
+    const { queue } = this[direction];
+    queue.after(() => queue.lose());
+  }
+
+  /** A chunk of requests has been received. */
+  requestsPassed(): void {
+    this.shared.busyPoll.passed("requests");
+    if (this.pendingReplies.special === 0) return;
+    this.replies.insertAnswers();
+    this.replies.setPassesWholeFrames(this.pendingReplies.special > 0);
+  }
+
+  /** A chunk of replies has been received. */
+  repliesPassed(): void {
+    this.shared.busyPoll.passed("replies");
+    if (this.pendingReplies.isLost) this.requests.framer.giveUp();
+    const hasSpecial = this.pendingReplies.special > 0;
+    // Replies that are to be dropped or replaced can no longer be found. The client must not get a wrong reply.
+    if (this.replies.framer.hasGivenUp && hasSpecial) this.reset();
+    else this.replies.setPassesWholeFrames(hasSpecial);
+  }
+
+  /** Reports what the client asked and what the server answered. */
+  report(requests: readonly Words[], answer: Answer): void {
+    this.shared.onReply({ source: this.source, requests, ...answer });
+  }
+
+  /** The queue of a flow has become empty or has lost bytes. */
+  flowChanged(): void {
+    for (const [direction, flow] of this.flows) {
+      if (!flow.queue.hasLost) continue;
+      for (const { fault, effect } of this.faults) if (effect.gate?.[direction] === "lose") this.lossyFaults.add(fault);
+    }
+  }
+
+  /** Sends a TCP RST to both sides. */
+  reset(): void {
+    if (this.isClosed) return;
+    this.client.resetAndDestroy();
+    this.upstream.resetAndDestroy();
+    this.finish();
+  }
+
+  /** Closes both sides in an orderly way, without waiting for them. */
+  close(): void {
+    if (this.isClosed) return;
+    this.client.destroySoon();
+    this.upstream.destroySoon();
+    this.finish();
+  }
+
+  private get flows(): [Direction, Flow][] {
+    return [
+      ["requests", this.requests],
+      ["replies", this.replies],
+    ];
+  }
+
+  /** Passes the end of a socket's stream, or its reset, on to the other side. */
+  private followEnd(socket: Socket, flow: Flow): void {
+    socket.on("end", () => {
+      flow.end();
+      const hasLost = this.flows.some(([, { queue }]) => queue.hasLost);
+      // A side that no longer receives anything would wait for the end of the other for ever.
+      if (hasLost && this.requests.hasEnded && this.replies.hasEnded) this.close();
+    });
+    socket.on("error", () => flow.reset());
+    socket.on("close", () => {
+      if (this.client.destroyed && this.upstream.destroyed) this.finish();
+    });
+  }
+
+  private finish(): void {
+    if (this.isClosed) return;
+    this.isClosed = true;
+    for (const [, flow] of this.flows) flow.queue.clear();
+    for (const { effect } of this.faults) effect.end?.();
+    this.shared.onClose(this);
+  }
+
+  private linkFor(fault: ActiveFault): Link {
+    const { source, node, index, shared } = this;
+    return {
+      source,
+      node,
+      random: randomStream(shared.seed, fault.id, source, node, index).float,
+      after: (direction, action) => this[direction].queue.after(action),
+      reset: () => this.reset(),
+      close: () => this.close(),
+      reportCommand: () => shared.onWatchedCommand(fault.id),
+    };
+  }
+
+  private setFaults(faults: readonly AttachedFault[]): void {
+    this.faults = faults;
+    this.commandFaults = faults.filter(({ effect }) => effect.command !== undefined);
+    this.requests.setPassesWholeFrames(this.commandFaults.length > 0);
+    for (const [direction, flow] of this.flows) {
+      flow.closeDelayMs = Math.max(0, ...faults.map(({ effect }) => effect.closeDelayMs?.[direction] ?? 0));
+      flow.setShapers(faults.flatMap(({ effect }) => effect.shape?.[direction] ?? []));
+      const gates = faults.map(({ effect }) => effect.gate?.[direction]);
+      flow.queue.setGate(gates.includes("lose") ? "lose" : gates.includes("hold") ? "hold" : undefined);
+      flow.updateMode();
+    }
+  }
+}
+
+/**
+ * Memory that a socket reads into again and again. Most replies are a few bytes and are written on at once, so that new
+ * memory for each read, as Node's streams take it, would cost more than the reply. Memory that is still needed after a
+ * read is left alone and replaced. Replies that wait are copied, so that a few bytes do not keep all 64 KiB.
+ */
+class ReadMemory {
+  flow: Flow | undefined;
+  private buffer = Buffer.allocUnsafeSlow(readBytes);
+
+  readonly onread: OnReadOpts = {
+    buffer: () => {
+      if (this.flow?.needsLastChunk) this.buffer = Buffer.allocUnsafeSlow(readBytes);
+      return this.buffer;
+    },
+    callback: (length, buffer) => {
+      const chunk = (buffer as Buffer).subarray(0, length);
+      this.flow?.receive(this.flow.writesAtOnce ? chunk : Buffer.from(chunk));
+      return true;
+    },
+  };
+}
+
+/** What Node itself reads at most at a time. */
+const readBytes = 64 * 1024;

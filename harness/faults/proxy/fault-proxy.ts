@@ -1,0 +1,110 @@
+import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process";
+import { EventEmitter, once } from "node:events";
+import { Channel, childProcessPort } from "../../core/channel.ts";
+import { builtFile } from "../../core/folders.ts";
+import { type Supervisor, spawnOwned } from "../../core/supervisor/parent.ts";
+import type { CommandWatch, FaultNetwork } from "../fault.ts";
+import type { Exchange } from "./connection/connection.ts";
+import type { NetworkFault } from "./network-fault.ts";
+import type { Applied, ListenAddress, NodeOptions, ProxyCore, ProxyEvents, ProxyStats } from "./proxy-core.ts";
+
+interface FaultProxyOptions {
+  /** Ends the proxy if this process cannot. Without a supervisor the proxy still ends with this process. */
+  supervisor?: Supervisor | undefined;
+  /** Decides every random choice of the proxy. */
+  seed: number;
+}
+
+/** Starts the proxy in a process of its own. */
+export async function startFaultProxy({ supervisor, seed }: FaultProxyOptions): Promise<FaultProxy> {
+  const args = [builtFile("harness/faults/proxy/entry.js"), String(seed)];
+  const options: SpawnOptions = { serialization: "advanced", stdio: ["ignore", "ignore", "inherit", "ipc"] };
+  const proxy = new FaultProxy(
+    supervisor ? spawnOwned(supervisor, process.execPath, args, options) : spawn(process.execPath, args, options),
+  );
+  // The first answer shows that the process is ready.
+  await proxy.stats();
+  return proxy;
+}
+
+/**
+ * The proxy as its parent process sees it. Every change is confirmed once it has taken effect. When the process of the
+ * proxy has ended, every call is rejected, and `died` is emitted unless `close` was called. `connected` reports the
+ * source of a new connection, and its address as the server sees it. `replied` reports requests and their replies, for
+ * nodes that were added with `reportsCommands`.
+ */
+export class FaultProxy
+  extends EventEmitter<{ died: [Error]; connected: [source: string, address: string]; replied: [Exchange] }>
+  implements FaultNetwork
+{
+  private readonly child: ChildProcess;
+  private readonly channel: Channel<ProxyCore, ProxyEvents>;
+  private readonly watches = new Map<string, () => void>();
+  private isClosing = false;
+
+  constructor(child: ChildProcess) {
+    super();
+    this.child = child;
+    const port = childProcessPort(child, "The fault proxy");
+    this.channel = new Channel(port, {
+      watchedCommand: (watchId) => this.watches.get(watchId)?.(),
+      connected: (source, address) => void this.emit("connected", source, address),
+      replied: (exchange) => void this.emit("replied", exchange),
+    });
+    port.onClose((reason) => {
+      if (!this.isClosing) this.emit("died", reason);
+    });
+  }
+
+  get pid(): number | undefined {
+    return this.child.pid;
+  }
+
+  /** Listens for a node. Resolves with the address that clients use in place of the node's own. */
+  addNode(node: NodeOptions): Promise<ListenAddress> {
+    return this.channel.call("addNode", node);
+  }
+
+  removeNode(name: string): Promise<void> {
+    return this.channel.call("removeNode", name);
+  }
+
+  redirect(name: string, to: string): Promise<void> {
+    return this.channel.call("redirect", name, to);
+  }
+
+  /** Sets a fault, or replaces the one with this id, on all present and future connections that the targets name. */
+  setFault(id: string, fault: NetworkFault): Promise<Applied> {
+    return this.channel.call("setFault", id, fault);
+  }
+
+  /** Ends a fault. Bytes that it held back are passed on in order. Connections that lost bytes are reset. */
+  clearFault(id: string): Promise<Applied> {
+    return this.channel.call("clearFault", id);
+  }
+
+  /** Calls back when the nth selected command has been applied. Resolves with the function that ends the watch. */
+  async onCommand(id: string, watch: CommandWatch, onApplied: () => void): Promise<() => Promise<void>> {
+    this.watches.set(id, onApplied);
+    await this.channel.call("setWatch", id, watch);
+    return async () => {
+      this.watches.delete(id);
+      await this.clearFault(id);
+    };
+  }
+
+  stats(options?: { reset: boolean }): Promise<ProxyStats> {
+    return this.channel.call("stats", options);
+  }
+
+  /** Ends the process, and with it every connection. */
+  async close(): Promise<void> {
+    this.isClosing = true;
+    if (this.child.exitCode !== null || this.child.signalCode !== null) return;
+    const exit = once(this.child, "exit");
+    if (this.child.connected) this.child.disconnect();
+    const killer = setTimeout(() => this.child.kill("SIGKILL"), 2_000);
+    await exit;
+    clearTimeout(killer);
+  }
+}

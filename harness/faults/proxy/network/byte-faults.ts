@@ -1,0 +1,191 @@
+import type { FaultParameter, FaultParameters, Sides } from "../../../contracts/fault.ts";
+import { delayParameters, randomDelays } from "../delay-distribution.ts";
+import {
+  directionParameter,
+  inDirections,
+  type Link,
+  type LinkFault,
+  longLatencyMs,
+  networkFault,
+  type Shaper,
+  toxicityParameter,
+} from "../network-fault.ts";
+import { isAmong } from "../sources.ts";
+
+/** Delays bytes and keeps their order. Exact to a tenth of a millisecond. */
+export const latency = networkFault({
+  name: "latency",
+  aliases: ["jitter"],
+  summary: "Bytes arrive late, by a base delay and a random part with a given spread or 99th percentile",
+  parameters: {
+    base: { type: "duration", summary: "The delay, or its smallest value where p99 is given", default: "0ms", min: 0 },
+    ...delayParameters,
+    distribution: {
+      ...delayParameters.distribution,
+      summary: "Distribution of the random part; with p99 the default is lognormal, else uniform",
+    },
+    correlation: {
+      type: "number",
+      summary: "Correlation of each delay with the one before",
+      default: "0",
+      min: 0,
+      max: 0.999,
+    },
+    direction: directionParameter("replies"),
+    toxicity: toxicityParameter,
+  },
+  effects: ({ base }) => ({ holdsReplies: Number(base ?? 0) >= longLatencyMs }),
+  prepare: (parameters) => (link) => ({
+    shape: inDirections(parameters, () => delayed(randomDelays(parameters, link.random))),
+  }),
+});
+
+function delayed(nextDelayMs: () => number): Shaper {
+  let lastMs = 0;
+  return (bytes, dueMs, pass) => {
+    lastMs = Math.max(lastMs, dueMs + nextDelayMs());
+    pass(bytes, lastMs);
+  };
+}
+
+/** Lets through a number of bytes per second, evenly: large pieces are cut into slices of a few milliseconds. */
+export const bandwidth = networkFault({
+  name: "bandwidth",
+  summary: "Bytes pass at a limited rate",
+  parameters: {
+    rate: { type: "rate", summary: "Bytes per second", required: true, min: 1 },
+    direction: directionParameter("replies"),
+    toxicity: toxicityParameter,
+  },
+  effects: () => ({ holdsReplies: true }),
+  prepare(parameters) {
+    const bytesPerMs = Number(parameters.rate) / 1000;
+    return () => ({ shape: inDirections(parameters, () => limited(bytesPerMs)) });
+  },
+});
+
+function limited(bytesPerMs: number): Shaper {
+  const sliceBytes = Math.max(1, Math.floor(bytesPerMs * sliceMs));
+  let freeAtMs = 0;
+  return (bytes, dueMs, pass) => {
+    for (let at = 0; at < bytes.length; at += sliceBytes) {
+      const slice = bytes.subarray(at, at + sliceBytes);
+      // A slice arrives when its last byte has been sent.
+      freeAtMs = Math.max(freeAtMs, dueMs) + slice.length / bytesPerMs;
+      pass(slice, freeAtMs);
+    }
+  };
+}
+
+const sliceMs = 5;
+
+/** Splits the stream into small writes, so that readers get replies in pieces. */
+export const slicer = networkFault({
+  name: "slicer",
+  summary: "The stream arrives in small pieces, with a pause after each",
+  parameters: {
+    size: { type: "size", summary: "Average size of a piece", default: "64B", min: 1 },
+    variation: {
+      type: "size",
+      summary: "A piece is larger or smaller than the average by up to this",
+      default: "0B",
+      min: 0,
+    },
+    delay: { type: "duration", summary: "Pause after each piece", default: "0.01ms", min: 0 },
+    direction: directionParameter("replies"),
+    toxicity: toxicityParameter,
+  },
+  effects: () => ({}),
+  prepare(parameters) {
+    const size = Number(parameters.size);
+    const variation = Math.min(Number(parameters.variation), size - 1);
+    const delayMs = Number(parameters.delay);
+    return ({ random }) => {
+      const nextSize = () => Math.round(size + variation * (2 * random() - 1));
+      return { shape: inDirections(parameters, () => sliced(nextSize, delayMs)) };
+    };
+  },
+});
+
+function sliced(nextSize: () => number, delayMs: number): Shaper {
+  let freeAtMs = 0;
+  return (bytes, dueMs, pass) => {
+    for (let at = 0; at < bytes.length; ) {
+      const end = at + Math.max(1, nextSize());
+      freeAtMs = Math.max(freeAtMs, dueMs);
+      pass(bytes.subarray(at, end), freeAtMs);
+      freeAtMs += delayMs;
+      at = end;
+    }
+  };
+}
+
+/**
+ * Cuts two sets of processes off from each other. Bytes are kept and arrive after the fault, as TCP sends them again.
+ */
+export const partition = networkFault({
+  name: "partition",
+  summary: "Two sets of processes are cut off from each other, both ways or one way; bytes arrive when it is over",
+  parameters: partitionParameters("hold"),
+  style: { colour: "network", pattern: "hatch" },
+  effects: () => ({ link: "interrupted", holdsReplies: true }),
+  prepare: cutOff,
+});
+
+/** Drops every byte. Connections that lost bytes are reset when the fault is over. */
+export const blackHole = networkFault({
+  name: "black-hole",
+  summary: "Every byte is dropped; connections that lost some are reset when it is over",
+  parameters: partitionParameters("lose"),
+  style: { colour: "network", pattern: "cross" },
+  effects: () => ({ link: "interrupted", holdsReplies: true }),
+  prepare: cutOff,
+});
+
+function partitionParameters(mode: "hold" | "lose"): Readonly<Record<string, FaultParameter>> {
+  return {
+    a: {
+      type: "endpoints",
+      needs: "b",
+      summary: "One side, names joined by +: client:1+client:2+node:1. Without a and b the targets are cut off",
+    },
+    b: { type: "endpoints", needs: "a", summary: "The other side" },
+    way: {
+      type: "enum",
+      summary: "Which way nothing passes between the sides",
+      values: ["both", "a-to-b", "b-to-a"],
+      default: "both",
+    },
+    direction: {
+      type: "enum",
+      summary: "Without a and b: which bytes do not pass",
+      values: ["requests", "replies", "both"],
+      default: "both",
+    },
+    mode: {
+      type: "enum",
+      summary:
+        "hold: bytes arrive when the fault is over, as TCP sends them again; lose: they are dropped, and their connection is reset in the end",
+      values: ["hold", "lose"],
+      default: mode,
+    },
+    toxicity: toxicityParameter,
+  };
+}
+
+function cutOff(parameters: FaultParameters, sides: Sides | undefined): (link: Link) => LinkFault {
+  const mode = parameters.mode as "hold" | "lose";
+  if (!sides) return () => ({ gate: inDirections(parameters, () => mode) });
+  const { way } = parameters;
+  const { a, b } = sides;
+  const isBlocked = (from: string, to: string) =>
+    (way !== "b-to-a" && isAmong(a, from) && isAmong(b, to)) ||
+    (way !== "a-to-b" && isAmong(b, from) && isAmong(a, to));
+  return ({ source, node }) => {
+    const gate: LinkFault["gate"] = {};
+    // Requests go from the source to the node, and replies back.
+    if (isBlocked(source, node)) gate.requests = mode;
+    if (isBlocked(node, source)) gate.replies = mode;
+    return { gate };
+  };
+}

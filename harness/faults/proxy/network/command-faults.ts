@@ -1,0 +1,334 @@
+import type { FaultDescription, FaultEffects, FaultParameter, FaultParameters } from "../../../contracts/fault.ts";
+import type { CommandWatch } from "../../fault.ts";
+import { delayParameters, randomDelays } from "../delay-distribution.ts";
+import {
+  type CommandAction,
+  longLatencyMs,
+  networkFault,
+  numberParameter,
+  type ProxyBehaviour,
+  type ReplyAction,
+  textParameter,
+} from "../network-fault.ts";
+import { type Command, keyMatcher } from "../resp/command.ts";
+
+const untilOver = Number.POSITIVE_INFINITY;
+
+/** The parameters by which a fault selects commands. */
+const commandParameters = {
+  command: {
+    type: "string",
+    summary:
+      "Name of the command, with words that must be among its arguments: SET, 'SET NX'; several: 'SET NX|EVAL'. EVAL includes EVALSHA. Default: any command",
+  },
+  key: { type: "string", summary: "Pattern of its keys, as of KEYS: lock:*. One that matches is enough" },
+  script: {
+    type: "string",
+    summary:
+      "A text that the Lua script contains, in any case: pexpire. For EVAL, and for EVALSHA of a script seen before",
+  },
+  probability: { type: "probability", summary: "Share of the matching commands", default: "1" },
+  nth: {
+    type: "integer",
+    summary: "Only the nth matching command, counted over all targets; 0: each",
+    default: "0",
+    min: 0,
+  },
+} as const satisfies Record<string, FaultParameter>;
+
+interface CommandFault extends Pick<FaultDescription, "name" | "summary"> {
+  /** The fault's parameters in addition to `commandParameters`. */
+  parameters?: FaultDescription["parameters"];
+  pattern: FaultDescription["style"]["pattern"];
+  effects(parameters: FaultParameters): FaultEffects;
+  /** Is called once for each connection. Returns the function that gives the action on the next selected command. */
+  prepareAction(parameters: FaultParameters, random: () => number): () => CommandAction;
+}
+
+/** A fault on the commands that its parameters select. */
+function commandFault({ name, summary, parameters, pattern, effects, prepareAction }: CommandFault) {
+  return networkFault({
+    name,
+    summary,
+    parameters: { ...commandParameters, ...parameters },
+    readsCommands: true,
+    style: { colour: "network", pattern },
+    effects,
+    prepare(given) {
+      const selects = commandSelector(given);
+      return ({ random }) => {
+        const nextAction = prepareAction(given, random);
+        return { command: (command) => (selects(command, random) ? nextAction() : undefined) };
+      };
+    },
+  });
+}
+
+/**
+ * The node applies the command, and its reply is lost with the connection. Shows what a client sends again by itself.
+ */
+export const resetAfterApply = commandFault({
+  name: "reset-after-apply",
+  summary: "The command is applied, and its connection reset before the reply arrives",
+  pattern: "cross",
+  effects: () => ({ link: "interrupted" }),
+  prepareAction: () => () => ({ kind: "reset-at-reply" }),
+});
+
+/** The node carries out the command, and its reply and all behind it come late. */
+function lateReplyFault({
+  longestDelayMs,
+  delays,
+  ...fault
+}: Omit<CommandFault, "pattern" | "effects" | "prepareAction"> & {
+  longestDelayMs(parameters: FaultParameters): number;
+  delays(parameters: FaultParameters, random: () => number): () => number;
+}) {
+  return commandFault({
+    ...fault,
+    pattern: "dots",
+    effects: (parameters) => ifLong(longestDelayMs(parameters), { link: "interrupted", holdsReplies: true }),
+    prepareAction(parameters, random) {
+      const nextDelayMs = delays(parameters, random);
+      return () => ({ kind: "delay-reply", ms: nextDelayMs() });
+    },
+  });
+}
+
+export const delayReply = lateReplyFault({
+  name: "delay-reply",
+  summary: "The replies to some commands arrive late; later replies on the connection wait, too",
+  parameters: {
+    base: { type: "duration", summary: "The delay, or its smallest value where p99 is given", required: true, min: 0 },
+    ...delayParameters,
+  },
+  longestDelayMs: (parameters) =>
+    Math.max(...["base", "jitter", "p99"].map((name) => numberParameter(parameters, name, 0))),
+  delays: randomDelays,
+});
+
+/** The client does not know that its command has been applied, while others already see the effect. */
+export const pauseBetween = lateReplyFault({
+  name: "pause-between",
+  summary: "The reply is held back after the command has been applied",
+  parameters: { pause: { type: "duration", summary: "How long; without it, until the fault is over", min: 0 } },
+  longestDelayMs: pauseOf,
+  delays: (parameters) => () => pauseOf(parameters),
+});
+
+function pauseOf(parameters: FaultParameters): number {
+  return numberParameter(parameters, "pause", untilOver);
+}
+
+/** For example a DEL that arrives after the lease has expired. */
+export const delayRequest = commandFault({
+  name: "delay-request",
+  summary: "A command reaches the node late; those behind it wait",
+  parameters: { delay: { type: "duration", summary: "By how much; without it, until the fault is over", min: 0 } },
+  pattern: "dots",
+  effects: (parameters) => ifLong(numberParameter(parameters, "delay", untilOver), { link: "interrupted" }),
+  prepareAction: (parameters) => () => ({ kind: "delay-request", ms: numberParameter(parameters, "delay", untilOver) }),
+});
+
+/** Everything behind the reply is lost too: TCP has no gaps. */
+export const loseReply = commandFault({
+  name: "lose-reply",
+  summary: "The reply to a command and all behind it are lost; its connection is reset when the fault is over",
+  pattern: "cross",
+  effects: () => ({ link: "interrupted", holdsReplies: true }),
+  prepareAction: () => () => ({ kind: "lose-reply" }),
+});
+
+export const loseRequest = commandFault({
+  name: "lose-request",
+  summary: "A command and all behind it are lost; its connection is reset when the fault is over",
+  pattern: "cross",
+  effects: () => ({ link: "interrupted" }),
+  prepareAction: () => () => ({ kind: "lose-request" }),
+});
+
+/** In a transaction the EXEC is aborted, as Redis does it after an error. */
+export const errorReply = commandFault({
+  name: "error-reply",
+  summary: "A command is not forwarded; an error takes the place of its reply",
+  parameters: {
+    error: {
+      type: "string",
+      summary: "READONLY, OOM, LOADING, TRYAGAIN, MISCONF, BUSY, CLUSTERDOWN, or the whole text of an error",
+      default: "READONLY",
+    },
+  },
+  pattern: "dots",
+  effects: (parameters) => ({ link: "interrupted", hitsOneCommand: Number(parameters.nth) > 0 }),
+  prepareAction(parameters) {
+    const bytes = Buffer.from(`-${errorText(String(parameters.error))}\r\n`);
+    return () => ({ kind: "answer", bytes });
+  },
+});
+
+function errorText(given: string): string {
+  const text = given.replace(/^-/, "").replaceAll(/[\r\n]+/g, " ");
+  return redisErrors[text.toUpperCase()] ?? (text.includes(" ") ? text : `${text} injected`);
+}
+
+/** The texts of Redis 7. */
+const redisErrors: Readonly<Record<string, string>> = {
+  READONLY: "READONLY You can't write against a read only replica.",
+  OOM: "OOM command not allowed when used memory > 'maxmemory'.",
+  LOADING: "LOADING Redis is loading the dataset in memory",
+  TRYAGAIN: "TRYAGAIN Multiple keys request during rehashing of slot",
+  MISCONF:
+    "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that may modify the data set are disabled, because this instance is configured to report errors during writes if RDB snapshotting fails (stop-writes-on-bgsave-error option). Please check the Redis logs for details about the RDB error.",
+  BUSY: "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.",
+  CLUSTERDOWN: "CLUSTERDOWN The cluster is down",
+};
+
+/**
+ * The client gets the first reply. Commands that change the connection itself (SUBSCRIBE, MULTI, CLIENT, HELLO, ...)
+ * and commands of a transaction are sent once.
+ */
+export const duplicate = commandFault({
+  name: "duplicate",
+  summary: "A command reaches the node twice; its second reply is dropped",
+  pattern: "dots",
+  effects: () => ({}),
+  prepareAction: () => () => ({ kind: "duplicate" }),
+});
+
+/** A short delay only slows a lock down, and must not excuse it. */
+const ifLong = (delayMs: number, effects: FaultEffects): FaultEffects => (delayMs >= longLatencyMs ? effects : {});
+
+/** Selects the commands that a fault affects. With `nth`, the matching commands of all connections are counted together. */
+function commandSelector(parameters: FaultParameters): (command: Command, random: () => number) => boolean {
+  const matches = commandMatcher(parameters);
+  const probability = Number(parameters.probability);
+  const nth = Number(parameters.nth);
+  let count = 0;
+  return (command, random) => {
+    if (!matches(command) || (probability < 1 && random() >= probability)) return false;
+    count++;
+    return nth === 0 || count === nth;
+  };
+}
+
+/** Tests whether a command matches the parameters `command`, `key` and `script`. */
+function commandMatcher(parameters: FaultParameters): (command: Command) => boolean {
+  const forms = textParameter(parameters, "command", "")
+    .split("|")
+    .map((form) => form.trim())
+    .filter((form) => form !== "" && form !== "*")
+    .map(formMatcher);
+  const script = textParameter(parameters, "script", "").toLowerCase();
+  const pattern = textParameter(parameters, "key", "");
+  const matchesKey = keyMatcher(pattern);
+  return (command) =>
+    (forms.length === 0 || forms.some((matches) => matches(command))) &&
+    (script === "" || (command.scriptText?.toLowerCase().includes(script) ?? false)) &&
+    (pattern === "" || command.keys.some(matchesKey));
+}
+
+/** Matches a form such as `SET NX`: a name, and words that must be among the arguments. */
+function formMatcher(form: string): (command: Command) => boolean {
+  const [name = "", ...words] = form.toUpperCase().split(/\s+/);
+  const names = scriptCommands.get(name) ?? [name];
+  return (command) => names.includes(command.name) && words.every((word) => command.hasWord(word));
+}
+
+/** Whether a script is sent as text or as its hash makes no difference. */
+const scriptCommands = new Map([
+  ["EVAL", ["EVAL", "EVALSHA", "EVAL_RO", "EVALSHA_RO"]],
+  ["FCALL", ["FCALL", "FCALL_RO"]],
+]);
+
+/**
+ * Notifies the run when the nth selected command has been applied, so that a fault can start at that moment.
+ *
+ * With `holdsReplies`, the client does not get the reply, nor those to its later selected commands, before the watch ends. The
+ * fault is then in force before the client goes on.
+ */
+export const watching = ({ command = "", key = "", nth, holdsReplies, extension }: CommandWatch): ProxyBehaviour => ({
+  prepare() {
+    const matches = commandMatcher({ command, key });
+    const isExtension = extension ? extensionRecognizer() : () => true;
+    let count = 0;
+    let heldSource: string | undefined;
+    return (link) => {
+      // A process that takes the place of a killed one has the same source, and must not be held up.
+      const isLaterConnection = heldSource !== undefined;
+      return {
+        command(command): ReplyAction | undefined {
+          if (!matches(command) || !isExtension(link, command)) return undefined;
+          count++;
+          if (count === nth) {
+            if (holdsReplies) heldSource = link.source;
+            return { kind: "delay-reply", ms: holdsReplies ? untilOver : 0, onArrival: () => link.reportCommand() };
+          }
+          const isHeld = heldSource === link.source && !isLaterConnection;
+          return isHeld ? { kind: "delay-reply", ms: untilOver } : undefined;
+        },
+      };
+    };
+  },
+});
+
+/** What one client has sent about one key. */
+interface KnownKey {
+  /** The node where the client first named the key. A client that renews on five nodes extends one lock, not five. */
+  node: string;
+  /** Arguments that were sent with the key and may be its token. */
+  words: Set<string>;
+  /** The client has given the key a time to live. */
+  expires: boolean;
+}
+
+/**
+ * Recognises the commands that extend a lock. Such a command sets a time to live on a key, together with a token that
+ * the same client has sent with this key before. A PEXPIRE without a token counts if the client has given the key a
+ * time to live before.
+ */
+export function extensionRecognizer(): (link: { source: string; node: string }, command: Command) => boolean {
+  const known = new Map<string, KnownKey>();
+  return ({ source, node }, command) => {
+    const [key] = command.keys;
+    if (key === undefined) return false;
+    const id = `${source} ${key}`;
+    if (command.name === "DEL" || command.name === "UNLINK") {
+      known.delete(id);
+      return false;
+    }
+    if (known.size > maxKeys) known.clear();
+    const entry = known.get(id) ?? { node, words: new Set(), expires: false };
+    known.set(id, entry);
+    const words = possibleTokens(command, key);
+    const extendsExpiry = setsExpiry(command) && !onlyIfAbsent(command);
+    const isRepeated = words.some((word) => entry.words.has(word)) || (bareExpiry.has(command.name) && entry.expires);
+    for (const word of words) entry.words.add(word);
+    entry.expires ||= setsExpiry(command);
+    return extendsExpiry && isRepeated && entry.node === node;
+  };
+}
+
+const maxKeys = 100_000;
+const bareExpiry: ReadonlySet<string> = new Set(["PEXPIRE", "EXPIRE", "PEXPIREAT", "EXPIREAT"]);
+const settingExpiry: ReadonlySet<string> = new Set([...bareExpiry, "GETEX", "SETEX", "PSETEX"]);
+
+function setsExpiry(command: Command): boolean {
+  if (settingExpiry.has(command.name)) return true;
+  if (command.name === "SET") return command.hasWord("PX") || command.hasWord("EX");
+  return /expire|['"](px|ex)['"]/i.test(command.scriptText ?? "");
+}
+
+/** With NX a command acquires a lock and does not extend it. */
+function onlyIfAbsent(command: Command): boolean {
+  if (command.name === "SET") return command.hasWord("NX");
+  return /['"]nx['"]|setnx/i.test(command.scriptText ?? "");
+}
+
+/** Arguments of eight characters and more that are neither the key, nor a number, nor the script. */
+function possibleTokens(command: Command, key: string): string[] {
+  const from = command.scriptText === undefined ? 1 : 2;
+  return command.words
+    .slice(from)
+    .map((word) => word.toString("latin1"))
+    .filter((word) => word.length >= 8 && word !== key && !/^\d+$/.test(word));
+}

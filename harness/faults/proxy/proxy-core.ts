@@ -1,0 +1,299 @@
+import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
+import { messageOf } from "../../core/errors.ts";
+import type { CommandWatch } from "../fault.ts";
+import { BusyPoll } from "./connection/busy-poll.ts";
+import { Connection, type Exchange, type SharedState, type Upstream } from "./connection/connection.ts";
+import { type DelayErrors, DelayLine, PreciseTimer } from "./connection/delay-line.ts";
+import { watching } from "./network/command-faults.ts";
+import { toxiproxyTimeout } from "./network/connection-faults.ts";
+import { networkFaultNamed } from "./network/registry.ts";
+import { ActiveFault, type NetworkFault } from "./network-fault.ts";
+import { KnownScripts } from "./resp/command.ts";
+import { STRANGER, sourceAt, sourceOfProcess } from "./sources.ts";
+
+export interface NodeOptions {
+  /** `node:1`. */
+  name: string;
+  upstream: Upstream;
+  /** Default: a free port of 127.0.0.1. */
+  listen?: ListenAddress;
+  /**
+   * All connections to this listener count as those of this source. For systems where sources have no addresses of
+   * their own. A node can have several listeners.
+   */
+  source?: string;
+  /**
+   * The run whose programs share this listener. Each has its source in its environment. If the system does not show
+   * which process owns a connection, `source` is used. Other programs are refused.
+   */
+  sharedIn?: string;
+  /** Whether `replied` is called for each command that comes through this listener. */
+  reportsCommands?: boolean;
+}
+
+export interface ListenAddress {
+  host: string;
+  port: number;
+}
+
+/** A change has taken effect at this time, monotonic, ns. */
+export interface Applied {
+  atNs: bigint;
+}
+
+/** What the proxy reports to its parent process. */
+export interface ProxyEvents {
+  watchedCommand(watchId: string): void;
+  /** A server knows a connection of this source by this address, `127.0.0.1:50000`. */
+  connected(source: string, address: string): void;
+  replied(exchange: Exchange): void;
+}
+
+export interface ProxyStats {
+  /** The active faults: the connections that each was put on, and the commands that it did something to. */
+  faults: readonly { id: string; connections: number; commands: number }[];
+  delayErrors: DelayErrors["summary"];
+  /** Processor time of the proxy's process since its start, ms. */
+  cpuMs: number;
+}
+
+interface ProxiedNode {
+  name: string;
+  upstream: Upstream;
+  /** Where new connections go: to the node's own server or, after a redirection, to another node's. */
+  target: Upstream;
+  source: string | undefined;
+  sharedIn: string | undefined;
+  reportsCommands: boolean | undefined;
+  listener: NodeListener;
+}
+
+/** How the proxy waits for bytes and for the end of a delay. */
+type ProxyTiming = Pick<SharedState, "busyPoll" | "delayLine">;
+
+function realTiming(): ProxyTiming {
+  const busyPoll = new BusyPoll();
+  return { busyPoll, delayLine: new DelayLine((onTime) => new PreciseTimer(onTime, () => busyPoll.awaitsReply)) };
+}
+
+/**
+ * The proxy itself: its nodes, connections and active faults. Its parent process calls these functions. Every change is
+ * made between two turns of the event loop, so that no byte passes while a fault is half set.
+ */
+export class ProxyCore {
+  private readonly nodes = new Map<string, ProxiedNode>();
+  private readonly connections = new Set<Connection>();
+  private readonly faults = new Map<string, ActiveFault>();
+  /** How many connections each source has made to each node. */
+  private readonly connectionCounts = new Map<string, number>();
+  private readonly shared: SharedState;
+  private readonly onFaultsChanged: (hasFaults: boolean) => void;
+
+  constructor(
+    seed: number,
+    { watchedCommand, connected, replied }: ProxyEvents,
+    onFaultsChanged: (hasFaults: boolean) => void,
+    { busyPoll, delayLine }: ProxyTiming = realTiming(),
+  ) {
+    this.shared = {
+      seed,
+      busyPoll,
+      delayLine,
+      scripts: new KnownScripts(),
+      onWatchedCommand: watchedCommand,
+      onConnected: connected,
+      onReply: replied,
+      onClose: (connection) => this.connections.delete(connection),
+    };
+    this.onFaultsChanged = onFaultsChanged;
+  }
+
+  /** Listens for a node. Resolves with the address that clients connect to. */
+  async addNode({ name, upstream, listen, source, sharedIn, reportsCommands }: NodeOptions): Promise<ListenAddress> {
+    const key = source === undefined ? name : `${name} for ${source}`;
+    if (this.nodes.has(key)) throw new Error(`The proxy has a node named ${key} already`);
+    const node: ProxiedNode = {
+      name,
+      upstream,
+      target: upstream,
+      source,
+      sharedIn,
+      reportsCommands,
+      listener: new NodeListener(listen ?? { host: "127.0.0.1", port: 0 }, (client) => this.accept(node, client)),
+    };
+    this.nodes.set(key, node);
+    try {
+      if (!this.isRefusing(name)) await node.listener.listen();
+    } catch (error) {
+      this.nodes.delete(key);
+      throw error;
+    }
+    return node.listener.address;
+  }
+
+  /** Stops listening for a node and closes its connections. */
+  removeNode(name: string): void {
+    for (const [key, node] of this.nodes) {
+      if (node.name !== name) continue;
+      node.listener.refuse();
+      this.nodes.delete(key);
+    }
+    for (const connection of [...this.connections]) if (connection.node === name) connection.close();
+  }
+
+  /** Sends new connections for the node `name` to the server of the node `to`, as when a host name gets another address. */
+  redirect(name: string, to: string): void {
+    const target = [...this.nodes.values()].find((node) => node.name === to);
+    if (!target) throw new Error(`The proxy has no node named ${to}`);
+    for (const node of this.nodes.values()) if (node.name === name) node.target = target.upstream;
+  }
+
+  /** Sets a fault, in place of the one with this id if there is one. */
+  async setFault(id: string, fault: NetworkFault): Promise<Applied> {
+    const behaviour = fault.name === "timeout" ? toxiproxyTimeout : networkFaultNamed(fault.name);
+    if (!behaviour) throw new Error(`The proxy has no fault named ${fault.name}`);
+    return this.putOn(new ActiveFault(id, behaviour, fault));
+  }
+
+  /** Reports `watchedCommand` when the command has come. `clearFault` ends the watch. */
+  async setWatch(id: string, watch: CommandWatch): Promise<Applied> {
+    return this.putOn(new ActiveFault(id, watching(watch), { targets: watch.targets, parameters: {} }));
+  }
+
+  /** Ends a fault. Bytes that it held back are passed on in order. Connections that lost bytes are reset. */
+  async clearFault(id: string): Promise<Applied> {
+    const fault = this.faults.get(id);
+    if (!fault) throw new Error(`No fault ${id} is in force on the proxy`);
+    this.faults.delete(id);
+    this.onFaultsChanged(this.faults.size > 0);
+    this.takeOff(fault);
+    if (fault.behaviour.refusesConnections) await this.listenAgain();
+    return { atNs: process.hrtime.bigint() };
+  }
+
+  /** With `reset`, the delay errors are counted anew from then on. */
+  stats({ reset = false }: { reset?: boolean } = {}): ProxyStats {
+    const { errors } = this.shared.delayLine;
+    const { user, system } = process.cpuUsage();
+    const stats: ProxyStats = {
+      faults: [...this.faults.values()].map(({ id, connections, commands }) => ({ id, connections, commands })),
+      delayErrors: errors.summary,
+      cpuMs: (user + system) / 1000,
+    };
+    if (reset) errors.reset();
+    return stats;
+  }
+
+  private async putOn(fault: ActiveFault): Promise<Applied> {
+    const { id, behaviour } = fault;
+    const replaced = this.faults.get(id);
+    this.faults.set(id, fault);
+    this.onFaultsChanged(true);
+    if (replaced) this.takeOff(replaced);
+    if (behaviour.refusesConnections) {
+      for (const node of this.nodes.values()) if (fault.appliesToAllOf(node.name)) node.listener.refuse();
+    }
+    for (const connection of [...this.connections]) if (fault.appliesTo(connection)) connection.attach([fault]);
+    const atNs = process.hrtime.bigint();
+    if (replaced?.behaviour.refusesConnections) await this.listenAgain();
+    return { atNs };
+  }
+
+  private takeOff(fault: ActiveFault): void {
+    fault.isOver = true;
+    for (const connection of [...this.connections]) connection.detach(fault);
+  }
+
+  private isRefusing(node: string): boolean {
+    return [...this.faults.values()].some((fault) => fault.behaviour.refusesConnections && fault.appliesToAllOf(node));
+  }
+
+  private async listenAgain(): Promise<void> {
+    const open = [...this.nodes.values()].filter(({ name }) => !this.isRefusing(name));
+    await Promise.all(open.map(({ listener }) => listener.listen()));
+  }
+
+  private accept(node: ProxiedNode, client: Socket): void {
+    const ports = { from: client.remotePort ?? 0, to: client.localPort ?? 0 };
+    const ofProcess = node.sharedIn === undefined ? undefined : sourceOfProcess(ports, node.sharedIn);
+    const source = ofProcess ?? node.source ?? sourceAt(client.remoteAddress);
+    const link = { source, node: node.name };
+    const faults = [...this.faults.values()].filter((fault) => fault.appliesTo(link));
+    if (source === STRANGER || faults.some(({ behaviour }) => behaviour.refusesConnections)) {
+      client.on("error", () => {});
+      client.resetAndDestroy();
+      return;
+    }
+    const countKey = `${source}-${node.name}`;
+    const index = this.connectionCounts.get(countKey) ?? 0;
+    this.connectionCounts.set(countKey, index + 1);
+    const connection = new Connection(
+      client,
+      node.target,
+      { index, reportsCommands: node.reportsCommands, ...link },
+      this.shared,
+    );
+    this.connections.add(connection);
+    connection.attach(faults);
+  }
+}
+
+/** A listener that can refuse connections for a time, as a host without the server does. */
+class NodeListener {
+  address: ListenAddress;
+  private server: Server | undefined;
+  private wantsToListen = false;
+  private hasListened = false;
+  private readonly onClient: (client: Socket) => void;
+
+  /** Port 0 takes any free port. */
+  constructor(address: ListenAddress, onClient: (client: Socket) => void) {
+    this.address = address;
+    this.onClient = onClient;
+  }
+
+  /** Listens, unless it does already. */
+  async listen(): Promise<void> {
+    this.wantsToListen = true;
+    const giveUpAtMs = performance.now() + portTimeoutMs;
+    while (this.wantsToListen && !this.server) {
+      try {
+        await this.tryToListen();
+      } catch (error) {
+        // While the listener refused, another process may have got its port for a moment.
+        const mayBecomeFree = this.hasListened && (error as NodeJS.ErrnoException).code === "EADDRINUSE";
+        if (!mayBecomeFree || performance.now() > giveUpAtMs) {
+          throw new Error(`Cannot listen on ${this.address.host}:${this.address.port}: ${messageOf(error)}`, {
+            cause: error,
+          });
+        }
+        await new Promise((resolve) => setTimeout(resolve, 20));
+      }
+    }
+  }
+
+  /** Takes no more connections: the system refuses them. Open connections stay. */
+  refuse(): void {
+    this.wantsToListen = false;
+    this.server?.close();
+    this.server = undefined;
+  }
+
+  private async tryToListen(): Promise<void> {
+    const server = createServer({ allowHalfOpen: true, noDelay: true }, this.onClient);
+    await new Promise<void>((resolve, reject) => {
+      server.once("error", reject);
+      server.listen({ ...this.address, backlog: 1024 }, resolve);
+    });
+    server.on("error", () => {});
+    if (!this.wantsToListen) {
+      server.close();
+      return;
+    }
+    this.address = { host: this.address.host, port: (server.address() as AddressInfo).port };
+    this.server = server;
+    this.hasListened = true;
+  }
+}
+
+const portTimeoutMs = 5_000;

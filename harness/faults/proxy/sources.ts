@@ -1,0 +1,120 @@
+import { readdirSync, readFileSync, readlinkSync } from "node:fs";
+import { createServer } from "node:net";
+import { endsOf } from "../../contracts/fault.ts";
+
+/**
+ * The loopback address of a source of connections. The proxy recognises a source by it: each process binds its
+ * connections to an address of its own (`localAddress` in clients, `bind-source-addr` in redis-server).
+ *
+ * `client:1` is 127.0.1.1, `node:1` (as a replica) 127.0.2.1, `sentinel:1` 127.0.3.1. After 254 of a kind the next
+ * block follows: `client:255` is 127.1.1.1.
+ */
+export function sourceAddress(source: string): string {
+  const [{ kind, number: index }] = endsOf(source);
+  const kindNumber = kinds.indexOf(kind === "worker" ? "client" : kind);
+  if (kindNumber < 1 || !(index >= 1 && index <= greatestIndex)) {
+    throw new RangeError(
+      `${source} is no source of connections: client:N, node:N or sentinel:N, N from 1 to ${greatestIndex}`,
+    );
+  }
+  const block = Math.floor((index - 1) / perBlock);
+  return `127.${block}.${kindNumber}.${1 + ((index - 1) % perBlock)}`;
+}
+
+/** Whether the list has this source or link. A plan may also call `client:1` by the name of its worker, `worker:1`. */
+export const isAmong = (names: readonly string[], name: string): boolean =>
+  names.includes(name) || names.includes(name.replace("client:", "worker:"));
+
+/** The source of connections from an address that has no name. */
+export const UNNAMED = "other";
+
+/** The source with this address. */
+export function sourceAt(address: string | undefined): string {
+  const [first, block, kindNumber, host] = (address ?? "")
+    .replace(/^::ffff:/, "")
+    .split(".")
+    .map(Number);
+  const kind = kinds[kindNumber ?? 0];
+  if (first !== 127 || !kind || !host || host > perBlock) return UNNAMED;
+  return `${kind}:${(block ?? 0) * perBlock + host}`;
+}
+
+const kinds = ["", "client", "node", "sentinel"];
+const perBlock = 254;
+const greatestIndex = 256 * perBlock;
+
+/**
+ * True if connections can come from each of these loopback addresses. Linux and Windows have all of 127/8. macOS
+ * and some containers have only 127.0.0.1, unless someone added others.
+ */
+export async function canComeFrom(addresses: readonly string[]): Promise<boolean> {
+  for (const address of addresses) if (!(await canListenAt(address))) return false;
+  return true;
+}
+
+function canListenAt(host: string): Promise<boolean> {
+  return new Promise((resolve) => {
+    const server = createServer();
+    server.once("error", () => resolve(false));
+    server.listen({ host, port: 0 }, () => server.close(() => resolve(true)));
+  });
+}
+
+const VARIABLE = "HOLDFAST_SOURCE";
+
+/** The environment by which the proxy knows the programs of a run, where several of them use one port. */
+export const sourceEnvironment = (run: string, source: string): Record<string, string> => ({
+  [VARIABLE]: `${run} ${source}`,
+});
+
+/** The program at the other end of a connection does not belong to the run. */
+export const STRANGER = "stranger";
+
+/**
+ * The source of a connection to a port that the programs of a run share. The source is read from the environment of the
+ * process at the other end. Undefined if the system does not show which process owns a connection, as on macOS.
+ */
+export function sourceOfProcess({ from, to }: { from: number; to: number }, run: string): string | undefined {
+  try {
+    const inode = inodeOf(from, to);
+    if (inode === undefined) return undefined;
+    for (const pid of readdirSync("/proc")) {
+      const source = /^\d+$/.test(pid) ? sourceOf(pid, run) : undefined;
+      if (source !== undefined && hasOpen(pid, `socket:[${inode}]`)) return source;
+    }
+    return STRANGER;
+  } catch {
+    // Not Linux.
+    return undefined;
+  }
+}
+
+/** The inode of the client's end of a connection. */
+function inodeOf(from: number, to: number): string | undefined {
+  const [fromPort, toPort] = [from, to].map((port) => port.toString(16).toUpperCase().padStart(4, "0"));
+  const lines = ["/proc/net/tcp", "/proc/net/tcp6"].flatMap((file) => readFileSync(file, "utf8").split("\n"));
+  const fields = lines.map((line) => line.trim().split(/\s+/));
+  return fields.find(([, local, remote]) => local?.endsWith(`:${fromPort}`) && remote?.endsWith(`:${toPort}`))?.[9];
+}
+
+function sourceOf(pid: string, run: string): string | undefined {
+  const start = `${VARIABLE}=${run} `;
+  return unlessGone(() => readFileSync(`/proc/${pid}/environ`, "utf8"))
+    ?.split("\0")
+    .find((one) => one.startsWith(start))
+    ?.slice(start.length);
+}
+
+const hasOpen = (pid: string, socket: string): boolean =>
+  (unlessGone(() => readdirSync(`/proc/${pid}/fd`)) ?? []).some(
+    (file) => unlessGone(() => readlinkSync(`/proc/${pid}/fd/${file}`)) === socket,
+  );
+
+/** A process may end at any time, and processes of other users cannot be read. */
+function unlessGone<Value>(read: () => Value): Value | undefined {
+  try {
+    return read();
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,199 @@
+import { closeSync, existsSync, mkdirSync, openSync, renameSync, rmSync, writeSync } from "node:fs";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Redis } from "ioredis";
+import { messageOf } from "../../core/errors.ts";
+import type { RedisServer } from "../../redis/server.ts";
+import { nowNs } from "../fault.ts";
+import {
+  adminsOf,
+  changeConfig,
+  ownServers,
+  readDirective,
+  redisFault,
+  replicasIgnoreDiskErrors,
+  startPersistence,
+  stopPersistence,
+  whileWritable,
+} from "./servers.ts";
+
+// Faults by which a running server answers writes, or new connections, with an error.
+
+/** Leaves the server too little memory under the policy `noeviction`. It refuses commands that may need memory. */
+export const redisOom = redisFault({
+  name: "redis-oom",
+  summary: "The server has too little memory, may evict nothing, and refuses writes with -OOM",
+  lasts: true,
+  needsOwnServer: "unless allowed",
+  harmsQueue: true,
+  effects: () => ({ server: "out of service" }),
+  style: { colour: "redis", pattern: "cross" },
+  async inject(system, fault) {
+    const restore = await changeConfig(adminsOf(system, fault), { "maxmemory-policy": "noeviction", maxmemory: "1" });
+    return { heal: restore };
+  },
+});
+
+/** Makes snapshots fail. The server then refuses writes with -MISCONF (directive `stop-writes-on-bgsave-error`). */
+export const redisMisconf = redisFault({
+  name: "redis-misconf",
+  aliases: ["misconf"],
+  summary: "The server cannot write a snapshot to disk, and refuses writes with -MISCONF",
+  lasts: true,
+  needsOwnServer: "always",
+  harmsQueue: true,
+  effects: () => ({ server: "out of service" }),
+  style: { colour: "redis", pattern: "cross" },
+  async inject(system, fault) {
+    const servers = ownServers(system, fault);
+    const admins = servers.map(({ admin }) => admin);
+    // changeConfig sets the first directive first and restores it last: a replica must ignore disk errors all the time.
+    const restore = await changeConfig(admins, {
+      ...replicasIgnoreDiskErrors(servers),
+      "stop-writes-on-bgsave-error": "yes",
+      save: "3600 1",
+    });
+    const blocked = await Promise.all(servers.map(blockSnapshots));
+    await Promise.all(admins.map(untilSnapshotFails));
+    return {
+      async heal() {
+        for (const { unblock } of blocked) unblock();
+        // A server without save points accepts writes even after a failed snapshot.
+        await restore();
+      },
+    };
+  },
+});
+
+/**
+ * Puts a folder where the server's snapshot belongs. The server writes the snapshot beside it and cannot rename it. To
+ * remove the server's whole folder would not do: the server would not find it again.
+ */
+async function blockSnapshots({ admin, folder }: RedisServer): Promise<{ unblock(): void }> {
+  const snapshot = join(folder, await readDirective(admin, "dbfilename"));
+  const kept = `${snapshot}.kept`;
+  if (existsSync(snapshot)) renameSync(snapshot, kept);
+  mkdirSync(join(snapshot, "in-the-way"), { recursive: true });
+  return {
+    unblock() {
+      rmSync(snapshot, { recursive: true, force: true });
+      if (existsSync(kept)) renameSync(kept, snapshot);
+    },
+  };
+}
+
+const SNAPSHOT_LIMIT_MS = 10_000;
+
+async function untilSnapshotFails(admin: Redis): Promise<void> {
+  const deadline = performance.now() + SNAPSHOT_LIMIT_MS;
+  while (performance.now() < deadline) {
+    await admin.bgsave().catch(() => {});
+    await sleep(50);
+    const info = await admin.info("persistence");
+    if (info.includes("rdb_last_bgsave_status:err")) return;
+  }
+  throw new Error(`no snapshot failed within ${SNAPSHOT_LIMIT_MS} ms`);
+}
+
+/** Fills the disk. The server cannot write its append-only file, and refuses writes with -MISCONF. */
+export const redisDiskFull = redisFault({
+  name: "redis-disk-full",
+  aliases: ["disk-full"],
+  summary: "The server's disk is full: it cannot write its append-only file, and refuses writes with -MISCONF",
+  lasts: true,
+  needsOwnServer: "always",
+  harmsQueue: true,
+  needs: "small-disk",
+  effects: () => ({ server: "out of service" }),
+  style: { colour: "redis", pattern: "cross" },
+  async inject(system, fault) {
+    const servers = ownServers(system, fault);
+    await Promise.all(servers.map(startPersistence));
+    const admins = servers.map(({ admin }) => admin);
+    const restore = await changeConfig(admins, replicasIgnoreDiskErrors(servers));
+    // The servers of a run share one disk. Those without an append-only file go on as before.
+    const filler = join(servers[0]?.folder ?? "", "..", `filler-${fault.id}`);
+    fillDisk(filler);
+    await Promise.all(servers.map((server) => whileWritable(server.admin, () => untilWrites(server, "refused"))));
+    return {
+      async heal() {
+        rmSync(filler, { force: true });
+        await Promise.all(servers.map((server) => whileWritable(server.admin, () => untilWrites(server, "accepted"))));
+        const atNs = nowNs();
+        await restore();
+        await Promise.all(servers.map(stopPersistence));
+        return atNs;
+      },
+    };
+  },
+});
+
+function fillDisk(path: string): void {
+  const file = openSync(path, "w");
+  const block = Buffer.alloc(4_096);
+  try {
+    // The error ENOSPC says that the disk is full.
+    for (;;) writeSync(file, block);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== "ENOSPC") throw error;
+  } finally {
+    closeSync(file);
+  }
+}
+
+const PROBE = "holdfast:disk-full";
+const WRITES_LIMIT_MS = 20_000;
+
+/** Writes again and again until the server accepts writes, or refuses them. Some may still fit into its last block. */
+async function untilWrites({ name, admin }: RedisServer, wanted: "accepted" | "refused"): Promise<void> {
+  const deadline = performance.now() + WRITES_LIMIT_MS;
+  let last = "";
+  while (performance.now() < deadline) {
+    last = await admin.set(PROBE, "x".repeat(4_096), "PX", 1_000).catch(messageOf);
+    if (wanted === "accepted" ? last === "OK" : last.startsWith("MISCONF")) return;
+    await sleep(wanted === "accepted" ? 20 : 1);
+  }
+  throw new Error(`${name} answers a write with ${last} after ${WRITES_LIMIT_MS / 1000} s`);
+}
+
+/** The discard port (RFC 863), on which nothing listens. A replica of it never gets any data. */
+const NO_PRIMARY = ["127.0.0.1", "9"] as const;
+
+/** Makes the server a replica of a primary that does not exist. A client that missed a failover sees the same. */
+export const redisReadOnly = redisFault({
+  name: "redis-read-only",
+  aliases: ["read-only"],
+  summary: "The server becomes a replica: it answers reads and refuses writes with -READONLY",
+  lasts: true,
+  needsOwnServer: "unless allowed",
+  harmsQueue: true,
+  effects: () => ({ server: "out of service" }),
+  style: { colour: "redis", pattern: "dots" },
+  async inject(system, fault) {
+    const targets = adminsOf(system, fault);
+    const roles = await Promise.all(targets.map((admin) => admin.role()));
+    // A replica refuses writes already, and the healing would make it a primary.
+    const admins = targets.filter((_, index) => roles[index]![0] === "master");
+    await Promise.all(admins.map((admin) => admin.replicaof(...NO_PRIMARY)));
+    return { heal: () => Promise.all(admins.map((admin) => admin.call("REPLICAOF", "NO", "ONE"))) };
+  },
+});
+
+/** Lowers the limit of connections below the number of clients. Open connections stay; new ones get an error. */
+export const redisMaxclients = redisFault({
+  name: "redis-maxclients",
+  aliases: ["maxclients"],
+  summary: "The server has reached its limit of connections: new ones get an error",
+  parameters: {
+    clients: { type: "integer", summary: "The limit; open connections beyond it stay", default: "1", min: 1 },
+  },
+  lasts: true,
+  needsOwnServer: "unless allowed",
+  effects: () => ({ server: "out of service" }),
+  style: { colour: "redis", pattern: "dots" },
+  async inject(system, fault) {
+    const maxclients = String(fault.parameters.clients);
+    const restore = await changeConfig(adminsOf(system, fault), { maxclients });
+    return { heal: restore };
+  },
+});

@@ -1,0 +1,271 @@
+import { randomBytes } from "node:crypto";
+import { readdirSync, statSync, truncateSync } from "node:fs";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Redis } from "ioredis";
+import type { FaultEffects, FaultParameter, FaultParameters, PlannedFault } from "../../contracts/fault.ts";
+import type { RedisServer } from "../../redis/server.ts";
+import { nowNs, type SystemUnderTest } from "../fault.ts";
+import {
+  ownServers,
+  readDirective,
+  redisFault,
+  restartFromDisk,
+  startPersistence,
+  stopPersistence,
+  whileWritable,
+} from "./servers.ts";
+
+// Faults that end the server process and start it again.
+
+const emptiedParameter: FaultParameter = {
+  type: "enum",
+  values: ["yes", "no"],
+  default: "yes",
+  summary: "Does the server lose its data?",
+};
+
+const effectsOfKill = ({ emptied }: FaultParameters): FaultEffects =>
+  emptied === "no" ? { server: "gone" } : { server: "gone", takesKeys: "amnesia" };
+
+const keepsData = ({ parameters }: PlannedFault): boolean => parameters.emptied === "no";
+
+function restart(servers: readonly RedisServer[], fault: PlannedFault): Promise<unknown> {
+  const start = keepsData(fault) ? restartFromDisk : (server: RedisServer) => server.restart({ emptied: true });
+  return Promise.all(servers.map(start));
+}
+
+/** Kills a server and starts it again at the end of the fault, without its keys or with those on its disk. */
+export const redisKill = redisFault({
+  name: "redis-kill",
+  aliases: ["amnesia"],
+  summary: "The server is killed (SIGKILL) and starts again later, without its data unless emptied=no",
+  parameters: { emptied: emptiedParameter },
+  lasts: true,
+  needsOwnServer: "always",
+  harmsQueue: true,
+  effects: effectsOfKill,
+  style: { colour: "redis", pattern: "solid" },
+  async inject(system, fault) {
+    const servers = ownServers(system, fault);
+    // A kill of the process loses nothing that it has written to a file: redis.io, "Redis persistence".
+    if (keepsData(fault)) await Promise.all(servers.map(startPersistence));
+    const injectedAtNs = nowNs();
+    await Promise.all(servers.map((server) => server.kill()));
+    return { injectedAtNs, heal: () => restart(servers, fault) };
+  },
+});
+
+/** Kills a server and starts it again at once. Only the clients whose locks are gone may notice. */
+export const redisRestart = redisFault({
+  name: "redis-restart",
+  summary: "The server is killed and starts again at once, without its data unless emptied=no",
+  parameters: { emptied: emptiedParameter },
+  lasts: false,
+  needsOwnServer: "always",
+  harmsQueue: true,
+  effects: effectsOfKill,
+  style: { colour: "redis", pattern: "solid" },
+  async inject(system, fault) {
+    const servers = ownServers(system, fault);
+    if (keepsData(fault)) await Promise.all(servers.map(startPersistence));
+    const injectedAtNs = nowNs();
+    await restart(servers, fault);
+    return { injectedAtNs };
+  },
+});
+
+/**
+ * The power fails, and the server loses its last writes. A kill alone loses nothing, since the operating system still has
+ * the bytes. So the fault also cuts the append-only file back to its length before the last writes.
+ */
+export const redisPowerLoss = redisFault({
+  name: "redis-power-loss",
+  aliases: ["power-loss"],
+  summary: "The power fails: the server starts again later with the keys on its disk, without its last writes",
+  parameters: {
+    loses: {
+      type: "duration",
+      summary: "The writes of this time are lost; it starts with the fault, and the server dies at its end",
+      default: "1s",
+      min: 0,
+    },
+  },
+  lasts: true,
+  needsOwnServer: "always",
+  harmsQueue: true,
+  effects: () => ({ server: "gone", takesKeys: "power loss" }),
+  style: { colour: "redis", pattern: "solid" },
+  async inject(system, fault) {
+    const servers = ownServers(system, fault);
+    await Promise.all(servers.map(startPersistence));
+    const injectedAtNs = nowNs();
+    const synced = servers.map((server) => appendOnlyFile(server));
+    await sleep(Number(fault.parameters.loses));
+    await Promise.all(servers.map((server) => server.kill()));
+    for (const { path, bytes } of synced) truncateSync(path, bytes);
+    return { injectedAtNs, heal: () => Promise.all(servers.map(restartFromDisk)) };
+  },
+});
+
+/** The newest append-only file and its length now. Redis writes whole commands, so the file ends with a whole command. */
+function appendOnlyFile({ name, folder }: RedisServer): { path: string; bytes: number } {
+  const files = readdirSync(folder, { recursive: true, encoding: "utf8" })
+    .filter((file) => /(\.incr\.aof|^appendonly\.aof)$/.test(file))
+    .map((file) => {
+      const path = join(folder, file);
+      const { size, mtimeMs } = statSync(path);
+      return { path, bytes: size, mtimeMs };
+    });
+  const newest = files.sort((a, b) => b.mtimeMs - a.mtimeMs || (a.path < b.path ? 1 : -1))[0];
+  if (!newest) throw new Error(`${name} has no append-only file in ${folder}`);
+  return newest;
+}
+
+const FILLER = "holdfast:filler:";
+const FILLER_BYTES = 1_024;
+const MIN_KEYS = 400;
+/** While it loads, the server answers its clients once after this many bytes. 1024 is the smallest value. */
+const ANSWERS_WHILE_LOADING = "loading-process-events-interval-bytes";
+const ANSWER_EVERY_BYTES = "1024";
+const DEFAULT_ANSWER_EVERY_BYTES = "2097152";
+/** The loading would take this many times as long as the fault, so that `heal` ends it. */
+const MARGIN = 2;
+const LOADING_LIMIT_MS = 10_000;
+
+/**
+ * Restarts a server that has much to load. It answers every command with -LOADING. The directive `key-load-delay`, which
+ * Redis has for its own tests, makes the loading slow.
+ */
+export const redisLoading = redisFault({
+  name: "redis-loading",
+  aliases: ["loading"],
+  summary: "The server restarts and takes long to load its data: it answers -LOADING, and no key is lost",
+  lasts: true,
+  needsOwnServer: "always",
+  harmsQueue: true,
+  effects: () => ({ server: "out of service" }),
+  style: { colour: "redis", pattern: "hatch" },
+  async inject(system, fault) {
+    const forMs = fault.forMs ?? 1_000;
+    const servers = ownServers(system, fault);
+    // Before Redis 7.0 this directive is unknown, and a server that is given it does not start.
+    await Promise.all(servers.map(({ admin }) => readDirective(admin, ANSWERS_WHILE_LOADING)));
+    const keys = Math.max(MIN_KEYS, Math.ceil(forMs / 20));
+    await Promise.all(servers.map((server) => addFiller(server, keys)));
+    await Promise.all(servers.map(startPersistence));
+    const injectedAtNs = nowNs();
+    const config = {
+      appendonly: "yes",
+      [ANSWERS_WHILE_LOADING]: ANSWER_EVERY_BYTES,
+      // In µs for each key.
+      "key-load-delay": String(Math.ceil(((forMs * MARGIN + 2_000) * 1_000) / keys)),
+    };
+    const restarts = servers.map((server) => server.restart({ config }));
+    for (const restarted of restarts) restarted.catch(() => {});
+    const clients = await Promise.all(servers.map(untilLoading));
+    return {
+      injectedAtNs,
+      async heal() {
+        await Promise.all(clients.map((client) => client.config("SET", "key-load-delay", "0")));
+        await Promise.all(restarts);
+        const atNs = nowNs();
+        for (const client of clients) client.disconnect();
+        await Promise.all(servers.map((server) => removeFiller(server, keys)));
+        return atNs;
+      },
+    };
+  },
+});
+
+async function addFiller({ admin }: RedisServer, keys: number): Promise<void> {
+  // Random bytes, since a snapshot is compressed.
+  const pairs = Array.from({ length: keys }, (_, index) => [`${FILLER}${index}`, randomBytes(FILLER_BYTES)]).flat();
+  await whileWritable(admin, () => admin.mset(...pairs));
+}
+
+async function removeFiller(server: RedisServer, keys: number): Promise<void> {
+  const filler = Array.from({ length: keys }, (_, index) => `${FILLER}${index}`);
+  await whileWritable(server.admin, () => server.admin.unlink(...filler));
+  await server.admin.config("SET", ANSWERS_WHILE_LOADING, DEFAULT_ANSWER_EVERY_BYTES);
+  await stopPersistence(server);
+}
+
+/** Waits until the server answers -LOADING. Gives a client that can talk to it meanwhile. */
+async function untilLoading({ name, host, port }: RedisServer): Promise<Redis> {
+  const client = new Redis({
+    host,
+    port,
+    enableReadyCheck: false,
+    retryStrategy: () => 20,
+    maxRetriesPerRequest: null,
+  });
+  client.on("error", () => {});
+  const deadline = performance.now() + LOADING_LIMIT_MS;
+  while (performance.now() < deadline) {
+    const answer = await client.get(FILLER).catch(String);
+    if (answer?.includes("LOADING")) return client;
+    await sleep(10);
+  }
+  client.disconnect();
+  throw new Error(`${name} was not seen loading within ${LOADING_LIMIT_MS} ms`);
+}
+
+/**
+ * A failover that loses writes. The fault cuts the replication link, in a way that neither end notices, and kills the
+ * primary a moment later. Then a replica without the last writes is promoted: by the sentinels if there are any, else by the
+ * fault, which also leads new connections to it. To stop the replica instead of the link would lose nothing, since the
+ * writes would wait in its socket.
+ */
+export const redisFailover = redisFault({
+  name: "redis-failover",
+  aliases: ["failover"],
+  summary: "The primary dies before its last writes reach the replica, and the replica is promoted",
+  parameters: {
+    lag: {
+      type: "duration",
+      summary: "Time between the cut of the replication link and the death of the primary",
+      default: "500ms",
+      min: 0,
+    },
+  },
+  defaultTarget: "node:1",
+  topologies: ["replicated", "sentinel"],
+  lasts: true,
+  needsOwnServer: "always",
+  harmsQueue: true,
+  effects: () => ({ server: "gone", takesKeys: "failover" }),
+  style: { colour: "redis", pattern: "solid" },
+  async inject(system, fault) {
+    const [primary] = ownServers(system, fault);
+    const { network, nodes, topology } = system;
+    if (!network) throw new Error("redis-failover cuts the replication link, and needs the fault proxy for it");
+    const replicas = nodes.filter(({ name, server }) => server && name !== primary?.name);
+    const [successor] = replicas;
+    if (!primary || !successor) throw new Error("redis-failover needs a primary and a replica: --topology replicated");
+    const sentinels = topology.sentinelGroup;
+    await refuseUnlessPrimary(system, primary.name);
+    const injectedAtNs = nowNs();
+    const cut = `${fault.id}-cut`;
+    await network.setFault(cut, {
+      name: "black-hole",
+      targets: [],
+      parameters: {},
+      sides: { a: replicas.map(({ name }) => name), b: [primary.name] },
+    });
+    await sleep(Number(fault.parameters.lag));
+    await primary.kill();
+    if (!sentinels) {
+      await successor.admin.call("REPLICAOF", "NO", "ONE");
+      await network.redirect?.(primary.name, successor.name);
+    }
+    return { injectedAtNs, heal: () => network.clearFault(cut) };
+  },
+});
+
+/** Sentinels may have made another server the primary since. Only a primary can fail over. */
+async function refuseUnlessPrimary({ nodes, topology }: SystemUnderTest, name: string): Promise<void> {
+  const index = await topology.sentinelGroup?.primary();
+  const now = index === undefined ? name : nodes[index]?.name;
+  if (now !== name) throw new Error(`${name} is not the primary any more; ${now} is`);
+}

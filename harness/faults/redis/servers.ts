@@ -1,0 +1,113 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Redis } from "ioredis";
+import type { PlannedFault } from "../../contracts/fault.ts";
+import { field } from "../../redis/admin-client.ts";
+import { atLeast } from "../../redis/find-system.ts";
+import type { RedisServer } from "../../redis/server.ts";
+import { type ProcessFaultDefinition, type SystemUnderTest, targetsIn } from "../fault.ts";
+
+/** Completes the definition of a fault of a Redis server with what all of them have in common. */
+export function redisFault(
+  definition: Omit<ProcessFaultDefinition, "group" | "targets" | "parameters"> &
+    Partial<Pick<ProcessFaultDefinition, "parameters">>,
+): ProcessFaultDefinition {
+  return { group: "redis", targets: ["node"], parameters: {}, ...definition };
+}
+
+/** The clients by which the harness controls the servers that a fault is aimed at. */
+export function adminsOf({ nodes }: SystemUnderTest, fault: PlannedFault): Redis[] {
+  return targetsIn(nodes, fault).map(({ admin }) => admin);
+}
+
+/**
+ * The servers that a fault is aimed at, for a fault that needs their process or their files.
+ * @throws Error when this run did not start one of them
+ */
+export function ownServers({ nodes }: SystemUnderTest, fault: PlannedFault): RedisServer[] {
+  return targetsIn(nodes, fault).map(({ name, server }) => {
+    if (!server) throw new Error(`${name} is not a server of this run: ${fault.name} would harm others`);
+    return server;
+  });
+}
+
+/**
+ * Changes configuration directives of running servers.
+ * @returns a function that restores the old values
+ */
+export async function changeConfig(
+  admins: readonly Redis[],
+  directives: Readonly<Record<string, string>>,
+): Promise<() => Promise<void>> {
+  const restores = await Promise.all(
+    admins.map(async (admin) => {
+      const before: [string, string][] = [];
+      for (const [name, value] of Object.entries(directives)) {
+        before.push([name, await readDirective(admin, name)]);
+        await admin.config("SET", name, value);
+      }
+      return async () => {
+        for (const [name, value] of before.reverse()) await admin.config("SET", name, value);
+      };
+    }),
+  );
+  return async () => {
+    await Promise.all(restores.map((restore) => restore()));
+  };
+}
+
+export async function readDirective(admin: Redis, name: string): Promise<string> {
+  const reply: unknown = await admin.config("GET", name);
+  // RESP3 answers with a map, RESP2 with a flat list.
+  const value = Array.isArray(reply) ? reply[1] : (reply as Record<string, unknown> | null)?.[name];
+  if (typeof value !== "string") throw new Error(`this Redis server is too old: it has no directive ${name}`);
+  return value;
+}
+
+/** Runs `work`, which writes to the server. A replica accepts writes meanwhile. */
+export async function whileWritable<Value>(admin: Redis, work: () => Promise<Value>): Promise<Value> {
+  const [role] = await admin.role();
+  const restore = role === "slave" ? await changeConfig([admin], { "replica-read-only": "no" }) : undefined;
+  try {
+    return await work();
+  } finally {
+    await restore?.();
+  }
+}
+
+const PERSISTENCE_LIMIT_MS = 20_000;
+
+/** Turns the append-only file on. Resolves when all keys of the server are in it. */
+export async function startPersistence({ name, admin }: RedisServer): Promise<void> {
+  await admin.config("SET", "appendonly", "yes");
+  const deadline = performance.now() + PERSISTENCE_LIMIT_MS;
+  for (;;) {
+    const info = await admin.info("persistence");
+    const isRewriting = ["aof_rewrite_in_progress", "aof_rewrite_scheduled"].some((flag) => field(info, flag) === "1");
+    if (field(info, "aof_enabled") === "1" && !isRewriting) return;
+    if (performance.now() > deadline) {
+      throw new Error(`${name} did not write its keys to disk within ${PERSISTENCE_LIMIT_MS} ms`);
+    }
+    await sleep(10);
+  }
+}
+
+/** Turns the append-only file off, as the servers of a run have it by default. */
+export async function stopPersistence({ admin }: RedisServer): Promise<void> {
+  await admin.config("SET", "appendonly", "no");
+  await admin.config("REWRITE");
+}
+
+/** Starts a killed server with the keys in its append-only file. */
+export async function restartFromDisk(server: RedisServer): Promise<void> {
+  await server.restart({ config: { appendonly: "yes" } });
+  await stopPersistence(server);
+}
+
+/**
+ * The directive that keeps replicas alive while the disk refuses writes. Since Redis 7.0 a replica ends itself when it
+ * cannot write a command of its primary to disk.
+ */
+export function replicasIgnoreDiskErrors(servers: readonly RedisServer[]): Record<string, string> {
+  const isKnown = servers.every(({ version }) => atLeast(version, "7.0.0"));
+  return isKnown ? { "replica-ignore-disk-write-errors": "yes" } : {};
+}

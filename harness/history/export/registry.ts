@@ -1,0 +1,121 @@
+import type { HistoryEvent } from "../../contracts/history.ts";
+import { encodeHistory, type WholeHistory } from "./binary.ts";
+
+const COLUMNS = [
+  "atNs",
+  "round",
+  "arm",
+  "worker",
+  "incarnation",
+  "op",
+  "phase",
+  "outcome",
+  "execution",
+  "job",
+  "key",
+  "attempt",
+  "token",
+  "fencingToken",
+  "validUntilMs",
+  "wallMs",
+  "error",
+  "detail",
+] as const satisfies readonly (keyof HistoryEvent)[];
+
+/** One row for each event, as in RFC 4180. The detail is JSON. */
+export const csv: ExportFormat = {
+  name: "csv",
+  summary: "One row an event, for spreadsheets, DuckDB and data frames",
+  file: "history.csv",
+  write({ events }) {
+    const rows = events.map((event) => COLUMNS.map((column) => cell(event[column])).join(","));
+    return `${[COLUMNS.join(","), ...rows].join("\r\n")}\r\n`;
+  },
+};
+
+function cell(value: unknown): string {
+  if (value === undefined || value === null) return "";
+  const text = typeof value === "object" ? JSON.stringify(value) : String(value);
+  // A spreadsheet would take such a text for a formula.
+  const safe = typeof value === "string" && /^[=+@\t\r-]/.test(text) ? `'${text}` : text;
+  return /[",\r\n]/.test(safe) ? `"${safe.replaceAll('"', '""')}"` : safe;
+}
+
+export const json: ExportFormat = {
+  name: "json",
+  summary: "One JSON document: the header and a list of events",
+  file: "history.json",
+  write: ({ header, events }) => `${JSON.stringify({ header: header ?? null, events })}\n`,
+};
+
+const FUNCTIONS: ReadonlySet<string> = new Set(["acquire", "extend", "release"]);
+
+/**
+ * The operations on locks as a Jepsen history in EDN, for Knossos and similar checkers. Each execution is a process of
+ * Jepsen. An operation without an end stays open. Each round of an arm is a history of its own: filter by `:arm` and
+ * `:round` before checking.
+ */
+export const jepsen: ExportFormat = {
+  name: "jepsen",
+  summary: "The lock operations as Jepsen's EDN, for Knossos and other checkers",
+  file: "history.edn",
+  write({ events }) {
+    const processes = new Map<string, number>();
+    const lines = events.filter(isOperation).map((event, index) => {
+      const who = `${event.round} ${event.arm} ${actor(event)}`;
+      const process = processes.get(who) ?? processes.size;
+      processes.set(who, process);
+      return line(event, index, process);
+    });
+    return lines.map((text) => `${text}\n`).join("");
+  },
+};
+
+/** In the benchmark of `--rate max` each cycle has a key of its own, and events name no execution. */
+const actor = ({ execution, key }: HistoryEvent) => execution ?? key;
+
+const isOperation = (event: HistoryEvent) => FUNCTIONS.has(event.op) && actor(event) !== undefined;
+
+function line(event: HistoryEvent, index: number, process: number): string {
+  const { atNs, round, arm, worker, op, phase, key, token, outcome, error } = event;
+  const fields: [string, string][] = [
+    [":index", String(index)],
+    [":time", String(atNs)],
+    [":process", String(process)],
+    [":type", `:${phase}`],
+    [":f", `:${op}`],
+    [":value", `[${text(key)} ${text(token)}]`],
+    ...optional(":outcome", outcome),
+    ...optional(":error", error),
+    [":worker", String(worker)],
+    [":round", String(round)],
+    [":arm", text(arm)],
+  ];
+  return `{${fields.map(([name, value]) => `${name} ${value}`).join(", ")}}`;
+}
+
+const optional = (name: string, value: string | undefined): [string, string][] =>
+  value === undefined ? [] : [[name, text(value)]];
+
+/** A string of EDN has the escapes of JSON. */
+const text = (value: string | undefined): string => (value === undefined ? "nil" : JSON.stringify(value));
+
+export const binary: ExportFormat = {
+  name: "binary",
+  summary: "A tenth of the size; check and export read it if history.ndjson is missing",
+  file: "history.hfb",
+  write: encodeHistory,
+};
+
+/** Every format that `harness export` writes. */
+export const exportFormats: readonly ExportFormat[] = [csv, json, jepsen, binary];
+
+/** A format in which other programs read a history. */
+export interface ExportFormat {
+  name: string;
+  /** One sentence, without a full stop at the end. */
+  summary: string;
+  /** Name of the file beside the history. */
+  file: string;
+  write(history: WholeHistory): string | Uint8Array;
+}

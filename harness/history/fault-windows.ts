@@ -1,0 +1,307 @@
+import { type FaultEffects, parseTargets } from "../contracts/fault.ts";
+import type { FaultDetail, HistoryEvent } from "../contracts/history.ts";
+import type { LockPlan } from "../contracts/lock-plan.ts";
+import { oncePerObject } from "../core/collections.ts";
+import { capabilitiesOf, loopDelayMs, type RoundIndex, SAMPLE_EVERY_NS } from "./round-index.ts";
+
+/** One fault as it really happened: from its injection to its healing, on the monotonic clock. */
+export interface FaultWindow {
+  /** `f1`, `f2`, ...: unique within a round. */
+  id: string;
+  name: string;
+  /** As planned, `worker:2`, `node:1`, ...; several are joined by spaces. */
+  target: string;
+  /** The numbers of the workers in the target. Empty if it names none. */
+  workers: readonly number[];
+  /** The numbers of the servers in the target. Empty if it names none: the fault may then concern all of them. */
+  nodes: readonly number[];
+  /** True: a target begins with a server, as `node:1` does. It is more than the link of a client. */
+  isAimedAtNode: boolean;
+  params: Readonly<Record<string, number | string>>;
+  /** What the fault does to workers, servers, keys and clocks. The checks judge by this, and never by the fault's name. */
+  effects: FaultEffects;
+  /** ms since the start of the round's load; null: it waited for an event. */
+  plannedAtMs: number | null;
+  injected?: HistoryEvent;
+  healed?: HistoryEvent;
+  startNs: number;
+  /** The healing. A fault of one instant ends when it starts. A fault that was never healed ends with the round. */
+  endNs: number;
+  /** Why the fault could not be injected or healed. */
+  error?: string;
+}
+
+/** The faults of a round that were really injected, in the order of their injection. */
+export const faultWindows = oncePerObject((index: RoundIndex): readonly FaultWindow[] => readWindows(index));
+
+/** The events of faults that could not be injected. */
+export function failedInjections(index: RoundIndex): HistoryEvent[] {
+  return index.faults.filter((event) => detailOf(event).action === "inject" && event.error !== undefined);
+}
+
+/** Do the two intervals overlap? Two that only touch do not. A fault of one instant counts if it lies in the interval. */
+export function intersects(window: { startNs: number; endNs: number }, startNs: number, endNs: number): boolean {
+  if (window.startNs === window.endNs || startNs === endNs) return window.startNs <= endNs && window.endNs >= startNs;
+  return window.startNs < endNs && window.endNs > startNs;
+}
+
+/** Did the fault interrupt the work of a worker, a server or a connection? Other faults only make something slow or wrong. */
+export function isInterruption({ effects: { worker, server, link } }: Pick<FaultWindow, "effects">): boolean {
+  return worker !== undefined || server !== undefined || link !== undefined;
+}
+
+/** Does the fault concern this worker? Faults of servers and of the whole network concern every worker. */
+export function reachesWorker({ workers }: FaultWindow, worker: number): boolean {
+  return workers.length === 0 || workers.includes(worker);
+}
+
+/**
+ * Finds the interruptions that touch a stretch of time. A long run has thousands of them, and asks this for every job. So a binary
+ * search finds the first one that may last until then.
+ */
+export const interruptionsDuring = oncePerObject((index: RoundIndex): ((span: Span) => FaultWindow[]) => {
+  const interruptions = faultWindows(index).filter(isInterruption);
+  const longestNs = interruptions.reduce((longest, { startNs, endNs }) => Math.max(longest, endNs - startNs), 0);
+  return ({ startNs, endNs }) => {
+    let [from, to] = [0, interruptions.length];
+    while (from < to) {
+      const middle = (from + to) >> 1;
+      if (interruptions[middle]!.startNs < startNs - longestNs) from = middle + 1;
+      else to = middle;
+    }
+    const touching: FaultWindow[] = [];
+    for (let at = from; at < interruptions.length && interruptions[at]!.startNs <= endNs; at += 1) {
+      if (interruptions[at]!.endNs >= startNs) touching.push(interruptions[at]!);
+    }
+    return touching;
+  };
+});
+
+/** Did the fault stop a server, or cut it off from everybody? Then no client can reach it. */
+export function makesServerUnreachable({ effects: { server, link }, isAimedAtNode }: FaultWindow): boolean {
+  return server !== undefined || (link !== undefined && isAimedAtNode);
+}
+
+/** Does the fault concern this server? */
+export function reachesNode({ nodes }: Pick<FaultWindow, "nodes">, node: number): boolean {
+  return nodes.length === 0 || nodes.includes(node);
+}
+
+/** The time of the last event of the round, ns. */
+export function endOfRoundNs(index: RoundIndex): number {
+  return index.armRound.events.at(-1)?.atNs ?? 0;
+}
+
+/** When the load started, ns. The planned times of faults and jobs count from here. */
+export function loadStartNs(index: RoundIndex): number {
+  return index.milestones.get("load-start")?.atNs ?? index.armRound.events[0]?.atNs ?? 0;
+}
+
+function readWindows(index: RoundIndex): FaultWindow[] {
+  const windows = new Map<string, FaultWindow>();
+  // After the event `healed` no fault is active. A fault without a healing of its own lasted one instant.
+  const unhealedEndNs = index.milestones.has("healed") ? undefined : endOfRoundNs(index);
+  for (const event of index.faults) {
+    const { id, target, action } = detailOf(event);
+    const windowId = `${id} ${target}`;
+    const { error } = event;
+    if (action === "heal") {
+      const window = windows.get(windowId);
+      if (!window) continue;
+      window.healed = event;
+      window.endNs = event.atNs;
+      if (error !== undefined) window.error = `could not be healed: ${error}`;
+    } else if (error === undefined) {
+      windows.set(windowId, openWindow(event, unhealedEndNs));
+    }
+  }
+  return [...windows.values()].sort((a, b) => a.startNs - b.startNs);
+}
+
+function openWindow(event: HistoryEvent, unhealedEndNs: number | undefined): FaultWindow {
+  const { id = "?", name = "?", target = "", params = {}, effects = {}, plannedAtMs = null, lasts } = detailOf(event);
+  const { targets, workers, nodes } = parseTargets(target);
+  return {
+    id,
+    name,
+    target,
+    workers,
+    nodes,
+    isAimedAtNode: targets.some(([{ kind }]) => kind === "node"),
+    params,
+    effects,
+    plannedAtMs,
+    injected: event,
+    startNs: event.atNs,
+    endNs: lasts === false ? event.atNs : (unhealedEndNs ?? event.atNs),
+  };
+}
+
+const detailOf = ({ detail = {} }: HistoryEvent): Partial<FaultDetail> => detail;
+
+/** A stretch of time, ns. */
+export interface Span {
+  startNs: number;
+  endNs: number;
+}
+
+/** For how long the span is covered by at least one of the other spans, ns. Overlaps count once. */
+export function coveredNs({ startNs, endNs }: Span, others: readonly Span[]): number {
+  const within = others
+    .map((span) => ({ startNs: Math.max(span.startNs, startNs), endNs: Math.min(span.endNs, endNs) }))
+    .filter((span) => span.endNs > span.startNs)
+    .sort((a, b) => a.startNs - b.startNs);
+  let covered = 0;
+  let reached = startNs;
+  for (const span of within) {
+    covered += Math.max(0, span.endNs - Math.max(reached, span.startNs));
+    reached = Math.max(reached, span.endNs);
+  }
+  return covered;
+}
+
+/** The pauses of this worker: faults that stopped its process or blocked its event loop. It can do nothing meanwhile, not even renew. */
+export function workerPauses(index: RoundIndex, workerNumber: number): FaultWindow[] {
+  return faultWindows(index).filter((window) => pausesWorker(window) && window.workers.includes(workerNumber));
+}
+
+/** Does the fault pause everything in the process, also the timers of the lock? */
+export function pausesWorker({ effects: { worker } }: Pick<FaultWindow, "effects">): boolean {
+  return worker === "stopped" || worker === "blocked";
+}
+
+/** How long the machine let a process wait for a processor, ms. The time for which a fault stopped or blocked the process does not count. */
+export function machineDelayMs(index: RoundIndex, sample: HistoryEvent): number {
+  const delayMs = loopDelayMs(sample) ?? 0;
+  const sampled: Span = { startNs: sample.atNs - SAMPLE_EVERY_NS - delayMs * 1e6, endNs: sample.atNs };
+  const pausedNs = workerPauses(index, sample.worker).map((window) => coveredNs(sampled, [window]));
+  return Math.max(0, delayMs - Math.max(0, ...pausedNs) / 1e6);
+}
+
+/**
+ * How long the machine let workers wait for a processor, ns. It is the longest delay of the worker that waited least. If one worker waits longer
+ * than all others, the reason may be its lock, and not the machine.
+ */
+export function machineWaitNs(index: RoundIndex, { startNs, endNs }: Span): number {
+  const delays = new Map<number, number>();
+  for (const sample of index.samples) {
+    const { worker, atNs } = sample;
+    const delayMs = loopDelayMs(sample);
+    if (delayMs === undefined || atNs < startNs || atNs > endNs + SAMPLE_EVERY_NS) continue;
+    // The delay of a worker that was paused shows the pause, and not the machine.
+    if (workerPauses(index, worker).some((pause) => intersects(pause, atNs - SAMPLE_EVERY_NS, atNs))) continue;
+    delays.set(worker, Math.max(delayMs, delays.get(worker) ?? 0));
+  }
+  return delays.size === 0 ? 0 : Math.min(...delays.values()) * 1e6;
+}
+
+/** A process may need this long to go on after a pause, ns. */
+const AWAKE_NS = 100e6;
+/**
+ * To learn that its lock is lost, a process needs a processor this many times: to ask Redis, often to ask again with
+ * the whole script, to read the replies, and to notify the job.
+ */
+const STEPS_TO_LEARN = 4;
+
+/** The pause in which the worker is at this moment, or that has just ended. Of several pauses, it is the one that began last. */
+export function workerPauseAt(index: RoundIndex, workerNumber: number, atNs: number): FaultWindow | undefined {
+  return workerPauses(index, workerNumber).findLast(
+    ({ startNs, endNs }) =>
+      startNs <= atNs && atNs <= endNs + AWAKE_NS + STEPS_TO_LEARN * machineWaitNs(index, { startNs: endNs, endNs }),
+  );
+}
+
+/**
+ * Every lock in Redis assumes that servers keep their keys and measure time correctly. This is a fault that broke one of these
+ * assumptions. A finding names the broken assumption that caused it.
+ */
+export interface BrokenAssumption extends Pick<FaultWindow, "nodes"> {
+  name: NonNullable<FaultEffects["takesKeys"]> | "server clock step";
+  startNs: number;
+  endNs: number;
+  event: HistoryEvent;
+}
+
+/** The broken assumptions of a round, in the order of time. */
+const brokenAssumptions = oncePerObject((index: RoundIndex): readonly BrokenAssumption[] =>
+  faultWindows(index)
+    .flatMap(assumptionsBrokenBy)
+    .sort((a, b) => a.startNs - b.startNs),
+);
+
+/** The assumptions that faults broke between two moments, on any server. */
+export function brokenAssumptionsBetween(index: RoundIndex, startNs: number, endNs: number): BrokenAssumption[] {
+  return brokenAssumptions(index).filter((broken) => broken.startNs <= endNs && broken.endNs >= startNs);
+}
+
+/** The first fault that moved the clock of this server between two moments. Its keys then expire earlier or later than planned. */
+export function serverClockStep(
+  index: RoundIndex,
+  node: number,
+  { startNs, endNs }: Span,
+): BrokenAssumption | undefined {
+  return brokenAssumptionsBetween(index, startNs, endNs).find(
+    (broken) => broken.name === "server clock step" && reachesNode(broken, node),
+  );
+}
+
+function assumptionsBrokenBy(window: FaultWindow): BrokenAssumption[] {
+  const { startNs, endNs, injected, nodes } = window;
+  const { clock, takesKeys } = window.effects;
+  if (!injected) return [];
+  const steps = clock && clock.of !== "worker" ? clockSteps(window) : [];
+  return [
+    ...steps.map((step) => ({ ...step, nodes, name: "server clock step" as const })),
+    ...(takesKeys
+      ? [{ name: takesKeys, nodes, startNs, endNs: Math.max(endNs, doneNs(injected)), event: injected }]
+      : []),
+  ];
+}
+
+/** A busy or stopped server carries out the command of a fault only later. */
+export const doneNs = ({ atNs, detail }: HistoryEvent): number => Number(detail?.doneAtNs ?? atNs);
+
+/**
+ * The clock jumps at the injection and jumps back at the healing. A clock that runs too fast or too slow is wrong all the
+ * time.
+ */
+function clockSteps({ effects, startNs, endNs, injected, healed }: FaultWindow) {
+  if (!injected) return [];
+  if ((effects.clock?.speed ?? 1) !== 1) return [{ startNs, endNs, event: injected }];
+  const atInjection = { startNs, endNs: doneNs(injected), event: injected };
+  return healed ? [atInjection, { startNs: endNs, endNs, event: healed }] : [atInjection];
+}
+
+/**
+ * How long a job or a free lock may wait before it is a finding, ns: the interval between two tries, and one second. The time in
+ * which a fault interrupts the worker comes on top.
+ */
+export function allowedWaitNs({ claimIntervalMs }: LockPlan): number {
+  return claimIntervalMs * 1e6 + 1e9;
+}
+
+/**
+ * For how long faults interrupted this worker within a stretch, ns. A lock that needs a majority of servers is interrupted only
+ * when too few of them are left.
+ */
+export function interruptedNs(index: RoundIndex, span: Span, worker: number): number {
+  const interruptions = interruptionsDuring(index)(span).filter((window) => reachesWorker(window, worker));
+  const { nodes } = capabilitiesOf(index);
+  const ofNodes = nodes > 1 ? interruptions.filter((window) => window.nodes.length > 0) : [];
+  return coveredNs(span, [
+    ...interruptions.filter((window) => !ofNodes.includes(window)),
+    ...withoutMajority(ofNodes, nodes),
+  ]);
+}
+
+/** The times in which faults interrupted so many servers that the others were no majority. */
+function withoutMajority(interruptions: readonly FaultWindow[], nodes: number): Span[] {
+  const spare = nodes - (Math.floor(nodes / 2) + 1);
+  const edges = [...new Set(interruptions.flatMap(({ startNs, endNs }) => [startNs, endNs]))].sort((a, b) => a - b);
+  return edges.slice(1).flatMap((endNs, position): Span[] => {
+    const startNs = edges[position]!;
+    const lasting = interruptions.filter((one) => one.startNs < endNs && one.endNs > startNs);
+    const silent = new Set(lasting.flatMap((one) => one.nodes));
+    return silent.size > spare ? [{ startNs, endNs }] : [];
+  });
+}

@@ -1,0 +1,277 @@
+import { existsSync, readFileSync } from "node:fs";
+import { basename, join } from "node:path";
+import type { ArmRound } from "../contracts/check.ts";
+import type { FaultDetail, HistoryEvent, HistoryHeader } from "../contracts/history.ts";
+import { historyHeaderSchema, OPERATIONS, PHASES } from "../contracts/history-schema.ts";
+import { messageOf, UsageError } from "../core/errors.ts";
+import { faultNamed } from "../faults/registry.ts";
+import { decodeHistory } from "./export/binary.ts";
+import { binary } from "./export/registry.ts";
+import { HISTORY_FILE, JOURNALS_FOLDER, journalsOf, readLines } from "./journal.ts";
+
+export interface StoredHistory {
+  armRounds: ArmRound[];
+  header?: HistoryHeader | undefined;
+  torn: TornLine[];
+  /** False: the events come from the journals, since the run ended before they were merged. */
+  merged: boolean;
+  events: number;
+}
+
+/** Reads the history of a run folder. If the run was interrupted, it reads the journals. */
+export async function readStoredHistory(folder: string): Promise<StoredHistory> {
+  const file = join(folder, HISTORY_FILE);
+  const merged = existsSync(file);
+  if (!merged && existsSync(join(folder, binary.file))) return readBinary(join(folder, binary.file));
+  const files = merged ? [file] : journalsOf(folder);
+  if (files.length === 0) {
+    throw new UsageError(`There is no history in ${folder}: neither ${HISTORY_FILE} nor ${JOURNALS_FOLDER}/*.ndjson.`, {
+      code: "NO_HISTORY",
+    });
+  }
+  const rounds = collectRounds();
+  const torn: TornLine[] = [];
+  let header: HistoryHeader | undefined;
+  let events = 0;
+  for (const each of files) {
+    const notes: ReadNotes = { torn };
+    for await (const batch of readEvents(each, notes, { lenient: !merged })) {
+      events += batch.length;
+      addMissingEffects(batch, each);
+      rounds.add(batch);
+    }
+    header ??= notes.header;
+  }
+  return { armRounds: rounds.rounds(), header, torn, merged, events };
+}
+
+/**
+ * Says what is missing from the history of a run that came to its end. Otherwise the checks would conclude that the missing events did not
+ * happen. undefined: nothing is missing.
+ */
+export function whatIsMissing({ header, torn, events }: StoredHistory): string | undefined {
+  if (events === 0) return "The history is empty, so this run cannot be judged again";
+  const incomplete = "The history is incomplete";
+  if (!header) return `${incomplete}: its first line is missing`;
+  if (torn.length > 0) return `${incomplete}: its last line was cut off`;
+  if (header.events === undefined || events >= header.events) return undefined;
+  return `${incomplete}: it has ${events} of the ${header.events} events of the run`;
+}
+
+export const tornWarnings = ({ torn }: StoredHistory): string[] =>
+  torn.map(
+    ({ file, line }) => `The last line of ${file} (line ${line}) is incomplete, because its process was killed.`,
+  );
+
+/** Reads the file of `harness export --format binary`, for a run whose history was deleted to save space. */
+function readBinary(file: string): StoredHistory {
+  const { header, events } = decodeHistory(readFileSync(file), file);
+  addMissingEffects(events, file);
+  const rounds = collectRounds();
+  rounds.add(events);
+  return { armRounds: rounds.rounds(), header, torn: [], merged: true, events: events.length };
+}
+
+/**
+ * Adds the effects of faults to a history of an older version, which did not record them.
+ * @throws UsageError for a fault that this version does not have: its effects are not known, so the run cannot be judged
+ */
+function addMissingEffects(events: readonly HistoryEvent[], file: string): void {
+  for (const { op, detail } of events) {
+    if (op !== "fault" || detail === undefined || detail.effects !== undefined) continue;
+    const { name = "", params = {} }: Partial<FaultDetail> = detail;
+    const fault = faultNamed(name);
+    if (!fault) {
+      throw new UsageError(
+        `${file} names the fault ${JSON.stringify(name)}, which this version does not have. Use the version of holdfast that wrote it.`,
+        { code: "BAD_HISTORY" },
+      );
+    }
+    detail.effects = fault.effects(params);
+  }
+}
+
+/** Groups events by round and arm. Batches may come in any order, since each group is sorted by time at the end. */
+interface RoundCollector {
+  add(events: readonly HistoryEvent[]): void;
+  /** By round, and within a round in the order in which the arms ran. */
+  rounds(): ArmRound[];
+}
+
+function collectRounds(): RoundCollector {
+  const groups = new Map<string, { arm: string; round: number; events: HistoryEvent[] }>();
+  let group: { arm: string; round: number; events: HistoryEvent[] } | undefined;
+  return {
+    add(events) {
+      for (const event of events) {
+        if (!group || group.round !== event.round || group.arm !== event.arm) {
+          const name = `${event.round}\n${event.arm}`;
+          group = groups.get(name);
+          if (!group) {
+            group = { arm: event.arm, round: event.round, events: [] };
+            groups.set(name, group);
+          }
+        }
+        group.events.push(event);
+      }
+    },
+    rounds() {
+      // Events with round 0, or without the name of an arm, belong to the run as a whole.
+      const rounds = [...groups.values()].filter(({ round, arm }) => round > 0 && arm !== "");
+      for (const { events } of rounds) if (!inOrder(events)) events.sort((a, b) => a.atNs - b.atNs);
+      return rounds.sort((a, b) => a.round - b.round || (a.events[0]?.atNs ?? 0) - (b.events[0]?.atNs ?? 0));
+    },
+  };
+}
+
+function inOrder(events: readonly HistoryEvent[]): boolean {
+  let before = Number.NEGATIVE_INFINITY;
+  for (const { atNs } of events) {
+    if (atNs < before) return false;
+    before = atNs;
+  }
+  return true;
+}
+
+export interface ReadNotes {
+  /** Absent in a process's own journal, which has no header. */
+  header?: HistoryHeader;
+  torn: TornLine[];
+}
+
+/**
+ * Reads a history or a journal, newline-delimited JSON, in batches of validated events. A last line that was cut off is
+ * left out and noted. Any other mistake throws a UsageError (64) with file, line and field.
+ * @param notes filled in while reading
+ * @param options.lenient for journals: a line anywhere that is no JSON is left out and noted too
+ */
+export async function* readEvents(
+  file: string,
+  notes: ReadNotes = { torn: [] },
+  { lenient = false }: { lenient?: boolean } = {},
+): AsyncGenerator<HistoryEvent[]> {
+  let line = 1;
+  for await (const { text, firstLine, tail } of readLines(file)) {
+    line = firstLine;
+    if (text !== "") {
+      const events = parseBatch(file, firstLine, text, lenient ? notes.torn : undefined);
+      const headed = firstLine === 1 && isHeader(events[0]);
+      if (headed) notes.header = parseHeader(file, events.shift());
+      const firstEvent = firstLine + (headed ? 1 : 0);
+      for (let at = 0; at < events.length; at += 1) validate(file, firstEvent + at, events[at]);
+      yield events as HistoryEvent[];
+    }
+    if (tail !== undefined && tail.trim() !== "") {
+      const last = parseTail(tail);
+      if (isHeader(last)) notes.header = parseHeader(file, last);
+      else if (problemOf(last) === undefined) yield [last as HistoryEvent];
+      else notes.torn.push({ file, line, text: tail });
+    }
+  }
+}
+
+/**
+ * Parses thousands of lines at once, which is faster. JSON strings contain no raw newlines, so each newline becomes a
+ * comma.
+ */
+function parseBatch(file: string, firstLine: number, text: string, torn: TornLine[] | undefined): unknown[] {
+  try {
+    return JSON.parse(`[${text.replaceAll("\n", ",")}]`) as unknown[];
+  } catch {
+    return text.split("\n").flatMap((line, position) => parseLine(file, firstLine + position, line, torn));
+  }
+}
+
+function parseLine(file: string, number: number, line: string, torn: TornLine[] | undefined): unknown[] {
+  if (line.trim() === "") return [];
+  try {
+    return [JSON.parse(line)];
+  } catch (error) {
+    if (!torn) throw broken(file, number, messageOf(error));
+    torn.push({ file, line: number, text: line });
+    return [];
+  }
+}
+
+function parseTail(tail: string): unknown {
+  try {
+    return JSON.parse(tail) as unknown;
+  } catch {
+    return undefined;
+  }
+}
+
+function isHeader(value: unknown): boolean {
+  return typeof value === "object" && value !== null && "schema" in value;
+}
+
+function parseHeader(file: string, value: unknown): HistoryHeader {
+  const { schema } = value as { schema: unknown };
+  if (schema !== "harness.history/1") {
+    const problem = `its schema is ${JSON.stringify(schema)}, this version reads "harness.history/1"`;
+    throw broken(file, 1, `${problem}. Use the version of holdfast that wrote it, or a newer one`);
+  }
+  const parsed = historyHeaderSchema.safeParse(value);
+  if (!parsed.success) throw broken(file, 1, parsed.error.issues[0]?.message ?? "the header is broken");
+  return parsed.data;
+}
+
+function validate(file: string, line: number, event: unknown): void {
+  const problem = problemOf(event);
+  if (problem !== undefined) throw broken(file, line, problem);
+}
+
+function broken(file: string, line: number, problem: string): UsageError {
+  return new UsageError(`${basename(file)} cannot be read: line ${line}: ${problem} (${file}).`, {
+    code: "BAD_HISTORY",
+  });
+}
+
+/**
+ * Gives what is wrong with an event, or nothing. This does not use the schema, which takes ten times as long for a million
+ * events. A test ensures that both agree.
+ */
+export function problemOf(value: unknown): string | undefined {
+  if (typeof value !== "object" || value === null || Array.isArray(value)) return "it is no object";
+  const event = value as Record<keyof HistoryEvent, unknown>;
+  if (!Number.isSafeInteger(event.atNs)) return wrong("atNs", "an integer", event.atNs);
+  if (!Number.isSafeInteger(event.round)) return wrong("round", "an integer", event.round);
+  if (typeof event.arm !== "string") return wrong("arm", "a string", event.arm);
+  if (!operations.has(event.op)) return wrong("op", "an operation", event.op);
+  if (!phases.has(event.phase)) return wrong("phase", "invoke, ok, fail or info", event.phase);
+  if (!Number.isSafeInteger(event.worker)) return wrong("worker", "an integer", event.worker);
+  if (!optionalInteger(event.incarnation)) return wrong("incarnation", "an integer", event.incarnation);
+  if (!optionalNumber(event.wallMs)) return wrong("wallMs", "a number", event.wallMs);
+  if (!optionalString(event.execution)) return wrong("execution", "a string", event.execution);
+  if (!optionalString(event.key)) return wrong("key", "a string", event.key);
+  if (!optionalString(event.job)) return wrong("job", "a string", event.job);
+  if (!optionalInteger(event.attempt)) return wrong("attempt", "an integer", event.attempt);
+  if (!optionalString(event.token)) return wrong("token", "a string", event.token);
+  if (!optionalNumber(event.fencingToken)) return wrong("fencingToken", "a number", event.fencingToken);
+  if (!optionalNumber(event.validUntilMs)) return wrong("validUntilMs", "a number", event.validUntilMs);
+  if (!optionalString(event.outcome)) return wrong("outcome", "a string", event.outcome);
+  if (!optionalString(event.error)) return wrong("error", "a string", event.error);
+  const { detail } = event;
+  if (detail !== undefined && (typeof detail !== "object" || detail === null || Array.isArray(detail))) {
+    return wrong("detail", "an object", detail);
+  }
+  return undefined;
+}
+
+const operations: ReadonlySet<unknown> = new Set(OPERATIONS);
+const phases: ReadonlySet<unknown> = new Set(PHASES);
+
+const optionalString = (value: unknown) => value === undefined || typeof value === "string";
+const optionalInteger = (value: unknown) => value === undefined || Number.isSafeInteger(value);
+const optionalNumber = (value: unknown) => value === undefined || Number.isFinite(value);
+
+function wrong(field: string, wanted: string, value: unknown): string {
+  return `${field} is ${JSON.stringify(value) ?? "missing"}, not ${wanted}`;
+}
+
+/** A line that was cut off by a kill or a full disk. In a history this is the last line; in a journal it may be any line. */
+interface TornLine {
+  file: string;
+  line: number;
+  text: string;
+}

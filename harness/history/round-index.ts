@@ -1,0 +1,337 @@
+import type { ArmRound, CheckedRun } from "../contracts/check.ts";
+import type { HistoryEvent } from "../contracts/history.ts";
+import type { LockCapabilities } from "../contracts/lock-adapter.ts";
+import { oncePerObject } from "../core/collections.ts";
+
+/** One call of the lock, the queue or the witness: its start and its answer. Either may be missing, for example after a kill. */
+export interface RecordedCall {
+  invoke?: HistoryEvent;
+  /** The answer. Absent if the call never returned. */
+  end?: HistoryEvent;
+}
+
+/** Everything that a worker did for one delivery of a job. Each list is in the order of time. */
+export interface Execution {
+  id: string;
+  worker: number;
+  incarnation: number;
+  job?: string;
+  key?: string;
+  deliver?: HistoryEvent;
+  acquires: readonly RecordedCall[];
+  /** The questions to the queue whether this is still the latest delivery of the job. */
+  looks: readonly RecordedCall[];
+  extends: readonly RecordedCall[];
+  effects: readonly RecordedCall[];
+  acks: readonly RecordedCall[];
+  releases: readonly RecordedCall[];
+  lost: readonly HistoryEvent[];
+  skips: readonly HistoryEvent[];
+  /** Its last event of any kind. */
+  last: HistoryEvent;
+}
+
+/** One process of a worker. A worker that is started again gets a new one. */
+export interface Incarnation {
+  worker: number;
+  incarnation: number;
+  started?: HistoryEvent;
+  ready?: HistoryEvent;
+  stopping?: HistoryEvent;
+  /** How it ended, if it did: `exited`, `crashed` or `killed`. */
+  ended?: HistoryEvent;
+  /** `killed`: stamped before the signal was sent. */
+  killed?: HistoryEvent;
+  /** The last event that the process itself wrote. */
+  lastOwn?: HistoryEvent;
+  /**
+   * How far its times may be from the truth, ns. Absent: it runs on the same machine as the orchestrator, with the same clock.
+   */
+  clockErrorNs?: number;
+}
+
+/** The events of one lock in one round, sorted so that the checks find them. It is built once, in one pass. */
+export interface RoundIndex {
+  armRound: ArmRound;
+  /** By execution id, in the order of their first events. */
+  executions: ReadonlyMap<string, Execution>;
+  /** By job. */
+  arrivals: ReadonlyMap<string, RecordedCall>;
+  /** By `<worker>.<incarnation>`. */
+  incarnations: ReadonlyMap<string, Incarnation>;
+  faults: readonly HistoryEvent[];
+  /** The witness's log, in its order. */
+  witness: readonly HistoryEvent[];
+  samples: readonly HistoryEvent[];
+  trace: readonly HistoryEvent[];
+  /** By outcome: `load-start`, `load-end`, `healed`, `drained`, `gave-up`. */
+  milestones: ReadonlyMap<string, HistoryEvent>;
+}
+
+/** The index of a round. All checks share it. */
+export const indexRound = oncePerObject((armRound: ArmRound): RoundIndex => buildIndex(armRound));
+
+type Building<Shape> = { -readonly [Name in keyof Shape]: Shape[Name] };
+type ExecutionDraft = Building<Execution>;
+
+const NONE: readonly never[] = [];
+
+function buildIndex(armRound: ArmRound): RoundIndex {
+  const executions = new Map<string, ExecutionDraft>();
+  const arrivals = new Map<string, RecordedCall>();
+  const incarnations = new Map<string, Incarnation>();
+  const milestones = new Map<string, HistoryEvent>();
+  const faults: HistoryEvent[] = [];
+  const witness: HistoryEvent[] = [];
+  const samples: HistoryEvent[] = [];
+  const trace: HistoryEvent[] = [];
+  const holders = new Map<string, string>();
+
+  for (const event of armRound.events) {
+    switch (event.op) {
+      case "witness":
+        witness.push(event);
+        continue;
+      case "fault":
+        faults.push(event);
+        continue;
+      case "trace":
+        trace.push(event);
+        continue;
+      case "round":
+        if (event.outcome !== undefined && !milestones.has(event.outcome)) milestones.set(event.outcome, event);
+        continue;
+      case "arrive":
+        if (event.job !== undefined) noteArrival(arrivals, event.job, event);
+        continue;
+      case "worker":
+        noteWorker(incarnationOf(incarnations, event), event);
+        continue;
+      case "sample":
+        samples.push(event);
+        break;
+      default:
+        noteStep(executions, event.execution ?? holderOf(holders, event), event);
+        if (event.op === "acquire" && event.phase === "ok" && event.token !== undefined) {
+          holders.set(holdName(event), event.execution ?? fallbackExecutionId(event));
+        }
+    }
+    if (event.worker > 0) incarnationOf(incarnations, event).lastOwn = event;
+  }
+  return { armRound, executions, arrivals, incarnations, faults, witness, samples, trace, milestones };
+}
+
+function noteArrival(arrivals: Map<string, RecordedCall>, job: string, event: HistoryEvent): void {
+  const arrival = arrivals.get(job);
+  if (!arrival) arrivals.set(job, event.phase === "invoke" ? { invoke: event } : { end: event });
+  else if (event.phase === "invoke") arrival.invoke ??= event;
+  else if (arrival.end?.phase !== "ok") arrival.end = event;
+}
+
+/** Events that the orchestrator writes about a worker carry its own number, 0. The worker's number is then in the detail. */
+function incarnationOf(incarnations: Map<string, Incarnation>, event: HistoryEvent): Incarnation {
+  const worker = event.worker > 0 ? event.worker : numberOr(event.detail?.worker, 0);
+  const incarnation = event.incarnation ?? numberOr(event.detail?.incarnation, 1);
+  const id = `${worker}.${incarnation}`;
+  let known = incarnations.get(id);
+  if (!known) {
+    known = { worker, incarnation };
+    incarnations.set(id, known);
+  }
+  return known;
+}
+
+function noteWorker(incarnation: Incarnation, event: HistoryEvent): void {
+  switch (event.outcome) {
+    case "started":
+      incarnation.started ??= event;
+      break;
+    case "ready":
+      // Both the process and the orchestrator report this. Only the process says what its lock can do.
+      if (!incarnation.ready?.detail?.capabilities) incarnation.ready = event;
+      break;
+    case "stopping":
+      incarnation.stopping ??= event;
+      break;
+    case "killed":
+      incarnation.killed ??= event;
+      incarnation.ended ??= event;
+      break;
+    case "exited":
+    case "crashed":
+      incarnation.ended ??= event;
+      break;
+    case "clock":
+      incarnation.clockErrorNs = Math.max(incarnation.clockErrorNs ?? 0, numberOr(event.detail?.boundNs, 0));
+      break;
+  }
+}
+
+/** The event of a lost lock names only the token. It belongs to the execution that got this token. */
+function holderOf(holders: ReadonlyMap<string, string>, event: HistoryEvent): string {
+  return (event.token !== undefined && holders.get(holdName(event))) || fallbackExecutionId(event);
+}
+
+function holdName({ key, token, worker, incarnation = 1 }: HistoryEvent): string {
+  return `${worker}.${incarnation} ${key} ${token}`;
+}
+
+/** The saturation benchmark has no deliveries. There, the key and the worker identify the execution. */
+function fallbackExecutionId({ key, worker, incarnation = 1 }: HistoryEvent): string {
+  return `${key}@${worker}.${incarnation}`;
+}
+
+function noteStep(executions: Map<string, ExecutionDraft>, id: string, event: HistoryEvent): void {
+  let execution = executions.get(id);
+  if (!execution) {
+    execution = draft(id, event);
+    executions.set(id, execution);
+  }
+  if (execution.key === undefined && event.key !== undefined) execution.key = event.key;
+  if (execution.job === undefined && event.job !== undefined) execution.job = event.job;
+  execution.last = event;
+  switch (event.op) {
+    case "deliver":
+      execution.deliver ??= event;
+      break;
+    case "acquire":
+      execution.acquires = noteOperation(execution.acquires, event);
+      break;
+    case "look":
+      execution.looks = noteOperation(execution.looks, event);
+      break;
+    case "extend":
+      execution.extends = noteOperation(execution.extends, event);
+      break;
+    case "effect":
+      execution.effects = noteOperation(execution.effects, event);
+      break;
+    case "ack":
+      execution.acks = noteOperation(execution.acks, event);
+      break;
+    case "release":
+      execution.releases = noteOperation(execution.releases, event);
+      break;
+    case "lost":
+      execution.lost = [...execution.lost, event];
+      break;
+    case "skip":
+      execution.skips = [...execution.skips, event];
+      break;
+  }
+}
+
+function draft(id: string, event: HistoryEvent): ExecutionDraft {
+  return {
+    id,
+    worker: event.worker,
+    incarnation: event.incarnation ?? 1,
+    acquires: NONE,
+    looks: NONE,
+    extends: NONE,
+    effects: NONE,
+    acks: NONE,
+    releases: NONE,
+    lost: NONE,
+    skips: NONE,
+    last: event,
+  };
+}
+
+/**
+ * An answer belongs to the oldest call that is still open. A call may get two answers: first that its outcome is unknown,
+ * then, after a retry, the real one. The last answer counts.
+ */
+function noteOperation(operations: readonly RecordedCall[], event: HistoryEvent): readonly RecordedCall[] {
+  const list = operations === NONE ? [] : (operations as RecordedCall[]);
+  if (event.phase === "invoke") {
+    list.push({ invoke: event });
+    return list;
+  }
+  const open = list.find((operation) => !operation.end);
+  const last = list.at(-1);
+  if (open) open.end = event;
+  else if (last?.end?.phase === "info") last.end = event;
+  else list.push({ end: event });
+  return list;
+}
+
+function numberOr(value: unknown, otherwise: number): number {
+  return typeof value === "number" ? value : otherwise;
+}
+
+/** The rounds of the arms with a lock. Control arms run without one: what goes wrong there is expected, and no finding. */
+export function lockRounds(run: CheckedRun): ArmRound[] {
+  const controls = new Set(run.plan.arms.filter(({ role }) => role === "control").map(({ name }) => name));
+  return run.armRounds.filter(({ arm }) => !controls.has(arm));
+}
+
+type KnownCapabilities = Pick<LockCapabilities, "renewal" | "nodes"> &
+  Required<Pick<LockCapabilities, "lease" | "decides" | "tellsLoss">> & {
+    /** The lock may take another TTL than the one of the plan. */
+    choosesTtl: boolean;
+    budgetMs?: number | undefined;
+  };
+
+/** What the lock can do, as its workers report when they are ready. Without a report, the simplest lock is assumed. */
+export const capabilitiesOf = oncePerObject(({ incarnations }: RoundIndex): KnownCapabilities => {
+  for (const { ready } of incarnations.values()) {
+    const reported = ready?.detail?.capabilities;
+    if (typeof reported !== "object" || reported === null) continue;
+    const { renewal, lease, nodes, budgetMs, decides, tellsLoss } = reported as Record<string, unknown>;
+    return {
+      renewal: renewal === "auto" || renewal === "manual" ? renewal : "none",
+      lease: lease === "connection" ? "connection" : "ttl",
+      choosesTtl: lease === "own",
+      nodes: typeof nodes === "number" ? nodes : 1,
+      decides: decides !== false,
+      tellsLoss: tellsLoss !== false,
+      budgetMs: typeof budgetMs === "number" ? budgetMs : undefined,
+    };
+  }
+  return { renewal: "none", lease: "ttl", choosesTtl: false, nodes: 1, decides: true, tellsLoss: true };
+});
+
+/**
+ * How far the times that a process recorded may be from the truth, ns. It is 0 for workers on the orchestrator's machine. The
+ * clocks of other machines are compared with it, and the comparison has a known error. Every check uses this error in favour
+ * of the lock: no finding comes from a wrong clock.
+ */
+export function clockErrorNs(
+  { incarnations }: RoundIndex,
+  { worker, incarnation }: { worker: number; incarnation: number },
+): number {
+  return incarnations.get(`${worker}.${incarnation}`)?.clockErrorNs ?? 0;
+}
+
+/** A worker reports the delay of its event loop about once a second. On a busy machine, this can take a little longer, ns. */
+export const SAMPLE_EVERY_NS = 1.2e9;
+
+/**
+ * The longest time for which a worker's event loop was held up since the sample before, ms. Undefined: it was not measured. A 0
+ * means the same: on a machine that is too busy, the measurement itself gets no processor core.
+ */
+export function loopDelayMs({ detail }: HistoryEvent): number | undefined {
+  const delayMs = detail?.loopDelayMaxMs;
+  return typeof delayMs === "number" && delayMs > 0 ? delayMs : undefined;
+}
+
+/**
+ * Was the lock refused because somebody held it? A refusal for another reason (the work is done, a circuit is open) does not
+ * count.
+ */
+export function isPlainRefusal({ end }: RecordedCall): boolean {
+  return end?.phase === "fail" && end.outcome === "refused" && end.detail?.reason === undefined;
+}
+
+/** A call of acquire that returned without the lock. */
+export interface Attempt {
+  execution: Execution;
+  invoke: HistoryEvent;
+  end: HistoryEvent;
+}
+
+/** Did acquire fail with an error, or was the lock held by somebody? */
+export function isUnsuccessful(acquire: RecordedCall): boolean {
+  return isPlainRefusal(acquire) || (acquire.end?.phase === "fail" && acquire.end.outcome === "failed");
+}

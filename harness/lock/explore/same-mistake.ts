@@ -1,0 +1,111 @@
+import type { ArmRound, Finding } from "../../contracts/check.ts";
+import { indexRound } from "../../history/round-index.ts";
+import { classOf } from "../../lock/checks/registry.ts";
+import { deadGrants } from "../../lock/checks/validity.ts";
+import { HARM, tagOf } from "../../results/causes.ts";
+import { outlivesLease, type Schedule, TTL_MS } from "./schedule.ts";
+
+// One mistake of a lock can do several kinds of harm, and the checks do not always see the reason of a harm. A search tells the mistake once.
+
+/** The findings of one cause, and where they were seen. */
+export interface Seen {
+  /** The finding that the other findings follow from. */
+  tag: string;
+  findings: readonly Finding[];
+  schedule: Schedule;
+  round: ArmRound;
+}
+
+/** True if `seen` shows nothing but the mistake of a defect that is known. */
+export const isSameMistake = (seen: Seen, known: Seen): boolean =>
+  isConsequence(seen, known) ||
+  [waitsForServers, grantsLate].some((shows) => shows(known) && shows(seen)) ||
+  MISTAKES.some(({ tags, explains }) => hasRoot(known, ...tags) && explains(seen, known));
+
+/** True if a job went on after its lease. This is one limit of all locks, whatever ended the lease and whatever harm came of it. */
+export const outlivedLease = (seen: Seen): boolean =>
+  classOf(rootOf(seen))?.outlivedLease === true || HARM.includes(seen.tag);
+
+/** True if the finding may be a consequence, so that another schedule may show its reason. */
+export const mayHaveReason = (seen: Seen): boolean => reasonsOf(seen).length > 0;
+
+function isConsequence(seen: Seen, known: Seen): boolean {
+  // A lock can have several reasons for two holders of one key.
+  if (hasRoot(seen, "exclusion")) return false;
+  // What happens without any fault does not follow from a mistake that needs one.
+  if (seen.schedule.faults.length === 0 && known.schedule.faults.length > 0) return false;
+  return hasFinding(known, seen.tag, ...reasonsOf(seen));
+}
+
+const WITHOUT_KEY = ["validity: no key", "validity: no majority", "validity: another's key"];
+
+/** Mistakes that do harm in many ways. Such a mistake explains a harm only if the schedule has the trouble that the mistake needs. */
+const MISTAKES: readonly { tags: readonly string[]; explains(seen: Seen, known: Seen): boolean }[] = [
+  {
+    tags: ["exclusion: worker's clock"],
+    explains: (seen) => hasFault(seen, "worker-clock") && !hasRoot(seen, "fencing", "hang", "hygiene"),
+  },
+  {
+    tags: WITHOUT_KEY,
+    explains: (seen) => hasErrors(seen) && hasFinding(seen, ...WITHOUT_KEY, "linearizability"),
+  },
+  {
+    tags: ["exclusion: same holder"],
+    // With long jobs, the renewals may have a mistake of their own.
+    explains: (seen) =>
+      seen.schedule.concurrency !== undefined &&
+      hasRoot(seen, seen.schedule.jobs.some(outlivesLease) ? "exclusion: released early" : "exclusion"),
+  },
+  {
+    tags: ["exclusion: released early"],
+    explains: (seen) =>
+      // The checks do not always see who deleted a key.
+      (hasRoot(seen, "exclusion: broken promise") && showsDeletion(seen)) ||
+      // A lock that does not wait for the work does not catch its error either. An error of Redis would be another reason.
+      (hasRoot(seen, "hygiene: unplanned exit") && !hasErrors(seen)),
+  },
+  {
+    tags: ["renewal: ran out"],
+    // Near a fault, the checks do not say that the renewals stopped by themselves.
+    explains: (seen, known) =>
+      hasRoot(seen, "exclusion: broken promise") &&
+      rootOf(seen).evidence.some(({ detail }) => detail?.kind === "expired") &&
+      (seen.schedule.concurrency !== undefined || known.schedule.concurrency === undefined),
+  },
+];
+
+const showsDeletion = (seen: Seen): boolean =>
+  rootOf(seen).evidence.some(({ detail }) => detail?.command === "DEL" || detail?.command === "UNLINK");
+
+/** Calls that hang while servers do not answer have one reason: the commands of the lock have no time limit. */
+const waitsForServers = (seen: Seen): boolean => hasRoot(seen, "hang") && hasFault(seen, "redis-pause", "partition");
+
+/** The lock does not count the time that its acquire took. */
+const grantsLate = (seen: Seen): boolean =>
+  hasRoot(seen, "validity: dead grant") || (hasRoot(seen, "exclusion", "validity: long promise") && hasLateGrant(seen));
+
+const isNamed = (finding: Finding, names: readonly string[]): boolean =>
+  names.includes(finding.check) || names.includes(tagOf(finding));
+
+const rootOf = ({ tag, findings }: Seen): Finding => findings.find((finding) => tagOf(finding) === tag)!;
+
+const reasonsOf = (seen: Seen): readonly string[] => classOf(rootOf(seen))?.followsFrom ?? [];
+
+const hasRoot = (seen: Seen, ...names: string[]): boolean => isNamed(rootOf(seen), names);
+
+const hasFinding = ({ findings }: Seen, ...names: string[]): boolean =>
+  findings.some((finding) => isNamed(finding, names));
+
+const hasFault = ({ schedule }: Seen, ...names: string[]): boolean =>
+  schedule.faults.some(({ plan }) => names.some((name) => plan.startsWith(`${name}(`)));
+
+const hasErrors = (seen: Seen): boolean =>
+  hasFault(seen, "error-reply", "redis-oom") || seen.schedule.commandTimeoutMs !== undefined;
+
+/** A grant in the evidence came after its lease. No check reports this if the worker stood still during the acquire. */
+function hasLateGrant({ findings, round, schedule: { ttlMs = TTL_MS } }: Seen): boolean {
+  const evidence = findings.flatMap((finding) => finding.evidence);
+  return deadGrants(indexRound(round), { ttlMs }).some(({ hold: { acquire } }) =>
+    evidence.some(({ atNs, worker }) => atNs === acquire.end.atNs && worker === acquire.end.worker),
+  );
+}

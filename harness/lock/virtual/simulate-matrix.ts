@@ -1,0 +1,92 @@
+import { availableParallelism } from "node:os";
+import { messageOf } from "../../core/errors.ts";
+import { notSimulated } from "../../simulation/server-faults.ts";
+import { startSimulationProcess } from "../../simulation/simulation-process.ts";
+import { isFenced, planOfCell } from "../matrix/cell-plan.ts";
+import type { Cell, CellOutcome } from "../matrix/cells.ts";
+import type { RunCellsOptions } from "../matrix/run-matrix.ts";
+import { cellFolder, storedOutcome, storeOutcome, storePlan } from "../matrix/stored-cells.ts";
+import type { SimulationServer } from "./simulation-server.ts";
+
+type SimulatedMatrixOptions = Pick<
+  RunCellsOptions,
+  "cells" | "workloads" | "folder" | "supervisor" | "signal" | "onCell" | "outcomes"
+>;
+
+type RunCell = SimulationServer["runCell"];
+
+/** Each process needs memory of its own. */
+const MAX_PROCESSES = 4;
+
+/** Runs the cells of a matrix in virtual time, and stores each one as soon as it is judged. */
+export async function simulateMatrix(options: SimulatedMatrixOptions): Promise<void> {
+  const { cells, folder, outcomes } = options;
+  for (const cell of cells) {
+    const stored = storedOutcome(folder, cell);
+    if (stored) outcomes.set(cell.id, stored);
+  }
+  const missing = cells.filter(({ id }) => !outcomes.has(id));
+  // A process takes all cells of a lock. So only one process has to load and to optimize its code.
+  const locks = [...new Set(missing.map(({ lock }) => lock))];
+  function* takeCells(): Generator<Cell> {
+    for (let next = locks.shift(); next; next = locks.shift()) yield* missing.filter(({ lock }) => lock === next);
+  }
+  const length = Math.min(availableParallelism(), MAX_PROCESSES, locks.length);
+  const ends = await Promise.allSettled(Array.from({ length }, () => simulateInOneProcess(takeCells(), options)));
+  const failed = ends.find((end) => end.status === "rejected");
+  if (failed) throw failed.reason;
+}
+
+async function simulateInOneProcess(share: Iterable<Cell>, options: SimulatedMatrixOptions): Promise<void> {
+  const { cells, folder, signal, onCell, outcomes } = options;
+  let simulation = startSimulationProcess(options);
+  const tell = (running: readonly string[], ended?: { cell: Cell; outcome: CellOutcome }) =>
+    onCell({ done: outcomes.size, of: cells.length, running, ended });
+  const runCell: RunCell = (...order) =>
+    simulation.call("runCell", ...order).catch((error: unknown) => {
+      // Otherwise the remaining code of this cell would keep running during the next cell.
+      simulation.end();
+      simulation = startSimulationProcess(options);
+      return unknown(`It could not be simulated: ${messageOf(error)}`);
+    });
+  try {
+    for (const cell of share) {
+      tell([cell.id]);
+      const outcome = await simulateCell(cell, options, runCell);
+      if (signal.aborted) return;
+      storeOutcome(folder, cell, outcome);
+      outcomes.set(cell.id, outcome);
+      tell([], { cell, outcome });
+    }
+  } finally {
+    simulation.end();
+  }
+}
+
+async function simulateCell(
+  cell: Cell,
+  { cells, workloads, folder: matrixFolder }: SimulatedMatrixOptions,
+  runCell: RunCell,
+): Promise<CellOutcome> {
+  const startedMs = performance.now();
+  const folder = cellFolder(matrixFolder, cell);
+  const plan = { ...planOfCell(cell, workloads), slowsFloods: true };
+  storePlan(matrixFolder, cell, plan);
+  const cannot = notSimulated(plan);
+  if (cannot !== undefined) return unknown(`${cannot} cannot be simulated.`);
+  const startedAt = new Date().toISOString();
+  const outcome = await runCell(plan, {
+    folder,
+    header: { schema: "harness.history/1", runId: cell.id, startedAt, startedAtMonotonicNs: "0" },
+    scenarios: workloads.scenarios,
+    scenario: cell.scenario.name,
+    fenced: isFenced(cell, plan, workloads),
+    // The histories of a whole matrix have hundreds of MB. The replay command of a cell writes its history again.
+    writesAnyHistory: cells.every((other) => other.lock === cell.lock && other.scenario === cell.scenario),
+  });
+  return { ...outcome, durationMs: Math.round(performance.now() - startedMs) };
+}
+
+function unknown(reason: string): CellOutcome {
+  return { verdict: "unknown", reason, checks: [], findings: [], durationMs: 0 };
+}

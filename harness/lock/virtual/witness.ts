@@ -1,0 +1,94 @@
+import type { EffectOutcome } from "../../contracts/job.ts";
+import type { VirtualNetwork } from "../../simulation/network.ts";
+import type { VirtualProcess } from "../../simulation/virtual-time.ts";
+import type { WitnessClient, WitnessEntry, WitnessReader } from "../run/witness.ts";
+
+interface Document {
+  value: number;
+  version: number;
+  highestToken: number;
+}
+
+/** The witness of a simulation: it does what the script `EFFECT` of the real one does, without a server. */
+export class SimulatedWitness {
+  private readonly log: WitnessEntry[] = [];
+  private readonly seen = new Map<string, WitnessEntry["outcome"]>();
+  private readonly documents = new Map<string, Document>();
+  private readonly process: VirtualProcess;
+  private readonly network: VirtualNetwork;
+  private readonly enforcesFencing: boolean;
+
+  constructor(process: VirtualProcess, network: VirtualNetwork, { enforceFencing }: { enforceFencing: boolean }) {
+    this.process = process;
+    this.network = network;
+    this.enforcesFencing = enforceFencing;
+  }
+
+  readonly reader: WitnessReader = {
+    async empty() {},
+    entries: async () => this.log,
+    surplus: async () => this.log.length - new Set(this.log.map(({ job }) => job)).size,
+    close() {},
+  };
+
+  connect(): WitnessClient {
+    return {
+      forExecution: (owner) => {
+        /** The version of each document that this execution last read. */
+        const readVersions = new Map<string, number>();
+        const write = (name: string, value: number, mode: "write" | "fenced", token = owner.fencingToken) => {
+          const readVersion = readVersions.get(name);
+          const read = readVersion === undefined ? {} : { readVersion };
+          const fence = token === undefined ? {} : { fencingToken: token };
+          const entry = { effect: `write ${name}`, document: name, value, ...read, ...owner, ...fence };
+          return this.network.ask(this.process, () => this.take(entry, mode === "fenced"));
+        };
+        return {
+          record: (effect) => this.network.ask(this.process, () => this.take({ effect, ...owner }, false)),
+          read: async (name) => {
+            const { value, version } = await this.network.ask(this.process, () => ({ ...this.documentNamed(name) }));
+            readVersions.set(name, version);
+            return { value, version };
+          },
+          write: (name, value) => write(name, value, "write"),
+          writeFenced: (name, value, token) => write(name, value, "fenced", token),
+        };
+      },
+      close() {},
+    };
+  }
+
+  /** Records an effect. If it is sent again, the answer has the outcome of the first time. */
+  private take(entry: Omit<WitnessEntry, "outcome" | "version">, isFenced: boolean): EffectOutcome {
+    const id = `${entry.execution}\n${entry.effect}`;
+    const before = this.seen.get(id);
+    if (before) return { first: false, accepted: before !== "fenced" };
+    const document = entry.document === undefined ? undefined : this.documentNamed(entry.document);
+    const outcome = document && isFenced ? this.fence(document, entry.fencingToken ?? 0) : "accepted";
+    this.seen.set(id, outcome);
+    if (document && outcome !== "fenced") {
+      document.value = entry.value ?? 0;
+      document.version += 1;
+    }
+    const version = document && outcome !== "fenced" ? { version: document.version } : {};
+    this.log.push({ outcome, ...entry, ...version });
+    return { first: true, accepted: outcome !== "fenced" };
+  }
+
+  private fence(document: Document, token: number): WitnessEntry["outcome"] {
+    if (token >= document.highestToken) {
+      document.highestToken = token;
+      return "accepted";
+    }
+    return this.enforcesFencing ? "fenced" : "would-refuse";
+  }
+
+  private documentNamed(name: string): Document {
+    let document = this.documents.get(name);
+    if (!document) {
+      document = { value: 0, version: 0, highestToken: -1 };
+      this.documents.set(name, document);
+    }
+    return document;
+  }
+}

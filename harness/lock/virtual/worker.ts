@@ -1,0 +1,168 @@
+import { setImmediate } from "node:timers/promises";
+import type { Journal } from "../../history/journal.ts";
+import type { VirtualNetwork } from "../../simulation/network.ts";
+import { remembered } from "../../simulation/remembered.ts";
+import { VirtualProcess, type VirtualTime } from "../../simulation/virtual-time.ts";
+import { type ArmedTrigger, createTriggers, type TriggerLine, type Triggers, type WorkerExit } from "../messages.ts";
+import { type WorkerProcess, type WorkerProcessOptions, WorkerRefusal } from "../run/worker-process.ts";
+import type { KeyTemplate } from "../trace/key-templates.ts";
+import { type ConnectedWorker, connectWorker, runSaturation, type Workloads } from "../worker/connected-worker.ts";
+import { findKeyTemplates, lockFactsOf, tryLock } from "../worker/lock-worker.ts";
+import type { SimulatedQueue } from "./queue.ts";
+import type { SimulatedWitness } from "./witness.ts";
+
+/** Loads the modules for a new process of a worker, and runs inside that process. Use the same function for all rounds of one lock. */
+export type StartProcess = (worker: number) => Workloads | Promise<Workloads>;
+
+/** What the workers of a simulation share. */
+export interface WorkerWorld {
+  time: VirtualTime;
+  network: VirtualNetwork;
+  /** Undefined: workers use the queue that they have loaded. */
+  queue: SimulatedQueue | undefined;
+  witness: SimulatedWitness;
+  startProcess: StartProcess;
+  journalOf(process: VirtualProcess, worker: number, incarnation: number): Journal;
+  /** The address by which the fault proxy knows the worker's connections. */
+  addressOf(worker: number): string;
+}
+
+/**
+ * A real worker blocks its event loop only after the orchestrator's message has arrived, which takes this long. Its job
+ * has begun by then.
+ */
+const MESSAGE_NS = 1e6;
+
+/** A worker of the simulation: the same code as in a worker's own process, in a process of virtual time. */
+export function startSimulatedWorker(
+  { assignment, onTrigger, onBreach }: Pick<WorkerProcessOptions, "assignment" | "onTrigger" | "onBreach">,
+  world: WorkerWorld,
+): WorkerProcess {
+  const { time, network, queue, witness, startProcess } = world;
+  const { worker, incarnation } = assignment;
+  const orchestrator = time.current;
+  const process = new VirtualProcess(`worker:${worker}`, time, world.addressOf(worker));
+  let connected: ConnectedWorker | undefined;
+  let tellExit: (exit: WorkerExit) => void = () => {};
+  const exited = new Promise<WorkerExit>((resolve) => {
+    tellExit = (exit) => time.at(time.nowNs, () => resolve(exit), orchestrator);
+  });
+  const end = (exit: Partial<WorkerExit>) => {
+    if (process.state === "ended") return;
+    process.end();
+    tellExit({ code: undefined, signal: undefined, stderr: "", ...exit });
+  };
+  process.onCrash = (error) => end({ code: 1, stderr: String(error) });
+  /** A process that is killed never answers. */
+  const unlessEnded = <Value>(answer: Promise<Value>): Promise<Value> =>
+    Promise.race([
+      answer,
+      exited.then(({ signal, stderr }): never => {
+        throw new Error(
+          `${process.name} ended while it started and tried ${assignment.arm.lock.path}: ${signal ?? stderr}`,
+        );
+      }),
+    ]);
+  const toRefusal = (error: unknown) => {
+    throw new WorkerRefusal(error instanceof Error ? error.message : String(error));
+  };
+
+  async function connect(): Promise<readonly KeyTemplate[] | null> {
+    const workloads = await startProcess(worker);
+    // Modules may open timers and connections right after they load. These must not count as leaks of the lock.
+    if (process.scope) await setImmediate();
+    const journal = world.journalOf(process, worker, incarnation);
+    connected = await connectWorker(
+      assignment,
+      queue ? { ...workloads, createConsumer: queue.createConsumer } : workloads,
+      {
+        clock: { now: () => process.wallMs(), change: (change) => process.changeClock(change), uninstall() {} },
+        journal,
+        triggers: stoppingTriggers(process, (line) => time.at(time.nowNs, () => onTrigger(line), orchestrator)),
+        connectWitness: () => witness.connect(),
+        startSampling: () => () => {},
+        breach: ({ message }) => time.at(time.nowNs, () => onBreach(new WorkerRefusal(message)), orchestrator),
+      },
+    );
+    const { lock } = connected;
+    const detail = remembered(knownFacts, startProcess, () => ({ simulated: true as const, ...lockFactsOf(lock) }));
+    journal.record({ op: "worker", phase: "info", outcome: "ready", detail });
+    // The key names that are found for the first worker are used for all.
+    if (!assignment.plan.trace || worker !== 1) return null;
+    if (!knownKeys.has(startProcess)) knownKeys.set(startProcess, await findKeyTemplates(lock, assignment));
+    return knownKeys.get(startProcess) ?? null;
+  }
+
+  function takeJobs(triggers: readonly ArmedTrigger[]): Promise<void> | void {
+    const { load } = assignment.plan;
+    return connected && (load.kind === "max" ? runSaturation(connected, load) : connected.takeJobs(triggers));
+  }
+
+  async function close(): Promise<void> {
+    await connected?.close();
+    end({ code: 0 });
+  }
+
+  return {
+    pid: undefined,
+    assignment,
+    exited,
+    name: process.name,
+    loaded: Promise.resolve(),
+    connect: () => unlessEnded(network.ask(process, connect)).catch(toRefusal),
+    tryLock: () =>
+      unlessEnded(network.ask(process, () => tryLock((connected as ConnectedWorker).lock, assignment))).catch(
+        toRefusal,
+      ),
+    takeJobs: (triggers) => unlessEnded(network.ask(process, () => takeJobs(triggers))).catch(() => {}),
+    async stop() {
+      process.stop();
+    },
+    async resume() {
+      process.resume();
+      await unlessEnded(network.ask(process, () => {})).catch(() => {});
+    },
+    async setClock(change) {
+      process.changeClock(change);
+    },
+    async setCpuLoad() {
+      throw new Error("a simulation has no processor that threads could share");
+    },
+    async block(durationMs) {
+      const startNs = time.nowNs + MESSAGE_NS;
+      time.at(startNs, () => process.stop(), orchestrator);
+      time.at(startNs + durationMs * 1e6, () => process.resume(), orchestrator);
+    },
+    async finish() {
+      network.ask(process, close).catch(process.onCrash);
+      await exited;
+    },
+    kill: () => end({ signal: "SIGKILL" }),
+    terminate(graceMs) {
+      process.resume();
+      network.ask(process, close).catch(process.onCrash);
+      time.at(time.nowNs + graceMs * 1e6, () => end({ signal: "SIGKILL" }), orchestrator);
+    },
+  };
+}
+
+/** The names of the keys of each lock, and its facts. They take long to find, and thousands of plans may be played with one lock. */
+const knownKeys = new WeakMap<StartProcess, KeyTemplate[] | null>();
+const knownFacts = new WeakMap<StartProcess, ReturnType<typeof lockFactsOf> & { simulated: true }>();
+
+export const areKeysKnown = (startProcess: StartProcess): boolean => knownKeys.has(startProcess);
+
+/** A worker that stops itself at a trigger goes no further in its code until it is resumed. */
+function stoppingTriggers(process: VirtualProcess, tell: (line: TriggerLine) => void): Triggers {
+  const triggers = createTriggers(
+    (line) => tell(JSON.parse(line) as TriggerLine),
+    () => process.stop(),
+  );
+  return {
+    arm: triggers.arm,
+    happened(event, atNs) {
+      triggers.happened(event, atNs);
+      return process.state === "stopped" ? process.resumed() : undefined;
+    },
+  };
+}

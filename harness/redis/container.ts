@@ -1,0 +1,106 @@
+import { chmodSync, mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { shellQuote } from "../core/config/option.ts";
+import {
+  type FindSystem,
+  onPath,
+  parseVersionOutput,
+  type RedisContainer,
+  type RedisInstallation,
+} from "./find-system.ts";
+
+const ENGINES = ["docker", "podman"] as const;
+const IMAGE = "docker.io/library/redis:7.2";
+const ANSWER_TIMEOUT_MS = 5_000;
+const PULL_TIMEOUT_MS = 300_000;
+
+/** Arguments of `docker` that run one of the image's programs. */
+interface ContainerRun {
+  container: RedisContainer;
+  /** User and group id that files are made with; absent where the engine's virtual machine sets them. */
+  user?: string | undefined;
+  /** Name of the container. Absent: the engine chooses one. */
+  name?: string;
+  /** A folder of this machine, seen under the same path inside. */
+  folder?: string;
+  /** Port to publish on 127.0.0.1, where the network is not this machine's own. */
+  port?: number;
+  env?: Readonly<Record<string, string>>;
+  program: readonly string[];
+}
+
+export function containerArguments(run: ContainerRun): string[] {
+  const { container, user, name, folder, port, env = {}, program } = run;
+  const published = container.network === "published" && port !== undefined;
+  return [
+    "run",
+    "--rm",
+    "--interactive",
+    ...(name === undefined ? [] : ["--name", name]),
+    ...(container.network === "host" ? ["--network", "host"] : []),
+    ...(published ? ["--publish", `127.0.0.1:${port}:${port}`] : []),
+    ...(user === undefined ? [] : ["--user", user]),
+    ...(folder === undefined ? [] : ["--volume", `${folder}:${folder}`, "--workdir", folder]),
+    ...Object.entries(env).flatMap(([key, value]) => ["--env", `${key}=${value}`]),
+    container.image,
+    ...program,
+  ];
+}
+
+/**
+ * Finds a container engine that answers, and writes scripts into the cache folder that run the image's programs.
+ * Fetches the image if it is missing. If no engine works, returns the reason as a string.
+ */
+export async function findContainer(
+  system: FindSystem,
+  cache: string,
+  onProgress: (line: string) => void = () => {},
+): Promise<RedisInstallation | string> {
+  const reasons: string[] = [];
+  for (const name of ENGINES) {
+    const engine = onPath(system, name);
+    if (!engine) continue;
+    const answer = await system.run(engine, ["version", "--format", "{{.Server.Version}}"], {
+      timeoutMs: ANSWER_TIMEOUT_MS,
+    });
+    if (answer.exitCode !== 0) {
+      reasons.push(`${name} does not answer`);
+      continue;
+    }
+    const container: RedisContainer = {
+      engine,
+      image: IMAGE,
+      network: system.platform === "linux" ? "host" : "published",
+    };
+    onProgress(`Using ${name} with the image ${IMAGE} (fetched now if it is not there)`);
+    const version = await imageVersion(system, container);
+    if (typeof version === "string") reasons.push(`${name}: ${version}`);
+    else return { how: "container", ...version, ...writeWrappers(system, container, cache), env: {}, container };
+  }
+  return reasons.join("; ") || "no container engine (docker, podman) on PATH";
+}
+
+async function imageVersion(system: FindSystem, container: RedisContainer) {
+  const run = containerArguments({ container, program: ["redis-server", "--version"] });
+  const { stdout, stderr } = await system.run(container.engine, run, { timeoutMs: PULL_TIMEOUT_MS });
+  return parseVersionOutput(stdout) ?? (stderr.trim().split("\n").at(-1) || "its image does not run");
+}
+
+/** Writes scripts that start the image's programs, so that each program has a path. */
+function writeWrappers(system: FindSystem, container: RedisContainer, cache: string) {
+  const folder = join(cache, "container");
+  mkdirSync(folder, { recursive: true });
+  const write = (program: string) => {
+    const path = join(folder, program);
+    const words = [container.engine, ...containerArguments({ container, user: userOf(system), program: [program] })];
+    writeFileSync(path, `#!/bin/sh\nexec ${words.map(shellQuote).join(" ")} "$@"\n`);
+    chmodSync(path, 0o755);
+    return path;
+  };
+  return { server: write("redis-server"), cli: write("redis-cli"), benchmark: write("redis-benchmark") };
+}
+
+/** `uid:gid` that a container's files should belong to. */
+export function userOf({ platform, uid, gid }: Pick<FindSystem, "platform" | "uid" | "gid">): string | undefined {
+  return platform === "linux" && uid !== undefined ? `${uid}:${gid}` : undefined;
+}

@@ -1,0 +1,213 @@
+import { spawn } from "node:child_process";
+import { accessSync, constants, readFileSync, statSync } from "node:fs";
+import { basename, delimiter, dirname, join } from "node:path";
+import { messageOf } from "../core/errors.ts";
+import type { Supervisor } from "../core/supervisor/parent.ts";
+
+/** How a program ended. A program that cannot be started has exit code 127, as in a shell. */
+export interface Ran {
+  exitCode: number;
+  stdout: string;
+  stderr: string;
+}
+
+export interface RunOptions {
+  env?: NodeJS.ProcessEnv;
+  cwd?: string;
+  /** After this time it is killed, and its exit code is 124. */
+  timeoutMs?: number;
+}
+
+/** What finding Redis needs of the machine. Tests replace it. */
+export interface FindSystem {
+  platform: NodeJS.Platform;
+  /** `x64`, `arm64`, ... */
+  architecture: string;
+  env: NodeJS.ProcessEnv;
+  /** User id; undefined where there is none. */
+  uid: number | undefined;
+  gid: number | undefined;
+  run(file: string, args: readonly string[], options?: RunOptions): Promise<Ran>;
+  isExecutable(path: string): boolean;
+  isFolder(path: string): boolean;
+  /** The text of /etc/os-release, empty where there is none. */
+  osRelease(): string;
+}
+
+/** This machine. The supervisor ends running programs if this process is killed. */
+export function thisMachine(supervisor?: Supervisor): FindSystem {
+  return {
+    platform: process.platform,
+    architecture: process.arch,
+    env: process.env,
+    uid: process.getuid?.(),
+    gid: process.getgid?.(),
+    run: (file, args, options = {}) => run(file, args, options, supervisor),
+    isExecutable,
+    isFolder: (path) => statSync(path, { throwIfNoEntry: false })?.isDirectory() ?? false,
+    osRelease: () => readIfThere("/etc/os-release"),
+  };
+}
+
+function run(file: string, args: readonly string[], options: RunOptions, supervisor?: Supervisor): Promise<Ran> {
+  const { env = process.env, cwd, timeoutMs = 30_000 } = options;
+  return new Promise((resolve) => {
+    const child = spawn(file, args, {
+      env: { ...env, ...supervisor?.childEnv },
+      cwd,
+      stdio: ["ignore", "pipe", "pipe"],
+    });
+    const { pid } = child;
+    if (pid !== undefined) supervisor?.own(pid);
+    const output = { stdout: "", stderr: "" };
+    for (const name of ["stdout", "stderr"] as const) {
+      child[name].setEncoding("utf8").on("data", (text: string) => {
+        output[name] += text;
+      });
+    }
+    let timedOut = false;
+    const timer = setTimeout(() => {
+      timedOut = true;
+      child.kill("SIGKILL");
+    }, timeoutMs);
+    const end = (exitCode: number) => {
+      clearTimeout(timer);
+      if (pid !== undefined) supervisor?.disown(pid);
+      resolve({ exitCode: timedOut ? 124 : exitCode, ...output });
+    };
+    child.on("error", (error) => {
+      output.stderr += messageOf(error);
+      end(127);
+    });
+    child.on("close", (code) => end(code ?? 128));
+  });
+}
+
+function isExecutable(path: string): boolean {
+  try {
+    accessSync(path, constants.X_OK);
+    return statSync(path).isFile();
+  } catch {
+    return false;
+  }
+}
+
+function readIfThere(path: string): string {
+  try {
+    return readFileSync(path, "utf8");
+  } catch {
+    return "";
+  }
+}
+
+/** Names of the server's binary, in the order of preference. */
+export const SERVER_NAMES = ["redis-server", "valkey-server"] as const;
+
+/** Reads the version of a server's binary. If the binary is no Redis server, returns the reason as a string. */
+export async function inspectServer(
+  system: FindSystem,
+  server: string,
+  how: FoundHow,
+  env: Readonly<Record<string, string>> = {},
+): Promise<RedisInstallation | string> {
+  const { exitCode, stdout, stderr } = await system.run(server, ["--version"], { env: { ...system.env, ...env } });
+  const found = parseVersionOutput(stdout);
+  if (!found) {
+    const said = (stderr || stdout).trim().split("\n")[0];
+    return `${server} --version does not answer like a Redis server (exit code ${exitCode}${said ? `: ${said}` : ""})`;
+  }
+  return {
+    how,
+    ...found,
+    server,
+    cli: sibling(system, server, "cli"),
+    benchmark: sibling(system, server, "benchmark"),
+    env,
+  };
+}
+
+/** The full path of a program on PATH. */
+export function onPath(system: FindSystem, name: string): string | undefined {
+  return (system.env.PATH ?? "")
+    .split(delimiter)
+    .filter((folder) => folder !== "")
+    .map((folder) => join(folder, name))
+    .find((path) => system.isExecutable(path));
+}
+
+/** Finds a tool such as redis-cli: beside the server's binary, or else on PATH. */
+function sibling(system: FindSystem, server: string, program: string): string | undefined {
+  const family = basename(server).startsWith("valkey") ? "valkey" : "redis";
+  const beside = join(dirname(server), `${family}-${program}`);
+  if (system.isExecutable(beside)) return beside;
+  return onPath(system, `redis-${program}`) ?? onPath(system, `valkey-${program}`);
+}
+
+/** The oldest server that the harness works with. */
+export const OLDEST_VERSION = "6.2.0";
+
+interface ServerVersion {
+  flavour: "redis" | "valkey";
+  /** `7.0.15`. */
+  version: string;
+}
+
+/** Reads the output of `redis-server --version`: `Redis server v=7.0.15 sha=...`; undefined if it is something else. */
+export function parseVersionOutput(output: string): ServerVersion | undefined {
+  const [, name, version] = /^\s*(\w+) server v=(\d+\.\d+\.\d+)/m.exec(output) ?? [];
+  if (!name || !version) return undefined;
+  return { flavour: name.toLowerCase() === "valkey" ? "valkey" : "redis", version };
+}
+
+/** Reads the server's version from the version of a Debian package: `5:7.0.15-1~deb12u7` gives `7.0.15`. */
+export function versionOfPackage(packageVersion: string): string | undefined {
+  return /^(?:\d+:)?(\d+\.\d+(?:\.\d+)?)/.exec(packageVersion)?.[1];
+}
+
+/** Is `version` at least `least`? Both like `7.0.15`; missing parts count as 0. */
+export function atLeast(version: string, least: string): boolean {
+  const [a, b] = [parts(version), parts(least)];
+  for (let index = 0; index < 3; index++) {
+    const difference = (a[index] ?? 0) - (b[index] ?? 0);
+    if (difference !== 0) return difference > 0;
+  }
+  return true;
+}
+
+export function isAccepted(version: string): boolean {
+  return atLeast(version, OLDEST_VERSION);
+}
+
+function parts(version: string): number[] {
+  return version.split(".").map((part) => Number.parseInt(part, 10) || 0);
+}
+
+/** How a Redis was found. It goes into the result. */
+export type FoundHow = "flag" | "environment" | "path" | "private copy" | "private copy made now" | "container";
+
+/** A container engine, and the image whose programs it runs. */
+export interface RedisContainer {
+  /** Path of `docker` or `podman`. */
+  engine: string;
+  image: string;
+  /** `host` shares this machine's loopback; `published` (where the engine runs in a virtual machine) publishes each port. */
+  network: "host" | "published";
+}
+
+/** Redis programs that can be run here. */
+export interface RedisInstallation {
+  how: FoundHow;
+  /** `7.0.15`. */
+  version: string;
+  flavour: "redis" | "valkey";
+  /** Path of the server's binary; with `--sentinel` it is a sentinel. */
+  server: string;
+  /** Path of redis-cli, if there is one. */
+  cli: string | undefined;
+  /** Path of redis-benchmark, if there is one. */
+  benchmark: string | undefined;
+  /** What the programs need in their environment beyond the usual: the library path of a private copy. */
+  env: Readonly<Record<string, string>>;
+  /** Present when the paths above are wrappers around a container. */
+  container?: RedisContainer;
+}

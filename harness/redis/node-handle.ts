@@ -1,0 +1,133 @@
+import { isIP } from "node:net";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Redis } from "ioredis";
+import type { NodeAddress } from "../core/redis-url.ts";
+import { field, roleOf } from "./admin-client.ts";
+import type { RedisServer } from "./server.ts";
+
+/** A Redis server of the lock under test, or a replica of one. Faults act on it. */
+export interface RedisNodeHandle {
+  /** `node:1`, `node:2`, ... */
+  readonly name: string;
+  /** False: a server of the user, which the run must not harm. */
+  readonly owned: boolean;
+  readonly version: string;
+  /** The address of the server itself, for traces and the load generator. */
+  readonly direct: NodeAddress;
+  /** The address for clients, replicas and sentinels: that of the proxy, if there is one. */
+  readonly address: NodeAddress;
+  /** A client that is connected to the server itself, not through the proxy. */
+  readonly admin: Redis;
+  /** Present if the run has started the server. */
+  readonly server?: RedisServer;
+  pause(): Promise<void>;
+  resume(): Promise<void>;
+}
+
+/** The fault proxy, as the starter of the nodes sees it. */
+export interface NodeNetwork {
+  /** Listens for a node. Resolves with the address that clients use in place of the node's own. */
+  addNode(node: { name: string; upstream: Upstream }): Promise<{ host: string; port: number }>;
+  /**
+   * Source address by which the connections of a node or sentinel are known: `127.0.2.1` for `node:1`. Absent: there is
+   * none.
+   */
+  sourceAddress?(name: string): string;
+}
+
+export type Upstream = { host: string; port: number } | { path: string };
+
+export async function ownedNode(server: RedisServer, network: NodeNetwork | undefined): Promise<RedisNodeHandle> {
+  const { name, version, admin, host, port } = server;
+  const direct = { host, port, db: 0 };
+  const address = network ? { ...(await network.addNode({ name, upstream: { host, port } })), db: 0 } : direct;
+  return { name, owned: true, version, direct, address, admin, server, pause: server.pause, resume: server.resume };
+}
+
+export async function externalNode(
+  node: { name: string; version: string; direct: NodeAddress; admin: Redis },
+  network: NodeNetwork | undefined,
+): Promise<RedisNodeHandle> {
+  const { name, direct } = node;
+  const upstream = direct.path === undefined ? { host: direct.host, port: direct.port } : { path: direct.path };
+  // Credentials and database are kept. The socket's path is dropped, since the proxy listens on a port.
+  const { path: _, ...without } = direct;
+  // The certificate is the server's, not the proxy's. An IP address is no name that TLS could ask for.
+  const certified = direct.tls && !isIP(direct.host) ? { tlsServerName: direct.host } : {};
+  const address = network ? { ...without, ...certified, ...(await network.addNode({ name, upstream })) } : direct;
+  const refuse = () => Promise.reject(new Error(`${name} is not a server of this run: it cannot be stopped`));
+  return { ...node, owned: false, address, pause: refuse, resume: refuse };
+}
+
+const SYNC_TIMEOUT_MS = 20_000;
+
+/**
+ * Makes the first node the primary and the others its replicas, and waits until all replicas have the same data. Keys of
+ * the primary stay, and those of replicas are deleted.
+ * @throws Error when a replica is not in step within 20 s
+ */
+export async function arrangeReplication(
+  primary: RedisNodeHandle,
+  replicas: readonly RedisNodeHandle[],
+): Promise<void> {
+  await Promise.all([primary, ...replicas].map(announce));
+  if ((await roleOf(primary.admin)) !== "master") {
+    await primary.admin.replicaof("NO", "ONE");
+    await disconnectClients(primary);
+  }
+  await Promise.all(
+    replicas.map(async ({ admin }) => {
+      const { host, port } = primary.address;
+      if (await follows(admin, host, port)) return;
+      await admin.replicaof(host, port);
+      await disconnectClients({ admin });
+    }),
+  );
+  await untilInStep(primary, replicas);
+  // A server that is restarted then keeps its role.
+  await Promise.all([primary, ...replicas].map(({ admin }) => admin.config("REWRITE")));
+}
+
+/** Waits until every replica has everything that the primary has written so far. */
+export async function untilInStep(primary: RedisNodeHandle, replicas: readonly RedisNodeHandle[]): Promise<void> {
+  const deadline = performance.now() + SYNC_TIMEOUT_MS;
+  for (const { name, admin } of replicas) {
+    // This is asked each time, since the primary gets a new replication id when its first replica connects.
+    for (;;) {
+      const wanted = await primary.admin.info("replication");
+      if (isInStep(await admin.info("replication"), wanted)) break;
+      if (performance.now() > deadline) {
+        throw new Error(`${name} is not in step with ${primary.name} after ${SYNC_TIMEOUT_MS / 1000} s`);
+      }
+      await sleep(10);
+    }
+  }
+}
+
+/**
+ * True if the replica is connected, has the replication id of the primary, and has all its data. A restarted primary has a
+ * new id.
+ */
+function isInStep(replica: string, primary: string): boolean {
+  return (
+    field(replica, "master_replid") === field(primary, "master_replid") &&
+    field(replica, "master_link_status") === "up" &&
+    field(replica, "master_sync_in_progress") === "0" &&
+    Number(field(replica, "slave_repl_offset")) >= Number(field(primary, "master_repl_offset"))
+  );
+}
+
+async function follows(admin: Redis, host: string, port: number): Promise<boolean> {
+  const info = await admin.info("replication");
+  return field(info, "master_host") === host && field(info, "master_port") === String(port);
+}
+
+/** Closes the connections of clients, as Sentinel does after a change of roles. Clients then look for the primary again. */
+async function disconnectClients({ admin }: Pick<RedisNodeHandle, "admin">): Promise<void> {
+  await admin.call("CLIENT", "KILL", "TYPE", "normal");
+}
+
+async function announce({ admin, address }: RedisNodeHandle): Promise<void> {
+  await admin.config("SET", "replica-announce-ip", address.host);
+  await admin.config("SET", "replica-announce-port", String(address.port));
+}

@@ -1,0 +1,339 @@
+import { randomBytes } from "node:crypto";
+import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { z } from "zod";
+import { messageOf } from "../core/errors.ts";
+import type { Supervisor } from "../core/supervisor/parent.ts";
+import {
+  type FindSystem,
+  type FoundHow,
+  inspectServer,
+  isAccepted,
+  OLDEST_VERSION,
+  onPath,
+  type Ran,
+  type RedisInstallation,
+  versionOfPackage,
+} from "./find-system.ts";
+
+const MANIFEST = "holdfast.json";
+
+/** Paths are below the copy's folder, which may be moved. */
+const manifestSchema = z.object({
+  server: z.string(),
+  libraries: z.array(z.string()),
+  packages: z.array(z.string()),
+});
+
+export interface PrivateCopyOptions {
+  system: FindSystem;
+  /** The folder in which later runs find the copy. */
+  cache: string;
+  onProgress?: ((line: string) => void) | undefined;
+  supervisor?: Pick<Supervisor, "ownFolder" | "disownFolder"> | undefined;
+}
+
+/** The private copy of an earlier run, if it still works. */
+export async function findPrivateCopy(options: PrivateCopyOptions): Promise<RedisInstallation | undefined> {
+  const found = await openCopy(options.system, copyFolder(options), "private copy");
+  return typeof found === "string" ? undefined : found;
+}
+
+/**
+ * Makes a private copy from Debian's packages, without root. The copy is made in another folder and then moved, so that
+ * neither a kill nor a second harness leaves half a copy.
+ * @throws Error that says which step failed
+ */
+export async function makePrivateCopy(options: PrivateCopyOptions): Promise<RedisInstallation> {
+  const { system, onProgress, supervisor } = options;
+  const folder = copyFolder(options);
+  const fresh = `${folder}.making-${process.pid}-${randomBytes(4).toString("hex")}`;
+  supervisor?.ownFolder(fresh);
+  mkdirSync(fresh, { recursive: true, mode: 0o700 });
+  removeAbandoned(folder);
+  try {
+    const programs = await fetchPrograms(system, createApt(system, join(fresh, "apt")), fresh, onProgress);
+    for (const used of ["apt", "packages"]) rmSync(join(fresh, used), { recursive: true, force: true });
+    writeFileSync(join(fresh, MANIFEST), `${JSON.stringify(programs, null, 2)}\n`);
+    const trial = await openCopy(system, fresh, "private copy made now");
+    if (typeof trial === "string") throw new Error(trial);
+    await moveIntoPlace(system, fresh, folder);
+    const found = await openCopy(system, folder, "private copy made now");
+    if (typeof found === "string") throw new Error(found);
+    return found;
+  } finally {
+    rmSync(fresh, { recursive: true, force: true });
+    supervisor?.disownFolder(fresh);
+  }
+}
+
+/** One copy per system release: a copy needs that system's own libraries. */
+function copyFolder({ system, cache }: PrivateCopyOptions): string {
+  const release = system.osRelease();
+  const field = (name: string) => new RegExp(`^${name}="?([\\w.-]+)`, "m").exec(release)?.[1] ?? "unknown";
+  return join(cache, "redis", `${field("ID")}-${field("VERSION_ID")}-${system.architecture}`);
+}
+
+async function openCopy(system: FindSystem, folder: string, how: FoundHow): Promise<RedisInstallation | string> {
+  let manifest: z.infer<typeof manifestSchema>;
+  try {
+    manifest = manifestSchema.parse(JSON.parse(readFileSync(join(folder, MANIFEST), "utf8")));
+  } catch (error) {
+    return `${folder} holds no private copy: ${messageOf(error)}`;
+  }
+  const libraries = manifest.libraries.map((path) => join(folder, path)).join(":");
+  return inspectServer(system, join(folder, manifest.server), how, { LD_LIBRARY_PATH: libraries });
+}
+
+async function moveIntoPlace(system: FindSystem, fresh: string, folder: string): Promise<void> {
+  try {
+    renameSync(fresh, folder);
+  } catch {
+    // Another harness has made the copy already, or an old copy that no longer works is there.
+    if (typeof (await openCopy(system, folder, "private copy")) !== "string") return;
+    const broken = `${fresh}-broken`;
+    renameSync(folder, broken);
+    rmSync(broken, { recursive: true, force: true });
+    renameSync(fresh, folder);
+  }
+}
+
+/** Removes unfinished copies of harnesses that were killed. */
+function removeAbandoned(folder: string): void {
+  const parent = join(folder, "..");
+  for (const name of readdirSync(parent)) {
+    const pid = Number(/\.making-(\d+)-/.exec(name)?.[1]);
+    if (pid && pid !== process.pid && !exists(pid)) rmSync(join(parent, name), { recursive: true, force: true });
+  }
+}
+
+function exists(pid: number): boolean {
+  try {
+    process.kill(pid, 0);
+    return true;
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === "EPERM";
+  }
+}
+
+/** The packages of Redis and Valkey. Both packages are needed: the server's binary may be a link into the tools package. */
+const FAMILIES = [
+  { server: "redis-server", tools: "redis-tools", programs: ["redis-server", "redis-cli", "redis-benchmark"] },
+  { server: "valkey-server", tools: "valkey-tools", programs: ["valkey-server", "valkey-cli", "valkey-benchmark"] },
+] as const;
+
+type Family = (typeof FAMILIES)[number];
+
+const MAX_ROUNDS = 8;
+
+interface FetchedPrograms {
+  /** Path of the server's binary below the folder. */
+  server: string;
+  /** Paths of the folders with shared libraries below the folder. */
+  libraries: string[];
+  packages: string[];
+}
+
+/**
+ * Downloads Redis and the shared libraries that this machine lacks, as Debian packages, and unpacks them.
+ *
+ * @param folder an empty folder: the programs come into `root` in it
+ * @throws Error that says which step failed, in apt's own words
+ */
+export async function fetchPrograms(
+  system: FindSystem,
+  apt: Apt,
+  folder: string,
+  onProgress: (line: string) => void = () => {},
+): Promise<FetchedPrograms> {
+  const family = await chooseFamily(apt, onProgress);
+  const root = join(folder, "root");
+  const packages = new Set<string>();
+  const fetch = async (names: readonly string[]) => {
+    await fetchPackages(apt, names, folder, packages.size === 0);
+    for (const name of names) packages.add(name);
+  };
+  await fetch([family.server, family.tools]);
+
+  for (let round = 0; round < MAX_ROUNDS; round++) {
+    const missing = await stillMissing(system, root, family);
+    if (missing.length === 0) {
+      const relative = (path: string) => path.slice(folder.length + 1);
+      return {
+        server: relative(join(root, "usr/bin", family.server)),
+        libraries: libraryFolders(root).map(relative),
+        packages: [...packages],
+      };
+    }
+    const wanted = await packagesFor(missing, apt, [...packages]);
+    const fresh = wanted.filter((name) => !packages.has(name));
+    if (fresh.length === 0) throw new Error(`no package was found for ${missing.join(", ")}`);
+    await fetch(fresh);
+  }
+  throw new Error("shared libraries are still missing after all that was downloaded");
+}
+
+async function chooseFamily(apt: Apt, onProgress: (line: string) => void): Promise<Family> {
+  let found = await offered(apt);
+  if (found.length === 0) {
+    onProgress("This machine has no package lists yet: fetching some of our own");
+    mustWork("apt-get update", await apt.updatePrivately());
+    found = await offered(apt);
+  }
+  const accepted = found.find(({ version }) => isAccepted(version));
+  if (accepted) return accepted.family;
+  if (found.length === 0)
+    throw new Error("the package lists of this system know neither redis-server nor valkey-server");
+  const versions = found.map(({ family, version }) => `${family.server} ${version}`).join(" and ");
+  throw new Error(`the package lists of this system have ${versions}; ${OLDEST_VERSION} or later is needed`);
+}
+
+async function offered(apt: Apt): Promise<{ family: Family; version: string }[]> {
+  const candidates = await apt.candidates(FAMILIES.flatMap(({ server, tools }) => [server, tools]));
+  return FAMILIES.flatMap((family) => {
+    const version = versionOfPackage(candidates.get(family.server) ?? "");
+    return version && candidates.has(family.tools) ? [{ family, version }] : [];
+  });
+}
+
+/**
+ * Old package lists name files that are no longer there. So if the first download fails, it is tried again with new lists.
+ */
+async function fetchPackages(apt: Apt, names: readonly string[], folder: string, first: boolean): Promise<void> {
+  const files = join(folder, "packages");
+  mkdirSync(files, { recursive: true });
+  let downloaded = await apt.download(names, files);
+  if (downloaded.exitCode !== 0 && first) {
+    mustWork("apt-get update", await apt.updatePrivately());
+    downloaded = await apt.download(names, files);
+  }
+  mustWork(`apt-get download ${names.join(" ")}`, downloaded);
+  for (const file of readdirSync(files).filter((name) => name.endsWith(".deb"))) {
+    mustWork(`dpkg -x ${file}`, await apt.unpack(join(files, file), join(folder, "root")));
+  }
+}
+
+async function stillMissing(system: FindSystem, root: string, family: Family): Promise<string[]> {
+  const missing = new Set<string>();
+  const env = { ...system.env, LC_ALL: "C", LD_LIBRARY_PATH: libraryFolders(root).join(":") };
+  for (const program of family.programs) {
+    const { stdout, stderr, exitCode } = await system.run("ldd", [join(root, "usr/bin", program)], { env });
+    if (exitCode !== 0) throw new Error(`ldd ${program}: ${stderr.trim() || stdout.trim()}`);
+    for (const library of missingLibraries(stdout)) missing.add(library);
+  }
+  return [...missing];
+}
+
+/**
+ * The packages of the missing libraries. They are found by Debian's naming policy. If that fails, all `lib*`
+ * dependencies are taken.
+ */
+async function packagesFor(missing: readonly string[], apt: Apt, holders: readonly string[]): Promise<string[]> {
+  const depended = await apt.dependencies(holders);
+  const byName = missing.map((library) => packagesOfLibrary(library).find((name) => depended.has(name)));
+  const wanted = new Set(byName.filter((name) => name !== undefined));
+  if (wanted.size === 0) {
+    const known = await apt.candidates(missing.flatMap(packagesOfLibrary));
+    for (const name of known.keys()) wanted.add(name);
+  }
+  if (wanted.size === 0) for (const name of depended) if (name.startsWith("lib")) wanted.add(name);
+  return [...wanted];
+}
+
+function mustWork(step: string, { exitCode, stdout, stderr }: Ran): void {
+  if (exitCode === 0) return;
+  const said = `${stderr}\n${stdout}`.split("\n").filter((line) => /^[EW]:/.test(line));
+  throw new Error(
+    `${step} ended with exit code ${exitCode}${said.length > 0 ? `: ${said.slice(0, 3).join(" ")}` : ""}`,
+  );
+}
+
+/** Names of the shared libraries that `ldd` did not find, such as `libjemalloc.so.2`. */
+export function missingLibraries(lddOutput: string): string[] {
+  const names = [...lddOutput.matchAll(/^\s*(\S+)\s+=>\s+not found/gm)].map(([, name]) => name as string);
+  return [...new Set(names)];
+}
+
+/**
+ * Names that the Debian package of a shared library may have, by Debian's policy (8.1): the library's name and version,
+ * with a hyphen between two digits. `t64` marks packages rebuilt for 64-bit times.
+ */
+export function packagesOfLibrary(soname: string): string[] {
+  const [, stem, , version = ""] = /^(.+?)\.so(\.(.+))?$/.exec(soname) ?? [];
+  if (!stem) return [];
+  const base = stem.toLowerCase().replaceAll("_", "-");
+  const name = /\d$/.test(base) && version !== "" ? `${base}-${version}` : `${base}${version}`;
+  return [name, `${name}t64`];
+}
+
+/** Every folder below `root` that holds shared libraries, for LD_LIBRARY_PATH. */
+export function libraryFolders(root: string): string[] {
+  const folders = readdirSync(root, { recursive: true, withFileTypes: true })
+    .filter((entry) => !entry.isDirectory() && /\.so(\.|$)/.test(entry.name))
+    .map((entry) => entry.parentPath);
+  return [...new Set(folders)].sort().map((folder) => join(folder));
+}
+
+const UPDATE_TIMEOUT_MS = 300_000;
+const DOWNLOAD_TIMEOUT_MS = 180_000;
+
+/** Debian's package tools, used without root and without changing the system. */
+export interface Apt {
+  // Each call reads all package lists, which takes up to a second. So each function takes many names at once.
+  /** Versions that would be downloaded, by package; a package that the lists do not know is left out. */
+  candidates(names: readonly string[]): Promise<Map<string, string>>;
+  /** Names of the packages that the given ones depend on, alternatives included. */
+  dependencies(names: readonly string[]): Promise<Set<string>>;
+  /** Puts the .deb files of the packages into the folder. */
+  download(names: readonly string[], folder: string): Promise<Ran>;
+  /** Unpacks one .deb file. */
+  unpack(file: string, folder: string): Promise<Ran>;
+  /** Fetches package lists of our own, used from then on. */
+  updatePrivately(): Promise<Ran>;
+}
+
+export function hasApt(system: FindSystem): boolean {
+  return system.platform === "linux" && ["apt-get", "apt-cache", "dpkg", "ldd"].every((name) => onPath(system, name));
+}
+
+/** @param stateFolder where package lists of our own may be kept */
+export function createApt(system: FindSystem, stateFolder: string): Apt {
+  const env = { ...system.env, LC_ALL: "C", DEBIAN_FRONTEND: "noninteractive" };
+  const network = ["-o", "Acquire::Retries=1", "-o", "Acquire::http::Timeout=30", "-o", "Acquire::https::Timeout=30"];
+  // As root, apt downloads as the user _apt, who cannot write here. apt would then download as root, but print a
+  // warning.
+  const sandbox = system.uid === 0 ? ["-o", "APT::Sandbox::User=root"] : [];
+  let state: string[] = [];
+  const apt = (program: string, args: readonly string[], options: { cwd?: string; timeoutMs?: number } = {}) =>
+    system.run(program, ["-q", ...state, ...sandbox, ...args], { env, ...options });
+
+  return {
+    async candidates(names) {
+      const { stdout } = await apt("apt-cache", ["policy", ...names]);
+      const found = [...stdout.matchAll(/^(\S+):\n {2}Installed: .*\n {2}Candidate: (\S+)$/gm)];
+      return new Map(
+        found.map(([, name = "", version = ""]) => [name, version] as const).filter(([, v]) => v !== "(none)"),
+      );
+    },
+    async dependencies(names) {
+      const { stdout } = await apt("apt-cache", ["depends", "--no-suggests", "--no-recommends", ...names]);
+      return new Set([...stdout.matchAll(/^\s*\|?(?:Depends|PreDepends): (\S+)$/gm)].map(([, on]) => on as string));
+    },
+    download: (names, folder) =>
+      apt("apt-get", [...network, "download", ...names], { cwd: folder, timeoutMs: DOWNLOAD_TIMEOUT_MS }),
+    unpack: (file, folder) => system.run("dpkg", ["-x", file, folder], { env }),
+    updatePrivately() {
+      for (const folder of ["state/lists/partial", "cache/archives/partial"]) {
+        mkdirSync(join(stateFolder, folder), { recursive: true });
+      }
+      state = [
+        `Dir::State=${join(stateFolder, "state")}`,
+        `Dir::State::lists=${join(stateFolder, "state/lists")}`,
+        "Dir::State::status=/var/lib/dpkg/status",
+        `Dir::Cache=${join(stateFolder, "cache")}`,
+        `Dir::Cache::archives=${join(stateFolder, "cache/archives")}`,
+      ].flatMap((option) => ["-o", option]);
+      return apt("apt-get", [...network, "update"], { timeoutMs: UPDATE_TIMEOUT_MS });
+    },
+  };
+}

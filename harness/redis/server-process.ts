@@ -1,0 +1,199 @@
+import { type ChildProcess, execFile } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { closeSync, openSync } from "node:fs";
+import { promisify } from "node:util";
+import { messageOf } from "../core/errors.ts";
+import { processState, untilProcess } from "../core/process-state.ts";
+import { type Supervisor, spawnOwned } from "../core/supervisor/parent.ts";
+import { containerArguments, userOf } from "./container.ts";
+import { atLeast, type RedisContainer, type RedisInstallation } from "./find-system.ts";
+
+export interface ServerExit {
+  code: number | null;
+  signal: NodeJS.Signals | null;
+}
+
+/** A running server: a process, or a container. After a restart there is a new one. */
+export interface ServerProcess {
+  /** Undefined for a container: the process is not a child of this one. */
+  readonly pid: number | undefined;
+  readonly alive: boolean;
+  readonly exited: Promise<ServerExit>;
+  /** Resolves once the process is seen stopped, running again, or gone. Rejects when it is gone too early. */
+  signal(signal: "SIGSTOP" | "SIGCONT" | "SIGKILL"): Promise<void>;
+}
+
+interface ServerStart {
+  redis: RedisInstallation;
+  supervisor: Supervisor;
+  /** Arguments of the server: its configuration file, `--sentinel`. */
+  args: readonly string[];
+  folder: string;
+  port: number;
+  /** The server's output is added to this file. */
+  logFile: string;
+  env: Readonly<Record<string, string>>;
+}
+
+/** The container is killed first, since Podman's `rm --force` waits 10 s for each server that is stopped. */
+const REMOVE = '"$1" kill --signal KILL "$2" > /dev/null 2>&1; exec "$1" rm --force "$2"';
+
+export function startServerProcess(start: ServerStart): ServerProcess {
+  const { container } = start.redis;
+  return container ? startContainer(start, container) : startLocal(start);
+}
+
+function startLocal(start: ServerStart): ServerProcess {
+  const { redis, args, env } = start;
+  const child = spawnLogged(start, redis.server, args, { ...process.env, ...redis.env, ...env });
+  const life = lifeOf(child);
+  return {
+    pid: child.pid,
+    get alive() {
+      return life.alive;
+    },
+    exited: life.exited,
+    async signal(signal) {
+      // A process keeps its id until `exit` was seen, so the signal cannot reach another process.
+      if (!life.alive) throw new Error(`the server (process ${child.pid}) is not running`);
+      child.kill(signal);
+      if (signal === "SIGKILL") await life.exited;
+      else await untilProcess(child.pid as number, signal === "SIGSTOP" ? "stopped" : "running");
+    },
+  };
+}
+
+function startContainer(start: ServerStart, container: RedisContainer): ServerProcess {
+  const { supervisor, args, folder, port, env } = start;
+  const name = `holdfast-${supervisor.runId}-${randomBytes(4).toString("hex")}`;
+  const engine = (...args: string[]) => promisify(execFile)(container.engine, args);
+  const removal = ["sh", "-c", REMOVE, "sh", container.engine, name];
+  supervisor.ownCommand(removal);
+  const user = userOf({ platform: process.platform, uid: process.getuid?.(), gid: process.getgid?.() });
+  const program = ["redis-server", ...args];
+  const child = spawnLogged(
+    start,
+    container.engine,
+    containerArguments({ container, user, name, folder, port, env, program }),
+  );
+  const life = lifeOf(child);
+  life.exited.then(() => supervisor.disownCommand(removal));
+  return {
+    pid: undefined,
+    get alive() {
+      return life.alive;
+    },
+    exited: life.exited,
+    async signal(signal) {
+      if (!life.alive) throw new Error(`the server (container ${name}) is not running`);
+      await engine("kill", "--signal", signal.slice("SIG".length), name);
+      if (signal === "SIGKILL") return void (await life.exited);
+      // If the engine runs in a virtual machine, its processes cannot be seen from here.
+      const pid = Number((await engine("inspect", "--format", "{{.State.Pid}}", name)).stdout);
+      if ((await processState(pid)) !== "gone") await untilProcess(pid, signal === "SIGSTOP" ? "stopped" : "running");
+    },
+  };
+}
+
+function spawnLogged(
+  { supervisor, folder, logFile }: ServerStart,
+  file: string,
+  args: readonly string[],
+  env: NodeJS.ProcessEnv = process.env,
+): ChildProcess {
+  const log = openSync(logFile, "a");
+  try {
+    return spawnOwned(supervisor, file, args, { cwd: folder, env, stdio: ["ignore", log, log] });
+  } finally {
+    closeSync(log);
+  }
+}
+
+function lifeOf(child: ChildProcess) {
+  const life = { alive: true, exited: undefined as unknown as Promise<ServerExit> };
+  life.exited = new Promise((resolve, reject) => {
+    child.once("exit", (code, signal) => {
+      life.alive = false;
+      resolve({ code, signal });
+    });
+    child.once("error", (error) => {
+      if (child.pid !== undefined) return;
+      life.alive = false;
+      reject(new Error(`The server could not be started: ${messageOf(error)}`));
+    });
+  });
+  // Callers that wait for the process get the error.
+  life.exited.catch(() => {});
+  return life;
+}
+
+/** Directives of a redis.conf by name, with values as they stand in the file. Several values repeat the directive. */
+export type Directives = Readonly<Record<string, string | readonly string[]>>;
+
+export interface ServerConfigOptions {
+  /** The server's version, since older servers do not know all directives. */
+  version: string;
+  port: number;
+  folder: string;
+  /** `aof`: append-only file, synced every second; survives a kill of the process. */
+  persistence: "none" | "aof";
+  /** The source address of the server's outgoing connections, such as those to its primary: `127.0.2.1`. */
+  sourceAddress?: string | undefined;
+  /** The password that clients must give. A replica gives it to its primary, too. */
+  password?: string | undefined;
+  sentinel: boolean;
+  /** True in a container whose port is published: inside it, loopback is not this machine's. */
+  published: boolean;
+  /** More directives. They replace those that are made here. */
+  config: Directives;
+}
+
+/** The text of a configuration file for a server of a run: loopback only, nothing on disk unless wanted. */
+export function serverConfig(options: ServerConfigOptions): string {
+  const directives: Directives = {
+    ...listening(options),
+    daemonize: "no",
+    dir: quoted(options.folder),
+    logfile: quoted(""),
+    // Redis would write its process title over the environment, by which the supervisor finds the processes of a run.
+    "set-proc-title": "no",
+    requirepass: options.password === undefined ? [] : quoted(options.password),
+    ...(options.sentinel ? {} : serving(options)),
+    ...options.config,
+  };
+  return directiveLines(directives);
+}
+
+export function directiveLines(directives: Directives): string {
+  return Object.entries(directives)
+    .flatMap(([name, values]) => [values].flat().map((value) => `${name} ${value}\n`))
+    .join("");
+}
+
+/** Quotes a value for redis.conf. This is needed if the value is empty or has spaces. */
+export function quoted(value: string): string {
+  return `"${value.replaceAll("\\", "\\\\").replaceAll('"', '\\"')}"`;
+}
+
+function listening({ version, port, sourceAddress, published }: ServerConfigOptions): Directives {
+  // Protected mode refuses clients from loopback addresses other than 127.0.0.1, such as 127.0.1.2. `bind` decides who may
+  // connect.
+  const common = { port: String(port), "protected-mode": "no" };
+  if (published) return { ...common, bind: "0.0.0.0" };
+  if (sourceAddress === undefined) return { ...common, bind: "127.0.0.1" };
+  // Before 7.0, the first address that a server listens on is the one that its own connections come from.
+  if (!atLeast(version, "7.0.0")) return { ...common, bind: `${sourceAddress} 127.0.0.1` };
+  return { ...common, bind: "127.0.0.1", "bind-source-addr": sourceAddress };
+}
+
+function serving({ version, persistence, password }: ServerConfigOptions): Directives {
+  return {
+    masterauth: password === undefined ? [] : quoted(password),
+    save: quoted(""),
+    appendonly: persistence === "aof" ? "yes" : "no",
+    appendfsync: "everysec",
+    "enable-debug-command": atLeast(version, "7.0.0") ? "local" : [],
+    // By default, a primary waits five seconds for further replicas before it sends its data.
+    "repl-diskless-sync-delay": "0",
+  };
+}

@@ -1,0 +1,352 @@
+import { randomInt } from "node:crypto";
+import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { rm } from "node:fs/promises";
+import { createServer } from "node:net";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Redis } from "ioredis";
+import { messageOf, UnavailableError } from "../core/errors.ts";
+import type { Supervisor } from "../core/supervisor/parent.ts";
+import { adminClient, answers } from "./admin-client.ts";
+import type { RedisInstallation } from "./find-system.ts";
+import {
+  type Directives,
+  directiveLines,
+  type ServerExit,
+  type ServerProcess,
+  serverConfig,
+  startServerProcess,
+} from "./server-process.ts";
+
+interface RestartOptions extends RestartChanges {
+  /** How long the server stays down, ms. */
+  delayMs?: number;
+  /** True: the server's data on disk is deleted before the start. */
+  emptied?: boolean;
+}
+
+/** A server that ended by itself, or was killed from outside of the run. */
+export interface UnplannedExit extends ServerExit {
+  name: string;
+  /** The last lines of its log. */
+  log: string;
+}
+
+/** A Redis server of a run. */
+export interface RedisServer {
+  readonly name: string;
+  readonly host: string;
+  readonly port: number;
+  /** Process id now. Undefined for a container. */
+  readonly pid: number | undefined;
+  readonly version: string;
+  /** Its working folder: `redis.conf`, `log`, `appendonlydir`. */
+  readonly folder: string;
+  /** A client that is connected to the server itself, not through the proxy. It reconnects after a restart. */
+  readonly admin: Redis;
+  /** True while its process exists, stopped or not. */
+  readonly alive: boolean;
+  /** Resolves if the server ends by itself, or is killed from outside of the run. Stays pending otherwise. */
+  readonly unplannedExit: Promise<UnplannedExit>;
+  ping(withinMs?: number): Promise<boolean>;
+  /** SIGSTOP; resolves once it is seen stopped. */
+  pause(): Promise<void>;
+  /** SIGCONT; resolves once it answers again, or at once if it was killed meanwhile. */
+  resume(): Promise<void>;
+  /** SIGKILL. Resolves once the process has ended. Its files stay. */
+  kill(): Promise<void>;
+  /** Kills it if it runs, and starts it again on its port; resolves once it answers. */
+  restart(options?: RestartOptions): Promise<void>;
+  /** Removes every key and every script. */
+  flush(): Promise<void>;
+  /** Ends the server, also when it is stopped. Resolves once the process has ended. May be called again. */
+  stop(): Promise<void>;
+  /** The last lines of its log. */
+  log(lines?: number): string;
+}
+
+const RESUME_TIMEOUT_MS = 10_000;
+
+/**
+ * Starts a server on a free port of loopback and waits until it answers.
+ * @throws UnavailableError with the last lines of its log when it does not come up
+ */
+export async function startRedisServer(options: RedisServerOptions): Promise<RedisServer> {
+  const folder = join(options.folder, options.name.replaceAll(":", "-"));
+  mkdirSync(folder, { mode: 0o700 });
+  const started = await startOnFreePort(options, folder);
+  return serverHandle(options, folder, started);
+}
+
+function serverHandle(
+  options: RedisServerOptions,
+  folder: string,
+  { process, admin, port }: StartedServer,
+): RedisServer {
+  const { name, redis } = options;
+  let current = process;
+  let killed: ServerProcess | undefined;
+  let reportUnplanned: (exit: UnplannedExit) => void = () => {};
+  const unplannedExit = new Promise<UnplannedExit>((resolve) => {
+    reportUnplanned = resolve;
+  });
+  const watch = (started: ServerProcess) =>
+    started.exited.then((exit) => {
+      if (started !== killed) reportUnplanned({ name, ...exit, log: tail(folder, 20) });
+    });
+  watch(current);
+
+  const server: RedisServer = {
+    name,
+    host: HOST,
+    port,
+    version: redis.version,
+    folder,
+    admin,
+    unplannedExit,
+    get pid() {
+      return current.pid;
+    },
+    get alive() {
+      return current.alive;
+    },
+    ping: (withinMs = 1_000) => answers(admin, withinMs),
+    pause: () => current.signal("SIGSTOP"),
+    async resume() {
+      const started = current;
+      if (started === killed) return;
+      const failed = await tryResume(started, admin);
+      // A fault has killed the server meanwhile, so there is nothing to resume.
+      if (failed && started !== killed) throw new Error(`${name} ${failed.message}`, { cause: failed });
+    },
+    async kill() {
+      killed = current;
+      if (current.alive) await current.signal("SIGKILL");
+    },
+    async restart({ delayMs = 0, emptied = false, ...changes } = {}) {
+      await server.kill();
+      if (emptied) await removeData(folder);
+      await sleep(delayMs);
+      current = await startAgain(options, folder, port, admin, changes);
+      watch(current);
+    },
+    async flush() {
+      await admin.flushall("SYNC");
+      await admin.script("FLUSH", "SYNC");
+    },
+    async stop() {
+      admin.disconnect();
+      await server.kill();
+    },
+    log: (lines = 50) => tail(folder, lines),
+  };
+  return server;
+}
+
+/** Sends SIGCONT, and waits until the server answers. Returns the error if this fails. */
+async function tryResume(started: ServerProcess, admin: Redis): Promise<Error | undefined> {
+  try {
+    await started.signal("SIGCONT");
+  } catch (error) {
+    return new Error(`could not be continued: ${messageOf(error)}`, { cause: error });
+  }
+  if (await answers(admin, RESUME_TIMEOUT_MS)) return undefined;
+  return new Error(`does not answer within ${RESUME_TIMEOUT_MS / 1000} s after it was continued`);
+}
+
+async function removeData(folder: string): Promise<void> {
+  for (const name of ["appendonlydir", "appendonly.aof", "dump.rdb"]) {
+    await rm(join(folder, name), { recursive: true, force: true });
+  }
+}
+
+export interface RedisServerOptions {
+  redis: RedisInstallation;
+  supervisor: Supervisor;
+  /** The run's temporary folder: the server gets one of its own in it. */
+  folder: string;
+  /** Unique within the run: `node:1`, `witness`. */
+  name: string;
+  /** Absent: nothing is kept on disk. */
+  persistence?: "none" | "aof";
+  /** The source address of the server's outgoing connections, by which the proxy recognises it: `127.0.2.1`. */
+  sourceAddress?: string | undefined;
+  /** The password that every client must give. */
+  password?: string;
+  /** Runs it as a sentinel. */
+  sentinel?: boolean;
+  /** Further directives of redis.conf. They replace the usual ones. */
+  config?: Directives;
+  /** Further environment, such as LD_PRELOAD for a faked clock. */
+  env?: Readonly<Record<string, string>>;
+}
+
+/** What may change when a server is restarted. */
+interface RestartChanges {
+  /** Further directives, from then on. */
+  config?: Directives;
+  /** Further environment, until the next restart. */
+  env?: Readonly<Record<string, string>>;
+}
+
+const HOST = "127.0.0.1";
+const READY_TIMEOUT_MS = 30_000;
+const MAX_ATTEMPTS = 10;
+const ADDRESS_IN_USE = /address already in use/i;
+
+interface StartedServer {
+  process: ServerProcess;
+  admin: Redis;
+  port: number;
+}
+
+async function startOnFreePort(options: RedisServerOptions, folder: string): Promise<StartedServer> {
+  for (let attempt = 1; ; attempt++) {
+    const port = await freePort(HOST);
+    writeConfig(options, folder, port);
+    const process = launch(options, folder, port);
+    const { password } = options;
+    const admin = adminClient({ host: HOST, port, password });
+    try {
+      await untilReady(process, admin, folder);
+      return { process, admin, port };
+    } catch (error) {
+      admin.disconnect();
+      if (process.alive) await process.signal("SIGKILL");
+      if (ADDRESS_IN_USE.test(tail(folder, 5)) && attempt < MAX_ATTEMPTS) {
+        rmSync(join(folder, "log"));
+        continue;
+      }
+      throw failedToStart(options.name, folder, error);
+    }
+  }
+}
+
+/** Starts a server again on its port. A connection of the process before may keep the port for a moment. */
+async function startAgain(
+  options: RedisServerOptions,
+  folder: string,
+  port: number,
+  admin: Redis,
+  changes: RestartChanges,
+): Promise<ServerProcess> {
+  // The configuration file is not written anew, because the server or a sentinel may have changed it.
+  changeConfig(folder, changes.config);
+  for (let attempt = 1; ; attempt++) {
+    rmSync(join(folder, "log"), { force: true });
+    const process = launch(options, folder, port, changes);
+    try {
+      await untilReady(process, admin, folder);
+      return process;
+    } catch (error) {
+      if (process.alive) await process.signal("SIGKILL");
+      if (!ADDRESS_IN_USE.test(tail(folder, 5)) || attempt >= MAX_ATTEMPTS)
+        throw failedToStart(options.name, folder, error);
+      await sleep(100 * attempt);
+    }
+  }
+}
+
+/** Appends directives to the configuration file. They override earlier directives of the same name. */
+function changeConfig(folder: string, config: Directives = {}): void {
+  appendFileSync(configFile(folder), `\n${directiveLines(config)}`);
+}
+
+function writeConfig(options: RedisServerOptions, folder: string, port: number): void {
+  const { redis, persistence = "none", sourceAddress, password, sentinel = false, config = {} } = options;
+  const published = redis.container?.network === "published";
+  const content = { port, folder, persistence, sourceAddress, password, sentinel, published, config };
+  writeFileSync(configFile(folder), serverConfig({ version: redis.version, ...content }), { mode: 0o600 });
+}
+
+function launch(
+  { redis, supervisor, sentinel, env }: RedisServerOptions,
+  folder: string,
+  port: number,
+  changes: RestartChanges = {},
+): ServerProcess {
+  return startServerProcess({
+    redis,
+    supervisor,
+    args: [configFile(folder), ...(sentinel ? ["--sentinel"] : [])],
+    folder,
+    port,
+    logFile: join(folder, "log"),
+    env: { ...env, ...changes.env },
+  });
+}
+
+const configFile = (folder: string) => join(folder, "redis.conf");
+
+/**
+ * Waits until the server answers and has loaded its data. Checks that it is the process that was started, since another
+ * server may have taken the port.
+ */
+async function untilReady(process: ServerProcess, admin: Redis, folder: string): Promise<void> {
+  const deadline = performance.now() + READY_TIMEOUT_MS;
+  const ended = process.exited.then(({ code, signal }) => {
+    throw new Error(`it ended with ${signal ?? `exit code ${code}`}`);
+  });
+  ended.catch(() => {});
+  for (;;) {
+    const info = await Promise.race([ended, admin.info("server").catch(messageOf)]);
+    if (info.includes(`config_file:${configFile(folder)}`) && isSameProcess(info, process)) return;
+    if (performance.now() > deadline)
+      throw new Error(`it did not answer within ${READY_TIMEOUT_MS / 1000} s (${info})`);
+    await Promise.race([ended, sleep(10)]);
+  }
+}
+
+function isSameProcess(info: string, { pid }: ServerProcess): boolean {
+  return pid === undefined || info.includes(`process_id:${pid}\r\n`);
+}
+
+function failedToStart(name: string, folder: string, error: unknown): UnavailableError {
+  const log = tail(folder, 15);
+  return new UnavailableError(
+    `The Redis server ${name} did not come up: ${messageOf(error)}.${log ? ` The end of its log:\n${log}` : ""}`,
+    { code: "REDIS_DID_NOT_START", cause: error },
+  );
+}
+
+/** The last lines of a server's log since the last restart. */
+function tail(folder: string, lines: number): string {
+  try {
+    return readFileSync(join(folder, "log"), "utf8").trimEnd().split("\n").slice(-lines).join("\n");
+  } catch {
+    return "";
+  }
+}
+
+/**
+ * The ports are below the range that systems use for outgoing connections (Linux from 32768, others from 49152). A port in
+ * that range could be taken while its server restarts. And a client that tries again and again to reach a dead server there
+ * can connect to itself.
+ */
+const LOWEST = 20_000;
+const HIGHEST = 31_999;
+const MAX_TRIES = 200;
+
+const givenOut = new Set<number>();
+
+/**
+ * A free port that this process has not given out before. Another process may still take it first, so the caller must be
+ * ready to ask again.
+ */
+export async function freePort(host = "127.0.0.1"): Promise<number> {
+  for (let attempt = 0; attempt < MAX_TRIES; attempt++) {
+    const port = randomInt(LOWEST, HIGHEST + 1);
+    if (givenOut.has(port)) continue;
+    givenOut.add(port);
+    if (await isFree(host, port)) return port;
+  }
+  throw new Error(`No free port was found between ${LOWEST} and ${HIGHEST}.`);
+}
+
+function isFree(host: string, port: number): Promise<boolean> {
+  const server = createServer();
+  return new Promise((resolve) => {
+    server.once("error", () => resolve(false));
+    server.listen({ host, port, exclusive: true }, () => server.close(() => resolve(true)));
+  });
+}

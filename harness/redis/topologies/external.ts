@@ -1,0 +1,159 @@
+import { Redis } from "ioredis";
+import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
+import { type NodeAddress, printableAddress } from "../../core/redis-url.ts";
+import { adminClient, field } from "../admin-client.ts";
+import { isAccepted, OLDEST_VERSION } from "../find-system.ts";
+import { deleteOwnKeys } from "../leftover-keys.ts";
+import { externalNode, type NodeNetwork, type RedisNodeHandle } from "../node-handle.ts";
+import type { RunningTopology } from "./topology.ts";
+
+const UNKNOWN_VERSION = "unknown";
+const CONNECT_TIMEOUT_MS = 5_000;
+
+interface ExternalOptions {
+  /** As given by `--redis`: one server, or the members of a quorum. */
+  addresses: readonly NodeAddress[];
+  /** Prefix of every key of this run. Other keys are never changed. */
+  keyPrefix: string;
+  network?: NodeNetwork | undefined;
+  /** Time to connect and log in, ms. */
+  connectTimeoutMs?: number;
+}
+
+/**
+ * Connects to servers of the user, which run already. They are never flushed, stopped or reconfigured.
+ * @throws UsageError for a server that is named twice
+ * @throws UnavailableError for a server that cannot be used, and why; without passwords
+ */
+export async function connectExternal(options: ExternalOptions): Promise<RunningTopology> {
+  const { addresses, keyPrefix, network, connectTimeoutMs = CONNECT_TIMEOUT_MS } = options;
+  refuseRepeated(addresses);
+  const versions = await Promise.all(addresses.map((address) => inspect(address, connectTimeoutMs)));
+  const nodes = await Promise.all(
+    addresses.map((direct, index) => {
+      const version = versions[index] as string;
+      // The ready check of ioredis uses INFO, which the user of --redis may not be allowed.
+      const admin = adminClient({ ...clientOptions(direct), enableReadyCheck: version !== UNKNOWN_VERSION });
+      return externalNode({ name: `node:${index + 1}`, version, direct, admin }, network);
+    }),
+  );
+  const removeKeys = () => removeOwnKeys(nodes, keyPrefix);
+  let stopped: Promise<void> | undefined;
+  return {
+    nodes,
+    clientNodes: nodes,
+    reset: removeKeys,
+    unplannedExit: new Promise(() => {}),
+    stop() {
+      stopped ??= removeKeys().finally(() => {
+        for (const { admin } of nodes) admin.disconnect();
+      });
+      return stopped;
+    },
+  };
+}
+
+/** Connects to one server of the user while `use` runs. Throws like `connectExternal`. */
+export async function withExternalServer<Value>(
+  direct: NodeAddress,
+  use: (server: { version: string; address: string; client: Redis }) => Promise<Value>,
+): Promise<Value> {
+  const version = await inspect(direct, CONNECT_TIMEOUT_MS);
+  const client = adminClient({ ...clientOptions(direct), enableReadyCheck: false });
+  try {
+    return await use({ version, address: printableAddress(direct), client });
+  } finally {
+    client.disconnect();
+  }
+}
+
+/** Options of ioredis for an address. */
+export function clientOptions({ host, port, path, tls, tlsServerName, username, password, db }: NodeAddress) {
+  return {
+    ...(path === undefined ? { host, port } : { path }),
+    ...(tls ? { tls: tlsServerName === undefined ? {} : { servername: tlsServerName } } : {}),
+    username,
+    password,
+    db,
+  };
+}
+
+function refuseRepeated(addresses: readonly NodeAddress[]): void {
+  const places = addresses.map(({ host, port, path }) => path ?? `${host}:${port}`);
+  const repeated = places.findIndex((place, index) => places.indexOf(place) !== index);
+  if (repeated < 0) return;
+  const address = printableAddress(addresses[repeated] as NodeAddress);
+  throw new UsageError(`--redis names the server of ${address} twice: the nodes of a lock are independent servers.`, {
+    code: "REPEATED_REDIS_URL",
+  });
+}
+
+/** Logs in and checks whether the server can be used. Gives its version, or UNKNOWN_VERSION if INFO is not allowed. */
+async function inspect(address: NodeAddress, timeoutMs: number): Promise<string> {
+  const unusable = (why: string) =>
+    new UnavailableError(
+      `${printableAddress(address)} cannot be used: ${why}${/[.!?]$/.test(why) ? "" : "."} Start or name another with --redis, or leave it out: the run then starts its own.`,
+      { code: "EXTERNAL_REDIS" },
+    );
+  // Without a database: ioredis goes on in database 0 when the one asked for does not exist.
+  const client = new Redis({
+    ...clientOptions({ ...address, db: 0 }),
+    lazyConnect: true,
+    enableReadyCheck: false,
+    disconnectTimeout: 100,
+    retryStrategy: () => null,
+  });
+  let cause: unknown;
+  const timer = setTimeout(() => {
+    cause ??= new Error(`no answer within ${timeoutMs / 1000} s`);
+    client.disconnect();
+  }, timeoutMs);
+  client.on("error", (error) => {
+    cause ??= error;
+  });
+  try {
+    await client.connect();
+    await client.ping();
+    await client.select(address.db);
+    const info = await client.info().catch((error) => {
+      if (/NOPERM/.test(messageOf(error))) return "";
+      throw error;
+    });
+    const reason = whyNot(info);
+    if (reason) throw new Error(reason);
+    return field(info, "redis_version") ?? UNKNOWN_VERSION;
+  } catch (error) {
+    throw unusable(explained(messageOf(cause ?? error), address));
+  } finally {
+    clearTimeout(timer);
+    client.disconnect();
+  }
+}
+
+function whyNot(info: string): string | undefined {
+  const version = field(info, "redis_version");
+  if (version !== undefined && !isAccepted(version)) {
+    return `it is version ${version}; ${OLDEST_VERSION} or later is needed`;
+  }
+  if (field(info, "cluster_enabled") === "1") return "it is part of a Redis Cluster, which the harness does not cover";
+  if (field(info, "role") === "slave") return "it is a replica; name its primary";
+  if (field(info, "loading") === "1") return "it is still loading its data; try again later";
+  return undefined;
+}
+
+/** Adds advice to the message of a known error. */
+function explained(message: string, { tls, db }: NodeAddress): string {
+  if (/NOAUTH/.test(message)) return `${message} Add the password: redis://:PASSWORD@... or redis://USER:PASSWORD@...`;
+  if (/WRONGPASS/.test(message)) return `${message} Special characters in it must be percent-encoded.`;
+  if (/DB index/.test(message)) return `it has no database ${db} (${message})`;
+  if (/ECONNREFUSED|ENOENT/.test(message)) return `nothing listens there (${message})`;
+  if (/ENOTFOUND|EAI_AGAIN/.test(message)) return `there is no such host (${message})`;
+  if (tls && /certificate|self.signed/i.test(message)) {
+    return `${message}; give the authority's certificate by NODE_EXTRA_CA_CERTS=FILE`;
+  }
+  return message;
+}
+
+async function removeOwnKeys(nodes: readonly RedisNodeHandle[], prefix: string): Promise<void> {
+  await Promise.all(nodes.map(({ admin }) => deleteOwnKeys(admin, prefix)));
+}

@@ -1,0 +1,74 @@
+import type { TopologyName } from "../../contracts/fault.ts";
+import { arrangeReplication, untilInStep } from "../node-handle.ts";
+import { startSentinel } from "./sentinel.ts";
+import {
+  firstUnplannedExit,
+  type RunningTopology,
+  revive,
+  type StartTopology,
+  serversOf,
+  startNodes,
+  stopAll,
+  type TopologyContext,
+} from "./topology.ts";
+
+/** One server. */
+const startSingle: StartTopology = (context) => startIndependent(context, 1);
+
+/** Five independent servers, unless another number is asked for: a lock holds with a majority of them. */
+const startRedlock: StartTopology = (context) => startIndependent(context, context.nodes ?? 5);
+
+/** A primary, `node:1`, and one replica unless another number of nodes is asked for. There is no automatic failover. */
+const startReplicated: StartTopology = async (context) => {
+  const nodes = await startNodes(context, context.nodes ?? 2);
+  const servers = serversOf(nodes);
+  const [primary, ...replicas] = nodes;
+  if (!primary?.server) throw new Error("A replicated topology needs at least one node.");
+  const { server } = primary;
+  try {
+    await arrangeReplication(primary, replicas);
+  } catch (error) {
+    await stopAll(servers);
+    throw error;
+  }
+  return {
+    nodes,
+    clientNodes: [primary],
+    async reset() {
+      await Promise.all(servers.map(revive));
+      await arrangeReplication(primary, replicas);
+      await server.flush();
+      await untilInStep(primary, replicas);
+    },
+    unplannedExit: firstUnplannedExit(servers),
+    stop: () => stopAll(servers),
+  };
+};
+
+/** How each topology is started; `plan/topologies.ts` says what they are made of. */
+export const startTopology: Readonly<Record<Exclude<TopologyName, "external">, StartTopology>> = {
+  single: startSingle,
+  replicated: startReplicated,
+  sentinel: startSentinel,
+  redlock: startRedlock,
+};
+
+/** Servers that know nothing of each other. */
+async function startIndependent(context: TopologyContext, count: number): Promise<RunningTopology> {
+  const nodes = await startNodes(context, count);
+  const servers = serversOf(nodes);
+  return {
+    nodes,
+    clientNodes: nodes,
+    async reset() {
+      await Promise.all(
+        servers.map(async (server) => {
+          await revive(server);
+          await server.flush();
+        }),
+      );
+    },
+    unplannedExit: firstUnplannedExit(servers),
+    stop: () => stopAll(servers),
+  };
+}

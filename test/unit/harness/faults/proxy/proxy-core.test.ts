@@ -1,0 +1,36 @@
+import { describe, expect, it } from "vitest";
+import { ActiveFault } from "../../../../../harness/faults/proxy/network-fault.ts";
+
+const aimedAt = (targets: string[]) =>
+  new ActiveFault("f1", { prepare: () => () => ({}) }, { targets, parameters: {} });
+
+describe("the targets of a fault", () => {
+  const link = { source: "client:2", node: "node:3" };
+  it.each([
+    [[], true],
+    [["node:3"], true],
+    [["node:1"], false],
+    [["client:2"], true],
+    [["worker:2"], true],
+    [["client:1"], false],
+    [["client:2-node:3"], true],
+    [["worker:2-node:3"], true],
+    [["client:2-node:1"], false],
+    [["node:1", "client:2-node:3"], true],
+    [["node:2-node:3"], false],
+  ])("%j select it: %j", (targets, expected) => {
+    expect(aimedAt(targets).appliesTo(link)).toBe(expected);
+  });
+
+  it("a node alone is not the links from it, and no name selects by a source without a name", () => {
+    expect(aimedAt(["node:2"]).appliesTo({ source: "node:2", node: "node:1" })).toBe(false);
+    expect(aimedAt(["node:2-node:1"]).appliesTo({ source: "node:2", node: "node:1" })).toBe(true);
+    expect(aimedAt(["other", "other-cache"]).appliesTo({ source: "other", node: "cache" })).toBe(false);
+  });
+
+  it("tells whether a whole node is meant", () => {
+    expect(aimedAt([]).appliesToAllOf("node:1")).toBe(true);
+    expect(aimedAt(["node:1"]).appliesToAllOf("node:1")).toBe(true);
+    expect(aimedAt(["client:1-node:1", "client:1"]).appliesToAllOf("node:1")).toBe(false);
+  });
+});

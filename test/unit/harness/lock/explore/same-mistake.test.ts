@@ -1,0 +1,85 @@
+import { expect, test } from "vitest";
+import type { Finding } from "../../../../../harness/contracts/check.ts";
+import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
+import { isSameMistake, type Seen } from "../../../../../harness/lock/explore/same-mistake.ts";
+import type { Schedule } from "../../../../../harness/lock/explore/schedule.ts";
+import { command, execution, keyspace, runOf } from "../../lock/checks/hand-written.ts";
+
+/** @param tags of the findings, with the root first */
+function seen(tags: string[], faults: string[], settings: Partial<Schedule> = {}, events: HistoryEvent[] = []): Seen {
+  const findings = tags.map((tag): Finding => {
+    const [check = "", kind = ""] = tag.split(": ");
+    return { check, class: kind, arm: "set-nx", count: 1, message: "", evidence: events };
+  });
+  const planned = faults.map((name) => ({ plan: `${name}(at=0ms)`, told: "" }));
+  const schedule = { workers: 2, jobs: [], faults: planned, seed: 0, ...settings };
+  return { tag: tags[0]!, findings, schedule, round: runOf(events).armRounds[0]! };
+}
+
+const TWO_HOLDERS = "exclusion: broken promise";
+
+test("a late grant explains two holders only if one of them got the lock late", () => {
+  const known = seen(["validity: dead grant", "exclusion: expired hold"], ["delay-reply"]);
+  const grantedAt = (atMs: number) =>
+    seen([TWO_HOLDERS], ["worker-stop"], {}, [
+      ...execution({ worker: 1, acquire: [0, atMs, { token: "token-one" }] }),
+      command(5, "SET k1 token-one NX PX 1200"),
+    ]);
+  expect(isSameMistake(grantedAt(1_300), known)).toBe(true);
+  expect(isSameMistake(grantedAt(10), known)).toBe(false);
+});
+
+test("a grant after an error is one mistake, and a renewal that stops after an error is another", () => {
+  const known = seen(["validity: no key", TWO_HOLDERS], ["error-reply"]);
+  expect(isSameMistake(seen(["validity: another's key", TWO_HOLDERS], ["redis-oom"]), known)).toBe(true);
+  expect(isSameMistake(seen([TWO_HOLDERS, "linearizability: granted while held"], ["error-reply"]), known)).toBe(true);
+  expect(isSameMistake(seen(["validity: another's key"], ["redis-pause"], { commandTimeoutMs: 50 }), known)).toBe(true);
+  expect(isSameMistake(seen([TWO_HOLDERS], ["error-reply"]), known)).toBe(false);
+  expect(isSameMistake(seen(["validity: no majority", TWO_HOLDERS], ["partition"]), known)).toBe(false);
+});
+
+test("one token for all jobs of a worker explains nothing that happens with one job at a time", () => {
+  const known = seen(["exclusion: same holder"], [], { concurrency: 3 });
+  expect(isSameMistake(seen(["exclusion: released early"], ["worker-stop"], { concurrency: 3 }), known)).toBe(true);
+  expect(isSameMistake(seen(["exclusion: released early"], []), known)).toBe(false);
+  const long = { concurrency: 3, jobs: [{ key: "k1", atMs: 0, forMs: 3_000 }] };
+  expect(isSameMistake(seen(["exclusion: released early"], [], long), known)).toBe(true);
+  expect(isSameMistake(seen([TWO_HOLDERS], ["partition"], long), known)).toBe(false);
+});
+
+test("an early release explains a deleted key and an error of the job, but no expired key and no error of Redis", () => {
+  const known = seen(["exclusion: released early"], []);
+  expect(isSameMistake(seen([TWO_HOLDERS], ["worker-kill"], {}, [command(5, "DEL k1")]), known)).toBe(true);
+  expect(isSameMistake(seen([TWO_HOLDERS], ["worker-kill"], {}, [command(5, "SET k1 a NX")]), known)).toBe(false);
+  expect(isSameMistake(seen(["hygiene: unplanned exit"], [], { jobsThrow: true }), known)).toBe(true);
+  expect(isSameMistake(seen(["hygiene: unplanned exit"], ["error-reply"]), known)).toBe(false);
+});
+
+test("renewals that stop without any fault explain an expired key, but only with the trouble that they need", () => {
+  const expired = (settings: Partial<Schedule>) =>
+    seen([TWO_HOLDERS], ["worker-kill"], settings, [keyspace(5, "expired")]);
+  const known = seen(["renewal: ran out", TWO_HOLDERS], [], { concurrency: 3 });
+  expect(isSameMistake(expired({ concurrency: 3 }), known)).toBe(true);
+  expect(isSameMistake(expired({}), known)).toBe(false);
+  expect(isSameMistake(expired({}), seen(["renewal: ran out", TWO_HOLDERS], []))).toBe(true);
+  expect(isSameMistake(seen([TWO_HOLDERS], [], { concurrency: 3 }, [command(5, "DEL k1")]), known)).toBe(false);
+});
+
+test("a timer that outlives a failed release explains the key that stays, and the timer that stays", () => {
+  const known = seen(["orphan lock: renewed after a failed release"], ["error-reply"]);
+  for (const tag of ["liveness: left by a release", "lost work: never executed", "hygiene: leftovers"])
+    expect(isSameMistake(seen([tag], ["redis-pause"]), known)).toBe(true);
+  expect(isSameMistake(seen(["hygiene: leftovers"], []), known)).toBe(false);
+});
+
+test("calls that wait for silent servers are one mistake, and a call that waits for a dead worker is another", () => {
+  const release = seen(["hang: release"], ["partition"]);
+  expect(isSameMistake(release, seen(["hang: acquire"], ["redis-pause"]))).toBe(true);
+  expect(isSameMistake(release, seen(["hang: acquire"], ["worker-kill"]))).toBe(false);
+});
+
+test("harm without any fault does not follow from a mistake that needs a fault", () => {
+  const known = seen(["orphan lock: no TTL"], ["worker-kill"]);
+  expect(isSameMistake(seen(["liveness: left by a release"], ["error-reply"]), known)).toBe(true);
+  expect(isSameMistake(seen(["liveness: left by a release"], []), known)).toBe(false);
+});

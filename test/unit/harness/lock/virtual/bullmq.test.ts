@@ -1,0 +1,25 @@
+import { expect, test } from "vitest";
+import { currentSimulation } from "../../../../../harness/simulation/current-simulation.ts";
+import { prepareThread } from "../../../../../harness/simulation/replace-globals.ts";
+
+// Every test file runs in a process of its own, so that this harms no other.
+await prepareThread();
+const { SimulatedServer } = await import("../../../../../harness/simulation/servers.ts");
+const { Queue, Worker } = await import("bullmq");
+
+const HOUR_MS = 3_600_000;
+
+test("BullMQ runs a job that is delayed by hours, and a job that is repeated, at the right hours", async () => {
+  const { time, network } = currentSimulation();
+  const { port } = new SimulatedServer("node:1", time, network, { port: 6379, remembers: false });
+  const done: string[] = [];
+  time.at(0, async () => {
+    const connection = { port };
+    const queue = new Queue("jobs", { connection });
+    new Worker("jobs", async ({ name }) => done.push(`${name} ${(time.nowMs / HOUR_MS).toFixed(2)}`), { connection });
+    await queue.add("delayed", {}, { delay: 2.5 * HOUR_MS });
+    await queue.upsertJobScheduler("repeated", { every: HOUR_MS });
+  });
+  await time.run(() => time.nowMs > 2.6 * HOUR_MS);
+  expect(done).toEqual(["repeated 0.00", "repeated 1.00", "repeated 2.00", "delayed 2.50"]);
+});

@@ -1,0 +1,51 @@
+import { expect, test } from "vitest";
+import { uniteParts } from "../../../../../harness/lock/virtual/long-run.ts";
+import type { LockResult } from "../../../../../harness/results/lock-schema.ts";
+import { lockResult, overlapFinding, shortLeaseTrial } from "../../../../fixtures/results/lock-result.ts";
+import { planOf } from "../checks/hand-written.ts";
+
+const stop = { id: "f1", name: "worker-stop", targets: [], parameters: {}, trigger: { kind: "at", atMs: 0 } } as const;
+const plan = { ...planOf(), rounds: [{ round: 1, order: [0], arrivals: [], faults: [stop] }] };
+const unite = (parts: readonly LockResult[], interrupted?: string) =>
+  uniteParts(parts, { plan, planned: 5, interrupted });
+const [first, second] = [lockResult({ seed: 1 }), lockResult({ seed: 2 })];
+
+test("figures are those of all parts, and rounds those of the first", () => {
+  const whole = unite([first, second]);
+  const countsOf = ({ arms, bounds }: LockResult) => [
+    ...arms.flatMap(({ jobs, acquire }) => [jobs.executed, jobs.duplicated, acquire.count]),
+    bounds[0]!.faultWindows.n,
+  ];
+  expect(countsOf(whole)).toEqual(countsOf(first).map((count, index) => count + countsOf(second)[index]!));
+  expect(whole).toMatchObject({ status: "passed", parts: { planned: 5, done: 2, shown: 1 }, faults: first.faults });
+});
+
+test("a part that fails is the one that is shown", () => {
+  const failed = lockResult({ seed: 3, status: "failed", findings: [overlapFinding()] });
+  const { findings, faults } = failed;
+  expect(unite([first, second, failed])).toMatchObject({ status: "failed", parts: { shown: 3 }, findings, faults });
+});
+
+test("a doubt about one part is a doubt about the run", () => {
+  const doubted = { ...second, status: "unknown", statusReason: "A server did not answer." } as const;
+  expect(unite([first, doubted, second])).toMatchObject({
+    status: "unknown",
+    statusReason: "In part 2: A server did not answer.",
+  });
+});
+
+test("parts whose controls have too few duplicates can have enough together", () => {
+  const weak = unite([{ ...first, power: { concurrentDuplicatesInControl: 3, faultWindows: 1, enough: false } }]);
+  expect([weak.status, unite([weak, weak]).status]).toEqual(["unknown", "passed"]);
+});
+
+test("a run that was interrupted does not pass", () => {
+  expect(unite([first, second], "SIGINT").status).toBe("interrupted");
+});
+
+test("a run does not pass if a mistake from virtual time could not be played", () => {
+  const defect = { tag: "ownership: deleted", title: "It broke" };
+  const statusWith = (verdict: "held" | "unknown") =>
+    unite([{ ...first, trials: [{ ...shortLeaseTrial, faults: [], defect, verdict, doubt: "Too busy." }] }]).status;
+  expect([statusWith("held"), statusWith("unknown")]).toEqual(["passed", "unknown"]);
+});
