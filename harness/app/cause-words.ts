@@ -1,8 +1,8 @@
 import type { ArmRound, Evidence } from "../contracts/check.ts";
 import type { HistoryEvent } from "../contracts/history.ts";
+import { duration } from "../core/words.ts";
 import { type FaultWindow, faultWindows } from "../history/fault-windows.ts";
 import { indexRound } from "../history/round-index.ts";
-import { duration } from "../lock/checks/findings.ts";
 import type { SeenHold } from "./locks.ts";
 
 /** Why a job was done twice. */

@@ -1,5 +1,5 @@
 import type { FaultWorker } from "../faults/fault.ts";
-import type { ArmedTrigger, TriggerEvent, TriggerLine } from "../lock/messages.ts";
+import type { ArmedTrigger, TriggerEvent, TriggerLine } from "../faults/triggers.ts";
 import type { LockStep } from "./lock-traffic.ts";
 import { lockName } from "./locks.ts";
 

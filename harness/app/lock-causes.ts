@@ -1,8 +1,8 @@
 import type { Finding } from "../contracts/check.ts";
 import type { HistoryEvent } from "../contracts/history.ts";
 import { groupBy } from "../core/collections.ts";
+import { duration } from "../core/words.ts";
 import { isInterruption, reachesWorker } from "../history/fault-windows.ts";
-import { duration } from "../lock/checks/findings.ts";
 import { capital } from "../results/causes.ts";
 import { type CopyFault, classOfFault, type Explained, evidenceOf, targets, whatHappened } from "./cause-words.ts";
 import { copyOf, lockName, partsOf, type SeenHold } from "./locks.ts";

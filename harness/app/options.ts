@@ -1,5 +1,5 @@
 import { duration, flag, listOption, option, rate, redisUrl, seed, text, whole } from "../core/config/option.ts";
-import { lockOptions } from "../lock/options.ts";
+import { redisBinOption } from "../redis/options.ts";
 
 const program = "Program";
 const effects = "Effects";
@@ -102,5 +102,5 @@ export const appOptions = {
     whenAbsent: "6379, if it is free",
     summary: "A further port of Redis, for programs that always use the same port. 0: none",
   }),
-  redisBin: lockOptions.redisBin,
+  redisBin: redisBinOption(servers),
 } as const;

@@ -5,13 +5,13 @@ import type { Supervisor } from "../core/supervisor/parent.ts";
 import type { Exchange } from "../faults/proxy/connection/connection.ts";
 import { type FaultProxy, startFaultProxy } from "../faults/proxy/fault-proxy.ts";
 import { sourceEnvironment } from "../faults/proxy/sources.ts";
-import { unplannedEnd } from "../lock/run/run-servers.ts";
 import { adminClient } from "../redis/admin-client.ts";
 import type { RedisInstallation } from "../redis/find-system.ts";
 import type { NodeNetwork, RedisNodeHandle } from "../redis/node-handle.ts";
 import { connectExternal } from "../redis/topologies/external.ts";
 import { startTopology } from "../redis/topologies/registry.ts";
 import type { RunningTopology } from "../redis/topologies/topology.ts";
+import { unplannedEnd } from "../redis/topologies/topology.ts";
 import type { Entry } from "./job-trail.ts";
 import { lockName } from "./locks.ts";
 

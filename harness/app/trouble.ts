@@ -2,9 +2,9 @@ import type { FaultParameters } from "../contracts/fault.ts";
 import type { HistoryEvent } from "../contracts/history.ts";
 import { groupBy } from "../core/collections.ts";
 import { formatDurationMs } from "../core/config/units.ts";
+import { duration } from "../core/words.ts";
 import { quoteIfNeeded } from "../faults/plan-language/parse.ts";
 import { faultNamed } from "../faults/registry.ts";
-import { duration } from "../lock/checks/findings.ts";
 import { effectsOf, isStalledCheckKey, LEADERS_PART, lockName, type SeenLock, seenLocks } from "./locks.ts";
 import { commandsByJob, jobCommandOf, takeOf } from "./taken-back.ts";
 

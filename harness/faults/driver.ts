@@ -7,7 +7,7 @@ import type { FaultDefinition, Injection, SystemUnderTest } from "../faults/faul
 import { withDefaults } from "../faults/plan-language/parse.ts";
 import { definitionOf as registered } from "../faults/registry.ts";
 import type { Journal } from "../history/journal.ts";
-import type { ArmedTrigger, TriggerEvent, TriggerLine } from "../lock/messages.ts";
+import type { ArmedTrigger, TriggerEvent, TriggerLine } from "./triggers.ts";
 
 /** Injects and heals the faults of one round of one arm, and records the real times of both. */
 interface FaultDriver {

@@ -2,12 +2,12 @@ import type { ArmRound, CheckedRun, Finding } from "../contracts/check.ts";
 import type { LockPlan, PlannedArm, PlannedTrial } from "../contracts/lock-plan.ts";
 import type { Scenario } from "../contracts/scenario.ts";
 import { builtFile } from "../core/folders.ts";
+import { duration } from "../core/words.ts";
 import { loadStartNs } from "../history/fault-windows.ts";
 import { indexRound, type RoundIndex } from "../history/round-index.ts";
 import { groupByCause, tagOf, uniteFindings } from "../results/causes.ts";
 import type { ArmResult, ExploredLock, FaultRecord, LockResult, TrialResult } from "../results/lock-schema.ts";
 import { sum } from "../statistics/sums.ts";
-import { duration } from "./checks/findings.ts";
 import { chosenTtlMs, renewalOf } from "./checks/hold-commands.ts";
 import { holdsOf } from "./checks/holds.ts";
 import {

@@ -21,6 +21,7 @@ import {
 } from "../core/config/option.ts";
 import { formatDurationMs } from "../core/config/units.ts";
 import { impossible } from "../core/errors.ts";
+import { redisBinOption } from "../redis/options.ts";
 import { topologyNames } from "../redis/topologies/shapes.ts";
 import { parseJobTime, type WrittenJobTime } from "./plan/job-time.ts";
 
@@ -258,12 +259,7 @@ export const lockOptions = {
     default: "process",
     summary: "Start the Redis servers as processes, or as containers of Docker or Podman",
   }),
-  redisBin: option({
-    group: servers,
-    type: text("PATH"),
-    whenAbsent: "on PATH, or a private copy",
-    summary: "The redis-server or valkey-server to start",
-  }),
+  redisBin: redisBinOption(servers),
 
   seed: option({ group: load, type: seed, whenAbsent: "random", summary: "Seed of everything random in the plan" }),
 } as const;

@@ -3,7 +3,6 @@ import { HarnessError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
 import { processorTimeMs } from "../core/process-state.ts";
 import { type Supervisor, spawnOwned } from "../core/supervisor/parent.ts";
-import type { SimulationListener, SimulationServer } from "../lock/virtual/simulation-server.ts";
 
 // Simulations run in a process, and not in a thread: nobody can end a thread that waits in a synchronous call.
 
@@ -41,23 +40,6 @@ export interface WatchedProcess<Offered extends Functions<Offered>> {
   /** Rejects the running call. */
   fail(error: Error): void;
   end(): void;
-}
-
-export type SimulationProcess = WatchedProcess<SimulationServer>;
-
-/**
- * Starts a process in which lock plans are carried out in virtual time, one after the other.
- * @param progress gets the number of complete rounds of the current plan
- */
-export function startSimulationProcess(owner: ProcessOwner, progress = (_done: number) => {}): SimulationProcess {
-  const listener: SimulationListener = {
-    progress,
-    pulse: (isRunning) => started.watch(isRunning),
-    crashed: (message) => started.fail(new Error(message)),
-  };
-  // What a lock prints is dropped, as in a real worker.
-  const started: SimulationProcess = startWatchedProcess("harness/lock/virtual/entry.js", "ignore", listener, owner);
-  return started;
 }
 
 export function startWatchedProcess<Offered extends Functions<Offered>, Listener extends Functions<Listener>>(

@@ -1,9 +1,10 @@
 import type { Check, Evidence, Finding } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { greatest, groupBy, oncePerObject } from "../../core/collections.ts";
+import { count } from "../../core/words.ts";
 import { capabilitiesOf, clockErrorNs, indexRound, lockRounds, type RoundIndex } from "../../history/round-index.ts";
 import { type ExecutionEffect, effectsByJob } from "./effects.ts";
-import { count, excerpt, worker } from "./findings.ts";
+import { excerpt, worker } from "./findings.ts";
 import { plannedKill } from "./holds.ts";
 
 /** A job that had more than one effect. */

@@ -1,6 +1,7 @@
 import type { Check, CheckedRun, Evidence, Finding } from "../../contracts/check.ts";
 import type { CommandDetail, FaultDetail, HistoryEvent } from "../../contracts/history.ts";
 import { greatest, groupBy, oncePerObject } from "../../core/collections.ts";
+import { count, duration, withArticle } from "../../core/words.ts";
 import {
   type BrokenAssumption,
   brokenAssumptionsBetween,
@@ -13,7 +14,7 @@ import {
   workerPauseAt,
 } from "../../history/fault-windows.ts";
 import { capabilitiesOf, type Execution, indexRound, lockRounds, type RoundIndex } from "../../history/round-index.ts";
-import { commandOf, count, duration, endsAfter, excerpt, withArticle, withEnd, worker } from "./findings.ts";
+import { commandOf, endsAfter, excerpt, withEnd, worker } from "./findings.ts";
 import {
   commandsByToken,
   lastStoredKeyOf,

@@ -1,9 +1,10 @@
 import type { Check, CheckedRun } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { greatest, groupBy } from "../../core/collections.ts";
+import { withArticle } from "../../core/words.ts";
 import { brokenAssumptionsBetween } from "../../history/fault-windows.ts";
 import { indexRound, lockRounds, type RoundIndex } from "../../history/round-index.ts";
-import { type Case, excerpt, findingsOf, withArticle, worker } from "./findings.ts";
+import { type Case, excerpt, findingsOf, worker } from "./findings.ts";
 import { renewalOf } from "./hold-commands.ts";
 import { type Hold, holdsOf, promiseOf } from "./holds.ts";
 import { serverKeys } from "./server-keys.ts";

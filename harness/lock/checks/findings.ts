@@ -1,6 +1,7 @@
 import type { Evidence, Finding } from "../../contracts/check.ts";
 import { type CommandDetail, commandText, type HistoryEvent } from "../../contracts/history.ts";
 import { greatest, groupBy } from "../../core/collections.ts";
+import { count, duration } from "../../core/words.ts";
 import type { RoundIndex } from "../../history/round-index.ts";
 
 /** One mistake that a check found. All mistakes of one kind together become one finding. */
@@ -31,22 +32,9 @@ export function findingsOf(check: string, cases: readonly Case[], what = "case")
   });
 }
 
-/** A duration as text: `1.4 s`, `12.3 ms`, `250 µs`. */
-export function duration(ns: number): string {
-  const ms = Math.abs(ns) / 1e6;
-  if (ms >= 120_000) return `${trimmed(ms / 60_000)} min`;
-  if (ms >= 1000) return `${trimmed(ms / 1000)} s`;
-  return ms >= 1 ? `${trimmed(ms)} ms` : `${Math.round(ms * 1000)} µs`;
-}
-
 /** The note on an event that says when the promise ends. */
 export function endsAfter(promise: string, ns: number): string {
   return Math.round(ns / 1000) === 0 ? `${promise} ends here` : `${promise} ends ${duration(ns)} after this`;
-}
-
-/** `1 job`, `3 jobs`. */
-export function count(n: number, one: string, many = `${one}s`): string {
-  return `${n} ${n === 1 ? one : many}`;
 }
 
 /** The evidence: events with notes, in the order of time. An event that has two notes appears once, with both. */
@@ -81,18 +69,9 @@ export function worker(event: { worker: number; incarnation?: number }): string 
     : `worker ${event.worker}`;
 }
 
-function trimmed(value: number): string {
-  return value >= 100 ? value.toFixed(0) : String(Number(value.toPrecision(3)));
-}
-
 /** A command of the trace as text, with the lock's name for its key: `DEL k1 in a script`. */
 export function commandOf({ key, detail }: HistoryEvent): string {
   const { command, args, physicalKey, client } = detail as CommandDetail;
   const named = args.map((arg) => (arg === physicalKey ? (key ?? arg) : arg));
   return `${commandText({ command, args: named, physicalKey: key ?? physicalKey })}${client === "lua" ? " in a script" : ""}`;
-}
-
-/** `a flush`, `an eviction`. */
-export function withArticle(noun: string): string {
-  return `${/^[aeiou]/i.test(noun) ? "an" : "a"} ${noun}`;
 }

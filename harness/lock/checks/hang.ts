@@ -1,4 +1,5 @@
 import type { Check, CheckedRun } from "../../contracts/check.ts";
+import { duration } from "../../core/words.ts";
 import { coveredNs, endOfRoundNs, type Span, workerPauses } from "../../history/fault-windows.ts";
 import {
   capabilitiesOf,
@@ -9,7 +10,7 @@ import {
   type RecordedCall,
   type RoundIndex,
 } from "../../history/round-index.ts";
-import { type Case, duration, excerpt, findingsOf, worker } from "./findings.ts";
+import { type Case, excerpt, findingsOf, worker } from "./findings.ts";
 import { type TakenTime, takenTimesOf } from "./taken-times.ts";
 
 /** Each call of the lock returns within its time limit. It may return an error. */

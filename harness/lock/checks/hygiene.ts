@@ -2,6 +2,7 @@ import type { Check, CheckedRun } from "../../contracts/check.ts";
 import { type CommandDetail, commandText, type HistoryEvent, type TraceDetail } from "../../contracts/history.ts";
 import { greatest, groupBy } from "../../core/collections.ts";
 import { lastErrorLine } from "../../core/errors.ts";
+import { count, duration } from "../../core/words.ts";
 import {
   brokenAssumptionsBetween,
   doneNs,
@@ -12,7 +13,7 @@ import {
   reachesWorker,
 } from "../../history/fault-windows.ts";
 import { capabilitiesOf, indexRound, lockRounds, type RoundIndex } from "../../history/round-index.ts";
-import { type Case, count, duration, excerpt, findingsOf, worker } from "./findings.ts";
+import { type Case, excerpt, findingsOf, worker } from "./findings.ts";
 import { commandsByToken, commandsOfHold, storedKeysOfToken, type TracedCommand } from "./hold-commands.ts";
 import { type Hold, holdsOf } from "./holds.ts";
 import type { StoredKey } from "./key-replay/known-keys.ts";

@@ -1,10 +1,11 @@
 import type { Check, Evidence } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { duration } from "../../core/words.ts";
 import { type FaultWindow, workerPauses } from "../../history/fault-windows.ts";
 import { capabilitiesOf, indexRound, lockRounds, type RoundIndex } from "../../history/round-index.ts";
 import { effectsByJob } from "./effects.ts";
-import { type Case, duration, endsAfter, excerpt, findingsOf, withEnd, worker } from "./findings.ts";
+import { type Case, endsAfter, excerpt, findingsOf, withEnd, worker } from "./findings.ts";
 import { renewalOf, storedKeysOf } from "./hold-commands.ts";
 import { type Hold, holdsOf, type LeasePromise, promiseOf } from "./holds.ts";
 import { ttlOf } from "./redis-commands.ts";

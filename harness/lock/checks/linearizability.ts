@@ -2,6 +2,7 @@ import type { Check, CheckedRun, Evidence } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { oncePerObject } from "../../core/collections.ts";
+import { duration, withArticle } from "../../core/words.ts";
 import { brokenAssumptionsBetween } from "../../history/fault-windows.ts";
 import {
   capabilitiesOf,
@@ -13,7 +14,7 @@ import {
   type RecordedCall,
   type RoundIndex,
 } from "../../history/round-index.ts";
-import { type Case, commandOf, duration, excerpt, findingsOf, withArticle, worker } from "./findings.ts";
+import { type Case, commandOf, excerpt, findingsOf, worker } from "./findings.ts";
 import { shortestTtlMs, storedKeysOfToken } from "./hold-commands.ts";
 import { isGranted } from "./holds.ts";
 import { FREE, linearize, MAX_ORDERS, type ModelOperation, type Unexplained } from "./linearize.ts";

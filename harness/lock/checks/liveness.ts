@@ -2,6 +2,7 @@ import type { Check, CheckedRun } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { groupBy } from "../../core/collections.ts";
+import { count, duration } from "../../core/words.ts";
 import {
   allowedWaitNs,
   coveredNs,
@@ -26,7 +27,7 @@ import {
   type RoundIndex,
 } from "../../history/round-index.ts";
 import { effectsByJob } from "./effects.ts";
-import { type Case, count, duration, excerpt, findingsOf, worker } from "./findings.ts";
+import { type Case, excerpt, findingsOf, worker } from "./findings.ts";
 import { leftoverOf, type TakenTime, takenTimesOf } from "./taken-times.ts";
 import { carriedOutNs } from "./trace-times.ts";
 

@@ -2,6 +2,7 @@ import type { Check, Finding } from "../../contracts/check.ts";
 import type { HistoryEvent, WitnessDetail } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { greatest, groupBy } from "../../core/collections.ts";
+import { count, duration } from "../../core/words.ts";
 import { allowedWaitNs, faultWindows, isInterruption } from "../../history/fault-windows.ts";
 import {
   capabilitiesOf,
@@ -13,7 +14,7 @@ import {
   type RoundIndex,
 } from "../../history/round-index.ts";
 import { effectsByJob } from "./effects.ts";
-import { count, duration, excerpt, worker } from "./findings.ts";
+import { excerpt, worker } from "./findings.ts";
 import { holdsOf } from "./holds.ts";
 import { takenTimesOf } from "./taken-times.ts";
 

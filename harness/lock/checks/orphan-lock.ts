@@ -2,6 +2,7 @@ import type { Check } from "../../contracts/check.ts";
 import { type CommandDetail, commandText, type HistoryEvent } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { greatest, groupBy } from "../../core/collections.ts";
+import { count, duration } from "../../core/words.ts";
 import {
   coveredNs,
   faultWindows,
@@ -20,7 +21,7 @@ import {
   type RecordedCall,
   type RoundIndex,
 } from "../../history/round-index.ts";
-import { type Case, commandOf, count, duration, excerpt, findingsOf, worker } from "./findings.ts";
+import { type Case, commandOf, excerpt, findingsOf, worker } from "./findings.ts";
 import { isOfRival, storedKeysOf } from "./hold-commands.ts";
 import { type Hold, holdsOf } from "./holds.ts";
 import { carries } from "./key-replay/commands.ts";

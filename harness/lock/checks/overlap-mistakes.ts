@@ -1,5 +1,6 @@
 import type { CommandDetail, HistoryEvent } from "../../contracts/history.ts";
 import { groupBy, oncePerObject } from "../../core/collections.ts";
+import { duration } from "../../core/words.ts";
 import {
   type FaultWindow,
   faultWindows,
@@ -8,7 +9,7 @@ import {
   reachesWorker,
 } from "../../history/fault-windows.ts";
 import type { RecordedCall, RoundIndex } from "../../history/round-index.ts";
-import { commandOf, duration, worker } from "./findings.ts";
+import { commandOf, worker } from "./findings.ts";
 import { lastStoredKeyOf, storedKeysOf } from "./hold-commands.ts";
 import { type Hold, holdsOf, type LeasePromise } from "./holds.ts";
 import type { StoredKey } from "./key-replay/known-keys.ts";

@@ -1,7 +1,8 @@
 import type { Check, CheckedRun } from "../../contracts/check.ts";
 import type { CommandDetail, HistoryEvent } from "../../contracts/history.ts";
+import { count, duration } from "../../core/words.ts";
 import { indexRound, lockRounds, type RoundIndex } from "../../history/round-index.ts";
-import { type Case, count, duration, excerpt, findingsOf } from "./findings.ts";
+import { type Case, excerpt, findingsOf } from "./findings.ts";
 import { type Hold, holdsOf } from "./holds.ts";
 import type { Interference } from "./key-replay/commands.ts";
 import { keyIdOf, type StoredKey } from "./key-replay/known-keys.ts";

@@ -2,6 +2,7 @@ import type { Check } from "../../contracts/check.ts";
 import { type CommandDetail, commandText, type HistoryEvent } from "../../contracts/history.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { groupBy, oncePerObject } from "../../core/collections.ts";
+import { duration } from "../../core/words.ts";
 import {
   brokenAssumptionsBetween,
   type FaultWindow,
@@ -19,7 +20,7 @@ import {
   type RoundIndex,
   SAMPLE_EVERY_NS,
 } from "../../history/round-index.ts";
-import { type Case, duration, excerpt, findingsOf, worker } from "./findings.ts";
+import { type Case, excerpt, findingsOf, worker } from "./findings.ts";
 import { renewalCommandsOf, renewalOf, storedKeysOf, storedKeysOfToken } from "./hold-commands.ts";
 import { type Hold, holdsOf } from "./holds.ts";
 import type { StoredKey } from "./key-replay/known-keys.ts";

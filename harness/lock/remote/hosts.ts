@@ -1,8 +1,9 @@
 import { createServer, type Server, type Socket } from "node:net";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
 import { appendWhole } from "../../core/storage-error.ts";
+import type { TriggerLine } from "../../faults/triggers.ts";
 import { type Alignment, align, boundOver, type RoundTrip } from "../../statistics/clock-alignment.ts";
-import { exitWithoutJournal, type TriggerLine, type WorkerAssignment, type WorkerExit } from "../messages.ts";
+import { exitWithoutJournal, type WorkerAssignment, type WorkerExit } from "../messages.ts";
 import type { RunServers } from "../run/run-servers.ts";
 import { connectProcess, type ProcessHandle, type WorkerProcessOptions } from "../run/worker-process.ts";
 import { passOn, targetOf } from "./tunnel.ts";

@@ -1,10 +1,10 @@
 import type { Finding } from "../../contracts/check.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { duration } from "../../core/words.ts";
 import type { Advice } from "../../results/lock-schema.ts";
 import { mean, quantile, sorted } from "../../statistics/quantiles.ts";
 import { gatedMetrics, medianOf, roundsForComparison } from "../../statistics/significance.ts";
 import { sum } from "../../statistics/sums.ts";
-import { duration } from "../checks/findings.ts";
 import type { RoundFacts } from "./round-facts.ts";
 
 /** Advice that follows from the measured times and the findings, each with its reason. */

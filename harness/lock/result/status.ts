@@ -1,5 +1,6 @@
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { groupBy } from "../../core/collections.ts";
+import { duration } from "../../core/words.ts";
 import { type FaultWindow, faultWindows, intersects, isInterruption } from "../../history/fault-windows.ts";
 import type { RoundIndex } from "../../history/round-index.ts";
 import { ENOUGH, powerOfCounts } from "../../results/add-figures.ts";
@@ -10,7 +11,6 @@ import { upperBound95 } from "../../statistics/intervals.ts";
 import { sum } from "../../statistics/sums.ts";
 import { type Duplicate, duplicatesOf } from "../checks/duplicates.ts";
 import { effectsByJob } from "../checks/effects.ts";
-import { duration } from "../checks/findings.ts";
 import { classOf } from "../checks/registry.ts";
 
 interface StatusInput {

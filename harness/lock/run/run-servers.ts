@@ -17,10 +17,11 @@ import { type FindFaketimeOptions, faketimeEnvironment } from "../../redis/faket
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { removeKeysAfterDeath } from "../../redis/leftover-keys.ts";
 import type { RedisNodeHandle } from "../../redis/node-handle.ts";
-import { startRedisServer, type UnplannedExit } from "../../redis/server.ts";
+import { startRedisServer } from "../../redis/server.ts";
 import { clientOptions, connectExternal } from "../../redis/topologies/external.ts";
 import { startTopology } from "../../redis/topologies/registry.ts";
 import type { RunningTopology, SentinelGroup } from "../../redis/topologies/topology.ts";
+import { unplannedEnd } from "../../redis/topologies/topology.ts";
 import type { ClientMark } from "../messages.ts";
 import { startMutexServer } from "./mutex-server.ts";
 import { openNetwork, type RunNetwork } from "./run-network.ts";
@@ -200,44 +201,6 @@ async function answersAt({ name, address }: RedisNodeHandle): Promise<void> {
   } finally {
     client.disconnect();
   }
-}
-
-const MAX_LOG_LINE_LENGTH = 160;
-
-/** The last two lines of a server's log, without warnings about the machine, and without pid, role and time. */
-function lastOfLog(log: string): string {
-  const lines = log
-    .trim()
-    .split("\n")
-    .filter((line) => !line.includes("WARNING"))
-    .slice(-2)
-    .map((line) =>
-      line
-        .replace(/^\d+:\w \d+ \w+ \d{4} [\d:.]+ [.*#-] /, "")
-        .trim()
-        .slice(0, MAX_LOG_LINE_LENGTH),
-    )
-    .filter((line) => line !== "");
-  return lines.length === 0
-    ? ""
-    : ` The last that it wrote: ${lines.map((line) => line.replace(/\.?$/, ".")).join(" ")}`;
-}
-
-export function unplannedEnd(
-  exits: readonly Promise<UnplannedExit>[],
-  network: Pick<RunNetwork, "died"> | undefined,
-): Promise<never> {
-  const serverEnd = Promise.race(exits).then(({ name, code, signal, log }): never => {
-    const how = signal ?? `exit code ${code}`;
-    throw new UnavailableError(
-      `The Redis server ${name} was ended from outside of the run (${how}).${lastOfLog(log)} ` +
-        "Start the run again; if nobody ended the server, look whether the system did (dmesg, out of memory).",
-      { code: "REDIS_DIED" },
-    );
-  });
-  const broken = Promise.race([serverEnd, ...(network ? [network.died] : [])]);
-  broken.catch(() => {});
-  return broken;
 }
 
 /** What some faults need of the lock's servers. */

@@ -7,13 +7,12 @@ import { StorageError } from "../../core/storage-error.ts";
 import { type Supervisor, spawnOwned } from "../../core/supervisor/parent.ts";
 import { withinTime } from "../../core/waiting.ts";
 import { type FaultWorker, nowNs } from "../../faults/fault.ts";
+import type { ArmedTrigger, TriggerLine } from "../../faults/triggers.ts";
 import type { Journal } from "../../history/journal.ts";
 import {
-  type ArmedTrigger,
   endFromOutside,
   type OrchestratorFunctions,
   recordingFailure,
-  type TriggerLine,
   type WorkerAssignment,
   type WorkerExit,
 } from "../messages.ts";

@@ -1,15 +1,14 @@
 import { randomBytes } from "node:crypto";
-import { connect as connectTcp, type Socket } from "node:net";
-import { connect as connectTls } from "node:tls";
+import type { Socket } from "node:net";
 import { Redis } from "ioredis";
 import type { CommandDetail, TraceDetail } from "../../contracts/history.ts";
 import { messageOf } from "../../core/errors.ts";
-import type { NodeAddress } from "../../core/redis-url.ts";
-import { encodeRequest } from "../../faults/proxy/resp/command.ts";
 import type { Journal } from "../../history/journal.ts";
+import { type MonitorConnection, watchServer } from "../../redis/monitor.ts";
+import { parseMonitorLine } from "../../redis/monitor-line.ts";
 import type { RedisNodeHandle } from "../../redis/node-handle.ts";
 import { clientOptions } from "../../redis/topologies/external.ts";
-import { ARGUMENT_LENGTH, createInterpreter, parseMonitorLine, type TracedLine } from "./interpreter.ts";
+import { ARGUMENT_LENGTH, createInterpreter, type TracedLine } from "./interpreter.ts";
 import { type KeyTemplate, keyReader } from "./key-templates.ts";
 
 /** The trace of one node: what happens to the keys of locks there. */
@@ -180,106 +179,6 @@ async function seenEverything({
     });
     client.echo(marker).catch(() => {});
   });
-}
-
-/** A connection that receives the lines of MONITOR, and connects again whenever it is lost. */
-interface MonitorConnection {
-  /** Resolves when MONITOR has begun for the first time. Rejects if the server refuses it. */
-  readonly watching: Promise<void>;
-  /** Since when nothing is received, monotonic ns. Undefined while MONITOR runs. */
-  blindSinceNs(): bigint | undefined;
-  close(): void;
-}
-
-interface MonitorOptions {
-  address: NodeAddress;
-  /** A line, and when its last part was received, monotonic ns. */
-  onLine(line: string, atNs: bigint): void;
-  /** MONITOR runs again. Nothing was received since the given time. */
-  onGap(sinceNs: bigint, untilNs: bigint): void;
-}
-
-const RETRY_MS = 10;
-
-export function watchServer({ address, onLine, onGap }: MonitorOptions): MonitorConnection {
-  let socket: Socket | undefined;
-  let timer: NodeJS.Timeout | undefined;
-  let closed = false;
-  let blindSinceNs: bigint | undefined = process.hrtime.bigint();
-  let everWatched = false;
-  let settle: { resolve(): void; reject(error: Error): void };
-  const watching = new Promise<void>((resolve, reject) => {
-    settle = { resolve, reject };
-  });
-  watching.catch(() => {});
-
-  function open(): void {
-    let rest = "";
-    let lastError = "the connection was closed";
-    const current = connectTo(address);
-    socket = current;
-    current.setNoDelay(true);
-    current.setEncoding("latin1");
-    current.on("error", (error) => {
-      lastError = error.message;
-    });
-    current.once("close", () => {
-      if (closed) return;
-      blindSinceNs ??= process.hrtime.bigint();
-      if (!everWatched) settle.reject(new Error(`MONITOR was not possible: ${lastError}`));
-      else timer = setTimeout(open, RETRY_MS);
-    });
-    let awaited = 0;
-    for (const words of greeting(address)) {
-      awaited += 1;
-      current.write(encodeRequest(words));
-    }
-    current.on("data", (chunk: string) => {
-      const atNs = process.hrtime.bigint();
-      const lines = (rest + chunk).split("\r\n");
-      rest = lines.pop() ?? "";
-      for (const line of lines) {
-        if (awaited === 0) onLine(line, atNs);
-        else if (line.startsWith("-")) {
-          lastError = line.slice(1);
-          current.destroy();
-          return;
-        } else {
-          awaited -= 1;
-          if (awaited === 0) watched(atNs);
-        }
-      }
-    });
-  }
-
-  function watched(atNs: bigint): void {
-    if (everWatched && blindSinceNs !== undefined) onGap(blindSinceNs, atNs);
-    blindSinceNs = undefined;
-    everWatched = true;
-    settle.resolve();
-  }
-
-  open();
-  return {
-    watching,
-    blindSinceNs: () => blindSinceNs,
-    close() {
-      closed = true;
-      clearTimeout(timer);
-      socket?.destroy();
-    },
-  };
-}
-
-function connectTo({ host, port, path, tls, tlsServerName = host }: NodeAddress): Socket {
-  if (path !== undefined) return connectTcp({ path });
-  return tls ? connectTls({ host, port, servername: tlsServerName }) : connectTcp({ host, port });
-}
-
-/** Each of these commands has one reply. After the last reply come the lines of MONITOR. */
-function greeting({ username, password }: NodeAddress): string[][] {
-  const login = password === undefined ? [] : [["AUTH", ...(username === undefined ? [] : [username]), password]];
-  return [...login, ["MONITOR"]];
 }
 
 /** The addresses under which a server knows a client of the harness, its former connections included. */

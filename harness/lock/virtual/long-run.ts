@@ -4,9 +4,10 @@ import { addFigures } from "../../results/add-figures.ts";
 import { uniteFindings } from "../../results/causes.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { addCounts } from "../../results/unite-rounds.ts";
-import { type ProcessOwner, startSimulationProcess } from "../../simulation/simulation-process.ts";
+import type { ProcessOwner } from "../../simulation/simulation-process.ts";
 import type { LockRunMeta } from "../judge-run.ts";
 import { statusOf } from "../result/status.ts";
+import { startSimulationProcess } from "./process.ts";
 import type { JudgedPart } from "./simulation-server.ts";
 
 // A history has about 5.5 kB for each job and lock, and 72 hours have five million jobs. So a long run consists of parts. Each part is a usual run with a seed of

@@ -1,11 +1,11 @@
 import { availableParallelism } from "node:os";
 import { messageOf } from "../../core/errors.ts";
 import { notSimulated } from "../../simulation/server-faults.ts";
-import { startSimulationProcess } from "../../simulation/simulation-process.ts";
 import { isFenced, planOfCell } from "../matrix/cell-plan.ts";
 import type { Cell, CellOutcome } from "../matrix/cells.ts";
 import type { RunCellsOptions } from "../matrix/run-matrix.ts";
 import { cellFolder, storedOutcome, storeOutcome, storePlan } from "../matrix/stored-cells.ts";
+import { startSimulationProcess } from "./process.ts";
 import type { SimulationServer } from "./simulation-server.ts";
 
 type SimulatedMatrixOptions = Pick<

@@ -1,28 +1,17 @@
 import { setMaxListeners } from "node:events";
-import { Redis } from "ioredis";
 import type { ArmRound, Check } from "../../contracts/check.ts";
-import type { PlannedFault } from "../../contracts/fault.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 import type { LockPlan, PlannedArm, PlannedRound } from "../../contracts/lock-plan.ts";
 import { MUTEX_SERVER } from "../../contracts/mutex-server.ts";
 import { randomStream } from "../../core/random-stream.ts";
-import type { CommandWatch, FaultNetwork } from "../../faults/fault.ts";
-import { BusyPoll } from "../../faults/proxy/connection/busy-poll.ts";
-import { DelayLine } from "../../faults/proxy/connection/delay-line.ts";
-import { type ListenAddress, ProxyCore } from "../../faults/proxy/proxy-core.ts";
 import { sourceAddress } from "../../faults/proxy/sources.ts";
-import { faultNamed } from "../../faults/registry.ts";
 import type { Journal } from "../../history/journal.ts";
-import { topologyNamed } from "../../redis/topologies/shapes.ts";
-import type { RunningTopology } from "../../redis/topologies/topology.ts";
-import { setSimulation } from "../../simulation/current-simulation.ts";
-import { VirtualNetwork } from "../../simulation/network.ts";
-import { ReplicatingNode } from "../../simulation/replication.ts";
-import { startSentinels } from "../../simulation/sentinels.ts";
+import type { VirtualNetwork } from "../../simulation/network.ts";
 import { simulatedFault } from "../../simulation/server-faults.ts";
-import { SimulatedNode, SimulatedServer } from "../../simulation/servers.ts";
-import { type VirtualEvent, VirtualProcess, VirtualTime } from "../../simulation/virtual-time.ts";
+import { SimulatedServer } from "../../simulation/servers.ts";
+import { VirtualProcess, type VirtualTime } from "../../simulation/virtual-time.ts";
+import { runWorld, startServers, type World } from "../../simulation/world.ts";
 import { type CheckOutcome, runChecks } from "../checks/registry.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import { runArmRound } from "../run/arm-round.ts";
@@ -81,7 +70,7 @@ export interface RoundToSimulate {
  * Runs one round of one arm in virtual time, and hands over each event as soon as it is recorded. A few events have an earlier time than
  * the one before them. The same input gives the same events, to the byte.
  */
-export async function streamRound(options: RoundToSimulate, onEvent: (event: HistoryEvent) => void): Promise<void> {
+export async function streamRound(options: RoundToSimulate, onEvent: OnEvent): Promise<void> {
   const connectProducer = hasModel(options.plan.queue) ? undefined : await loadProducer(options.plan);
   // The search for the lock's keys takes virtual time and draws random numbers. So it has a round of its own: each round is then the same,
   // whatever was played before it.
@@ -97,53 +86,27 @@ interface RoundWithQueue extends RoundToSimulate {
   connectProducer: ConnectProducer | undefined;
 }
 
-/** True: after this fault, the server has the keys of an earlier moment. */
-const losesLastWrites = ({ name, parameters }: PlannedFault): boolean =>
-  faultNamed(name)?.effects(parameters).takesKeys === "power loss";
-
-async function runInVirtualTime(options: RoundWithQueue, onEvent: (event: HistoryEvent) => void): Promise<void> {
+async function runInVirtualTime(options: RoundWithQueue, onEvent: OnEvent): Promise<void> {
   const { round, arm, seed, startNs = 0 } = options;
   const random = randomStream(seed, "simulation", arm.name, round.round).float;
-  const time = new VirtualTime(startNs);
-  if (options.areTimersExact) time.timerLateNs = 0;
-  const network = new VirtualNetwork(time, random);
-  setSimulation({ time, network, random });
-  let over = false;
-  time.at(0, () => {
-    buildWorldAndRun(options, { time, network, onEvent }).then(
-      () => {
-        over = true;
-      },
-      (error: unknown) => time.fail(error),
-    );
-  });
-  await time.run(() => over);
-  if (!over) throw new Error("The simulation came to a standstill: nobody waits for anything any more");
+  await runWorld({ random, startNs, areTimersExact: options.areTimersExact }, (world) =>
+    runRound(options, world, onEvent),
+  );
 }
 
-interface World {
-  time: VirtualTime;
-  network: VirtualNetwork;
-  onEvent(event: HistoryEvent): void;
-}
+type OnEvent = (event: HistoryEvent) => void;
 
 const KEY_PREFIX = "holdfast:simulation:";
 
-async function buildWorldAndRun(
+async function runRound(
   { plan, round, arm, seed, startProcess, connectProducer }: RoundWithQueue,
-  { time, network, onEvent }: World,
-) {
-  const { nodes: count = 1, clientNodes = 1, sentinels = 0 } = topologyNamed(plan.topology) ?? {};
-  const { slowsFloods = false } = plan;
-  const remembers = round.faults.some(losesLastWrites);
-  const startServers = (kind: string, length: number) =>
-    Array.from({ length }, (_, index) => {
-      const name = `${kind}:${index + 1}`;
-      return new SimulatedServer(name, time, network, { remembers, slowsFloods, address: sourceAddress(name) });
-    });
-  const servers = startServers("node", count);
-  const proxy = plan.proxied ? new SimulatedProxy(new VirtualProcess("proxy", time), seed) : undefined;
-  const topology = await topologyOf(servers, startServers("sentinel", sentinels), clientNodes, proxy);
+  { time, network }: World,
+  onEvent: OnEvent,
+): Promise<void> {
+  const { servers, proxy, topology } = await startServers(
+    { time, network },
+    { topology: plan.topology, faults: round.faults, proxied: plan.proxied, slowsFloods: plan.slowsFloods, seed },
+  );
   const outside = new VirtualProcess("outside of all faults", time);
   const enforceFencing = plan.fencing === "on";
   const witness = new SimulatedWitness(outside, network, { enforceFencing });
@@ -199,7 +162,7 @@ async function buildWorldAndRun(
       workers,
       queue: plan.load.kind === "open" ? producer : undefined,
       witness: witness.reader,
-      trace: plan.trace ? traceServers(servers.slice(0, clientNodes), time.current) : undefined,
+      trace: plan.trace ? traceServers(servers.slice(0, topology.clientNodes.length), time.current) : undefined,
       startNs: 0n,
       journal: journalOf(time.current, 0),
       system: { nodes: topology.nodes, topology, network: proxy },
@@ -221,46 +184,10 @@ function startQueueServer(time: VirtualTime, network: VirtualNetwork): LockNode 
 
 const addressOf = (worker: number) => sourceAddress(`client:${worker}`);
 
-async function topologyOf(
-  servers: readonly SimulatedServer[],
-  sentinels: readonly SimulatedServer[],
-  clientNodes: number,
-  proxy: SimulatedProxy | undefined,
-): Promise<RunningTopology> {
-  const portOf = async ({ name, port }: SimulatedServer) => (await proxy?.addNode(name, port))?.port ?? port;
-  const nodes = await Promise.all(
-    servers.map(async (server) => {
-      const { port } = server;
-      const connectAdmin = () => {
-        const client = new Redis({ port, maxRetriesPerRequest: null });
-        client.on("error", () => {});
-        return client;
-      };
-      return new SimulatedNode(server, await portOf(server), connectAdmin);
-    }),
-  );
-  const unplannedExit = new Promise<never>(() => {});
-  const topology = {
-    nodes,
-    clientNodes: nodes.slice(0, clientNodes),
-    unplannedExit,
-    async reset() {},
-    async stop() {},
-  };
-  if (clientNodes === nodes.length) return topology;
-  // The nodes that clients do not know are replicas of the first one.
-  const replicating: ReplicatingNode[] = [];
-  for (const [index, server] of servers.entries())
-    replicating.push(new ReplicatingNode(server, nodes[index]!.address.port, replicating[0]));
-  if (sentinels.length === 0) return topology;
-  const members = await Promise.all(sentinels.map(async (server) => ({ server, port: await portOf(server) })));
-  return { sentinelGroup: startSentinels(members, replicating), ...topology };
-}
-
 /** Events go into the history at once. A process that has ended records nothing. */
 function journalOn(
   process: VirtualProcess,
-  onEvent: World["onEvent"],
+  onEvent: OnEvent,
   who: Pick<HistoryEvent, "round" | "arm" | "worker"> & { incarnation: number | undefined },
 ): Journal {
   let closed = false;
@@ -297,77 +224,6 @@ function journalOn(
     flush() {},
     close() {
       closed = true;
-    },
-  };
-}
-
-/** The fault proxy of a run, in a process of the simulation: the same code, with the same faults. */
-class SimulatedProxy implements FaultNetwork {
-  private readonly core: ProxyCore;
-  private readonly watches = new Map<string, () => void>();
-  private readonly process: VirtualProcess;
-  private readonly time: VirtualTime;
-
-  constructor(process: VirtualProcess, seed: number) {
-    this.process = process;
-    this.time = process.time;
-    const orchestrator = this.time.current;
-    const tell = (id: string) => {
-      this.time.at(this.time.nowNs, () => this.watches.get(id)?.(), orchestrator);
-    };
-    // Simulated sockets call back when data arrive, so the proxy needs no polling.
-    const busyPoll = new BusyPoll({ now: () => this.time.nowMs, nextTurn() {} });
-    const delayLine = new DelayLine((onTime) => exactTimer(process, onTime));
-    const events = { watchedCommand: tell, connected: () => {}, replied: () => {} };
-    this.core = new ProxyCore(seed, events, () => {}, { busyPoll, delayLine });
-  }
-
-  addNode(name: string, port: number): Promise<ListenAddress> {
-    return this.inProxy(() => this.core.addNode({ name, upstream: { host: "127.0.0.1", port } }));
-  }
-
-  setFault: FaultNetwork["setFault"] = (id, fault) => this.inProxy(() => this.core.setFault(id, fault));
-
-  clearFault: FaultNetwork["clearFault"] = (id) => this.inProxy(() => this.core.clearFault(id));
-
-  redirect = async (node: string, to: string): Promise<void> => this.core.redirect(node, to);
-
-  onCommand = async (id: string, watch: CommandWatch, onApplied: () => void): Promise<() => Promise<void>> => {
-    this.watches.set(id, onApplied);
-    await this.inProxy(() => this.core.setWatch(id, watch));
-    return async () => {
-      this.watches.delete(id);
-      await this.clearFault(id);
-    };
-  };
-
-  private inProxy<Value>(act: () => Promise<Value>): Promise<Value> {
-    const asking = this.time.current;
-    return new Promise((resolve, reject) => {
-      const goBack = (settle: () => void) => this.time.at(this.time.nowNs, settle, asking);
-      this.time.at(
-        this.time.nowNs,
-        () => {
-          act().then(
-            (value) => goBack(() => resolve(value)),
-            (error: unknown) => goBack(() => reject(error)),
-          );
-        },
-        this.process,
-      );
-    });
-  }
-}
-
-function exactTimer(process: VirtualProcess, onTime: (nowMs: number) => void): { set(atMs: number): void } {
-  const { time } = process;
-  let event: VirtualEvent | undefined;
-  return {
-    set(atMs) {
-      if (event) time.cancel(event);
-      // Rounded to whole nanoseconds, the event may come a little before its time in milliseconds.
-      const fire = () => onTime(Math.max(time.nowMs, atMs));
-      event = atMs === Number.POSITIVE_INFINITY ? undefined : time.at(atMs * 1e6, fire, process);
     },
   };
 }

@@ -1,9 +1,10 @@
 import { setImmediate } from "node:timers/promises";
+import { type ArmedTrigger, createTriggers, type TriggerLine, type Triggers } from "../../faults/triggers.ts";
 import type { Journal } from "../../history/journal.ts";
 import type { VirtualNetwork } from "../../simulation/network.ts";
 import { remembered } from "../../simulation/remembered.ts";
 import { VirtualProcess, type VirtualTime } from "../../simulation/virtual-time.ts";
-import { type ArmedTrigger, createTriggers, type TriggerLine, type Triggers, type WorkerExit } from "../messages.ts";
+import type { WorkerExit } from "../messages.ts";
 import { type WorkerProcess, type WorkerProcessOptions, WorkerRefusal } from "../run/worker-process.ts";
 import type { KeyTemplate } from "../trace/key-templates.ts";
 import { type ConnectedWorker, connectWorker, runSaturation, type Workloads } from "../worker/connected-worker.ts";

@@ -19,21 +19,15 @@ import { exportedFunction, loadModule } from "../../core/load-module.ts";
 import { keepSecret } from "../../core/secrets.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
 import type { ClockChange } from "../../faults/fault.ts";
+import { type ArmedTrigger, createTriggers, reportToOrchestrator } from "../../faults/triggers.ts";
 import { type Journal, openJournal } from "../../history/journal.ts";
+import { watchServer } from "../../redis/monitor.ts";
+import { parseMonitorLine } from "../../redis/monitor-line.ts";
 import { isChange, writeOf } from "../checks/redis-commands.ts";
-import {
-  type ArmedTrigger,
-  type ClientMark,
-  createTriggers,
-  endWithoutJournal,
-  type OrchestratorFunctions,
-  reportToOrchestrator,
-  type WorkerAssignment,
-} from "../messages.ts";
+import { type ClientMark, endWithoutJournal, type OrchestratorFunctions, type WorkerAssignment } from "../messages.ts";
 import { connectWitness } from "../run/witness.ts";
-import { keysOf, parseMonitorLine } from "../trace/interpreter.ts";
+import { keysOf } from "../trace/interpreter.ts";
 import { type KeyTemplate, namesOfOneKey, templatesOf } from "../trace/key-templates.ts";
-import { watchServer } from "../trace/node-trace.ts";
 import {
   type ConnectedWorker,
   connectWorker,

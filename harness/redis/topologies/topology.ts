@@ -1,8 +1,9 @@
 import { numbered } from "../../contracts/fault.ts";
+import { UnavailableError } from "../../core/errors.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { RedisInstallation } from "../find-system.ts";
 import { type NodeNetwork, ownedNode, type RedisNodeHandle } from "../node-handle.ts";
-import { type RedisServer, startRedisServer, type UnplannedExit } from "../server.ts";
+import { type RedisServer, startRedisServer, type UnplannedExit, type UnplannedExit } from "../server.ts";
 import type { Directives } from "../server-process.ts";
 
 export interface TopologyContext {
@@ -94,4 +95,44 @@ export async function revive(server: RedisServer): Promise<void> {
 /** The servers behind nodes that the run owns. */
 export function serversOf(nodes: readonly RedisNodeHandle[]): RedisServer[] {
   return nodes.flatMap(({ server }) => (server ? [server] : []));
+}
+
+
+
+const MAX_LOG_LINE_LENGTH = 160;
+
+/** The last two lines of a server's log, without warnings about the machine, and without pid, role and time. */
+function lastOfLog(log: string): string {
+  const lines = log
+    .trim()
+    .split("\n")
+    .filter((line) => !line.includes("WARNING"))
+    .slice(-2)
+    .map((line) =>
+      line
+        .replace(/^\d+:\w \d+ \w+ \d{4} [\d:.]+ [.*#-] /, "")
+        .trim()
+        .slice(0, MAX_LOG_LINE_LENGTH),
+    )
+    .filter((line) => line !== "");
+  return lines.length === 0
+    ? ""
+    : ` The last that it wrote: ${lines.map((line) => line.replace(/\.?$/, ".")).join(" ")}`;
+}
+
+export function unplannedEnd(
+  exits: readonly Promise<UnplannedExit>[],
+  network: { died: Promise<never> } | undefined,
+): Promise<never> {
+  const serverEnd = Promise.race(exits).then(({ name, code, signal, log }): never => {
+    const how = signal ?? `exit code ${code}`;
+    throw new UnavailableError(
+      `The Redis server ${name} was ended from outside of the run (${how}).${lastOfLog(log)} ` +
+        "Start the run again; if nobody ended the server, look whether the system did (dmesg, out of memory).",
+      { code: "REDIS_DIED" },
+    );
+  });
+  const broken = Promise.race([serverEnd, ...(network ? [network.died] : [])]);
+  broken.catch(() => {});
+  return broken;
 }

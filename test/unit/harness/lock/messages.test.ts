@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { createTriggers } from "../../../../harness/lock/messages.ts";
+import { createTriggers } from "../../../../harness/faults/triggers.ts";
 
 function recorded() {
   const log: string[] = [];

@@ -6,8 +6,9 @@ import type {
   ReleaseOutcome,
 } from "../../../../../harness/contracts/lock-adapter.ts";
 import type { Delivery } from "../../../../../harness/contracts/queue.ts";
+import { createTriggers } from "../../../../../harness/faults/triggers.ts";
 import type { Journal, JournalEntry } from "../../../../../harness/history/journal.ts";
-import { createTriggers, type WorkerAssignment } from "../../../../../harness/lock/messages.ts";
+import type { WorkerAssignment } from "../../../../../harness/lock/messages.ts";
 import { type ExecutionTools, execute, renewByHand } from "../../../../../harness/lock/worker/execution.ts";
 
 interface Situation {

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { parseMonitorLine } from "../../../../../harness/lock/trace/interpreter.ts";
+import { parseMonitorLine } from "../../../../harness/redis/monitor-line.ts";
 
 const words = (text: string) => parseMonitorLine(`+1700000000.000001 [0 127.0.0.1:5000] ${text}`)?.words;
 

@@ -1,0 +1,21 @@
+/** A duration as text: `1.4 s`, `12.3 ms`, `250 µs`. */
+export function duration(ns: number): string {
+  const ms = Math.abs(ns) / 1e6;
+  if (ms >= 120_000) return `${trimmed(ms / 60_000)} min`;
+  if (ms >= 1000) return `${trimmed(ms / 1000)} s`;
+  return ms >= 1 ? `${trimmed(ms)} ms` : `${Math.round(ms * 1000)} µs`;
+}
+
+/** `1 job`, `3 jobs`. */
+export function count(n: number, one: string, many = `${one}s`): string {
+  return `${n} ${n === 1 ? one : many}`;
+}
+
+function trimmed(value: number): string {
+  return value >= 100 ? value.toFixed(0) : String(Number(value.toPrecision(3)));
+}
+
+/** `a flush`, `an eviction`. */
+export function withArticle(noun: string): string {
+  return `${/^[aeiou]/i.test(noun) ? "an" : "a"} ${noun}`;
+}
