@@ -12,6 +12,7 @@ const isolated = [
   "harness/lock/virtual",
   "harness/lock/explore",
   "harness/cli/commands",
+  "harness/api/*",
 ].map((folder) => `test/unit/${folder}/**/*.test.ts`);
 
 /**

@@ -3,6 +3,8 @@ import { Redis } from "ioredis";
 import { type CrdtEntry, crdtRegistry } from "../../workloads/crdts/registry.ts";
 import { HybridLogicalClock } from "../../workloads/crdts/types/hlc.ts";
 import { lockRegistry } from "../../workloads/locks/registry.ts";
+import type { Run } from "../api/run.ts";
+import { findWorkload, loadLock } from "../api/workloads.ts";
 import type { CrdtAdapter, Replica, ReplicaContext } from "../contracts/crdt-adapter.ts";
 import { DEFAULT_ELEMENTS, type Field, type Operation, type OperationKind } from "../contracts/crdt-fields.ts";
 import type { CreateLock, LockNode } from "../contracts/lock-adapter.ts";
@@ -16,9 +18,7 @@ import { type FaultProxy, startFaultProxy } from "../faults/proxy/fault-proxy.ts
 import type { RedisInstallation } from "../redis/find-system.ts";
 import { type RedisServer, startRedisServer } from "../redis/server.ts";
 import { summariseLatencies } from "../statistics/histogram.ts";
-import type { Run } from "./run.ts";
 import { type MicroBenchmark, type PreparedBenchmark, timeBatch } from "./run-benchmarks.ts";
-import { findWorkload, loadLock } from "./workloads.ts";
 
 /** All benchmarks of `harness bench`, in the order in which they run. */
 export function benchmarkRegistry(servers: BenchServers): readonly MicroBenchmark[] {

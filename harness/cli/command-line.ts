@@ -1,3 +1,5 @@
+import type { ConfigFile } from "../api/config/config-file.ts";
+import { createProgress, drawsInPlace, usesColour } from "../api/terminal.ts";
 import { didYouMean, nearestName } from "../core/config/nearest.ts";
 import {
   flagName,
@@ -13,9 +15,7 @@ import { UsageError } from "../core/errors.ts";
 import { redactValues } from "../core/redis-url.ts";
 import type { Command, CommandInput, CommandIo } from "./command.ts";
 import { commandIndex } from "./commands/index.ts";
-import type { ConfigFile } from "./config/config-file.ts";
 import { signalExitCodes, watchSignals } from "./signals.ts";
-import { createProgress, drawsInPlace, usesColour } from "./terminal.ts";
 
 /** Runs the command that the arguments of this process name, and gives the exit code. Never rejects. */
 export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr">): Promise<number> {
@@ -110,7 +110,7 @@ async function informationFor([name = "", ...rest]: readonly string[], width: nu
     return topic === undefined ? formatStartPage(width) : await helpOf(topic, width);
   }
   if (name === "--version" || name === "-V") {
-    const { version } = await import("./version.ts");
+    const { version } = await import("../api/version.ts");
     return `${version()}\n`;
   }
   if (name === "--complete") {
@@ -210,7 +210,7 @@ const PREFIX = "HARNESS_".length;
 
 async function configFile(named: string | undefined, cwd: string): Promise<ConfigFile | undefined> {
   // Only commands with a configuration file load this, because it takes long to load.
-  const { readConfigFile } = await import("./config/config-file.ts");
+  const { readConfigFile } = await import("../api/config/config-file.ts");
   return await readConfigFile({ named, cwd });
 }
 

@@ -1,6 +1,6 @@
+import type { ConfigFile } from "../api/config/config-file.ts";
+import type { Progress } from "../api/terminal.ts";
 import type { OptionTable, Resolved } from "../core/config/option.ts";
-import type { ConfigFile } from "./config/config-file.ts";
-import type { Progress } from "./terminal.ts";
 
 export interface Positional {
   name: string;

@@ -1,7 +1,7 @@
+import { columnOf, type Row, table, wrap } from "../api/terminal.ts";
 import { flagName, flagText, type OptionData, variableName } from "../core/config/option.ts";
 import type { Command, Positional } from "./command.ts";
 import { commandIndex } from "./commands/index.ts";
-import { columnOf, type Row, table, wrap } from "./terminal.ts";
 
 /** The text of `harness` and `harness --help`. */
 export function formatStartPage(width: number): string {

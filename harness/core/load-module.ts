@@ -55,7 +55,7 @@ export function typeScriptLoader(): Promise<Jiti> {
 
 async function createLoader(fsCache: string | false): Promise<Jiti> {
   const { createJiti } = await import("jiti");
-  return createJiti(import.meta.url, { alias: { holdfast: builtFile("harness/cli/library.js") }, fsCache });
+  return createJiti(import.meta.url, { alias: { holdfast: builtFile("harness/api/library.js") }, fsCache });
 }
 
 /** Recognises standard (TC39) decorators. Legacy decorators have no such context. */

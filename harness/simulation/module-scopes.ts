@@ -98,7 +98,7 @@ function loadReExports(): void {
  * CommonJS and TypeScript have no query, so they get that of the current scope. Virtual time stands still until the import is done.
  */
 const RESOLVE_HOOK = `
-const LIBRARY = "harness/cli/library.js";
+const LIBRARY = "harness/api/library.js";
 // A project can have another installation than the one that runs.
 const installations = new Set();
 const isHoldfast = (url) => [...installations].some((folder) => url.startsWith(folder));

@@ -225,7 +225,7 @@ test("a run that fails in the middle leaves no thread behind: its process ends",
   const program = join(folder, "program.mjs");
   writeFileSync(
     program,
-    `import { converge } from ${JSON.stringify(resolve("dist/harness/cli/library.js"))};
+    `import { converge } from ${JSON.stringify(resolve("dist/harness/api/library.js"))};
 const options = { out: "/proc/nope", crdt: "pn-counter", schedules: 2, threads: 4 };
 console.log(await converge(options).catch(({ name }) => name));`,
   );
@@ -278,7 +278,7 @@ test("counterexamples as a test of one's own: it fails while the fault is there,
   const text = readFileSync(emitted, "utf8");
   expect(text).toContain('fileURLToPath(new URL("../mine.mjs", import.meta.url))');
   const imports = {
-    holdfast: resolve("dist/harness/cli/library.js"),
+    holdfast: resolve("dist/harness/api/library.js"),
     vitest: resolve("node_modules/vitest/dist/index.js"),
   };
   writeFileSync(

@@ -1,7 +1,7 @@
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { probeModule } from "../../harness/cli/module-probe.ts";
+import { probeModule } from "../../harness/api/module-probe.ts";
 import { isAlive } from "../../harness/core/supervisor/process-identity.ts";
 import { childrenIn, startChildren } from "./daemons.ts";
 import { folderForTest, until } from "./run-harness.ts";

@@ -60,7 +60,7 @@ describe("what is packed", () => {
       paths.filter((path) => !/^(dist|docs)\/|^(README|CHANGELOG)\.md$|^LICENSE$|^package\.json$/.test(path)),
     ).toEqual([]);
     expect(paths.filter((path) => /\.map$|(?<!\.d)\.ts$|\.test\./.test(path))).toEqual([]);
-    expect(paths).toContain("dist/types/harness/cli/library.d.cts");
+    expect(paths).toContain("dist/types/harness/api/library.d.cts");
     expect(paths.filter((path) => /^dist\/types\/(reports\/html|workloads\/locks)/.test(path))).toEqual([]);
     // Megabytes: of the tarball, and of what it unpacks to.
     expect(packed.size / 1e6).toBeLessThan(1.6);

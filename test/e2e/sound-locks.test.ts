@@ -2,8 +2,8 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { subjectOf } from "../../harness/cli/commands/explore.ts";
-import { findMatrixLocks } from "../../harness/cli/workloads.ts";
+import { subjectOf } from "../../harness/api/explore/explore.ts";
+import { findMatrixLocks } from "../../harness/api/workloads.ts";
 import { bundleProgram } from "../bundle.ts";
 
 const folder = resolve("test/fixtures/locks/sound");

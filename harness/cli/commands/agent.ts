@@ -1,4 +1,7 @@
 import { availableParallelism } from "node:os";
+import { commonOptions } from "../../api/config/common-options.ts";
+import { findHere, openAgentsQueue } from "../../api/other-machines.ts";
+import { buildName } from "../../api/version.ts";
 import { defaultAgentName, runAgent } from "../../converge/agents/agent.ts";
 import { agentQueue } from "../../converge/options.ts";
 import { runConverge } from "../../converge/run-converge.ts";
@@ -6,9 +9,6 @@ import { duration, option, redisUrl, whole, word } from "../../core/config/optio
 import { endForeign, startSupervisor } from "../../core/supervisor/parent.ts";
 import { startMarking } from "../../core/supervisor/process-identity.ts";
 import { defineCommand } from "../command.ts";
-import { commonOptions } from "../config/common-options.ts";
-import { findHere, openAgentsQueue } from "../other-machines.ts";
-import { buildName } from "../version.ts";
 
 const group = "Agent";
 

@@ -1,6 +1,20 @@
 import { writeFileSync } from "node:fs";
 import { basename, join, resolve } from "node:path";
 import { scenarioRegistry } from "../../../workloads/scenarios/registry.ts";
+import { storedRunOptions } from "../../api/config/common-options.ts";
+import { baseFolder } from "../../api/config/config-file.ts";
+import {
+  cellsOfPlan,
+  expectationsOfPlan,
+  failOnOf,
+  findScenarios,
+  readMatrixPlan,
+  replayOfCell,
+} from "../../api/matrix/matrix.ts";
+import { loadReporters, runReporters } from "../../api/reporters.ts";
+import { exitCodeOf } from "../../api/run.ts";
+import { findRunFolder, newestOf, runFolderArgument } from "../../api/stored-run.ts";
+import { findMatrixLocks, matrixWorkloads } from "../../api/workloads.ts";
 import { assembleAppResult } from "../../app/assemble-result.ts";
 import { appPlanSchema } from "../../app/plan.ts";
 import { flag } from "../../core/config/option.ts";
@@ -15,13 +29,6 @@ import type { MatrixResult } from "../../results/matrix-schema.ts";
 import { PLAN_FILE, RESULT_FILE, readResult, resultText } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
 import { type CommandIo, defineCommand } from "../command.ts";
-import { storedRunOptions } from "../config/common-options.ts";
-import { baseFolder } from "../config/config-file.ts";
-import { loadReporters, runReporters } from "../reporters.ts";
-import { exitCodeOf } from "../run.ts";
-import { findRunFolder, newestOf, runFolderArgument } from "../stored-run.ts";
-import { findMatrixLocks, matrixWorkloads } from "../workloads.ts";
-import { cellsOfPlan, expectationsOfPlan, failOnOf, findScenarios, readMatrixPlan, replayOfCell } from "./matrix.ts";
 
 export const command = defineCommand({
   name: "check",

@@ -2,6 +2,8 @@ import { createServer } from "node:net";
 import { cpus, freemem, release, type } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import { createColors } from "picocolors";
+import { wrap } from "../../api/terminal.ts";
+import { toolFacts } from "../../api/version.ts";
 import { flag, listOption, redisUrl, shellQuote, text } from "../../core/config/option.ts";
 import { impossible, messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
@@ -11,8 +13,6 @@ import { findLeftoverRuns, isRunName, type LeftoverSearch, removeLeftoverRun } f
 import { withExternalServer } from "../../redis/topologies/external.ts";
 import { quantile, sorted } from "../../statistics/quantiles.ts";
 import { defineCommand } from "../command.ts";
-import { wrap } from "../terminal.ts";
-import { toolFacts } from "../version.ts";
 
 const group = "Output";
 const servers = "Redis";

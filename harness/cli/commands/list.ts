@@ -1,9 +1,9 @@
+import { type Row, table, wrap } from "../../api/terminal.ts";
 import type { Check } from "../../contracts/check.ts";
 import type { FaultDescription, MachineNeed } from "../../contracts/fault.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { flag } from "../../core/config/option.ts";
 import { defineCommand } from "../command.ts";
-import { type Row, table, wrap } from "../terminal.ts";
 
 interface Listed {
   name: string;

@@ -1,9 +1,9 @@
 import { resolve } from "node:path";
+import { commonOptions } from "../../api/config/common-options.ts";
 import { flag, option, seed, text, whole } from "../../core/config/option.ts";
 import { startSupervisor } from "../../core/supervisor/parent.ts";
 import { runProxyServer } from "../../faults/toxiproxy-api/run-proxy-server.ts";
 import { defineCommand } from "../command.ts";
-import { commonOptions } from "../config/common-options.ts";
 
 const group = "Proxy";
 

@@ -1,15 +1,15 @@
 import { writeFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { renderBundleHtml } from "../../../reports/html/page.ts";
+import { storedRunOptions } from "../../api/config/common-options.ts";
+import { baseFolder } from "../../api/config/config-file.ts";
+import { loadReporters, NOT_REPORTED, runReporters } from "../../api/reporters.ts";
+import { findRunFolder, runFolderArgument } from "../../api/stored-run.ts";
 import { option, text } from "../../core/config/option.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { withKnownLength } from "../../lock/result/recheck.ts";
 import { readResult } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
-import { storedRunOptions } from "../config/common-options.ts";
-import { baseFolder } from "../config/config-file.ts";
-import { loadReporters, NOT_REPORTED, runReporters } from "../reporters.ts";
-import { findRunFolder, runFolderArgument } from "../stored-run.ts";
 
 export const command = defineCommand({
   name: "report",

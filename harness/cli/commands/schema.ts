@@ -1,7 +1,7 @@
 import { z } from "zod";
+import { configSchema } from "../../api/config/config-file.ts";
 import { resultSchema } from "../../results/result-schema.ts";
 import { defineCommand } from "../command.ts";
-import { configSchema } from "../config/config-file.ts";
 
 const schemas: Readonly<Record<string, () => z.ZodType>> = {
   ...Object.fromEntries(resultSchema.options.map((schema) => [schema.shape.kind.value, () => schema])),

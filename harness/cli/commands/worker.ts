@@ -1,13 +1,13 @@
 import { hostname } from "node:os";
+import { commonOptions } from "../../api/config/common-options.ts";
+import { findSentModule } from "../../api/other-machines.ts";
+import { buildName } from "../../api/version.ts";
 import { address, duration, option, whole, word } from "../../core/config/option.ts";
 import { UsageError } from "../../core/errors.ts";
 import { makeOwnedFolder, startSupervisor } from "../../core/supervisor/parent.ts";
 import { joinToken } from "../../lock/options.ts";
 import { joinRun } from "../../lock/remote/join.ts";
 import { defineCommand } from "../command.ts";
-import { commonOptions } from "../config/common-options.ts";
-import { findSentModule } from "../other-machines.ts";
-import { buildName } from "../version.ts";
 
 const group = "Worker";
 

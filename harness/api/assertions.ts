@@ -1,0 +1,187 @@
+import { exampleOf } from "../../reports/documents/converge.ts";
+import { causeOfDefect, exploreHeadline } from "../../reports/documents/explore.ts";
+import { causesOf } from "../../reports/evidence/describe.ts";
+import { shownFolder } from "../../reports/format.ts";
+import { headline } from "../../reports/summary/lock.ts";
+import { renderCauses } from "../../reports/terminal/reporter.ts";
+import { createPaint } from "../../reports/terminal/text.ts";
+import { messageOf, UsageError } from "../core/errors.ts";
+import type { ShownFinding } from "../results/causes.ts";
+import type { ConvergeResult } from "../results/converge-schema.ts";
+import type { ExploreResult } from "../results/explore-schema.ts";
+import type { LockResult } from "../results/lock-schema.ts";
+import type { MatrixResult } from "../results/matrix-schema.ts";
+import { type Result, resultSchema } from "../results/result-schema.ts";
+import { runFolder, whatThisIs } from "./runs.ts";
+
+/** Whether a result proves a claim, such as "the lock held". */
+export interface Judgement {
+  /** `unknown`: the run cannot say. Then the assertion of the claim fails, and also the assertion of its opposite. */
+  verdict: "yes" | "no" | "unknown";
+  /** The verdict, the findings with their evidence, the command that runs it again, and the folder. */
+  message: string;
+}
+
+const paint = createPaint(false);
+const width = 100;
+const maxCells = 5;
+const maxCounterexamples = 3;
+
+/**
+ * Did the lock hold? A run without faults, or whose control could not show a duplicate, is *unknown*.
+ * @param name judges one lock of several: the name of an arm, or of a lock of a matrix
+ */
+export function judgeHold(result: HoldResult, name?: string): Judgement {
+  if (result.kind === "explore") return judgeExplored(result, name);
+  return result.kind === "lock" ? judgeLock(result, name) : judgeMatrix(result, name);
+}
+
+/** Results that say whether a lock holds. */
+export type HoldResult = LockResult | MatrixResult | ExploreResult;
+
+/** The arguments of `resultOf` for a `HoldResult`. */
+export const holdResults = { kinds: ["lock", "matrix", "explore"], makers: "runLock, runMatrix or explore" } as const;
+
+/**
+ * Did the replicas converge, and to the right thing?
+ * @param name judges one data type of several
+ */
+export function judgeConvergence(result: ConvergeResult, name?: string): Judgement {
+  const crdts = result.crdts.filter((crdt) => name === undefined || crdt.name === name);
+  if (crdts.length === 0) return unknown(result, notTested(name, namesOf(result.crdts)));
+  if (result.mode === "zoo") return unknown(result, "a zoo shows what the oracles see, not that something converges");
+  const broken = crdts.filter(({ failed }) => Object.keys(failed).length > 0);
+  // Failures of other data types do not count.
+  if (broken.length === 0 && result.status === "failed") return yes(result, `${list(namesOf(crdts))} converged`);
+  if (broken.length === 0) return passedUnlessCutShort(result, `${list(namesOf(crdts))} converged`);
+  const failures = broken.flatMap((crdt) =>
+    crdt.failures.slice(0, maxCounterexamples).map((failure) => exampleOf({ crdt, failure })),
+  );
+  const what = broken.map(
+    (crdt) => `${crdt.name}: ${list(Object.entries(crdt.failed).map(([oracle, count]) => `${oracle} in ${count}`))}`,
+  );
+  return no(result, `${list(namesOf(broken))} did not converge (${what.join("; ")} schedules)`, [
+    renderCauses(failures, paint, width),
+  ]);
+}
+
+function judgeLock(result: LockResult, name: string | undefined): Judgement {
+  const arms = result.arms.filter(({ role }) => role === "lock");
+  const names = namesOf(arms);
+  if (name !== undefined && !names.includes(name)) return unknown(result, notTested(name, names));
+  const failures = result.findings.filter(
+    ({ inherent, arm }) => inherent !== true && (name === undefined || arm === name),
+  );
+  if (failures.length > 0) {
+    const broken = [...new Set(failures.map(({ arm }) => arm))];
+    return no(result, `${list(broken)} did not hold. ${headline(result)}`, [
+      renderCauses(causesOf(failures), paint, width),
+    ]);
+  }
+  if (result.status === "passed" && result.power === null) {
+    return unknown(result, "a run without faults measures cost, and cannot show that a lock holds");
+  }
+  // Findings of other arms do not count. Without them, the power of the control would have decided the status.
+  if (result.status === "failed" && result.power?.enough === true) return yes(result, `${list([name ?? ""])} held`);
+  return passedUnlessCutShort(result, `${list(name === undefined ? names : [name])} held`);
+}
+
+function judgeExplored(result: ExploreResult, name: string | undefined): Judgement {
+  const { lock, defects } = result;
+  if (name !== undefined && name !== lock) return unknown(result, notTested(name, [lock]));
+  if (result.status !== "failed") return passedUnlessCutShort(result, `${lock} held`);
+  const against = defects.filter(({ inherent }) => !inherent);
+  const proof = renderCauses(
+    against.map((defect) => causeOfDefect(result, defect)),
+    paint,
+    width,
+  );
+  return no(result, `${lock} did not hold. ${exploreHeadline(result)}`, [proof]);
+}
+
+function judgeMatrix(result: MatrixResult, name: string | undefined): Judgement {
+  const names = namesOf(result.locks);
+  if (name !== undefined && !names.includes(name)) return unknown(result, notTested(name, names));
+  const cells = result.cells.filter(
+    ({ lock, verdict }) => (name === undefined || lock === name) && verdict !== "not-applicable",
+  );
+  const bad = cells.filter(({ verdict }) => verdict === "broke" || verdict === "hung");
+  if (bad.length > 0) {
+    const shown = bad.slice(0, maxCells).map(({ lock, scenario, verdict, reason, evidence, replay }) => {
+      const findings = evidence.slice(0, 1) as readonly ShownFinding[];
+      const proof = findings.length > 0 ? `\n${renderCauses(causesOf(findings), paint, width)}` : "";
+      return `✗ ${lock} in ${scenario}  ${verdict}\n  ${reason}${proof}\n  Again: ${replay}`;
+    });
+    const left = bad.length - shown.length;
+    const more = left > 0 ? [`${left} more cells broke or hung.`] : [];
+    return no(result, `${bad.length} of ${cells.length} cells broke or hung`, [...shown, ...more]);
+  }
+  const open = cells.filter(({ verdict }) => verdict === "unknown");
+  if (open[0]) {
+    const { lock, scenario, reason } = open[0];
+    return unknown(
+      result,
+      `${open.length} of ${cells.length} cells reached no verdict, such as ${lock} in ${scenario}: ${reason}`,
+    );
+  }
+  if (cells.length === 0) return unknown(result, "no scenario applies");
+  return result.status === "interrupted" ? passedUnlessCutShort(result, "held") : yes(result, "held in every scenario");
+}
+
+function passedUnlessCutShort(result: Result, words: string): Judgement {
+  return result.status === "passed" ? yes(result, words) : unknown(result, result.statusReason);
+}
+
+const yes = (result: Result, words: string): Judgement => ({
+  verdict: "yes",
+  message: `${words}. ${result.statusReason}\n\n${ending(result)}`,
+});
+
+const no = (result: Result, words: string, proof: readonly string[]): Judgement => ({
+  verdict: "no",
+  message: [words, ...proof, ending(result)].join("\n\n"),
+});
+
+const unknown = (result: Result, reason: string): Judgement => ({
+  verdict: "unknown",
+  message: `Nothing was shown: ${reason.replace(/\.$/, "")}.\n\n${ending(result)}`,
+});
+
+function ending(result: Result): string {
+  const folder = runFolder(result);
+  const again = `Again:   ${result.replay}`;
+  return folder === undefined ? again : `${again}\nStored:  ${shownFolder({ folder, cwd: process.cwd() })}`;
+}
+
+const notTested = (name: string | undefined, names: readonly string[]): string =>
+  name === undefined ? "nothing was run" : `"${name}" was not under test; there was ${list(names)}`;
+
+const namesOf = (things: readonly { name: string }[]): string[] => things.map(({ name }) => name);
+
+const list = (names: readonly string[]): string => (names.length === 0 ? "nothing" : names.join(", "));
+
+/**
+ * Checks that the argument of a matcher or an assertion is a result of the right kind.
+ * @param judge the name of the matcher or the assertion, for messages
+ * @param makers the names of the functions that return such a result
+ * @throws UsageError for anything else, such as a promise without `await`
+ */
+export function resultOf<Kind extends Result["kind"]>(
+  received: unknown,
+  { judge, kinds, makers }: { judge: string; kinds: readonly Kind[]; makers: string },
+): Extract<Result, { kind: Kind }> {
+  const { kind } = (received ?? {}) as { kind?: unknown };
+  if (!kinds.some((one) => one === kind)) {
+    const what = typeof kind === "string" ? `one of the kind ${kind}` : whatThisIs(received);
+    throw new UsageError(`${judge} judges a result of ${makers}; this is ${what}.`, { code: "BAD_RESULT" });
+  }
+  // Return the same object and not the parsed copy, because `runFolder` finds the folder by the object.
+  try {
+    resultSchema.parse(received);
+  } catch (error) {
+    throw new UsageError(`${judge} judges a result of ${makers}; this one is not whole: ${messageOf(error)}.`, {
+      code: "BAD_RESULT",
+    });
+  }
+  return received as Extract<Result, { kind: Kind }>;
+}

@@ -1,0 +1,288 @@
+import { randomInt } from "node:crypto";
+import { existsSync, statSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { isDeepStrictEqual } from "node:util";
+import { type SameOption, thresholdNames } from "../../../reports/compare/judge.ts";
+import { appOptions } from "../../app/options.ts";
+import { defineCommand } from "../../cli/command.ts";
+import { convergeOptions } from "../../converge/options.ts";
+import { didYouMean } from "../../core/config/nearest.ts";
+import { flagName, isGiven, type OptionTable, type Resolved, shellQuote } from "../../core/config/option.ts";
+import { impossible, UsageError } from "../../core/errors.ts";
+import { builtFile } from "../../core/folders.ts";
+import { lockOptions } from "../../lock/options.ts";
+import type { RunResult } from "../../results/result-schema.ts";
+import { serializePlan } from "../../results/store.ts";
+import { benchOptions, compareOptions, exploreOptions, matrixOptions } from "../config/command-options.ts";
+import { commonOptions } from "../config/common-options.ts";
+import { type RequestContext, resolveRequest } from "../request.ts";
+import { parseWorkloadText } from "../workloads.ts";
+import type { ComparedKind, CompareRequest, Side, TurnsRequest } from "./run.ts";
+
+const compareTable = { ...compareOptions, ...commonOptions } as const;
+
+type CompareFlags = Resolved<typeof compareTable>;
+
+export const command = defineCommand({
+  name: "compare",
+  positionals: [
+    {
+      name: "BASE",
+      summary:
+        "A run's folder, a result.json, or latest. With --run: a configuration file, options in quotes, or a build",
+    },
+    { name: "HEAD", summary: "The same for the new side. Default: the latest run" },
+  ],
+  options: compareTable,
+  examples: [
+    {
+      command: "compare base/result.json latest",
+      does: "compares two stored results; a new finding fails, a slowdown does not",
+    },
+    {
+      command:
+        "compare --run '--lock set-nx' '--lock set-nx-fenced' --common '--rate 6000 --faults none --job-time constant(5ms)' --round 2s",
+      does: "runs two locks in turns, and says whether the second is slower",
+    },
+    {
+      command: "compare --run ../base . --common 'converge --crdt document' --round 1s",
+      does: "runs two builds of Holdfast in turns",
+    },
+    {
+      command: "compare --calibrate '--rate 6000 --faults none' --round 1s",
+      does: "measures how much the figures of this machine vary",
+    },
+  ],
+  async run({ options, positionals, file }, io) {
+    const { values } = options;
+    if (positionals.length === 0 && !values.calibrate)
+      throw new UsageError(
+        "harness compare needs BASE: a run's folder or a result.json. With --run: a configuration file, options in quotes, or a build.",
+        {
+          code: "MISSING_ARGUMENT",
+        },
+      );
+    const context = { cwd: io.cwd, argv: io.argv, file };
+    if (values.run || values.calibrate) {
+      const { compareRun, planOf, refusePlans } = await import("./run.ts");
+      const turns = await makeTurnsRequest(options, positionals, context);
+      if (values.dryRun) {
+        await refusePlans(turns, io);
+        io.stdout(serializePlan(planOf(turns)));
+        return 0;
+      }
+      return await compareRun(turns, io);
+    }
+    const { compareStored } = await import("./run.ts");
+    return await compareStored(await makeCompareRequest(options, positionals, context), io);
+  },
+});
+
+/** Checks the options. Starts nothing. @throws UsageError */
+async function makeCompareRequest(
+  options: CompareFlags,
+  sides: readonly string[],
+  context: RequestContext,
+  decided: { seed?: number } = {},
+): Promise<CompareRequest> {
+  const { values } = options;
+  refuseImpossible(options);
+  return {
+    ...(await resolveRequest(
+      ["compare", ...sides.map(shellQuote)].join(" "),
+      compareTable,
+      options,
+      context,
+      decided as Record<string, number>,
+    )),
+    sides,
+    statistics: {
+      paired: values.run || values.calibrate,
+      thresholds: thresholdsOf(values.threshold),
+      gateUnpaired: values.gateUnpaired,
+      strict: values.strict,
+      force: values.force,
+      sameOption,
+    },
+  };
+}
+
+/** Checks the options of --run and --calibrate. */
+async function makeTurnsRequest(
+  options: CompareFlags,
+  sides: readonly string[],
+  context: RequestContext,
+): Promise<TurnsRequest> {
+  const { values } = options;
+  const { calibrate, common, round, seed = randomInt(2 ** 32) } = values;
+  const request = await makeCompareRequest(options, sides, context, { seed });
+  const [first, second] = calibrate ? [sides[0] ?? "", sides[0] ?? ""] : sides;
+  if (first === undefined || second === undefined || (calibrate && sides.length > 1)) {
+    throw new UsageError(
+      calibrate
+        ? "--calibrate compares one configuration with itself. Name one configuration, or none."
+        : "--run needs two sides: configuration files, options in quotes, or builds.",
+      { code: "MISSING_ARGUMENT" },
+    );
+  }
+  const [base, head] = [readSide(first, common, context.cwd), readSide(second, common, context.cwd)];
+  if (base.kind !== head.kind) {
+    throw new UsageError(`A ${base.kind} run cannot be compared with a ${head.kind} run.`, { code: "NOT_COMPARABLE" });
+  }
+  // A matrix has no rounds, so it runs once on each side.
+  const pairs = base.kind === "matrix" ? 1 : values.pairs;
+  const roundMs = round ?? defaultRoundMs[base.kind];
+  return { ...request, base, head, pairs, roundMs, calibrate, seed };
+}
+
+/** The default length of a round, in ms. A matrix has no rounds. */
+const defaultRoundMs = { lock: 5_000, converge: 2_000, matrix: 0, bench: 100 } as const;
+
+function thresholdsOf(list: CompareFlags["values"]["threshold"]): Record<string, number> {
+  for (const { metric } of list) {
+    if (thresholdNames.includes(metric)) continue;
+    throw new UsageError(`--threshold ${metric}: there is no such metric.${didYouMean(metric, thresholdNames)}`, {
+      code: "UNKNOWN_NAME",
+    });
+  }
+  return Object.fromEntries(list.map(({ metric, share }) => [metric, share]));
+}
+
+function refuseImpossible({ values, origins }: CompareFlags): void {
+  const runs = values.run || values.calibrate;
+  const pointless = (["common", "pairs", "round", "seed"] as const).find(
+    (key) => !runs && isGiven(origins[key]) && origins[key]?.kind !== "file",
+  );
+  if (pointless !== undefined) {
+    throw impossible(`--${pointless} works only with --run or --calibrate. Add one of them.`);
+  }
+  if (runs && values.gateUnpaired) {
+    throw impossible("--gate-unpaired is only for two stored results. Leave it out.");
+  }
+}
+
+const optionsOf: Readonly<Record<RunResult["kind"], OptionTable>> = {
+  app: appOptions,
+  lock: lockOptions,
+  converge: convergeOptions,
+  matrix: matrixOptions,
+  bench: benchOptions,
+  explore: exploreOptions,
+};
+
+/** Whether an option has the same value on both sides. 1200 and 1200/min are the same rate, and a missing option has its default. */
+export const sameOption: SameOption = (kind, key, base, head) => {
+  const option = optionsOf[kind][key];
+  if (option === undefined) return false;
+  const read = (text: string) => {
+    const values = [option.read([text])].flat();
+    return key === "job" || key === "queue" ? values.map((value) => parseWorkloadText(String(value))) : values;
+  };
+  const valuesOf = (written: unknown) =>
+    [written ?? option.default ?? option.whenAbsent ?? []].flat().map(String).flatMap(read);
+  try {
+    return isDeepStrictEqual(valuesOf(base), valuesOf(head));
+  } catch {
+    // The default may only be described by a sentence, or another version may have other values.
+    return false;
+  }
+};
+
+const comparedKinds = ["lock", "converge", "matrix", "bench"] as const satisfies readonly ComparedKind[];
+
+/** The options that the comparison decides for both sides. */
+const decided: Readonly<Record<ComparedKind, readonly string[]>> = {
+  lock: ["rounds", "duration", "control"],
+  converge: ["time"],
+  matrix: [],
+  bench: ["rounds", "time"],
+};
+
+const always = ["seed", "json", "out", "reporter", "dryRun", "printConfig", "quiet"];
+
+/**
+ * Reads a side: `[BUILD] [lock|converge|matrix|bench] [CONFIG FILE] [OPTIONS]`. The common options come first. A build is the folder of a built
+ * checkout, or a `bin.js`.
+ */
+export function readSide(text: string, common: string | undefined, cwd: string): Side {
+  const [shared, own] = [readWords(splitWords(common ?? ""), cwd), readWords(splitWords(text), cwd)];
+  const kinds = [...new Set([shared.kind, own.kind].filter((kind) => kind !== undefined))];
+  if (kinds.length > 1) throw impossible(`${text}: --common says ${shared.kind}, and this side says ${own.kind}.`);
+  const kind = kinds[0] ?? "lock";
+  const args = [...shared.args, ...own.args];
+  refuseDecided(kind, args);
+  const build = own.bin ?? shared.bin;
+  const label = text.trim() === "" ? (common ?? `harness ${kind}`) : text;
+  return { label, kind, bin: build ?? builtFile("harness/cli/bin.js"), foreign: build !== undefined, args };
+}
+
+interface Words {
+  bin: string | undefined;
+  kind: ComparedKind | undefined;
+  args: string[];
+}
+
+function readWords(words: readonly string[], cwd: string): Words {
+  const rest = [...words];
+  const bin = rest[0] === undefined ? undefined : buildAt(resolve(cwd, rest[0]));
+  if (bin !== undefined) rest.shift();
+  const kind = comparedKinds.find((name) => name === rest[0]);
+  if (kind !== undefined) rest.shift();
+  const config = rest[0] !== undefined && isFile(resolve(cwd, rest[0])) ? resolve(cwd, rest[0]) : undefined;
+  if (config !== undefined) rest.shift();
+  // For `harness bench`, such words are names of benchmarks.
+  if (rest[0] !== undefined && !rest[0].startsWith("-") && kind !== "bench") {
+    throw new UsageError(
+      `"${rest[0]}" is neither a build (a folder with dist/harness/cli/bin.js), nor a configuration file, nor one of ${comparedKinds.join(", ")}, nor an option.`,
+      { code: "BAD_VALUE" },
+    );
+  }
+  return { bin, kind, args: [...(config === undefined ? [] : ["--config", config]), ...rest] };
+}
+
+function buildAt(path: string): string | undefined {
+  if (/bin\.[cm]?js$/.test(path) && isFile(path)) return path;
+  const bin = join(path, "dist", "harness", "cli", "bin.js");
+  return existsSync(bin) ? bin : undefined;
+}
+
+function isFile(path: string): boolean {
+  return existsSync(path) && statSync(path).isFile();
+}
+
+function refuseDecided(kind: ComparedKind, args: readonly string[]): void {
+  for (const key of [...always, ...decided[kind]]) {
+    const flag = `--${flagName(key)}`;
+    if (!args.some((word) => word === flag || word === `--no-${flagName(key)}` || word.startsWith(`${flag}=`)))
+      continue;
+    const instead = { rounds: "--pairs", duration: "--round", time: "--round", seed: "--seed" }[key];
+    throw impossible(
+      `The comparison decides ${flag} itself${instead === undefined ? "" : `. Use ${instead} of harness compare`}.`,
+    );
+  }
+}
+
+/** Splits a text into words, as a POSIX shell does. Quotes work, but variables and patterns are not replaced. */
+export function splitWords(text: string): string[] {
+  const words: string[] = [];
+  let word: string | undefined;
+  let quote: string | undefined;
+  for (let index = 0; index < text.length; index += 1) {
+    const character = text[index] as string;
+    if (character === "\\" && quote !== "'" && index + 1 < text.length) {
+      index += 1;
+      word = (word ?? "") + text[index];
+    } else if (quote !== undefined) {
+      if (character === quote) quote = undefined;
+      else word += character;
+    } else if (character === "'" || character === '"') {
+      quote = character;
+      word ??= "";
+    } else if (/\s/.test(character)) {
+      if (word !== undefined) words.push(word);
+      word = undefined;
+    } else word = (word ?? "") + character;
+  }
+  if (quote !== undefined) throw new UsageError(`${text}: a quote ${quote} is not closed.`, { code: "BAD_VALUE" });
+  return word === undefined ? words : [...words, word];
+}

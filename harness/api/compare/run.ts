@@ -1,0 +1,466 @@
+import { readdirSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { type CompareMeta, compareResults, differencesOf, refusal } from "../../../reports/compare/compare.ts";
+import type { CompareOptions } from "../../../reports/compare/judge.ts";
+import { calibrationOf, confirmComparison, needsConfirmation } from "../../../reports/compare/verdict.ts";
+import type { CommandIo } from "../../cli/command.ts";
+import { formatDurationMs } from "../../core/config/units.ts";
+import { HarnessError, UnavailableError, UsageError } from "../../core/errors.ts";
+import { makeFolders, writing } from "../../core/storage-error.ts";
+import { type Supervisor, spawnOwned, startSupervisor } from "../../core/supervisor/parent.ts";
+import { HISTORY_FILE } from "../../history/journal.ts";
+import type { CompareResult } from "../../results/compare-schema.ts";
+import { parseResult, type Result, type RunResult } from "../../results/result-schema.ts";
+import { uniteRounds } from "../../results/unite-rounds.ts";
+import { roundsForComparison } from "../../statistics/significance.ts";
+import type { ResolvedRequest } from "../request.ts";
+import { type Run, recordAndReport } from "../run.ts";
+import { type FoundResult, findResult } from "../stored-run.ts";
+import type { Progress } from "../terminal.ts";
+
+/** The checked options that both forms of `harness compare` have. */
+export interface CompareRequest extends ResolvedRequest {
+  statistics: CompareOptions;
+  sides: readonly string[];
+}
+
+export type ComparedKind = "lock" | "converge" | "matrix" | "bench";
+
+/** The checked options of `harness compare --run`. */
+export interface TurnsRequest extends CompareRequest {
+  base: Side;
+  head: Side;
+  pairs: number;
+  roundMs: number;
+  seed: number;
+  calibrate: boolean;
+}
+
+/** One side of `harness compare --run`: a build of Holdfast, and what it runs. */
+export interface Side {
+  /** Its name in reports: the text that the user wrote. */
+  label: string;
+  kind: ComparedKind;
+  /** The absolute path of the build's command. */
+  bin: string;
+  /** True: the user named a build for this side. */
+  foreign: boolean;
+  /** Its options, without those that the comparison decides. */
+  args: readonly string[];
+}
+
+/**
+ * Runs base and head in turns, and compares them pair by pair. If there is a regression, a second batch of pairs must confirm it before the comparison
+ * fails. Returns the exit code.
+ */
+export async function compareRun(request: TurnsRequest, io: CommandIo): Promise<number> {
+  const startedMs = performance.now();
+  const { seed, pairs } = request;
+  return await recordAndReport({ kind: "compare", request, io }, async (run) => {
+    const around = {
+      supervisor: await run.supervisor(),
+      cwd: io.cwd,
+      environment: io.environment,
+      signal: io.signal,
+    };
+    await refuseUnplannable(request, around);
+    const needed = roundsForComparison(1) + warmupOf(pairs);
+    if (pairs < needed) {
+      io.progress.note(
+        `${pairs} ${pairs === 1 ? "pair shows" : "pairs show"} only new failures. To find a change of a metric, give --pairs ${needed} or more.`,
+      );
+    }
+    const { folder } = run;
+    folder.writePlan(planOf(request));
+    const judge = (played: readonly PlayedPair[]) => judged(request, played, metaOf(request, run));
+    const cutShort = (played: readonly PlayedPair[], reason: string): CompareResult => ({
+      ...(played.length > 0 ? judge(played) : noPair(request, metaOf(request, run))),
+      ...interruption(reason, played.length, pairs),
+    });
+    const first: PlayedPair[] = [];
+    run.begin((reason) => cutShort(first, reason));
+    const context = { ...around, startedMs, folder: folder.path, progress: io.progress };
+    const batch = (number: 1 | 2): PairPlan => ({
+      base: request.base,
+      head: request.head,
+      pairs,
+      roundMs: request.roundMs,
+      firstSeed: seed + (number - 1) * pairs,
+      firstNumber: 1 + (number - 1) * pairs,
+      totalRounds: 2 * pairs * number,
+    });
+    try {
+      for await (const pair of playPairs(batch(1), context)) {
+        first.push(pair);
+        run.save();
+      }
+    } catch (error) {
+      if (error instanceof HarnessError && first.length === 0 && !io.signal.aborted) {
+        folder.discard();
+        throw error;
+      }
+      run.breakOff(error);
+    }
+    const reason = run.interruption();
+    if (reason !== undefined) return cutShort(first, reason);
+    const result = judge(first);
+    if (!needsConfirmation(result) || request.calibrate) return result;
+    io.progress.note("There seems to be a regression. A second batch of pairs now checks it.");
+    const second = await playAll(batch(2), context);
+    const confirmed = second.length === pairs ? confirmComparison(result, judge(second), request.statistics) : result;
+    const interrupted = run.interruption();
+    if (interrupted === undefined) return confirmed;
+    return { ...confirmed, ...interruption(interrupted, pairs + second.length, 2 * pairs) };
+  });
+}
+
+/** For --dry-run: checks that both sides can make a plan. */
+export async function refusePlans(request: TurnsRequest, { cwd, environment, signal }: CommandIo): Promise<void> {
+  const supervisor = await startSupervisor({ runId: `compare-${process.pid}-planned` });
+  try {
+    await refuseUnplannable(request, { supervisor, cwd, environment, signal });
+  } finally {
+    await supervisor.close();
+  }
+}
+
+/**
+ * Lets both sides make their plans before anything runs. So a wrong option or an unknown lock is refused at once.
+ * @throws UsageError or UnavailableError, with the message of the side
+ */
+async function refuseUnplannable(
+  { base, head, roundMs }: { base: Side; head: Side; roundMs: number },
+  context: ProcessContext,
+): Promise<void> {
+  // This folder is never made, because --dry-run writes nothing.
+  const folder = join(tmpdir(), "holdfast-planned");
+  const plan = async (side: Side) =>
+    await planRound({ side: await withoutControls(side, context), seed: 1, roundMs, folder }, context);
+  const planned = await Promise.allSettled([plan(base), plan(head)]);
+  for (const each of planned) if (each.status === "rejected") throw each.reason;
+}
+
+/** The plan, for --dry-run and for plan.json. */
+export function planOf({ base, head, roundMs, calibrate, seed, pairs }: TurnsRequest) {
+  const side = ({ label, kind, bin, args }: Side) => ({ label, kind, bin, args: [...args] });
+  return {
+    schema: "harness.plan/1",
+    kind: "compare",
+    calibrate,
+    seed,
+    pairs,
+    warmupPairs: warmupOf(pairs),
+    roundMs,
+    base: side(base),
+    head: side(head),
+  };
+}
+
+/** The first pair is a warm-up, unless it is the only one. */
+const warmupOf = (pairs: number): number => (pairs > 1 ? 1 : 0);
+
+function judged(request: TurnsRequest, played: readonly PlayedPair[], meta: CompareMeta): CompareResult {
+  const [base, head] = [unite(played, "base"), unite(played, "head")];
+  const options: CompareOptions = { ...request.statistics, paired: true, warmupRounds: warmupOf(played.length) };
+  const result = compareResults(base, head, options, meta);
+  if (!request.calibrate) return result;
+  const calibration = calibrationOf(result, options.thresholds);
+  const own = Object.fromEntries(calibration.map(({ metric, threshold }) => [metric, threshold]));
+  // A calibration uses the thresholds that it suggests, so it has no regressions.
+  return {
+    ...compareResults(base, head, { ...options, thresholds: { ...options.thresholds, ...own } }, meta),
+    calibration,
+  };
+}
+
+function unite(played: readonly PlayedPair[], side: "base" | "head"): RunResult {
+  return uniteRounds(played.map((pair) => pair[side]) as [RunResult, ...RunResult[]]);
+}
+
+function metaOf(request: TurnsRequest, run: Run<"compare">): CompareMeta {
+  const { base, head, calibrate } = request;
+  return {
+    ...run.envelope(),
+    config: request.config,
+    replay: request.replay,
+    labels: { base: base.label, head: calibrate ? `${head.label} again` : head.label },
+  };
+}
+
+function interruption(reason: string, played: number, pairs: number): Pick<CompareResult, "status" | "statusReason"> {
+  const compared = played === 0 ? " No pair is complete, so nothing is compared." : " What is complete is compared.";
+  return {
+    status: "interrupted",
+    statusReason: `Interrupted after ${played} of ${pairs} pairs (${reason.replace(/\.$/, "")}).${compared}`,
+  };
+}
+
+/** The result if no pair is complete. It only says what should be compared. */
+function noPair(
+  { base, head, statistics }: TurnsRequest,
+  { labels, ...meta }: CompareMeta,
+): Omit<CompareResult, "status" | "statusReason"> {
+  const side = ({ kind, args }: Side, label: string): CompareResult["base"] => ({
+    id: meta.id,
+    label,
+    startedAt: meta.startedAt,
+    status: "interrupted",
+    statusReason: "No pair of rounds is complete.",
+    seed: Number(meta.config.seed),
+    argv: [kind, ...args],
+    replay: meta.replay,
+    tool: meta.tool,
+    environment: meta.environment,
+    findings: [],
+  });
+  return {
+    schema: "harness.result/1",
+    kind: "compare",
+    ...meta,
+    warnings: [],
+    seed: Number(meta.config.seed),
+    of: base.kind,
+    base: side(base, labels.base),
+    head: side(head, labels.head),
+    comparable: true,
+    differences: [],
+    paired: statistics.paired,
+    confirmed: null,
+    rounds: { base: 0, head: 0, needed: 0 },
+    metrics: [],
+    correctness: [],
+    spectra: [],
+    findings: [],
+    verdict: "inconclusive",
+  };
+}
+
+/** Compares two stored results, stores the comparison, and makes the reports. Returns the exit code. */
+export async function compareStored(request: CompareRequest, io: CommandIo): Promise<number> {
+  const place = { cwd: io.cwd, out: request.outFolder };
+  const [baseName = "", headName = "latest"] = request.sides;
+  const [base, head] = [findResult(baseName, place), findResult(headName, place)];
+  const refused = refusal(differencesOf(base.result, head.result, request.statistics.sameOption));
+  if (base.result.kind !== head.result.kind)
+    throw new UsageError(
+      `A ${base.result.kind} result cannot be compared with a ${head.result.kind} result (${base.label}, ${head.label}).`,
+      { code: "NOT_COMPARABLE" },
+    );
+  if (refused !== undefined && request.statistics.force !== true)
+    throw new UsageError(refused, { code: "NOT_COMPARABLE" });
+
+  return await recordAndReport({ kind: "compare", request, io }, async (run) =>
+    compareResults(base.result, head.result, request.statistics, {
+      ...run.envelope(),
+      config: request.config,
+      replay: request.replay,
+      labels: { base: base.label, head: head.label },
+      warnings: [...warningsAbout("base", base), ...warningsAbout("head", head)],
+    }),
+  );
+}
+
+/** Warns if one of the results was interrupted or has no verdict, because it may lack findings. */
+function warningsAbout(side: "base" | "head", { result }: FoundResult): string[] {
+  if (result.status === "interrupted") return [`The ${side} was interrupted, so it may lack findings.`];
+  if (result.status === "unknown") return [`The ${side} has no verdict: ${result.statusReason}`];
+  return [];
+}
+
+interface PairPlan {
+  base: Side;
+  head: Side;
+  pairs: number;
+  roundMs: number;
+  /** The seed of the first pair. Each further pair has the next number. Both sides of a pair have the same seed. */
+  firstSeed: number;
+  /** The number of the first pair, from 1, for names and progress. */
+  firstNumber: number;
+  /** The number of all rounds of both sides, for the progress. */
+  totalRounds: number;
+}
+
+/** Two rounds with the same seed, which ran right after each other. */
+interface PlayedPair {
+  base: RunResult;
+  head: RunResult;
+}
+
+interface PairContext extends ProcessContext {
+  folder: string;
+  progress: Progress;
+  startedMs: number;
+}
+
+/**
+ * Runs base and head in turns, in the order ABBA. So if the machine becomes slower over minutes, both sides become slower. Yields each pair when it is
+ * complete.
+ */
+async function* playPairs(
+  plan: PairPlan,
+  { folder, progress, startedMs, ...context }: PairContext,
+): AsyncGenerator<PlayedPair> {
+  const [base, head] = [await withoutControls(plan.base, context), await withoutControls(plan.head, context)];
+  for (let index = 0; index < plan.pairs && !context.signal.aborted; index++) {
+    const number = plan.firstNumber + index;
+    const results: Partial<PlayedPair> = {};
+    try {
+      for (const name of orderOf(number)) {
+        const done = 2 * (number - 1) + Object.keys(results).length;
+        const elapsedMs = performance.now() - startedMs;
+        progress.update({
+          phase: `pair ${number} of ${plan.totalRounds / 2}, ${name}`,
+          elapsedMs,
+          totalMs: done > 0 ? (elapsedMs / done) * plan.totalRounds : undefined,
+        });
+        const side = name === "base" ? base : head;
+        const result = await runSide(
+          {
+            side,
+            seed: (plan.firstSeed + index) % 2 ** 32,
+            roundMs: plan.roundMs,
+            folder: join(folder, "rounds", `${String(number).padStart(2, "0")}-${name}`),
+          },
+          context,
+        );
+        if (result.kind === "compare" || result.kind === "explore")
+          throw new UsageError(`${side.label} is a run of the kind ${result.kind}, which has no figures to compare.`);
+        results[name] = result;
+      }
+    } catch (error) {
+      if (context.signal.aborted) return;
+      throw error;
+    }
+    if (results.base !== undefined && results.head !== undefined) yield { base: results.base, head: results.head };
+  }
+}
+
+/** Like `playPairs`, but returns all pairs at the end. */
+async function playAll(plan: PairPlan, context: PairContext): Promise<PlayedPair[]> {
+  const played: PlayedPair[] = [];
+  for await (const pair of playPairs(plan, context)) played.push(pair);
+  return played;
+}
+
+/** The order of a pair. It is the opposite of the last pair's: ABBA. */
+export function orderOf(number: number): readonly ("base" | "head")[] {
+  return number % 2 === 1 ? ["base", "head"] : ["head", "base"];
+}
+
+/**
+ * Adds `--no-control` to a side if its build has this option. Controls take two thirds of the time, and do not show a
+ * difference between the sides.
+ */
+async function withoutControls(side: Side, context: ProcessContext): Promise<Side> {
+  if (side.kind !== "lock") return side;
+  if (side.foreign && !(await hasOption(side, "--no-control", context))) return side;
+  return { ...side, args: [...side.args, "--no-control"] };
+}
+
+interface RoundOrder {
+  side: Side;
+  seed: number;
+  roundMs: number;
+  /** The folder for this round. The run makes its own folder in it. */
+  folder: string;
+}
+
+interface ProcessContext {
+  supervisor: Supervisor;
+  cwd: string;
+  environment: Readonly<Record<string, string | undefined>>;
+  signal: AbortSignal;
+}
+
+/** Runs one round of one side as a separate process, with the side's build of Holdfast. Returns its result. */
+async function runSide(order: RoundOrder, context: ProcessContext): Promise<Result> {
+  const { side, folder } = order;
+  writing(folder, () => makeFolders(folder));
+  const { code, stdout, stderr } = await run([side.bin, side.kind, ...side.args, ...roundArgs(order)], context);
+  context.signal.throwIfAborted();
+  if (stdout.trim() === "") throw failureOf(side, code, stderr);
+  const result = parseResult(stdout, `The result of ${side.label}`);
+  if (result.status === "interrupted") throw new Error(`${side.label} was interrupted: ${result.statusReason}`);
+  if (result.findings.length === 0) forgetHistory(folder);
+  return result;
+}
+
+/** Whether a build has an option. So an older version can be compared with a newer one. */
+async function hasOption(side: Side, flag: string, context: ProcessContext): Promise<boolean> {
+  const { stdout } = await run([side.bin, side.kind, "--help"], context);
+  return stdout.includes(flag);
+}
+
+/** Lets a side make its plan with --dry-run. If its build does not have this option, nothing is checked. */
+async function planRound(order: RoundOrder, context: ProcessContext): Promise<void> {
+  const { side } = order;
+  if (side.foreign && !(await hasOption(side, "--dry-run", context))) return;
+  const ended = await run([side.bin, side.kind, ...side.args, ...roundArgs(order), "--dry-run"], context);
+  context.signal.throwIfAborted();
+  if (ended.code !== 0) throw failureOf(side, ended.code, ended.stderr);
+}
+
+function roundArgs({ side, seed, roundMs, folder }: RoundOrder): string[] {
+  const each = ["--json", "--quiet", "--reporter", "terminal", "--out", folder];
+  const length = formatDurationMs(roundMs);
+  switch (side.kind) {
+    case "lock":
+      return ["--rounds", "1", "--duration", length, "--seed", String(seed), ...each];
+    case "converge": {
+      const counted = side.args.some((word) => /^--(schedules|exhaustive|zoo|index)\b/.test(word));
+      return [...(counted ? [] : ["--time", length]), "--seed", String(seed), ...each];
+    }
+    case "matrix":
+      return ["--seed", String(seed), ...each];
+    case "bench":
+      return ["--rounds", "1", "--time", length, ...each];
+  }
+}
+
+interface Ended {
+  code: number | null;
+  stdout: string;
+  stderr: string;
+}
+
+function run(args: readonly string[], { supervisor, cwd, environment, signal }: ProcessContext): Promise<Ended> {
+  return new Promise((resolve, reject) => {
+    const child = spawnOwned(supervisor, process.execPath, args, {
+      cwd,
+      env: { ...environment },
+      stdio: ["ignore", "pipe", "pipe"],
+    });
+    const [out, err] = [[], []] as [Buffer[], Buffer[]];
+    child.stdout?.on("data", (piece: Buffer) => out.push(piece));
+    child.stderr?.on("data", (piece: Buffer) => err.push(piece));
+    // After SIGTERM, the run undoes the faults and stores what it has. The supervisor removes the rest.
+    const end = () => child.kill("SIGTERM");
+    signal.addEventListener("abort", end, { once: true });
+    child.on("error", reject);
+    child.on("close", (code) => {
+      signal.removeEventListener("abort", end);
+      resolve({ code, stdout: Buffer.concat(out).toString(), stderr: Buffer.concat(err).toString() });
+    });
+    if (signal.aborted) end();
+  });
+}
+
+function failureOf({ label, kind, args }: Side, code: number | null, stderr: string): Error {
+  const said = stderr.trim().split("\n").slice(-6).join("\n");
+  if (code === 64) return new UsageError(labelledMessage(label, said), { code: "SIDE_REFUSED" });
+  if (code === 69) return new UnavailableError(labelledMessage(label, said), { code: "SIDE_UNAVAILABLE" });
+  const command = `harness ${[kind, ...args].join(" ")}`;
+  return new Error(`${label}: ${command} ended with ${code ?? "a signal"} and no result. It says: ${said}`);
+}
+
+/** Joins a label and a message. If the label ends with the option with which the message begins, the option is written once. */
+export function labelledMessage(label: string, said: string): string {
+  const option = /^(--.*?): /.exec(said)?.[1];
+  return option !== undefined && label.endsWith(option) ? `${label}${said.slice(option.length)}` : `${label}: ${said}`;
+}
+
+/** Removes the history of a round without findings, because the histories of many rounds would fill the disk. */
+function forgetHistory(folder: string): void {
+  for (const name of readdirSync(folder)) rmSync(join(folder, name, HISTORY_FILE), { force: true });
+}

@@ -1,0 +1,189 @@
+import { randomInt } from "node:crypto";
+import { crdtRegistry } from "../../../workloads/crdts/registry.ts";
+import { defineCommand } from "../../cli/command.ts";
+import { convergeDefaults, convergeOptions } from "../../converge/options.ts";
+import type { ConvergePlan, CrdtRef } from "../../converge/plan.ts";
+import { checkTestFile } from "../../converge/replay-file.ts";
+import {
+  flagName,
+  type Origin,
+  type Overrides,
+  type Resolved,
+  splitList,
+  withoutOverridden,
+} from "../../core/config/option.ts";
+import { impossible } from "../../core/errors.ts";
+import { serializePlan } from "../../results/store.ts";
+import { commonOptions } from "../config/common-options.ts";
+import { baseFolder, pathOf } from "../config/config-file.ts";
+import { type RequestContext, resolveRequest } from "../request.ts";
+import { findWorkload, refuseUnloadable } from "../workloads.ts";
+import type { ConvergeRequest } from "./run.ts";
+
+export const convergeTable = { ...convergeOptions, ...commonOptions } as const;
+
+type ConvergeFlags = Resolved<typeof convergeTable>;
+
+export const command = defineCommand({
+  name: "converge",
+  options: convergeTable,
+  examples: [
+    { command: "converge --regions 3", does: "tests the CRDT that comes with Holdfast, for ten seconds" },
+    {
+      command: "converge --crdt row-lww --schedules 200 --seed 7",
+      does: "tests a type that loses updates",
+    },
+    { command: "converge --crdt pn-counter --exhaustive --depth 3", does: "runs every schedule of up to three events" },
+  ],
+  async run({ options, file }, io) {
+    const request = await makeConvergeRequest(options, { cwd: io.cwd, argv: io.argv, file });
+    if (options.values.dryRun) {
+      io.stdout(serializePlan(request.plan));
+      return 0;
+    }
+    const { agents } = request;
+    const { runConvergeCommand, runConvergeOnAgents } = await import("./run.ts");
+    return agents ? await runConvergeOnAgents(request, agents, io) : await runConvergeCommand(request, io);
+  },
+});
+
+/** Checks the options, and makes the plan. Starts nothing. @throws UsageError */
+export async function makeConvergeRequest(asked: ConvergeFlags, context: RequestContext): Promise<ConvergeRequest> {
+  const options = withoutOverridden(convergeTable, asked, OVERRIDES);
+  const { origins } = options;
+  const values = { ...options.values, crdt: options.values.crdt.flatMap(splitCrdts) };
+  refuseImpossible(values, origins);
+  const crdtFolder = baseFolder(origins.crdt, context);
+  for (const text of values.crdt) await refuseUnloadable("crdt", findWorkload("crdt", text, crdtFolder));
+  const { regions, ops, schedules, shard, oracles, index, depth, alphabet, symmetry } = values;
+  const seed = values.seed ?? randomInt(2 ** 32);
+  const plan: ConvergePlan = {
+    schema: "harness.plan/1",
+    kind: "converge",
+    crdts: crdtsOf(values, origins, crdtFolder),
+    regions,
+    ops,
+    schedules,
+    timeMs: values.time,
+    shard,
+    oracles,
+    index,
+    stepDeadlineMs: values.stepDeadline,
+    seed,
+    threads: values.threads ?? convergeDefaults.threads,
+    exhaustive: values.exhaustive ? { depth: depth ?? convergeDefaults.depth, symmetry, alphabet } : undefined,
+    zoo: values.zoo || undefined,
+    journal: pathOf(values.journal, origins.journal, context),
+  };
+  const request = await resolveRequest("converge", convergeTable, options, context, { seed });
+  const { agents: address, shards = convergeDefaults.shards, agentQueue: queue } = values;
+  const emitTest = pathOf(values.emitTest, origins.emitTest, context);
+  checkTestFile(emitTest);
+  return {
+    ...request,
+    plan,
+    config: { ...request.config, threads: String(plan.threads) },
+    agents: address && { address, shards, queue },
+    emitTest,
+  };
+}
+
+/** For example, a limit on the command line replaces the other limits of the configuration file. */
+const OVERRIDES: Overrides<typeof convergeTable> = {
+  index: ["schedules", "time", "shard"],
+  schedules: ["time"],
+  time: ["schedules"],
+  exhaustive: ["zoo", "ops", "schedules", "index", "shard"],
+  zoo: ["exhaustive", "crdt", "shard"],
+  agents: ["time", "threads", "journal", "shard", "index"],
+};
+
+type ConvergeValues = ConvergeFlags["values"];
+
+/** The data types of one --crdt: `yjs,automerge`. Several versions of one library are one data type: `yjs@13.5.0,yjs@13.6.33`. */
+function splitCrdts(text: string): string[] {
+  const joined: string[] = [];
+  for (const name of splitList(text)) {
+    const library = /^([a-z][\w-]*)@\d/.exec(name)?.[1];
+    const at = library === undefined ? -1 : joined.findIndex((other) => other.startsWith(`${library}@`));
+    if (at >= 0) joined[at] += `,${name}`;
+    else joined.push(name);
+  }
+  return joined;
+}
+
+/** The CRDTs that the user named. With --zoo and without names, all that are broken on purpose. */
+function crdtsOf(
+  { crdt, crdtArgs, zoo }: ConvergeValues,
+  origins: Readonly<Record<string, Origin>>,
+  folder: string,
+): CrdtRef[] {
+  const broken = crdtRegistry.filter(({ family }) => family === "broken").map(({ name }) => name);
+  const names = zoo && origins.crdt?.kind === "default" ? broken : crdt;
+  const refs = [...new Set(names)].map((text): CrdtRef & { argument: string } => {
+    const { ref, options: own } = findWorkload("crdt", text, folder);
+    const isSound = crdtRegistry.some(({ name, expected }) => name === text && expected === "correct");
+    if (zoo && isSound) {
+      throw impossible(
+        `--zoo works only with CRDTs that are broken on purpose, and ${text} is none of them. Name one that begins with broken/ (\`harness list crdts\`), or leave out --zoo.`,
+      );
+    }
+    const options = { ...crdtArgs, ...own };
+    return { ...ref, argument: text, options: Object.keys(options).length > 0 ? options : undefined };
+  });
+  // Results, files and tests know a data type by its name. Modules with the same name are told apart by their paths.
+  const isShared = (name: string) => refs.filter((ref) => ref.name === name).length > 1;
+  return refs.map((ref) => (isShared(ref.name) ? { ...ref, name: ref.argument } : ref));
+}
+
+const AGENTS_REFUSE = {
+  exhaustive: "agents run parts of random campaigns",
+  zoo: "agents run parts of random campaigns",
+  index: "one schedule alone has no parts",
+  shard: "it makes the parts itself",
+  journal: "agents write no journal",
+  time: "with a time limit, the schedules of a part depend on the machine",
+  threads: "each agent has its own --threads",
+} as const;
+
+function refuseImpossible(values: ConvergeValues, origins: Readonly<Record<string, Origin>>): void {
+  const isGiven = (key: keyof ConvergeValues) => origins[key]?.kind !== "default";
+  /** Whether the user set this option for this run. An option in the configuration file may be for other runs. */
+  const isAskedFor = (key: keyof ConvergeValues) => isGiven(key) && origins[key]?.kind !== "file";
+  const { exhaustive, zoo, index, crdt, agents } = values;
+  const problem = [
+    exhaustive && zoo ? "--exhaustive and --zoo are two ways to search: give one of the two." : undefined,
+    ...(["depth", "alphabet", "symmetry"] as const).map((key) =>
+      !exhaustive && isAskedFor(key)
+        ? `--${key === "symmetry" ? "no-symmetry" : key} is about --exhaustive: add it.`
+        : undefined,
+    ),
+    ...(["ops", "schedules", "index", "shard"] as const).map((key) =>
+      exhaustive && isGiven(key)
+        ? `--${key} is about random schedules, and --exhaustive has none: leave it out.`
+        : undefined,
+    ),
+    ...(["shards", "agentQueue"] as const).map((key) =>
+      agents === undefined && isAskedFor(key) ? `--${flagName(key)} is about --agents: add it.` : undefined,
+    ),
+    ...(["exhaustive", "zoo", "index", "shard", "journal", "time", "threads"] as const).map((key) =>
+      agents !== undefined && isGiven(key) ? `--agents: ${AGENTS_REFUSE[key]}: leave out --${key}.` : undefined,
+    ),
+    agents !== undefined && !isGiven("schedules")
+      ? "--agents share out a number of schedules: say how many with --schedules."
+      : undefined,
+    index !== undefined && (isGiven("schedules") || isGiven("time"))
+      ? "--index runs one schedule alone: leave out --schedules and --time."
+      : undefined,
+    isGiven("shard") && zoo
+      ? "--shard splits random schedules; the zoo stops at the first that finds a mutant: leave it out."
+      : undefined,
+    isGiven("shard") && index !== undefined ? "--index runs one schedule alone: leave out --shard." : undefined,
+    isGiven("shard") && !isGiven("seed")
+      ? "--shard runs a part of one campaign, and a part without --seed would belong to another campaign. Give every part the same --seed."
+      : undefined,
+    index !== undefined && crdt.length > 1 ? "--index is a schedule of one CRDT: name one with --crdt." : undefined,
+    crdt.length === 0 ? "There is no CRDT to test: give --crdt NAME or a file." : undefined,
+  ].find((text) => text !== undefined);
+  if (problem !== undefined) throw impossible(problem);
+}

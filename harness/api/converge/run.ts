@@ -1,0 +1,314 @@
+import { mkdirSync } from "node:fs";
+import { dirname, join, relative, sep } from "node:path";
+import type { CommandIo } from "../../cli/command.ts";
+import { type AnsweredShard, runOnAgents } from "../../converge/agents/campaign.ts";
+import type { ConvergeProgress, ConvergeRun, CrdtRun } from "../../converge/crdt-run.ts";
+import { mergeRuns } from "../../converge/merge-shards.ts";
+import { ORACLES } from "../../converge/oracles/registry.ts";
+import { type ConvergePlan, type CrdtRef, decidePlan } from "../../converge/plan.ts";
+import {
+  contentOf,
+  counterexampleText,
+  ELSEWHERE,
+  type EmittedTest,
+  emitTests,
+  placeReplayFile,
+} from "../../converge/replay-file.ts";
+import { runConverge } from "../../converge/run-converge.ts";
+import { findingsOf } from "../../converge/verdict.ts";
+import { shellQuote } from "../../core/config/option.ts";
+import { builtFile } from "../../core/folders.ts";
+import type { NodeAddress } from "../../core/redis-url.ts";
+import { makeFolders, writing } from "../../core/storage-error.ts";
+import { startMarking } from "../../core/supervisor/process-identity.ts";
+import type { Status } from "../../results/common-schema.ts";
+import { type ConvergeCrdt, type ConvergeResult, firstOfEachCause } from "../../results/converge-schema.ts";
+import { type MergedShard, shardText } from "../../results/shards.ts";
+import { type RunFolder, writeAtomically } from "../../results/store.ts";
+import { moduleHashes, openAgentsQueue } from "../other-machines.ts";
+import type { ResolvedRequest } from "../request.ts";
+import { type RecordedRun, type Run, recordAndReport, recordRun, reportRun } from "../run.ts";
+import type { ProgressState } from "../terminal.ts";
+import { buildName } from "../version.ts";
+
+/** The checked options of `harness converge`. */
+export interface ConvergeRequest extends ResolvedRequest {
+  plan: ConvergePlan;
+  /** The queue of the agents. Undefined: this machine runs everything. */
+  agents?: { address: NodeAddress; shards: number; queue: string } | undefined;
+  /** The test file for the counterexamples. */
+  emitTest?: string | undefined;
+}
+
+/** Runs schedules, stores the result, and makes the reports. Returns the exit code. */
+export async function runConvergeCommand(request: ConvergeRequest, io: CommandIo): Promise<number> {
+  return await reportRun(await recordConvergeRun(request, io, { ownsProcess: true }), request, io);
+}
+
+/**
+ * The run without its reports.
+ * @param ownsProcess false: the run is part of a user's program, whose other child processes must not be ended
+ */
+export async function recordConvergeRun(
+  request: ConvergeRequest,
+  io: CommandIo,
+  { ownsProcess = false } = {},
+): Promise<RecordedRun<ConvergeResult>> {
+  return await recordRun({ kind: "converge", request, io }, async (run) => {
+    const stopMarking = ownsProcess ? await superviseAdapters(run, request.plan.crdts) : undefined;
+    const startedMs = performance.now();
+    const { plan } = request;
+    const done: CrdtRun[] = [];
+    // If a data type cannot run, it is refused before the first schedule. So the folder of the run is made only after this.
+    const begin = () => {
+      if (!run.hasBegun) beginConverge(request, run, io, done);
+    };
+    const found = await runConverge({
+      ...plan,
+      unguarded: ownsProcess ? "worker" : "caller",
+      signal: io.signal,
+      onProgress(progress) {
+        begin();
+        run.showAndSave(progressOf(progress, performance.now() - startedMs));
+      },
+      onDone(one) {
+        begin();
+        // After the last data type, the whole result is stored anyway.
+        if (done.push(one) === plan.crdts.length) return;
+        run.storing(() => writeCounterexamples(run.folder, { files: one.files, crdts: [one.crdt] }, plan.crdts));
+        run.save();
+      },
+    }).finally(stopMarking);
+    begin();
+    return convergeResult(request, found, run, io);
+  });
+}
+
+/**
+ * A user's adapter can start processes. They get the mark of the run until the returned function is called, so the supervisor ends them with
+ * the run. Built-in adapters start no processes, and need no supervisor.
+ */
+export async function superviseAdapters(run: Run<"converge">, refs: readonly CrdtRef[]): Promise<() => void> {
+  if (refs.every((ref) => ownModule(ref) === undefined)) return () => {};
+  return startMarking((await run.supervisor()).runId);
+}
+
+/** Stores the plan and a first result. @param done the caller adds each data type that is done, and later saves include it */
+export function beginConverge(
+  request: ConvergeRequest,
+  run: Run<"converge">,
+  io: CommandIo,
+  done: readonly CrdtRun[] = [],
+): void {
+  run.folder.writePlan(request.plan);
+  run.begin((reason) => resultOf(request, unfinishedRun(request.plan, done, reason), run, io));
+}
+
+function unfinishedRun(plan: ConvergePlan, done: readonly CrdtRun[], statusReason: string): ConvergeRun {
+  const { mode, seed, threads } = decidePlan(plan);
+  const crdts = done.map(({ crdt }) => crdt);
+  const warnings = done.flatMap((one) => one.warnings);
+  return { mode, seed, threads, crdts, warnings, durationMs: 0, files: {}, status: "interrupted", statusReason };
+}
+
+/** Makes the result. Also writes the counterexamples and the test file into the folder. */
+export function convergeResult(
+  request: ConvergeRequest,
+  found: ConvergeRun,
+  run: Run<"converge">,
+  io: CommandIo,
+): ConvergeResult {
+  const { plan, emitTest } = request;
+  run.storing(() => {
+    writeCounterexamples(run.folder, found, plan.crdts);
+    if (emitTest !== undefined)
+      io.stderr(testFileMessage(emitTest, writeTests(emitTest, found, plan.crdts), found.status));
+  });
+  return resultOf(request, found, run, io);
+}
+
+function resultOf(request: ConvergeRequest, found: ConvergeRun, run: Run<"converge">, io: CommandIo): ConvergeResult {
+  const { plan, config, replay } = request;
+  const { status, statusReason, mode, threads, warnings } = found;
+  return {
+    schema: "harness.result/1",
+    kind: "converge",
+    ...run.envelope(),
+    status,
+    statusReason,
+    seed: plan.seed,
+    config,
+    replay,
+    findings: findingsOf(found),
+    mode,
+    threads,
+    oracles: ORACLES.map(({ name }) => name),
+    crdts: found.crdts.map((crdt) => withReplayPaths(crdt, run.folder, io)),
+    warnings,
+  };
+}
+
+/** Adds the path of the counterexample to the commands that run it again. The path is relative to the folder in which the command was called. */
+function withReplayPaths(crdt: ConvergeCrdt, folder: RunFolder, { cwd }: CommandIo): ConvergeCrdt {
+  const failures = crdt.failures.map((failure) => {
+    if (failure.file === undefined || failure.replay !== `npx harness replay ${failure.file}`) return failure;
+    const way = relative(cwd, join(folder.path, failure.file));
+    return { ...failure, replay: `npx harness replay ${shellQuote(way)}` };
+  });
+  return { ...crdt, failures };
+}
+
+function writeCounterexamples(
+  folder: RunFolder,
+  { files, crdts }: Pick<ConvergeRun, "files" | "crdts">,
+  refs: readonly CrdtRef[],
+): void {
+  for (const [name, counterexample] of Object.entries(files)) {
+    const path = join(folder.path, name);
+    writing(name, () => makeFolders(dirname(path)));
+    const crdt = crdts.find(({ failures }) => failures.some(({ file }) => file === name));
+    const module = ownModule(refs.find((ref) => ref.name === crdt?.name));
+    folder.writeFile(
+      name,
+      module === undefined
+        ? counterexampleText(counterexample)
+        : placeReplayFile(contentOf(counterexample, path), path, module),
+    );
+  }
+}
+
+function progressOf(progress: ConvergeProgress, elapsedMs: number): ProgressState {
+  const { phase, crdt, number, of, timeMs, schedules, schedulesInAll, schedulesPerSecond, failed } = progress;
+  const place = of > 1 ? `${number + 1} of ${of}, ` : "";
+  return {
+    phase: `${place}${crdt}${phase === "fuzz" ? "" : `: ${phase}`}`,
+    done: phase === "exhaustive" && schedulesInAll !== undefined ? shareText(schedules, schedulesInAll) : undefined,
+    elapsedMs,
+    totalMs: timeMs === undefined || phase === "zoo" ? undefined : Math.max(elapsedMs, timeMs * of),
+    rate: { perSecond: schedulesPerSecond, unit: "schedules" },
+    // In the zoo, failures are expected.
+    violations: phase === "zoo" ? undefined : failed,
+  };
+}
+
+/** The progress of an exhaustive search: `12 % of about 1,234,000 schedules`. */
+function shareText(schedules: number, about: number): string {
+  const percent = about > 0 ? Math.floor((schedules / about) * 100) : 0;
+  const count = about < 1e9 ? Number(about.toPrecision(2)).toLocaleString("en") : about.toExponential(0);
+  return `${Math.min(99, percent)} % of about ${count} schedules`;
+}
+
+/**
+ * Writes a test file with the first counterexample of each data type and each cause. Returns how many there are. If there are none, it writes nothing.
+ * @param path an absolute path
+ */
+function writeTests(path: string, { crdts, files }: ConvergeRun, refs: readonly CrdtRef[]): number {
+  const tests = crdts.flatMap(({ name, failures }) => {
+    const module = moduleFrom(
+      path,
+      refs.find((ref) => ref.name === name),
+    );
+    return firstOfEachCause(failures).flatMap(({ file, steps }): EmittedTest[] => {
+      if (file === undefined) return [];
+      const counterexample = contentOf(files[file]!, file);
+      return [{ counterexample, steps: steps.map(({ text }) => text), module }];
+    });
+  });
+  if (tests.length === 0) return 0;
+  writing(
+    path,
+    () => {
+      makeFolders(dirname(path));
+      writeAtomically(path, emitTests(tests));
+    },
+    ELSEWHERE,
+  );
+  return tests.length;
+}
+
+/** The path of a user's module. Undefined for a built-in data type. */
+function ownModule(ref: CrdtRef | undefined): string | undefined {
+  return ref === undefined || ref.path.startsWith(builtFile("workloads")) ? undefined : ref.path;
+}
+
+/** The same path, relative to the test file. */
+function moduleFrom(path: string, ref: CrdtRef | undefined): string | undefined {
+  const module = ownModule(ref);
+  if (module === undefined) return undefined;
+  const way = relative(dirname(path), module).split(sep).map(encodeURIComponent).join("/");
+  return way.startsWith(".") ? way : `./${way}`;
+}
+
+/** The message about the test file. */
+function testFileMessage(path: string, count: number, status: Status): string {
+  if (count === 0) {
+    const why = status === "failed" ? "No failure can be repeated" : "Nothing failed";
+    return `${why}, so ${path} was not written.\n`;
+  }
+  return `${path}: ${count} test${count === 1 ? "" : "s"} for vitest.\n`;
+}
+
+/** Lets agents run the schedules, and joins their answers into one result. Returns the exit code. */
+export async function runConvergeOnAgents(
+  request: ConvergeRequest,
+  agents: NonNullable<ConvergeRequest["agents"]>,
+  io: CommandIo,
+): Promise<number> {
+  const { bullmq, connection } = await openAgentsQueue(agents.address);
+  const modules = moduleHashes(request.plan.crdts);
+  const { threads: _, ...campaign } = request.plan;
+  const { schedules } = campaign;
+  return await recordAndReport({ kind: "converge", request, io }, async (run) => {
+    const startedMs = performance.now();
+    const { folder } = run;
+    beginConverge(request, run, io);
+    mkdirSync(join(folder.path, SHARDS_FOLDER));
+    const answered = await runOnAgents({
+      bullmq,
+      connection,
+      modules,
+      signal: io.signal,
+      queue: `${agents.queue}-${buildName()}`,
+      campaign: folder.id,
+      plan: { ...campaign, crdts: campaign.crdts.map((crdt) => ({ ...crdt, options: { ...crdt.options } })) },
+      shards: Math.min(agents.shards, schedules ?? agents.shards),
+      tell: (line) => io.stderr(`${line}\n`),
+      onAnswer: (shard) => store(shard, folder),
+      onProgress({ done, of, agents: working, schedulesPerSecond, failed }) {
+        run.showAndSave({
+          phase: `${done} of ${of} shards, ${working} at work`,
+          elapsedMs: performance.now() - startedMs,
+          rate: { perSecond: schedulesPerSecond, unit: "schedules" },
+          violations: failed,
+        });
+      },
+    });
+    const names = campaign.crdts.map(({ name }) => name);
+    const found =
+      answered.length === 0
+        ? unfinishedRun({ ...campaign, threads: 0 }, [], "The run was interrupted before an agent had answered.")
+        : { ...mergeRuns(answered, { names, schedules, missing: io.signal.aborted }), threads: threadsOf(answered) };
+    return { ...convergeResult(request, found, run, io), shards: answered.map(mergedShard) };
+  });
+}
+
+/** The number of threads of all agents that answered. */
+function threadsOf(answered: readonly AnsweredShard[]): number {
+  const byAgent = new Map(answered.map(({ answer, run }) => [answer.agent.name, run.threads]));
+  return [...byAgent.values()].reduce((sum, threads) => sum + threads, 0);
+}
+
+const SHARDS_FOLDER = "shards";
+
+/** Stores each answer as soon as it comes. So it is not lost if the run is killed. */
+function store({ shard, answer }: AnsweredShard, folder: RunFolder): void {
+  folder.writeFile(
+    `${SHARDS_FOLDER}/${shard.index + 1}-of-${shard.count}.json`,
+    `${JSON.stringify(answer, null, 1)}\n`,
+  );
+}
+
+function mergedShard({ shard, run, answer: { agent, startedAt }, attempts }: AnsweredShard): MergedShard {
+  const { name, cpu, cores } = agent;
+  return { shard: shardText(shard), id: name, startedAt, durationMs: run.durationMs, cpu, cores, attempts };
+}

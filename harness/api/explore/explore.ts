@@ -1,0 +1,336 @@
+import { randomInt } from "node:crypto";
+import { createRequire } from "node:module";
+import { join, relative, sep } from "node:path";
+import { causeInSchedule } from "../../../reports/documents/explore.ts";
+import { plural } from "../../../reports/format.ts";
+import { type CommandIo, defineCommand } from "../../cli/command.ts";
+import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { type Resolved, shellQuote } from "../../core/config/option.ts";
+import { impossible } from "../../core/errors.ts";
+import { gravestFirst } from "../../lock/checks/registry.ts";
+import type { Explored } from "../../lock/explore/explorer.ts";
+import { planOf, type Subject } from "../../lock/explore/play.ts";
+import { type ConfirmedDefect, explore } from "../../lock/explore/process.ts";
+import {
+  type KnownDefect,
+  parseKnownDefect,
+  parseSchedule,
+  type Schedule,
+  stepsOf,
+  TTL_MS,
+} from "../../lock/explore/schedule.ts";
+import type { MatrixLock } from "../../lock/matrix/cells.ts";
+import type { ExploredDefect, ExploreResult } from "../../results/explore-schema.ts";
+import { defectFile, serializePlan } from "../../results/store.ts";
+import { exploreOptions } from "../config/command-options.ts";
+import { commonOptions } from "../config/common-options.ts";
+import { baseFolder } from "../config/config-file.ts";
+import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
+import { type RecordedRun, type Run, recordRun, reportRun } from "../run.ts";
+import { findMatrixLocks, matrixWorkloads } from "../workloads.ts";
+
+export const exploreTable = { ...exploreOptions, ...commonOptions } as const;
+
+interface ExploreRequest extends ResolvedRequest {
+  subject: Subject;
+  seed: number;
+  timeMs: number;
+  /** If this is set, this schedule is played in place of a search. */
+  schedule: Schedule | undefined;
+  /** The defect that `schedule` once showed. If it does not show it now, a short search looks for this defect. */
+  defect: KnownDefect | undefined;
+  /** The name or path of the lock in the tests that are written. */
+  lockInTests: string;
+  testRunner: TestRunner;
+}
+
+export const command = defineCommand({
+  name: "explore",
+  options: exploreTable,
+  examples: [
+    { command: "explore --lock ./my-lock.ts", does: "tests your lock for ten seconds" },
+    { command: "explore --lock redlock-5 --time 1m", does: "tests a library for one minute" },
+  ],
+  async run({ options, file }, io) {
+    const request = await makeExploreRequest(options, { cwd: io.cwd, argv: io.argv, file });
+    const { subject, seed, timeMs } = request;
+    if (options.values.dryRun) {
+      io.stdout(`${JSON.stringify({ lock: subject.lock.name, seed, timeMs }, null, 2)}\n`);
+      return 0;
+    }
+    return await reportRun(await recordExploreRun(request, io), request, io);
+  },
+});
+
+/**
+ * @param given what the test of a defect gives. Without it, the command searches
+ * @throws UsageError if the lock does not exist, or the schedule cannot be played
+ */
+export async function makeExploreRequest(
+  options: Resolved<typeof exploreTable>,
+  context: RequestContext,
+  given: { schedule?: unknown; defect?: unknown } = {},
+): Promise<ExploreRequest> {
+  const { values, origins } = options;
+  const [lock] = await findMatrixLocks([values.lock], baseFolder(origins.lock, context));
+  if (lock!.queue) {
+    throw impossible(
+      `${lock!.name} is the lock inside a queue, which cannot be searched yet. \`harness matrix --lock ${lock!.name}\` tests it.`,
+    );
+  }
+  const subject = await subjectOf(lock!);
+  const schedule = given.schedule === undefined ? undefined : parseSchedule(given.schedule);
+  const defect = given.defect === undefined ? undefined : parseKnownDefect(given.defect);
+  // The faults of a schedule wait for certain commands. Without `defect`, a lock that sends other commands would pass untried.
+  if (!defect !== !schedule)
+    throw impossible("The options schedule and defect need each other. `harness explore` writes a test that has both.");
+  if (schedule) planOf(schedule, subject);
+  const seed = values.seed ?? randomInt(2 ** 32);
+  return {
+    ...(await resolveRequest("explore", exploreTable, options, context, { seed })),
+    subject,
+    seed,
+    timeMs: values.time,
+    schedule,
+    defect,
+    lockInTests: lockTextIn(lock!, context.cwd),
+    testRunner: testRunnerOf(context.cwd),
+  };
+}
+
+export async function subjectOf(lock: MatrixLock): Promise<Subject> {
+  const workloads = await matrixWorkloads();
+  const jobs = Object.fromEntries(["webhook", "invoice", "fails-once"].map((name) => [name, workloads.job(name)]));
+  return { lock, queue: workloads.queue("streams").module, jobs };
+}
+
+/** The name of the lock in commands and tests. For a module of the user, this is its path from this folder. */
+export function lockTextIn({ family, text, module: { path } }: MatrixLock, cwd: string): string {
+  const way = relative(cwd, path).replaceAll(sep, "/");
+  return family === "own" && text.startsWith(path) ? text.replace(path, way.startsWith(".") ? way : `./${way}`) : text;
+}
+
+function testRunnerOf(cwd: string): TestRunner {
+  try {
+    createRequire(join(cwd, "package.json")).resolve("vitest/package.json");
+    return "vitest";
+  } catch {
+    return "node:test";
+  }
+}
+
+/** Runs `harness explore` without its reports. */
+export async function recordExploreRun(request: ExploreRequest, io: CommandIo): Promise<RecordedRun<ExploreResult>> {
+  return await recordRun({ kind: "explore", request, io }, (run) => exploreAndStore(request, run, io));
+}
+
+async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io: CommandIo): Promise<ExploreResult> {
+  const { subject, seed, timeMs, schedule } = request;
+  let defects: readonly ConfirmedDefect[] = [];
+  let stored = storeDefects(defects, request, run, io.cwd);
+  const unfinished = (statusReason: string): ExploreResult => ({
+    schema: "harness.result/1",
+    kind: "explore",
+    ...run.envelope(),
+    status: "interrupted",
+    statusReason,
+    seed,
+    config: request.config,
+    replay: request.replay,
+    ...stored,
+    lock: subject.lock.name,
+    ttlMs: TTL_MS,
+    tried: { schedules: 0, takeOverOrders: 0, lastNewOrder: 0 },
+    suspicions: [],
+    margins: [],
+    warnings: [],
+  });
+  run.begin(unfinished);
+  const { tried, suspicions, margins, warnings, doubt } = await explore(subject, {
+    seed,
+    timeMs,
+    schedule,
+    defect: request.defect,
+    signal: io.signal,
+    supervisor: await run.supervisor(),
+    onDefects(all) {
+      const defect = all[defects.length];
+      defects = all;
+      // An interrupted search keeps what it has found.
+      stored = storeDefects(defects, request, run, io.cwd);
+      if (!defect || defect.inherent) return;
+      io.progress.announce(
+        `Found: ${causeInSchedule(defect.findings).title}. ${stepsOf(defect.schedule).join(" ")}`.trim(),
+      );
+    },
+    onProgress: ({ played, elapsedMs }) =>
+      run.showAndSave({
+        phase: `schedule ${played.toLocaleString("en-US")}`,
+        elapsedMs,
+        totalMs: timeMs,
+        violations: defects.filter(({ inherent }) => !inherent).length,
+      }),
+  });
+  const { status, statusReason } = statusOfSearch(stored.defects, { tried, doubt }, schedule);
+  return {
+    ...unfinished(statusReason),
+    status,
+    replay: (schedule && stored.defects[0]?.replay) ?? request.replay,
+    tried,
+    suspicions: suspicions.map(({ tag, findings, schedule }, index) => ({
+      tag,
+      message: findings[0]!.message,
+      steps: stepsOf(schedule),
+      replay: storePlan(`suspicion-${index + 1}.json`, planOf(schedule, subject), run, io.cwd),
+    })),
+    margins,
+    warnings: [...warnings, ...(doubt && status === "failed" ? [doubt] : [])],
+  };
+}
+
+/** With fewer schedules than this, the run has no verdict if nothing was found. */
+const ENOUGH_SCHEDULES = 100;
+
+export function statusOfSearch(
+  defects: readonly ExploredDefect[],
+  { tried: { schedules, takeOverOrders }, doubt }: Pick<Explored, "tried" | "doubt">,
+  given: Schedule | undefined,
+) {
+  const count = defects.filter(({ inherent }) => !inherent).length;
+  if (count > 0)
+    return { status: "failed", statusReason: `The lock broke a promise in ${plural(count, "way")}.` } as const;
+  if (doubt) return { status: "unknown", statusReason: doubt } as const;
+  if (takeOverOrders === 0)
+    return { status: "unknown", statusReason: "No worker got the lock in any schedule." } as const;
+  if (given) return { status: "passed", statusReason: "No schedule showed the known defect." } as const;
+  if (schedules < ENOUGH_SCHEDULES) {
+    return {
+      status: "unknown",
+      statusReason: `Only ${plural(schedules, "schedule")} ${schedules === 1 ? "was" : "were"} played, which is too few for a verdict. Give the search more --time.`,
+    } as const;
+  }
+  return { status: "passed", statusReason: "No schedule showed a defect of the lock." } as const;
+}
+
+export function gravestDefectsFirst(defects: readonly ConfirmedDefect[]): ConfirmedDefect[] {
+  const ranked = gravestFirst(defects.map(({ findings }) => findings[0]!));
+  const rank = ({ inherent, findings }: ConfirmedDefect) =>
+    ranked.indexOf(findings[0]!) + (inherent ? ranked.length : 0);
+  return defects.toSorted((a, b) => rank(a) - rank(b));
+}
+
+/** Writes the files of all defects. The one that a test asks for has the number 1, or else the gravest one. */
+function storeDefects(
+  defects: readonly ConfirmedDefect[],
+  request: ExploreRequest,
+  run: Run<"explore">,
+  cwd: string,
+): Pick<ExploreResult, "defects" | "findings"> {
+  const isAsked = ({ tag, inherent }: ConfirmedDefect) => Number(!inherent && tag === request.defect?.tag);
+  const inOrder = gravestDefectsFirst(defects).toSorted((a, b) => isAsked(b) - isAsked(a));
+  const findings = inOrder.flatMap((defect) => defect.findings);
+  return {
+    defects: inOrder.map((defect, index) => store(defect, { number: index + 1, findings, request, run, cwd })),
+    findings: findings.map((finding) => ({ ...finding, evidence: finding.evidence.map((event) => ({ ...event })) })),
+  };
+}
+
+/** Writes the plan of the smallest schedule into the run's folder, and a test that plays it. */
+function store(
+  { findings, schedule, ...defect }: ConfirmedDefect,
+  {
+    number,
+    findings: all,
+    request: { subject, seed, defect: known, lockInTests, testRunner },
+    run,
+    cwd,
+  }: {
+    number: number;
+    findings: ConfirmedDefect["findings"];
+    request: ExploreRequest;
+    run: Run<"explore">;
+    cwd: string;
+  },
+): ExploredDefect {
+  const file = defectFile(number);
+  // With this name, no test runner runs it until the user copies it. A limit of all locks gets no test, because it could never fail.
+  const test = defect.inherent ? undefined : `defect-${number}.regression.mjs`;
+  const title = `${subject.lock.name}: ${causeInSchedule(findings).title}`;
+  const { tag, foundAfter } = defect;
+  const found = { tag, seed: known?.seed ?? seed, foundAfter };
+  const text = regressionTest({ runner: testRunner, lock: lockInTests, title, schedule, defect: found });
+  if (test) run.storing(() => run.folder.writeFile(test, text));
+  return {
+    ...defect,
+    file,
+    test,
+    findings: findings.map((finding) => all.indexOf(finding)),
+    steps: stepsOf(schedule),
+    replay: storePlan(file, planOf(schedule, subject), run, cwd),
+  };
+}
+
+/** Returns the command that plays the plan again. */
+function storePlan(file: string, plan: LockPlan, run: Run<"explore">, cwd: string): string {
+  run.storing(() => run.folder.writeFile(file, serializePlan(plan)));
+  return `npx harness replay ${shellQuote(relative(cwd, join(run.folder.path, file)))} --virtual`;
+}
+
+/** The test runners for which tests are written. */
+type TestRunner = "vitest" | "node:test";
+
+interface RegressionTest {
+  runner: TestRunner;
+  /** The option `lock` of `explore`, such as `./my-lock.ts`. */
+  lock: string;
+  /** The name of the test. It describes the defect. */
+  title: string;
+  schedule: Schedule;
+  defect: KnownDefect;
+}
+
+/** A test file that fails while the lock has a defect. The same defect gives the same bytes. */
+export function regressionTest({ runner, lock, title, schedule, defect }: RegressionTest): string {
+  const { jobs, faults, ...settings } = schedule;
+  const given = Object.entries(settings).filter(([, value]) => value !== undefined);
+  const [begin, judge] = runner === "vitest" ? VITEST : NODE_TEST;
+  const call = `await explore({ lock: ${JSON.stringify(lock)}, schedule, defect })`;
+  return `${begin}
+// This plays one schedule. If the lock passes it, a short search looks for the same defect, because the lock may send other commands now.
+test(${JSON.stringify(title)}, { timeout: 120_000 }, async () => {
+  const schedule = {
+${given.map(([name, value]) => `    ${name}: ${value},`).join("\n")}
+    jobs: ${list(jobs)},
+    faults: ${list(faults)},
+  };
+  const defect = ${literal(defect)};
+  ${judge(call)}
+});
+`;
+}
+
+const VITEST = [
+  `import { explore } from "holdfast";
+import { expect, test } from "vitest";
+import "holdfast/vitest";
+`,
+  (call: string) => `expect(${call}).toHold();`,
+] as const;
+
+const NODE_TEST = [
+  `import { test } from "node:test";
+import { explore } from "holdfast";
+import { assertHolds } from "holdfast/assert";
+`,
+  (call: string) => `assertHolds(${call});`,
+] as const;
+
+function list(items: readonly object[]): string {
+  const lines = items.map((item) => `      ${literal(item)},\n`);
+  return lines.length === 0 ? "[]" : `[\n${lines.join("")}    ]`;
+}
+
+function literal(item: object): string {
+  const fields = Object.entries(item).map(([name, value]) => `${name}: ${JSON.stringify(value)}`);
+  return `{ ${fields.join(", ")} }`;
+}

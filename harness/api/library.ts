@@ -1,0 +1,73 @@
+import type { CrdtAdapter } from "../contracts/crdt-adapter.ts";
+import type { Reporter } from "../contracts/reporter.ts";
+import type { ProcessAdapterOptions } from "../converge/adapter/process-adapter.ts";
+import type { Result } from "../results/result-schema.ts";
+
+/**
+ * The exports of `holdfast`: the commands as functions, and the types for your own locks, queues, jobs, CRDTs and reporters.
+ */
+
+export type { Check, Evidence, Finding } from "../contracts/check.ts";
+export type { Clock } from "../contracts/clock.ts";
+export type * from "../contracts/crdt-adapter.ts";
+export { ABSENT, defineCrdt } from "../contracts/crdt-adapter.ts";
+export type * from "../contracts/crdt-fields.ts";
+export { DEFAULT_ELEMENTS, DEFAULT_KEYS, DEFAULT_VALUES } from "../contracts/crdt-fields.ts";
+export type { FaultDescription, FaultParameter, PlannedFault } from "../contracts/fault.ts";
+export type { HistoryEvent, HistoryHeader, Operation as HistoryOperation, Phase } from "../contracts/history.ts";
+export type { EffectOutcome, Job, JobExecution, JobModule, Witness } from "../contracts/job.ts";
+export type * from "../contracts/lock-adapter.ts";
+export { defineLock, ioredisOptions } from "../contracts/lock-adapter.ts";
+export type { LockPlan } from "../contracts/lock-plan.ts";
+export type * from "../contracts/queue.ts";
+export type { Reporter, ReporterContext, ReporterOutput, RunBegin } from "../contracts/reporter.ts";
+export type { ReplayFile } from "../converge/replay-file.ts";
+export { HarnessError, UnavailableError, UsageError } from "../core/errors.ts";
+export type { CompareResult } from "../results/compare-schema.ts";
+export type { ConvergeResult } from "../results/converge-schema.ts";
+export type { ExploreResult } from "../results/explore-schema.ts";
+export type { LockResult } from "../results/lock-schema.ts";
+export type { MatrixResult } from "../results/matrix-schema.ts";
+export type { Result } from "../results/result-schema.ts";
+export { type Config, defineConfig } from "./config/config-file.ts";
+export type {
+  ComparedSide,
+  CompareRunOptions,
+  ConvergeRunOptions,
+  ExploreRunOptions,
+  LockRunOptions,
+  MatrixRunOptions,
+  Replayed,
+  ReplayOptions,
+  RunOptions,
+} from "./runs.ts";
+export { runFolder } from "./runs.ts";
+export type { ProcessAdapterOptions };
+
+/** Types a user's module: `export default defineReporter({ onResult: (result) => ({ stdout: result.status }) })`. */
+export function defineReporter(reporter: Reporter<Result>): Reporter<Result> {
+  return reporter;
+}
+
+/** The large part of the package is loaded only when something runs. So the module of a lock, which imports only types and helpers, loads fast. */
+export const runLock: typeof import("./runs.ts").runLock = async (options) =>
+  (await import("./runs.ts")).runLock(options);
+
+export const runMatrix: typeof import("./runs.ts").runMatrix = async (options) =>
+  (await import("./runs.ts")).runMatrix(options);
+
+export const explore: typeof import("./runs.ts").explore = async (options) =>
+  (await import("./runs.ts")).explore(options);
+
+export const converge: typeof import("./runs.ts").converge = async (options) =>
+  (await import("./runs.ts")).converge(options);
+
+export const compare: typeof import("./runs.ts").compare = async (base, head, options) =>
+  (await import("./runs.ts")).compare(base, head, options);
+
+export const replay: typeof import("./runs.ts").replay = async (counterexample, options) =>
+  (await import("./runs.ts")).replay(counterexample, options);
+
+/** Makes an adapter for replicas in another language, which run in a child process. Use it in `createAdapter`. */
+export const processAdapter = async (options: ProcessAdapterOptions): Promise<CrdtAdapter> =>
+  (await import("../converge/adapter/process-adapter.ts")).processAdapter(options);

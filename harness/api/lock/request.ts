@@ -1,0 +1,368 @@
+import { randomInt } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { relative, resolve } from "node:path";
+import { trialScenarios } from "../../../workloads/scenarios/registry.ts";
+import { defineCommand } from "../../cli/command.ts";
+import { awaitsCommand, numbered, type TopologyName } from "../../contracts/fault.ts";
+import type { JobTime, LockPlan } from "../../contracts/lock-plan.ts";
+import { isGiven, type Resolved } from "../../core/config/option.ts";
+import { formatDurationMs } from "../../core/config/units.ts";
+import { impossible, messageOf, UsageError } from "../../core/errors.ts";
+import { randomStream } from "../../core/random-stream.ts";
+import type { NodeAddress } from "../../core/redis-url.ts";
+import { type FaultPlan, type PlanContext, resolveEntries } from "../../faults/plan-language/fault-plan.ts";
+import { type FaultEntry, parseEntries } from "../../faults/plan-language/parse.ts";
+import { faultNamed, faultRegistry } from "../../faults/registry.ts";
+import { refuseIfUnable } from "../../faults/toxiproxy-api/toxiproxy-network.ts";
+import { planTrials } from "../../lock/matrix/cell-plan.ts";
+import type { MatrixLock } from "../../lock/matrix/cells.ts";
+import { countParts, type LockValues, lockOptions, refuseImpossible } from "../../lock/options.ts";
+import { parseRecordedMs, type WrittenJobTime } from "../../lock/plan/job-time.ts";
+import { describePlan, type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
+import { topologyNamed } from "../../redis/topologies/shapes.ts";
+import { serializePlan } from "../../results/store.ts";
+import { notSimulated } from "../../simulation/server-faults.ts";
+import { commonOptions } from "../config/common-options.ts";
+import { baseFolder, pathOf } from "../config/config-file.ts";
+import { type RequestContext, resolveRequest } from "../request.ts";
+import {
+  acknowledgements,
+  controlModule,
+  type FoundWorkload,
+  findWorkload,
+  type LoadedLock,
+  loadJob,
+  loadLock,
+  loadQueue,
+  matrixLockOf,
+  matrixWorkloads,
+  queueOfLock,
+} from "../workloads.ts";
+import type { LockRequest } from "./run.ts";
+
+export const lockTable = { ...lockOptions, ...commonOptions } as const;
+
+type LockOptions = Resolved<typeof lockTable>;
+
+export const command = defineCommand({
+  name: "lock",
+  options: lockTable,
+  examples: [
+    { command: "lock --workers 4 --rate 1200", does: "tests the default lock, in about a minute" },
+    {
+      command: "lock --ttl 500ms --job-time 'constant(3s)' --duration 15s",
+      does: "jobs take longer than the lock lasts: see how it fails",
+    },
+    {
+      command: "lock --faults 'redis-pause(at=1s, for=2s), worker-stop(on=grant, nth=3, for=1.5s)' --dry-run",
+      does: "prints the plan for faults that you choose, and starts nothing",
+    },
+  ],
+  async run({ options, file }, io) {
+    const request = await makeLockRequest(options, { cwd: io.cwd, argv: io.argv, file });
+    if (options.values.dryRun) {
+      io.stdout(request.json ? serializePlan(request.plan) : `${describePlan(request.plan, faultRegistry)}\n`);
+      if (request.parts) io.stderr(`This is the first of ${request.parts.count} parts. The others have other seeds.\n`);
+      return 0;
+    }
+    const { runLockCommand } = await import("./run.ts");
+    return await runLockCommand(request, io);
+  },
+});
+
+/** Checks the options, and makes the plan. Starts nothing. @throws UsageError or UnavailableError */
+export async function makeLockRequest(options: LockOptions, context: RequestContext): Promise<LockRequest> {
+  const { values, origins } = options;
+  refuseImpossible(values, origins);
+  const seed = values.seed ?? randomInt(2 ** 32);
+  const { plan, parts, tried } = await planRun(options, context, seed);
+  refuseEncrypted(plan, values.redis);
+  if (values.virtual) refuseNotSimulated(plan);
+  const request = await resolveRequest("lock", lockTable, options, context, { seed });
+  const { remoteWorkers, joinHost: host, joinPort: port, joinToken: token } = values;
+  if (values.toxiproxy !== undefined) {
+    refuseOnToxiproxy(plan, { nodes: shapeOf(values).nodes, externalServers: values.redis });
+  }
+  return {
+    ...request,
+    plan,
+    config: { ...request.config, ...decidedValues(plan), faults: faultTexts(values) },
+    virtual: values.virtual,
+    parts,
+    ownLocks: values.virtual ? [] : tried.filter(({ family }) => family === "own"),
+    externalServers: values.redis,
+    toxiproxyUrl: values.toxiproxy,
+    redisBin: pathOf(values.redisBin, origins.redisBin, context),
+    runtime: values.runtime,
+    remote: remoteWorkers === 0 ? undefined : { workers: remoteWorkers, host, port, token, cwd: context.cwd },
+  };
+}
+
+/** Plans the comparison and the trials. `tried` are the locks that go through the trials. */
+async function planRun(
+  options: LockOptions,
+  context: RequestContext,
+  seed: number,
+): Promise<Pick<LockRequest, "plan" | "parts"> & { tried: readonly MatrixLock[] }> {
+  const { values, origins } = options;
+  const folderOf = (key: keyof typeof lockTable) => baseFolder(origins[key], context);
+  const count = countParts(values, isGiven(origins.rounds));
+  const roundMs = Math.floor(values.duration / count / values.rounds);
+  const shape = shapeOf(values);
+  const faultContext: PlanContext = {
+    faults: faultRegistry,
+    topology: shape.topology,
+    counts: { nodes: shape.nodes, workers: values.workers, sentinels: shape.sentinels },
+    roundMs,
+    rounds: values.rounds,
+    refusesHarmfulFaults: values.redis.length > 0 && !values.allowFaultsOnExternal,
+  };
+  const faults = await readFaults(faultTexts(values), folderOf("faults"), faultContext, context.cwd);
+  const time = readJobTime(values.jobTime, folderOf("jobTime"));
+  const { locks, job, queue, ack } = await loadWorkloads(options, shape, folderOf);
+  const experiment: LockExperiment = {
+    values,
+    seed,
+    ack,
+    queue: Object.keys(queue.options).length === 0 ? queue.ref : { ...queue.ref, options: queue.options },
+    job: { ...job.ref, time, idempotent: job.idempotent || undefined },
+    locks: locks.map(({ found, changedDefaults }) => ({
+      ...found.ref,
+      options: found.options,
+      ttlMs: queueOfLock(found) === undefined ? undefined : Number(queue.options.lockDurationMs ?? values.visibility),
+      changedDefaults,
+    })),
+    lockInQueue: locks.some(({ found }) => queueOfLock(found) !== undefined),
+    control: controlModule(),
+    faults,
+    faultContext,
+  };
+  const plan = makeLockPlan(experiment);
+  const parts = count === 1 ? undefined : { count, planOf: (part: number) => planPart(experiment, part) };
+  const tried = hasTrials(options) ? locks.map(matrixLockOf) : [];
+  if (tried.length === 0) return { plan, parts, tried };
+  const toPlan = { scenarios: trialScenarios, locks: tried, seed, rounds: values.rounds };
+  const trials = planTrials(toPlan, await matrixWorkloads());
+  return { plan: trials.length === 0 ? plan : { ...plan, trials }, parts, tried };
+}
+
+const planPart = (experiment: LockExperiment, part: number): LockPlan =>
+  makeLockPlan({ ...experiment, seed: randomStream(experiment.seed, "part", part).whole(0, 0x7fff_ffff) });
+
+/** Loads the locks, the job and the queue, and refuses them if they do not fit together. */
+async function loadWorkloads(
+  options: LockOptions,
+  shape: Shape,
+  folderOf: (key: keyof typeof lockTable) => string,
+): Promise<{
+  locks: readonly LoadedLock[];
+  job: FoundWorkload & { idempotent: boolean };
+  queue: FoundWorkload;
+  ack: LockPlan["ack"];
+}> {
+  const { values } = options;
+  const found = values.lock.map((text) => findWorkload("lock", text, folderOf("lock")));
+  refuseSharedKeys(values, found);
+  const job = findWorkload("job", values.job, folderOf("job"));
+  const queue = findQueue(options, found, folderOf("queue"));
+  const ack = acknowledgement(options, queue);
+  const { idempotent = false, needsFencing = false } = await loadJob(job);
+  const locks = await Promise.all(
+    found.map(async (lock, index) => ({ text: values.lock[index]!, found: lock, ...(await loadLock(lock)) })),
+  );
+  for (const lock of locks) refuseUnfit(lock, needsFencing ? job.ref.name : undefined, shape);
+  await loadQueue(queue);
+  return { locks, job: { ...job, idempotent }, queue, ack };
+}
+
+/**
+ * Whether the run has trials. It has them only with the default faults and with a control, because otherwise the user asked for a special experiment. The
+ * trials also need servers that the run starts, the built-in fault proxy, and workers on this machine.
+ */
+function hasTrials({ values, origins }: LockOptions): boolean {
+  const asked = isGiven(origins.faults) || values.preset !== undefined || values.rate === "max" || !values.control;
+  const elsewhere = values.redis.length > 0 || values.toxiproxy !== undefined || values.remoteWorkers > 0;
+  return !asked && !elsewhere && (values.topology === "single" || values.topology === "redlock");
+}
+
+interface Shape {
+  topology: TopologyName;
+  nodes: number;
+  sentinels: number;
+  clientNodes: number;
+}
+
+function shapeOf({ topology, redis }: LockValues): Shape {
+  if (redis.length > 0) {
+    return { topology: "external", nodes: redis.length, sentinels: 0, clientNodes: redis.length };
+  }
+  const { nodes, sentinels, clientNodes } = topologyNamed(topology) ?? { nodes: 1, sentinels: 0, clientNodes: 1 };
+  return { topology, nodes, sentinels, clientNodes };
+}
+
+/** The queue that the user named, or the queue to which the lock belongs. */
+function findQueue({ values, origins }: LockOptions, locks: readonly FoundWorkload[], folder: string): FoundWorkload {
+  const ofLocks = isGiven(origins.queue) ? undefined : locks.map(queueOfLock).find((name) => name !== undefined);
+  const queue = findWorkload("queue", ofLocks ?? values.queue, folder);
+  for (const lock of ofLocks === undefined ? locks : []) {
+    const needed = queueOfLock(lock);
+    if (needed === undefined || needed === queue.entry?.name) continue;
+    throw impossible(
+      `--lock ${lock.ref.name} is the lock inside the queue ${needed}: use --queue ${needed}, or leave --queue out.`,
+    );
+  }
+  return queue;
+}
+
+/** The lock of a queue locks a job, and not a key. So two jobs with the same key can run at the same time. */
+function refuseSharedKeys({ keys }: LockValues, locks: readonly FoundWorkload[]): void {
+  const lock = locks.find((one) => queueOfLock(one) !== undefined);
+  if (lock === undefined || keys === "per-job") return;
+  throw impossible(
+    `--lock ${lock.ref.name} locks single jobs, and not keys that several jobs share. Leave out --keys ${keys}, or use another lock.`,
+  );
+}
+
+/** The order of acknowledgement: what the user set, or what the queue can do. */
+function acknowledgement({ values, origins }: LockOptions, queue: FoundWorkload): LockPlan["ack"] {
+  const possible = acknowledgements(queue);
+  if (possible.includes(values.ack)) return values.ack;
+  const [instead = values.ack] = possible;
+  if (!isGiven(origins.ack)) return instead;
+  throw impossible(
+    `--ack ${values.ack} is not possible with --queue ${queue.ref.name}: BullMQ acknowledges after its processor returned. ` +
+      `Use --ack ${instead}, or --queue bullmq-manual, which fetches and completes jobs by hand.`,
+  );
+}
+
+/** The faults that the user chose, or the default. */
+function faultTexts({ faults, rate }: LockValues): readonly string[] {
+  if (faults.length > 0) return faults;
+  return rate === "max" ? ["none"] : ["article"];
+}
+
+/** Reads the values of --faults: texts, files, and objects from a configuration file. */
+export async function readFaults(
+  texts: readonly string[],
+  folder: string,
+  context: PlanContext,
+  cwd: string,
+): Promise<FaultPlan> {
+  const entries: FaultEntry[] = [];
+  for (const text of texts) {
+    const isFile = /^[^(),\n]+\.(ya?ml|json)$/i.test(text.trim());
+    if (!isFile && !/^\s*[[{]/.test(text)) {
+      entries.push(...parseEntries({ name: "--faults", text }));
+      continue;
+    }
+    // The YAML reader is loaded only if it is needed.
+    const { parseStructured } = await import("../../faults/plan-language/plan-file.ts");
+    const path = resolve(folder, text.trim());
+    const source = isFile
+      ? { name: relative(cwd, path), text: readText(path, `--faults ${text}`) }
+      : { name: "faults", text };
+    entries.push(...parseStructured(source));
+  }
+  return resolveEntries(entries, context);
+}
+
+function readJobTime(written: WrittenJobTime, folder: string): JobTime {
+  if (written.kind !== "recorded") return written;
+  const what = `--job-time recorded(${written.file})`;
+  const contents = readText(resolve(folder, written.file), what);
+  try {
+    return { kind: "recorded", valuesMs: parseRecordedMs(contents) };
+  } catch (error) {
+    throw new UsageError(`${what}: ${messageOf(error)}`, { code: "BAD_VALUE", cause: error });
+  }
+}
+
+function readText(path: string, what: string): string {
+  try {
+    return readFileSync(path, "utf8");
+  } catch (error) {
+    throw new UsageError(`${what} cannot be read: ${messageOf(error)}`, { code: "NO_FILE", cause: error });
+  }
+}
+
+/** @param fencedJob the name of the job, if it needs a fencing token */
+function refuseUnfit(
+  { found: { ref }, capabilities }: LoadedLock,
+  fencedJob: string | undefined,
+  { topology, clientNodes: nodes }: Shape,
+): void {
+  if (capabilities === undefined) return;
+  if (fencedJob !== undefined && capabilities.fencing === "none") {
+    throw impossible(
+      `--job ${fencedJob} needs a fencing token, and the lock ${ref.name} has none. Use another lock, or another job.`,
+    );
+  }
+  if (topology === "sentinel" && capabilities.sentinel === false) {
+    throw impossible(
+      `The client of the lock ${ref.name} (${capabilities.client}) does not work with sentinels. ` +
+        "Use another lock, or --topology single or replicated.",
+    );
+  }
+  if (capabilities.nodes > nodes) {
+    throw impossible(
+      `The lock ${ref.name} needs ${capabilities.nodes} independent Redis nodes, and this run gives it ${nodes}. ` +
+        `Add --topology redlock, or ${capabilities.nodes} times --redis URL.`,
+    );
+  }
+}
+
+/** The final values of options that were random or depend on others. */
+function decidedValues({ claimIntervalMs, ack, queueOn, topology }: LockPlan): LockRequest["config"] {
+  return { claimInterval: formatDurationMs(claimIntervalMs), ack, queueOn, topology };
+}
+
+/**
+ * Refuses faults that need to read commands, if the server uses TLS. The proxy cannot read commands then.
+ * @throws UsageError that names the fault
+ */
+function refuseEncrypted(plan: LockPlan, externalServers: readonly NodeAddress[]): void {
+  if (!externalServers.some(({ tls }) => tls)) return;
+  const blind = plan.rounds
+    .flatMap(({ faults }) => faults)
+    .find((fault) => awaitsCommand(fault) || faultNamed(fault.name)?.readsCommands);
+  if (!blind) return;
+  throw impossible(
+    `${blind.name} must read commands, and this is not possible with TLS (rediss://). ` +
+      "Use faults on bytes and connections, or a server without TLS.",
+  );
+}
+
+/**
+ * Refuses what a Toxiproxy server cannot do: faults of commands or of single clients, links between servers, and unix sockets.
+ * @throws UsageError that names the fault, and says why
+ */
+function refuseOnToxiproxy(
+  plan: LockPlan,
+  { nodes, externalServers }: { nodes: number; externalServers: readonly NodeAddress[] },
+): void {
+  if (plan.topology === "replicated" || plan.topology === "sentinel") {
+    throw impossible(
+      `--toxiproxy cannot tell replicas and sentinels from clients. So --topology ${plan.topology} needs the built-in proxy.`,
+    );
+  }
+  if (externalServers.some(({ path }) => path !== undefined))
+    throw impossible("--toxiproxy cannot reach a unix socket: name the server by host and port.");
+  const names = numbered("node", nodes);
+  for (const fault of plan.rounds.flatMap(({ faults }) => faults)) {
+    const { name } = fault;
+    if (awaitsCommand(fault)) {
+      throw impossible(
+        `A Toxiproxy server cannot tell when ${name} is to start, because it does not read commands. Leave out --toxiproxy, or use another event.`,
+      );
+    }
+    if (faultNamed(name)?.group === "network") {
+      refuseIfUnable(fault, { nodes: names, clients: plan.workers });
+    }
+  }
+}
+
+/** @throws UsageError that names the part of the plan that cannot be simulated */
+export function refuseNotSimulated(plan: LockPlan): void {
+  const what = notSimulated(plan);
+  if (what !== undefined) throw impossible(`${what} cannot be simulated: leave it out, or run without --virtual.`);
+}

@@ -1,0 +1,367 @@
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { armTitle } from "../../../reports/summary/lock.ts";
+import { scenarioRegistry } from "../../../workloads/scenarios/registry.ts";
+import type { CommandIo } from "../../cli/command.ts";
+import type { HistoryHeader } from "../../contracts/history.ts";
+import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
+import { HarnessError, UsageError } from "../../core/errors.ts";
+import type { NodeAddress } from "../../core/redis-url.ts";
+import { StorageError } from "../../core/storage-error.ts";
+import { faultRegistry } from "../../faults/registry.ts";
+import { HISTORY_FILE, JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
+import { readStoredHistory, tornWarnings } from "../../history/read.ts";
+import { assembleLockResult, type LockRunMeta, resultOfRun } from "../../lock/judge-run.ts";
+import type { MatrixLock } from "../../lock/matrix/cells.ts";
+import { faultsText, planNotes } from "../../lock/plan/make-lock-plan.ts";
+import type { RemoteHosts } from "../../lock/remote/hosts.ts";
+import { newToken } from "../../lock/remote/wire.ts";
+import { type LockProgress, startServersAndRun, turnsOf } from "../../lock/run/run.ts";
+import { prepareServerEnvironment, type ServerEnvironment } from "../../lock/run/run-servers.ts";
+import { WorkerRefusal } from "../../lock/run/worker-process.ts";
+import type { PlannedParts } from "../../lock/virtual/long-run.ts";
+import type { RedisInstallation } from "../../redis/find-system.ts";
+import type { ExploredLock, LockResult } from "../../results/lock-schema.ts";
+import type { RunFolder } from "../../results/store.ts";
+import { SIMULATED } from "../../simulation/server-faults.ts";
+import { sentModules } from "../other-machines.ts";
+import type { ResolvedRequest } from "../request.ts";
+import { NOT_JUDGED, type RecordedRun, type Run, recordRun, reportRun, withFullStop } from "../run.ts";
+import type { Progress } from "../terminal.ts";
+import { buildName } from "../version.ts";
+import type { Search } from "./search.ts";
+
+/** The checked options of `harness lock`, and the plan. */
+export interface LockRequest extends ResolvedRequest {
+  plan: LockPlan;
+  /** True: servers, network and workers are simulated in virtual time. */
+  virtual: boolean;
+  /** Only a long run in virtual time has parts. */
+  parts?: PlannedParts | undefined;
+  /** The user's own locks. They are also searched in virtual time, beside the rounds. */
+  ownLocks: readonly MatrixLock[];
+  /** The servers of --redis. Empty: the run starts its own. */
+  externalServers: readonly NodeAddress[];
+  /** A Toxiproxy server, which is used instead of the built-in fault proxy. */
+  toxiproxyUrl?: URL | undefined;
+  redisBin?: string | undefined;
+  runtime?: "process" | "docker";
+  /** The address at which other hosts join, and how many workers run there. */
+  remote?: { workers: number; host: string; port: number; token: string | undefined; cwd: string } | undefined;
+  /** Changes the result before it is stored. */
+  amend?: ((result: LockResult) => LockResult) | undefined;
+}
+
+/** Runs the plan, stores the result, and makes the reports. Returns the exit code. */
+export async function runLockCommand(request: LockRequest, io: CommandIo): Promise<number> {
+  return await reportRun(await recordLockRun(request, io), request, io);
+}
+
+/** Runs `harness lock` without its reports. */
+export async function recordLockRun(request: LockRequest, io: CommandIo): Promise<RecordedRun<LockResult>> {
+  const { virtual, amend = (result) => result } = request;
+  const record = virtual ? recordSimulation : recordOnServers;
+  return await recordRun({ kind: "lock", request, io }, async (run) => amend(await record(request, run, io)));
+}
+
+async function recordOnServers(request: LockRequest, run: Run<"lock">, io: CommandIo): Promise<LockResult> {
+  const redis = await run.findRedis(request);
+  const environment = await prepareServerEnvironment(request.plan, redis, {
+    supervisor: await run.supervisor(),
+    onProgress: (line) => io.progress.note(line),
+  });
+  const { folder } = run;
+  let storedPlan = folder.writePlan(request.plan);
+  const metaNow = (interrupted: string | undefined): LockRunMeta => ({
+    ...run.envelope(),
+    ...metaOf(request, storedPlan),
+    interrupted,
+  });
+  run.begin((reason) => unfinished(request, metaNow(reason)));
+
+  const { ownLocks, plan } = request;
+  const search =
+    ownLocks.length === 0 ? undefined : (await import("./search.ts")).searchOwnLocks(ownLocks, plan, run, io);
+  const { error, hadServers } = await runAndStoreHistory(request, { run, redis, environment, io, search });
+  const { explored = [], trials = [], warnings = [], doubts = [] } = (await search?.end()) ?? {};
+  if (error instanceof HarnessError && !io.signal.aborted && !(hadServers && (await hasBegun(folder.path, error)))) {
+    // Nothing was recorded, and the message says why. So the folder is not needed.
+    folder.discard();
+    throw error;
+  }
+  if (error !== undefined) run.breakOff(error);
+  const played = withTrials(request.plan, trials);
+  storedPlan = folder.writePlan(played);
+  const meta = metaNow(run.interruption());
+  run.save(meta.interrupted ?? NOT_JUDGED);
+  const allWarnings = [...(meta.warnings ?? []), ...warnings];
+  const result = await judge(played, folder, { ...meta, warnings: allWarnings, unknown: doubts }, explored);
+  return explored.length === 0 ? result : { ...result, explored };
+}
+
+const withTrials = (plan: LockPlan, more: readonly PlannedTrial[]): LockPlan =>
+  more.length === 0 ? plan : { ...plan, trials: [...(plan.trials ?? []), ...more] };
+
+/** Runs the plan in virtual time, without servers and processes. */
+async function recordSimulation(request: LockRequest, run: Run<"lock">, io: CommandIo): Promise<LockResult> {
+  const { plan, parts } = request;
+  const meta = metaOf(request, run.folder.writePlan(plan));
+  const metaNow = (interrupted?: string): LockRunMeta => ({
+    ...run.envelope(),
+    ...meta,
+    warnings: [SIMULATED, ...meta.warnings],
+    simulated: true,
+    interrupted,
+  });
+  let resultSoFar = (interrupted: string | undefined) => unfinished(request, metaNow(interrupted));
+  run.begin((reason) => resultSoFar(reason));
+  const startedMs = performance.now();
+  await storeSimulatedHistory(request, run, io);
+  const first = await judge(plan, run.folder, metaNow(run.interruption()));
+  if (!parts) return first;
+
+  const { laterParts, uniteParts } = await import("../../lock/virtual/long-run.ts");
+  const results = [first];
+  resultSoFar = (interrupted) => ({
+    ...uniteParts(results, { plan, planned: parts.count, interrupted }),
+    ...run.envelope(),
+  });
+  if (first.status === "failed" || io.signal.aborted) return resultSoFar(run.interruption());
+  const showDone = showSimulated(io.progress, (done) => `simulating: ${done + 1} of ${parts.count} parts`, {
+    count: parts.count - 1,
+    startedMs,
+  });
+  const owner = { supervisor: await run.supervisor(), signal: io.signal };
+  for await (const { result, lines } of laterParts(parts, metaNow(), owner, showDone)) {
+    const done = results.push(result);
+    if (lines !== undefined) {
+      // The folder gets history and plan of the part that failed, so that `harness check` and `harness replay` show the failure.
+      const failed = parts.planOf(done);
+      run.folder.writeFile(HISTORY_FILE, `${JSON.stringify(simulatedHeader(run))}\n${lines}`);
+      Object.assign(result.plan, metaOf({ ...request, plan: failed }, run.folder.writePlan(failed)).plan);
+    }
+    // Adding up the parts takes time. So the result is stored only after 2, 4, 8, ... parts.
+    if (Number.isInteger(Math.log2(done))) run.save();
+  }
+  return resultSoFar(run.interruption());
+}
+
+const simulatedHeader = ({ folder, startedAt }: Run<"lock">): HistoryHeader => ({
+  schema: "harness.history/1",
+  runId: folder.id,
+  startedAt: startedAt.toISOString(),
+  startedAtMonotonicNs: "0",
+});
+
+async function storeSimulatedHistory({ plan, parts }: LockRequest, run: Run<"lock">, io: CommandIo) {
+  const { startSimulationProcess } = await import("../../simulation/simulation-process.ts");
+  const count = turnsOf(plan).length;
+  const part = parts ? ` part 1 of ${parts.count}` : "";
+  // The later parts run side by side, and have no trials. So the first part does not tell how long they take.
+  const onProgress = showSimulated(
+    io.progress,
+    (done) => `simulating${part}: ${done} of ${count} rounds`,
+    parts ? {} : { count },
+  );
+  const owner = { supervisor: await run.supervisor(), signal: io.signal, isAlone: true };
+  const simulation = startSimulationProcess(owner, onProgress);
+  try {
+    await simulation.call("run", plan, join(run.folder.path, HISTORY_FILE), simulatedHeader(run));
+  } catch (error) {
+    if (!io.signal.aborted) {
+      run.folder.discard();
+      throw error;
+    }
+  } finally {
+    simulation.end();
+  }
+}
+
+/**
+ * Shows the progress of a simulation. Call the returned function with the number of steps that are done.
+ * @param count the number of steps until the run ends. Without it, the whole time is not estimated
+ * @param startedMs when the run began
+ */
+function showSimulated(
+  progress: Progress,
+  phaseOf: (done: number) => string,
+  { count, startedMs = performance.now() }: { count?: number; startedMs?: number },
+): (done: number) => void {
+  const beforeMs = performance.now() - startedMs;
+  const show = (done: number) => {
+    const elapsedMs = performance.now() - startedMs;
+    const totalMs = count && done > 0 ? beforeMs + ((elapsedMs - beforeMs) * count) / done : undefined;
+    progress.update({ phase: phaseOf(done), elapsedMs, totalMs });
+  };
+  show(0);
+  return show;
+}
+
+function metaOf({ plan, config, replay }: LockRequest, storedPlan: { file: string; sha256: string }) {
+  return {
+    config,
+    replay,
+    plan: { ...storedPlan, faultsText: faultsText(plan, faultRegistry) },
+    warnings: planNotes(plan),
+  };
+}
+
+const unfinished = ({ plan }: LockRequest, meta: LockRunMeta): LockResult =>
+  assembleLockResult({ plan, armRounds: [] }, {}, meta);
+
+interface ExperimentOptions {
+  run: Run<"lock">;
+  redis: RedisInstallation;
+  environment: ServerEnvironment;
+  io: CommandIo;
+  search: Search | undefined;
+}
+
+/** Runs the plan, and merges the journals into the history. Returns the error that ended the run early. */
+async function runAndStoreHistory(
+  request: LockRequest,
+  { run, redis, environment, io, search }: ExperimentOptions,
+): Promise<{ error?: unknown; hadServers: boolean }> {
+  const { plan, externalServers, toxiproxyUrl } = request;
+  const { folder, startedAt } = run;
+  const hosts = await remoteHosts(request, io);
+  const startedAtMonotonicNs = String(process.hrtime.bigint());
+  const shown = showLockProgress(plan, io.progress);
+  let brokeOff: unknown;
+  try {
+    await startServersAndRun({
+      plan,
+      runId: folder.id,
+      folder: folder.path,
+      temporaryFolder: await run.temporaryFolder(),
+      supervisor: await run.supervisor(),
+      redis,
+      environment,
+      externalServers,
+      toxiproxyUrl,
+      hosts,
+      startedAtMonotonicNs,
+      signal: io.signal,
+      moreTrials: search?.trials,
+      onProgress: shown.at,
+    });
+  } catch (error) {
+    brokeOff =
+      error instanceof WorkerRefusal
+        ? new UsageError(withFullStop(error.message), { code: "WORKER_REFUSED", cause: error })
+        : error;
+  } finally {
+    shown.end();
+    await hosts?.close();
+  }
+  const hadServers = existsSync(join(folder.path, JOURNALS_FOLDER));
+  try {
+    await storeHistory(folder.path, {
+      runId: folder.id,
+      startedAt: startedAt.toISOString(),
+      startedAtMonotonicNs,
+    });
+  } catch (error) {
+    if (!(error instanceof StorageError)) throw error;
+    return { error: brokeOff ?? error, hadServers };
+  }
+  return { error: brokeOff, hadServers };
+}
+
+/** Whether the run began before this error ended it. It did not if a usage error came before the first event. */
+async function hasBegun(folder: string, brokeOff: HarnessError): Promise<boolean> {
+  return !(brokeOff instanceof UsageError) || (await readStoredHistory(folder)).events > 0;
+}
+
+/** Waits until other hosts have joined, if some workers run there. These are always the last workers. */
+async function remoteHosts({ plan, remote }: LockRequest, io: CommandIo): Promise<RemoteHosts | undefined> {
+  if (!remote) return undefined;
+  const { awaitHosts } = await import("../../lock/remote/hosts.ts");
+  const first = plan.workers - remote.workers + 1;
+  return await awaitHosts({
+    host: remote.host,
+    port: remote.port,
+    signal: io.signal,
+    token: remote.token ?? newToken(),
+    tellsToken: remote.token === undefined,
+    build: buildName(),
+    workers: Array.from({ length: remote.workers }, (_, index) => first + index),
+    modulesOf: (assignment) => sentModules(assignment, remote.cwd),
+    tell: (line) => io.stderr(`${line}\n`),
+  });
+}
+
+/** Checks the stored history, and makes the result. */
+async function judge(
+  plan: LockPlan,
+  folder: RunFolder,
+  meta: LockRunMeta,
+  explored: readonly ExploredLock[] = [],
+): Promise<LockResult> {
+  const history = await readStoredHistory(folder.path);
+  const warnings = [...(meta.warnings ?? []), ...tornWarnings(history)];
+  return resultOfRun(
+    { plan, armRounds: history.armRounds },
+    { ...meta, warnings },
+    { scenarios: scenarioRegistry, explored },
+  );
+}
+
+const EVERY_MS = 500;
+
+/** The time that a round needs besides its load, in ms: to connect, to empty the queue, and to end. The first rounds correct this value. */
+const FIRST_GUESS_MS = 4_000;
+
+/** Shows the progress of a lock run. */
+function showLockProgress(plan: LockPlan, progress: Progress) {
+  const startedMs = performance.now();
+  let latest: LockProgress | undefined;
+  let turnStartedMs = startedMs;
+  let perTurnMs = plan.roundMs + FIRST_GUESS_MS;
+  let violations = 0;
+  // The names of the controls, such as none-literal, say nothing to most users.
+  const titles = new Map(
+    plan.arms.map(({ name, role, lock }) => {
+      const title = armTitle({ name, role, lock: lock.name });
+      return [name, role === "lock" ? title.name : title.role];
+    }),
+  );
+
+  async function draw(): Promise<void> {
+    const elapsedMs = performance.now() - startedMs;
+    if (!latest) {
+      progress.update({ phase: "starting servers and workers", elapsedMs });
+      return;
+    }
+    const { phase, arm, round, rounds } = latest;
+    const jobs = latest.jobsSent();
+    const seconds = Math.max(1, (performance.now() - turnStartedMs) / 1_000);
+    // If the witness is busy, the last count is shown.
+    violations = await latest.surplusEffects().catch(() => violations);
+    progress.update({
+      phase: `round ${round} of ${rounds}, ${titles.get(arm)}: ${phase}`,
+      elapsedMs,
+      totalMs: Math.max(elapsedMs, perTurnMs * latest.of),
+      rate: phase === "load" && jobs > 0 ? { perSecond: jobs / seconds, unit: "jobs" } : undefined,
+      violations,
+      faults: latest.activeFaults(),
+    });
+  }
+
+  const timer = setInterval(() => void draw(), EVERY_MS);
+  void draw();
+  return {
+    at(next: LockProgress): void {
+      if (next.phase === "load") {
+        turnStartedMs = performance.now();
+        if (next.done > 0) perTurnMs = (turnStartedMs - startedMs) / next.done;
+      }
+      latest = next;
+      void draw();
+    },
+    end(): void {
+      clearInterval(timer);
+      progress.end();
+    },
+  };
+}

@@ -1,0 +1,350 @@
+import { cpSync, existsSync, lstatSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
+import { join, relative, resolve } from "node:path";
+import { type CommandIo, defineCommand } from "../../cli/command.ts";
+import type { ConvergeRun } from "../../converge/crdt-run.ts";
+import { campaignOf, mergeRuns, type ShardRun } from "../../converge/merge-shards.ts";
+import { type ConvergePlan, parseConvergePlan } from "../../converge/plan.ts";
+import { UsageError } from "../../core/errors.ts";
+import { writing } from "../../core/storage-error.ts";
+import { assembleMatrixResult } from "../../lock/matrix/assemble-matrix.ts";
+import type { Cell, CellOutcome } from "../../lock/matrix/cells.ts";
+import { CELLS_FOLDER, storedOutcome } from "../../lock/matrix/stored-cells.ts";
+import type { ConvergeResult } from "../../results/converge-schema.ts";
+import type { MatrixResult } from "../../results/matrix-schema.ts";
+import type { Result } from "../../results/result-schema.ts";
+import { completeShards, type MergedShard, refuseDifferent, type Shard, shardText } from "../../results/shards.ts";
+import { PLAN_FILE, RESULT_FILE, readResult } from "../../results/store.ts";
+import { parsePlan } from "../../results/stored-document.ts";
+import { storedRunOptions } from "../config/common-options.ts";
+import { beginConverge, type ConvergeRequest, convergeResult } from "../converge/run.ts";
+import {
+  cellsOfPlan,
+  expectationsOfPlan,
+  failOnOf,
+  findScenarios,
+  type MatrixPlan,
+  readMatrixPlan,
+  replayOfCell,
+} from "../matrix/matrix.ts";
+import { outputRequest } from "../request.ts";
+import { type RunRequest, recordAndReport } from "../run.ts";
+import { findMatrixLocks } from "../workloads.ts";
+
+export const command = defineCommand({
+  name: "merge",
+  positionals: [
+    {
+      name: "DIR",
+      summary: "The run folders of all parts, or folders that contain them",
+      required: true,
+      many: true,
+    },
+  ],
+  options: storedRunOptions,
+  examples: [
+    {
+      command: "merge part-1 part-2 part-3",
+      does: "joins three parts that ran with --shard 1/3 to 3/3 and the same --seed",
+    },
+    { command: "merge artifacts --reporter terminal,markdown", does: "joins all parts below a folder" },
+  ],
+  async run({ options, positionals, file }, io) {
+    const inputs = readMergeInputs(positionals, io.cwd);
+    const request = await outputRequest(options, { cwd: io.cwd, argv: io.argv, file });
+    return await mergeResults(inputs, request, io);
+  },
+});
+
+/** A result to merge, and its place. */
+interface MergeInput<Kind extends Result["kind"] = Result["kind"]> {
+  /** Its name in messages. */
+  source: string;
+  /** The absolute path of the run folder. */
+  folder: string;
+  result: Extract<Result, { kind: Kind }>;
+}
+
+/** How deep runs are searched below a named folder: `artifacts/part-3/harness-results/converge-.../`. */
+const DEEPEST = 4;
+
+/**
+ * Reads the results to merge, from run folders or folders that contain them, such as the artifacts of a CI.
+ * @throws UsageError for a folder without results, and for results of different kinds
+ */
+export function readMergeInputs(named: readonly string[], cwd: string): MergeInput[] {
+  const folders = named.flatMap((name) => {
+    const found = runFoldersBelow(resolve(cwd, name), DEEPEST);
+    if (found.length > 0) return found;
+    throw new UsageError(`There is no result in ${resolve(cwd, name)}, nor in the folders below it.`, {
+      code: "NO_RUN",
+    });
+  });
+  const inputs = eachOnce(folders).map((folder): MergeInput => {
+    return { source: relative(cwd, folder) || folder, folder, result: readResult(folder) };
+  });
+  const [first] = inputs;
+  const other = inputs.find(({ result }) => result.kind !== first?.result.kind);
+  if (first && other) {
+    throw new UsageError(
+      `${first.source} is a run of kind ${first.result.kind} and ${other.source} one of kind ${other.result.kind}: only results of one kind can be merged.`,
+      { code: "BAD_SHARDS" },
+    );
+  }
+  return inputs;
+}
+
+/** Removes links to runs that are also named directly. For example, `shards/*` also contains the link `latest`. */
+function eachOnce(folders: readonly string[]): string[] {
+  const byPlace = new Map<string, string>();
+  for (const folder of folders) {
+    const place = realpathSync(folder);
+    if (!byPlace.has(place) || lstatSync(byPlace.get(place) as string).isSymbolicLink()) byPlace.set(place, folder);
+  }
+  return [...byPlace.values()];
+}
+
+/** Finds run folders. It does not follow links, because `latest` is a link to another run folder. */
+function runFoldersBelow(folder: string, depth: number): string[] {
+  if (!existsSync(folder) || !statSync(folder).isDirectory()) return [];
+  if (existsSync(join(folder, RESULT_FILE))) return [folder];
+  if (depth === 0) return [];
+  return readdirSync(folder, { withFileTypes: true })
+    .filter((entry) => entry.isDirectory())
+    .flatMap((entry) => runFoldersBelow(join(folder, entry.name), depth - 1));
+}
+
+const INSTEAD_OF_LOCK =
+  " One run on several machines is harness lock --remote-workers N with harness worker --join; to compare two runs, use harness compare BASE HEAD.";
+
+/** Joins results of one kind into one. Returns the exit code. */
+async function mergeResults(inputs: readonly MergeInput[], options: RunRequest, io: CommandIo): Promise<number> {
+  const kind = inputs[0]?.result.kind;
+  if (kind === "converge") return await mergeConverge(inputs as MergeInput<"converge">[], options, io);
+  if (kind === "matrix") return await mergeMatrix(inputs as MergeInput<"matrix">[], options, io);
+  throw new UsageError(
+    `Results of kind ${kind} cannot be merged: they are no parts of a whole. Only shards of converge and of matrix can be merged.${kind === "lock" ? INSTEAD_OF_LOCK : ""}`,
+    { code: "BAD_SHARDS" },
+  );
+}
+
+/** Joins the parts of a convergence run into one result, and makes its reports. Returns the exit code. */
+async function mergeConverge(
+  inputs: readonly MergeInput<"converge">[],
+  options: RunRequest,
+  io: CommandIo,
+): Promise<number> {
+  const parts = partsOfOne(inputs.map(readConvergePart), ({ campaign }) => campaign);
+  const [first] = parts as [ConvergePart];
+  const { plan, result } = first;
+  const run = mergeRuns(parts, {
+    names: plan.crdts.map(({ name }) => name),
+    schedules: plan.schedules,
+    timeMs: plan.timeMs,
+  });
+  const { startedAt, durationMs } = spanOf(parts);
+  const request = requestOf(first, run, options);
+  return await recordAndReport({ kind: "converge", request, io, startedAt }, async (merged) => {
+    beginConverge(request, merged, io);
+    return {
+      ...convergeResult(request, run, merged, io),
+      shards: parts.map(mergedShard),
+      durationMs,
+      environment: result.environment,
+      tool: result.tool,
+    };
+  });
+}
+
+/** A part of a run that was made with --shard. */
+interface Part {
+  source: string;
+  shard: Shard;
+  result: ConvergeResult | MatrixResult;
+}
+
+/**
+ * The parts in their order.
+ * @param whole returns the values that must be the same in all parts
+ * @throws UsageError if the parts do not belong together, or are not complete
+ */
+function partsOfOne<Read extends Part>(
+  read: readonly Read[],
+  whole: (part: Read) => Readonly<Record<string, unknown>>,
+): Read[] {
+  refuseDifferent(read, whole);
+  refuseDifferent(read, ({ result: { tool } }) => ({ "the version of holdfast": tool.version, commit: tool.commit }));
+  return completeShards(read);
+}
+
+/** From the start of the first part to the end of the last one. */
+function spanOf(parts: readonly Part[]): { startedAt: Date; durationMs: number } {
+  const times = parts.map(({ result }) => Date.parse(result.startedAt));
+  const startedMs = Math.min(...times);
+  const endedMs = Math.max(...parts.map(({ result }, index) => times[index]! + result.durationMs));
+  return { startedAt: new Date(startedMs), durationMs: endedMs - startedMs };
+}
+
+function mergedShard({ shard, result: { id, startedAt, durationMs, environment } }: Part): MergedShard {
+  const { cpu, cores } = environment;
+  return { shard: shardText(shard), id, startedAt, durationMs, cpu, cores };
+}
+
+const isWhole = (source: string, what: string): UsageError =>
+  new UsageError(
+    `${source} is a whole ${what}, and no part of one: nothing is to be merged with it. Parts are run with --shard 1/n to n/n.`,
+    { code: "BAD_SHARDS" },
+  );
+
+interface ConvergePart extends ShardRun, Part {
+  result: ConvergeResult;
+  plan: ConvergePlan;
+  campaign: Readonly<Record<string, unknown>>;
+}
+
+function readConvergePart({ source, folder, result }: MergeInput<"converge">): ConvergePart {
+  const file = join(folder, PLAN_FILE);
+  const plan = parsePlan(readText(file), { file, kind: "converge", parse: parseConvergePlan });
+  if (plan.shard === undefined) throw isWhole(source, "campaign");
+  return {
+    source,
+    result,
+    shard: plan.shard,
+    plan,
+    campaign: campaignOf(plan),
+    run: runOf(folder, result, source),
+  };
+}
+
+function runOf(folder: string, result: ConvergeResult, source: string): ConvergeRun {
+  const { mode, seed, threads, status, statusReason, crdts, warnings, durationMs } = result;
+  const names = crdts.flatMap(({ failures }) => failures.flatMap(({ file }) => (file === undefined ? [] : [file])));
+  const files = names.map((name) => {
+    const path = join(folder, name);
+    if (existsSync(path)) return [name, readText(path)] as const;
+    throw new UsageError(`${source} names the counterexample ${name}, which is not there: copy the whole folder.`, {
+      code: "NO_FILE",
+    });
+  });
+  return {
+    mode: mode as ConvergeRun["mode"],
+    seed,
+    threads,
+    status,
+    statusReason,
+    crdts,
+    warnings,
+    durationMs,
+    files: Object.fromEntries(files),
+  };
+}
+
+/** The options of the whole run, as if one machine had run it. */
+function requestOf({ plan, result }: ConvergePart, run: ConvergeRun, options: RunRequest): ConvergeRequest {
+  const { shard: _, ...whole } = plan;
+  const { shard: _shard, threads: _threads, ...config } = result.config as Record<string, string>;
+  return {
+    plan: { ...whole, threads: run.threads },
+    config,
+    replay: result.replay.replace(/ --shard \S+/, "").replace(/ --threads \S+/, ""),
+    ...options,
+  };
+}
+
+function readText(file: string): string {
+  try {
+    return readFileSync(file, "utf8");
+  } catch {
+    throw new UsageError(`${file} is not there: merging needs the whole folder of each run.`, { code: "NO_FILE" });
+  }
+}
+
+/**
+ * Joins the parts of a matrix into one, as if one machine had run all cells. The new folder has the cells of all parts. Returns the exit code.
+ */
+async function mergeMatrix(
+  inputs: readonly MergeInput<"matrix">[],
+  options: RunRequest,
+  io: CommandIo,
+): Promise<number> {
+  const parts = partsOfOne(inputs.map(readMatrixPart), ({ plan: { shard: _, ...whole } }) => whole);
+  const [first] = parts as [MatrixPart];
+  const { shard: _, ...plan } = first.plan;
+  const scenarios = findScenarios(plan.scenarios);
+  const locks = await findMatrixLocks(plan.locks, io.cwd);
+  const cells = cellsOfPlan(plan, { locks, scenarios });
+  const outcomes = unite(parts, cells);
+  const expectations = expectationsOfPlan(plan);
+  const { startedAt, durationMs } = spanOf(parts);
+  return await recordAndReport({ kind: "matrix", request: options, io, startedAt }, async (run) => {
+    const { folder } = run;
+    folder.writePlan(plan);
+    run.storing(() => {
+      for (const part of parts) {
+        const from = join(part.folder, CELLS_FOLDER);
+        if (existsSync(from)) writing(from, () => cpSync(from, join(folder.path, CELLS_FOLDER), { recursive: true }));
+      }
+    });
+    return {
+      ...assembleMatrixResult({
+        locks,
+        scenarios,
+        cells,
+        outcomes,
+        expectations,
+        meta: { ...run.envelope(), ...metaOf(parts), durationMs, replayOf: replayOfCell(plan) },
+      }),
+      shards: parts.map(mergedShard),
+    };
+  });
+}
+
+interface MatrixPart extends Part {
+  folder: string;
+  result: MatrixResult;
+  plan: MatrixPlan;
+}
+
+function readMatrixPart({ source, folder, result }: MergeInput<"matrix">): MatrixPart {
+  const plan = readMatrixPlan(folder);
+  if (plan.shard === undefined) throw isWhole(source, "matrix");
+  return { source, folder, result, plan, shard: plan.shard };
+}
+
+/** The results of all cells. @throws UsageError if a cell ran in two parts */
+function unite(parts: readonly MatrixPart[], cells: readonly Cell[]): Map<string, CellOutcome> {
+  const outcomes = new Map<string, CellOutcome>();
+  const ranIn = new Map<string, MatrixPart>();
+  for (const cell of cells) {
+    for (const part of parts) {
+      const outcome = storedOutcome(part.folder, cell);
+      if (!outcome) continue;
+      const other = ranIn.get(cell.id);
+      if (other) {
+        throw new UsageError(
+          `The cell ${cell.id} ran in two parts, ${other.source} and ${part.source}: which of the two counts is not known.`,
+          { code: "BAD_SHARDS" },
+        );
+      }
+      ranIn.set(cell.id, part);
+      outcomes.set(cell.id, outcome);
+    }
+  }
+  return outcomes;
+}
+
+function metaOf(parts: readonly MatrixPart[]) {
+  const [{ result }] = parts as [MatrixPart];
+  const { shard: _, ...config } = result.config;
+  const warnings = parts
+    .flatMap((part) => part.result.warnings)
+    .filter((text) => !/^This is part \d+ of \d+/.test(text));
+  return {
+    seed: result.seed,
+    config,
+    replay: result.replay.replace(/ --shard \S+/, ""),
+    tool: result.tool,
+    environment: result.environment,
+    warnings: [...new Set(warnings)],
+    failOn: failOnOf(config),
+  };
+}

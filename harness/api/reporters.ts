@@ -1,0 +1,194 @@
+import { appendFileSync, existsSync } from "node:fs";
+import { basename, join, relative, resolve } from "node:path";
+import { builtInReporters, findReporter } from "../../reports/registry.ts";
+import type { CommandIo } from "../cli/command.ts";
+import type { Reporter, ReporterContext, ReporterOutput, RunBegin } from "../contracts/reporter.ts";
+import { didYouMean } from "../core/config/nearest.ts";
+import { messageOf, UsageError } from "../core/errors.ts";
+import { loadModule } from "../core/load-module.ts";
+import { machineErrorOf } from "../core/storage-error.ts";
+import { unlessAborted } from "../core/waiting.ts";
+import type { Result } from "../results/result-schema.ts";
+import { resultText, writeAtomically } from "../results/store.ts";
+import { whyNotLoadable } from "./module-probe.ts";
+import { parseWorkloadText } from "./workloads.ts";
+
+export interface NamedReporter {
+  name: string;
+  reporter: Reporter<Result>;
+}
+
+/**
+ * Loads the reporters of `--reporter`, by name or from a user's file. Throws `UsageError`, so that a wrong reporter is
+ * refused before the run.
+ * @param folder the folder for relative paths
+ */
+export async function loadReporters(names: readonly string[], folder: string): Promise<NamedReporter[]> {
+  const loaded: NamedReporter[] = [];
+  for (const name of new Set(names)) loaded.push({ name, reporter: await loadReporter(name, folder) });
+  return loaded;
+}
+
+interface ReportOptions {
+  reporters: readonly NamedReporter[];
+  /** Absolute path of the run folder. */
+  folder: string;
+  /** True: only the result goes to stdout. What reporters print there goes to stderr. */
+  json: boolean;
+  io: CommandIo;
+}
+
+/** Tells every reporter that a run begins, and does not wait for them. If a reporter fails, it prints a message. */
+export function tellBegin(begin: RunBegin, options: ReportOptions): void {
+  const { reporters, folder, json, io } = options;
+  for (const { name, reporter } of reporters) {
+    if (!reporter.onBegin) continue;
+    const tell = async () => {
+      const output = (await reporter.onBegin?.(begin, contextOf(options))) ?? {};
+      writeOutput(output, folder, json ? io.stderr : io.stdout);
+    };
+    tell().catch((error: unknown) =>
+      io.stderr(`The reporter ${name} failed at the begin: ${ended(messageOf(error))}\n`),
+    );
+  }
+}
+
+/** The exit code if a report could not be made. */
+export const NOT_REPORTED = 69;
+
+/**
+ * Makes every report. If a reporter fails, it prints a message, and the others still run.
+ * @returns whether all of them were made
+ */
+export async function runReporters(result: Result, options: ReportOptions): Promise<boolean> {
+  const { reporters, folder, json, io } = options;
+  if (json) io.stdout(resultText(result));
+  const written: string[] = [];
+  let isWhole = true;
+  const { aborted } = io.signal;
+  // The terminal report names the page, so the page is made before it.
+  const isLast = ({ name }: NamedReporter) => Number(name === "terminal");
+  for (const { name, reporter } of reporters.toSorted((a, b) => isLast(a) - isLast(b))) {
+    if (json && name === "terminal") continue;
+    try {
+      const output =
+        (await settled(io.signal, async () =>
+          reporter.onResult?.(result, { ...contextOf(options), hasPage: existsSync(join(folder, PAGE)) }),
+        )) ?? {};
+      writeOutput(output, folder, json ? io.stderr : io.stdout);
+      written.push(...Object.keys(output.files ?? {}));
+    } catch (error) {
+      isWhole = false;
+      const stored = machineErrorOf(error) ? "" : " The result itself is stored.";
+      io.stderr(`The report ${name} could not be made: ${ended(messageOf(error))}${stored}\n`);
+    }
+  }
+  if (io.signal.aborted && !aborted)
+    io.stderr(
+      "The run was complete and is stored; only its reports were interrupted: harness report makes them again.\n",
+    );
+  if (!json) printWritten(written, { reporters, folder, io });
+  return isWhole;
+}
+
+const PAGE = "report.html";
+
+const ended = (text: string): string => text.replace(/\.?$/, ".");
+
+/**
+ * If a reporter waits for a promise that never settles, Node would end without a message. Then this rejects. If the
+ * reporter keeps a socket open, Node does not end. So this also rejects when a signal comes during the call.
+ * A signal from before the call is ignored, because an interrupted run needs its reports.
+ */
+async function settled<Value>(signal: AbortSignal, call: () => Promise<Value>): Promise<Value> {
+  let giveUp = () => {};
+  const nothingLeft = new Promise<never>((_, reject) => {
+    giveUp = () => reject(new Error("it waits for a promise that never settles"));
+  });
+  process.once("beforeExit", giveUp);
+  const result = Promise.race([call(), nothingLeft]);
+  return await (signal.aborted ? result : unlessAborted(signal, result)).finally(() =>
+    process.off("beforeExit", giveUp),
+  );
+}
+
+function contextOf({ folder, json, io: { colour, width, environment, cwd } }: ReportOptions): ReporterContext {
+  return { folder, width, environment, cwd, colour: json ? colour.stderr : colour.stdout };
+}
+
+/** Prints where the reports are. If there is a terminal report, it already names the page. */
+function printWritten(
+  written: readonly string[],
+  { reporters, folder, io }: Pick<ReportOptions, "reporters" | "folder" | "io">,
+): void {
+  const pageIsNamed = reporters.some(({ name }) => name === "terminal");
+  for (const file of written.filter((name) => name !== PAGE || !pageIsNamed)) {
+    const path = join(folder, file);
+    const shown = relative(io.cwd, path);
+    io.stderr(`Wrote ${shown.startsWith("..") ? path : shown}\n`);
+  }
+}
+
+async function loadReporter(name: string, folder: string): Promise<Reporter<Result>> {
+  const builtIn = findReporter(name);
+  if (builtIn) return builtIn;
+  const path = resolve(folder, name);
+  if (!parseWorkloadText(name).isFile) {
+    const names = builtInReporters.map((reporter) => reporter.name);
+    throw new UsageError(`--reporter ${name}: there is no such reporter.${didYouMean(name, names)}`, {
+      code: "UNKNOWN_NAME",
+    });
+  }
+  if (!existsSync(path))
+    throw new UsageError(`--reporter ${name}: there is no such file (${path}).`, { code: "NO_FILE" });
+  const reporter = readReporterModule(await loadReporterModule(path));
+  if (typeof reporter !== "string") return reporter;
+  throw new UsageError(`--reporter ${name}: ${reporter}.`, { code: "BAD_MODULE" });
+}
+
+async function loadReporterModule(path: string): Promise<unknown> {
+  const reason = await whyNotLoadable(path);
+  if (reason !== undefined) throw new UsageError(`--reporter: ${reason}`, { code: "BAD_MODULE" });
+  try {
+    return await loadModule(path);
+  } catch (error) {
+    throw new UsageError(`--reporter: ${messageOf(error)}`, { code: "BAD_MODULE", cause: error });
+  }
+}
+
+/**
+ * The reporter that a user's module exports: an object with `onResult` or `onBegin`, or a function that makes one, as the default
+ * export or as `reporter`. A string says what is wrong with the module.
+ */
+export function readReporterModule(exports: unknown): Reporter<Result> | string {
+  const exported = propertyOf(exports, "default") ?? propertyOf(exports, "reporter") ?? exports;
+  const inner = propertyOf(exported, "default") ?? exported;
+  const made: unknown = typeof inner === "function" ? inner() : inner;
+  const [onBegin, onResult] = [propertyOf(made, "onBegin"), propertyOf(made, "onResult")];
+  if (typeof onResult !== "function" && typeof onBegin !== "function") {
+    return "it must export, as default or as `reporter`, an object with a function `onResult(result, context)`";
+  }
+  const reporter: Reporter<Result> = {};
+  if (typeof onBegin === "function") reporter.onBegin = onBegin.bind(made);
+  if (typeof onResult === "function") reporter.onResult = onResult.bind(made);
+  return reporter;
+}
+
+function propertyOf(value: unknown, name: string): unknown {
+  return typeof value === "object" && value !== null ? Reflect.get(value, name) : undefined;
+}
+
+function writeOutput(
+  { stdout, files = {}, append = {} }: ReporterOutput,
+  folder: string,
+  print: (text: string) => void,
+): void {
+  for (const [name, contents] of Object.entries(files)) {
+    // A reporter writes into the run folder and nowhere else.
+    if (basename(name) !== name) throw new Error(`"${name}" is no plain file name`);
+    // An incomplete page would look like a complete one, and would take space that the result may need.
+    writeAtomically(join(folder, name), contents);
+  }
+  for (const [path, text] of Object.entries(append)) appendFileSync(path, text);
+  if (stdout !== undefined && stdout !== "") print(stdout.endsWith("\n") ? stdout : `${stdout}\n`);
+}

@@ -1,0 +1,283 @@
+import { existsSync, readdirSync } from "node:fs";
+import os from "node:os";
+import type { CommandIo } from "../cli/command.ts";
+import { HarnessError, messageOf } from "../core/errors.ts";
+import { StorageError } from "../core/storage-error.ts";
+import { makeOwnedFolder, type Supervisor, startSupervisor } from "../core/supervisor/parent.ts";
+import { type FindRedisOptions, findRedis } from "../redis/find.ts";
+import type { RedisInstallation } from "../redis/find-system.ts";
+import type { Status } from "../results/common-schema.ts";
+import type { LockResult } from "../results/lock-schema.ts";
+import type { Result, ResultOf } from "../results/result-schema.ts";
+import { createRunFolder, PLAN_FILE, RESULT_FILE, type RunFolder } from "../results/store.ts";
+import { type NamedReporter, NOT_REPORTED, runReporters, tellBegin } from "./reporters.ts";
+import { formatProgress, type ProgressState } from "./terminal.ts";
+import { codeFacts, type ToolFacts, toolFacts } from "./version.ts";
+
+/** The output options of every command that makes a result. */
+export interface RunRequest {
+  /** The command line as given, without node and script; passwords are redacted. */
+  argv: readonly string[];
+  /** The absolute path of the folder in which the run folder is created. */
+  outFolder: string;
+  reporters: readonly NamedReporter[];
+  /** True: the result is the one document on stdout. */
+  json: boolean;
+}
+
+interface RunOptions<Kind extends Result["kind"]> {
+  kind: Kind;
+  request: RunRequest;
+  io: CommandIo;
+  /** Default: now. A merged result starts with its first part. */
+  startedAt?: Date;
+  /** Default: a new folder in `request.outFolder`. */
+  folder?: RunFolder | undefined;
+}
+
+export interface RecordedRun<R extends Result> {
+  result: R;
+  folder: RunFolder;
+  /** An error that ended the run early, or kept its result from being stored. The result holds what was recorded. */
+  error?: unknown;
+}
+
+/**
+ * Runs `work`, which does the work of a command and returns its result. Then it ends everything that the run started, and makes the reports.
+ * It makes them even if an error ended the work early, or if the result could not be stored. Returns the exit code.
+ *
+ * The result is stored in three phases, so that a killed run keeps what it recorded: before the work (`Run.begin`), during the work
+ * (`Run.save`), and at its end.
+ */
+export async function recordAndReport<Kind extends Result["kind"]>(
+  options: RunOptions<Kind>,
+  work: (run: Run<Kind>) => Promise<ResultOf<Kind>>,
+): Promise<number> {
+  const recorded = await recordRun(options, work);
+  return await reportRun(recorded, options.request, options.io);
+}
+
+/** The first half: the run without its reports. */
+export async function recordRun<Kind extends Result["kind"]>(
+  options: RunOptions<Kind>,
+  work: (run: Run<Kind>) => Promise<ResultOf<Kind>>,
+): Promise<RecordedRun<ResultOf<Kind>>> {
+  const run = new Run(options);
+  try {
+    const result = await work(run).catch((error: unknown) => run.resultAfter(error));
+    run.store(result);
+    return { result, folder: run.folder, error: run.error };
+  } finally {
+    options.io.progress.end();
+    await run.close();
+  }
+}
+
+/** The second half: makes the reports, and returns the exit code. @throws the error that ended the run early */
+export async function reportRun(
+  { result, folder, error }: RecordedRun<Result>,
+  { reporters, json }: RunRequest,
+  io: CommandIo,
+): Promise<number> {
+  const isReported = await runReporters(result, { reporters, folder: folder.path, json, io });
+  if (error !== undefined) throw error;
+  return exitCodeOf(result.status, isReported);
+}
+
+const exitCodes = { passed: 0, failed: 1, unknown: 2, interrupted: 130 } as const satisfies Record<Status, number>;
+
+/**
+ * The exit code of a run that ended with this status. If a signal interrupted the run, `main` gives the signal's code. A missing report is an
+ * error too: whoever reads the reports would not learn of the run.
+ */
+export function exitCodeOf(status: Status, isReported: boolean): number {
+  return exitCodes[status] || (isReported ? 0 : NOT_REPORTED);
+}
+
+/** Makes a result of what a run has recorded until now. Its status is `interrupted`, and `reason` is a sentence that says why. */
+type ResultSoFar<Kind extends Result["kind"]> = (reason: string) => ResultOf<Kind>;
+
+const STILL_RUNNING = "The run has not ended yet, or it was killed.";
+export const NOT_JUDGED = "The run was recorded, but it is not judged yet.";
+const SAVE_EVERY_MS = 5_000;
+
+/** A run in progress. A command gets its folder, supervisor and Redis from here. */
+export class Run<Kind extends Result["kind"]> {
+  readonly startedAt: Date;
+  readonly #options: RunOptions<Kind>;
+  #brokeOff: unknown;
+  #unstored: StorageError | undefined;
+  #folder: RunFolder | undefined;
+  #supervisor: Promise<Supervisor> | undefined;
+  #redis: RedisInstallation | undefined;
+  #versions: { tool: ToolFacts; code: LockResult["environment"]["code"] } | undefined;
+  #resultSoFar: ResultSoFar<Kind> | undefined;
+  #progress: ProgressState | undefined;
+  #storedAtMs = 0;
+  #hasSaved = false;
+
+  constructor(options: RunOptions<Kind>) {
+    this.#options = options;
+    this.startedAt = options.startedAt ?? new Date();
+  }
+
+  /** The run's folder. It is created at the first use, so that a refused request leaves no folder. */
+  get folder(): RunFolder {
+    if (this.#folder === undefined) {
+      const { kind, request, io, folder } = this.#options;
+      this.#folder = folder ?? createRunFolder({ out: request.outFolder, kind, startedAt: this.startedAt });
+      io.setRunFolder(this.#folder.path);
+    }
+    return this.#folder;
+  }
+
+  /** The process that ends everything the run started, however the run ends. It is started when first asked for. */
+  supervisor(): Promise<Supervisor> {
+    const runId = `${this.#options.kind}-${process.pid}-${this.startedAt.getTime().toString(36)}`;
+    this.#supervisor ??= startSupervisor({ runId });
+    return this.#supervisor;
+  }
+
+  async findRedis(options: Pick<FindRedisOptions, "redisBin" | "runtime">): Promise<RedisInstallation> {
+    const { progress } = this.#options.io;
+    this.#redis = await findRedis({
+      ...options,
+      supervisor: await this.supervisor(),
+      onProgress: (line) => progress.note(line),
+    });
+    return this.#redis;
+  }
+
+  /** A folder that is removed at the end of the run. */
+  async temporaryFolder(): Promise<string> {
+    return makeOwnedFolder(await this.supervisor());
+  }
+
+  /** The fields that every result has, and that do not depend on the findings. */
+  envelope() {
+    const { request, io } = this.#options;
+    // Git is asked only once, because it is slow, and the user may change the code during the run.
+    this.#versions ??= { tool: toolFacts(), code: codeFacts(request.argv, io) };
+    const { tool, code } = this.#versions;
+    return {
+      id: this.folder.id,
+      startedAt: this.startedAt.toISOString(),
+      durationMs: Date.now() - this.startedAt.getTime(),
+      argv: [...request.argv],
+      tool,
+      environment: { ...environmentFacts(this.#redis), code },
+    };
+  }
+
+  /** Stores a first result, and tells the reporters that the run begins. @throws StorageError */
+  begin(resultSoFar: ResultSoFar<Kind>): void {
+    const { kind, request, io } = this.#options;
+    const { argv, reporters, json } = request;
+    const { id, path } = this.folder;
+    const first = resultSoFar(STILL_RUNNING);
+    this.folder.writeResult(first);
+    this.#storedAtMs = performance.now();
+    this.#resultSoFar = resultSoFar;
+    tellBegin({ kind, id, seed: first.seed, argv }, { reporters, json, folder: path, io });
+  }
+
+  get hasBegun(): boolean {
+    return this.#resultSoFar !== undefined;
+  }
+
+  /** Stores what the run has recorded until now. Call it when a part of the work is complete. */
+  save(reason = STILL_RUNNING): void {
+    if (!this.#resultSoFar) throw new Error("A run must begin before it saves.");
+    this.#hasSaved = true;
+    this.store(this.#resultSoFar(reason));
+  }
+
+  /** Shows the progress, and saves every few seconds. Saving waits for the disk. So do not use it while this process times jobs or faults. */
+  showAndSave(progress: ProgressState): void {
+    this.#options.io.progress.update(progress);
+    this.#progress = progress;
+    if (performance.now() - this.#storedAtMs >= SAVE_EVERY_MS) this.save(this.#withProgress(STILL_RUNNING));
+  }
+
+  #withProgress(reason: string): string {
+    return this.#progress ? `${reason} Its last progress was: ${formatProgress(this.#progress)}.` : reason;
+  }
+
+  /** Stores a result. If that fails, the run goes on, and still makes its reports. */
+  store(result: ResultOf<Kind>): void {
+    this.#storedAtMs = performance.now();
+    try {
+      this.folder.writeResult(result);
+    } catch (error) {
+      if (!(error instanceof StorageError)) throw error;
+      // A lost result is worse than any earlier write error, so this error replaces it.
+      this.#unstored = error;
+    }
+  }
+
+  /** The result of a run whose work threw an error. @throws the error, if the run has nothing to report */
+  resultAfter(error: unknown): ResultOf<Kind> {
+    const folder = this.#folder;
+    // A command may have removed the folder already.
+    if (folder === undefined || !existsSync(folder.path)) throw error;
+    const isRefusal = error instanceof HarnessError && !this.#options.io.signal.aborted;
+    if ((isRefusal || !this.hasBegun) && !this.#hasRecorded()) {
+      folder.discard();
+      throw error;
+    }
+    if (!this.#resultSoFar) throw error;
+    this.breakOff(error);
+    return this.#resultSoFar(this.#withProgress(this.interruption() ?? STILL_RUNNING));
+  }
+
+  /** Whether the folder has more than the plan and the first result. The folder of an earlier run always has. */
+  #hasRecorded(): boolean {
+    if (this.#hasSaved || this.#options.folder !== undefined) return true;
+    return readdirSync(this.folder.path).some((name) => name !== PLAN_FILE && name !== RESULT_FILE);
+  }
+
+  /** Writes into the run's folder. If the disk refuses it, the run goes on, and ends with that error after its reports. */
+  storing(write: () => void): void {
+    try {
+      write();
+    } catch (error) {
+      if (!(error instanceof StorageError)) throw error;
+      this.#unstored ??= error;
+    }
+  }
+
+  /** Notes that an error ended the work early. What was recorded until then is judged, stored and reported anyway. */
+  breakOff(error: unknown): void {
+    this.#brokeOff ??= error;
+  }
+
+  /** Why the work ended early, as a sentence: a signal, or an error. Undefined: it did not. */
+  interruption(): string | undefined {
+    const { signal } = this.#options.io;
+    const reason = signal.aborted ? signal.reason : this.#brokeOff;
+    return reason === undefined ? undefined : withFullStop(messageOf(reason));
+  }
+
+  /** The error with which the run ends. After a signal, only a storage error counts. */
+  get error(): unknown {
+    return (this.#options.io.signal.aborted ? undefined : this.#brokeOff) ?? this.#unstored;
+  }
+
+  async close(): Promise<void> {
+    await (await this.#supervisor)?.close();
+  }
+}
+
+export const withFullStop = (text: string): string => (/[.!?]$/.test(text) ? text : `${text}.`);
+
+/** The machine that a result was measured on. */
+function environmentFacts(redis?: RedisInstallation): LockResult["environment"] {
+  const cpus = os.cpus();
+  return {
+    node: process.version.slice(1),
+    os: `${os.type()} ${os.release()} ${os.arch()}`,
+    cpu: cpus[0]?.model.trim() || "unknown",
+    cores: os.availableParallelism(),
+    redis: redis && { version: redis.version, source: redis.flavour, how: redis.how },
+  };
+}

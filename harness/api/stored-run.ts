@@ -1,0 +1,118 @@
+import { existsSync, readdirSync, realpathSync, statSync } from "node:fs";
+import { basename, dirname, isAbsolute, join, relative, resolve } from "node:path";
+import type { Positional } from "../cli/command.ts";
+import { impossible, messageOf, UsageError } from "../core/errors.ts";
+import type { RunResult } from "../results/result-schema.ts";
+import { PLAN_FILE, RESULT_FILE, readResult } from "../results/store.ts";
+import { hintOfRuns } from "../results/stored-document.ts";
+import { commonOptions } from "./config/common-options.ts";
+
+export const runFolderArgument: Positional = {
+  name: "DIR",
+  summary: "The folder of a run. Default: the latest run",
+};
+
+/**
+ * The folder of a stored run. The user can name the folder, or a file in it. The default is the latest run. The link `latest` is resolved at once, because
+ * a new run would change it.
+ */
+export function findRunFolder(
+  named: string | undefined,
+  { cwd, out = commonOptions.out.read(undefined) }: { cwd: string; out?: string },
+): string {
+  const path = pathOfRun(named ?? join(out, "latest"), { cwd, out });
+  if (!existsSync(path)) {
+    throw new UsageError(
+      named === undefined
+        ? `There is no run in ${resolve(cwd, out)} yet. Make one with harness lock, or name a run's folder.`
+        : `There is no run at ${path}, nor one of that name in ${resolve(cwd, out)}.`,
+      { code: "NO_RUN" },
+    );
+  }
+  try {
+    const real = realpathSync(path);
+    if (!statSync(real).isDirectory()) return dirname(real);
+    const hint = isRun(real) ? undefined : hintOfRuns(path);
+    if (hint !== undefined) throw new UsageError(`${hint}.`, { code: "NO_RUN" });
+    return real;
+  } catch (error) {
+    if (error instanceof UsageError) throw error;
+    throw new UsageError(`${path} cannot be read: ${messageOf(error)}`, { code: "NO_RUN", cause: error });
+  }
+}
+
+/** The path of a run. The name can be a path, or the name of a folder in the folder for results, such as `latest`. */
+function pathOfRun(named: string, { cwd, out }: { cwd: string; out: string }): string {
+  const direct = resolve(cwd, named);
+  const byName = resolve(cwd, out, named);
+  return !existsSync(direct) && existsSync(byName) ? byName : direct;
+}
+
+const isRun = (folder: string): boolean => existsSync(join(folder, PLAN_FILE)) || existsSync(join(folder, RESULT_FILE));
+
+/**
+ * A path that stays valid when there are new runs: links such as `latest` are resolved. It is relative if it is below the working folder.
+ */
+export function lastingPath(named: string, cwd: string): string {
+  const path = resolve(cwd, named);
+  if (!existsSync(path)) return named;
+  const real = realpathSync(path);
+  if (real === path) return named;
+  const way = relative(realpathSync(cwd), real);
+  return way === "" || way.startsWith("..") || isAbsolute(way) ? real : way;
+}
+
+/** Whether this is a file in a run folder, and not the folder itself. */
+export const namesFile = (path: string): boolean => basename(path).includes(".json");
+
+export interface FoundResult {
+  result: RunResult;
+  /** The name that the user gave. `latest` is replaced by the name of the run folder. */
+  label: string;
+}
+
+/**
+ * Finds a stored result to compare. `named` is a run folder, a result file, or the name of a run. `latest` is the
+ * newest run that is not a comparison.
+ */
+export function findResult(named: string, { cwd, out }: { cwd: string; out: string }): FoundResult {
+  const path = placeOf(named, { cwd, out });
+  const result = readResult(path);
+  if (result.kind === "compare") throw impossible(`${named} is a comparison already; compare its runs, not itself.`);
+  return { result, label: labelOf(named, path) };
+}
+
+function placeOf(named: string, { cwd, out }: { cwd: string; out: string }): string {
+  if (named === "latest" && !existsSync(resolve(cwd, named))) return newestRun(resolve(cwd, out));
+  const path = pathOfRun(named, { cwd, out });
+  if (existsSync(path)) return path;
+  throw new UsageError(`There is no result at ${path}: name a run's folder, a ${RESULT_FILE}, or latest.`, {
+    code: "NO_RESULT",
+  });
+}
+
+/** The newest run of these kinds that has a result, by the time in their names. */
+export function newestOf(folder: string, isKind: (kind: string) => boolean): string | undefined {
+  const time = (name: string) => /-(\d{8}T\d{6}Z)-/.exec(name)?.[1] ?? "";
+  const runs = (existsSync(folder) ? readdirSync(folder) : [])
+    .filter(
+      (name) => time(name) !== "" && isKind(name.split("-")[0] ?? "") && existsSync(join(folder, name, RESULT_FILE)),
+    )
+    .sort((a, b) => (time(a) < time(b) ? -1 : 1));
+  const newest = runs.at(-1);
+  return newest === undefined ? undefined : join(folder, newest);
+}
+
+function newestRun(folder: string): string {
+  const newest = newestOf(folder, (kind) => kind !== "compare");
+  if (newest !== undefined) return newest;
+  throw new UsageError(`There is no run in ${folder} yet. Make one with harness lock, or name a run's folder.`, {
+    code: "NO_RUN",
+  });
+}
+
+function labelOf(named: string, path: string): string {
+  if (!/(^|[/\\])latest[/\\]?$/.test(named)) return named;
+  const real = realpathSync(path);
+  return basename(real) === RESULT_FILE ? basename(dirname(real)) : basename(real);
+}

@@ -1,0 +1,39 @@
+/**
+ * `import "holdfast/vitest"` adds the matchers `toHold` and `toConverge` to vitest's `expect`. A failed test shows the finding and the events that prove
+ * it, or the counterexample. If a run has no verdict, the matcher fails, and its opposite with `not` fails too.
+ */
+import { expect } from "vitest";
+import { holdResults, type Judgement, judgeConvergence, judgeHold, resultOf } from "./assertions.ts";
+
+interface HoldfastMatchers<Return> {
+  /**
+   * The lock held, in a run that could have shown otherwise: a result of `runLock`, `runMatrix` or `explore`.
+   * @param name judges one lock of several
+   */
+  toHold(name?: string): Return;
+  /**
+   * The replicas converged to the right value. For a result of `converge`.
+   * @param name if the run had several data types: the type to judge
+   */
+  toConverge(name?: string): Return;
+}
+
+declare module "vitest" {
+  // biome-ignore lint/suspicious/noExplicitAny: as vitest declares it
+  interface Matchers<T = any> extends HoldfastMatchers<T> {}
+}
+
+expect.extend({
+  toHold(received: unknown, name?: string) {
+    const result = resultOf(received, { judge: "toHold", ...holdResults });
+    return outcome(judgeHold(result, name), this.isNot);
+  },
+  toConverge(received: unknown, name?: string) {
+    const result = resultOf(received, { judge: "toConverge", kinds: ["converge"], makers: "converge" });
+    return outcome(judgeConvergence(result, name), this.isNot);
+  },
+});
+
+function outcome({ verdict, message }: Judgement, isNot: boolean): { pass: boolean; message: () => string } {
+  return { pass: verdict === "unknown" ? isNot : verdict === "yes", message: () => message };
+}
