@@ -1,7 +1,6 @@
 import { appendFileSync, existsSync } from "node:fs";
 import { basename, join, relative, resolve } from "node:path";
 import { builtInReporters, findReporter } from "../../reports/registry.ts";
-import type { CommandIo } from "../cli/command.ts";
 import type { Reporter, ReporterContext, ReporterOutput, RunBegin } from "../contracts/reporter.ts";
 import { didYouMean } from "../core/config/nearest.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
@@ -10,6 +9,7 @@ import { machineErrorOf } from "../core/storage-error.ts";
 import { unlessAborted } from "../core/waiting.ts";
 import type { Result } from "../results/result-schema.ts";
 import { resultText, writeAtomically } from "../results/store.ts";
+import type { CommandIo } from "./io.ts";
 import { whyNotLoadable } from "./module-probe.ts";
 import { parseWorkloadText } from "./workloads.ts";
 

@@ -1,6 +1,5 @@
 import { existsSync, readdirSync } from "node:fs";
 import os from "node:os";
-import type { CommandIo } from "../cli/command.ts";
 import { HarnessError, messageOf } from "../core/errors.ts";
 import { StorageError } from "../core/storage-error.ts";
 import { makeOwnedFolder, type Supervisor, startSupervisor } from "../core/supervisor/parent.ts";
@@ -10,6 +9,7 @@ import type { Status } from "../results/common-schema.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import type { Result, ResultOf } from "../results/result-schema.ts";
 import { createRunFolder, PLAN_FILE, RESULT_FILE, type RunFolder } from "../results/store.ts";
+import type { CommandIo } from "./io.ts";
 import { type NamedReporter, NOT_REPORTED, runReporters, tellBegin } from "./reporters.ts";
 import { formatProgress, type ProgressState } from "./terminal.ts";
 import { codeFacts, type ToolFacts, toolFacts } from "./version.ts";

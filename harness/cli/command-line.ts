@@ -1,4 +1,5 @@
 import type { ConfigFile } from "../api/config/config-file.ts";
+import type { CommandIo } from "../api/io.ts";
 import { createProgress, drawsInPlace, usesColour } from "../api/terminal.ts";
 import { didYouMean, nearestName } from "../core/config/nearest.ts";
 import {
@@ -13,7 +14,7 @@ import {
 } from "../core/config/option.ts";
 import { UsageError } from "../core/errors.ts";
 import { redactValues } from "../core/redis-url.ts";
-import type { Command, CommandInput, CommandIo } from "./command.ts";
+import type { Command, CommandInput } from "./command.ts";
 import { commandIndex } from "./commands/index.ts";
 import { signalExitCodes, watchSignals } from "./signals.ts";
 

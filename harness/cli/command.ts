@@ -1,5 +1,5 @@
 import type { ConfigFile } from "../api/config/config-file.ts";
-import type { Progress } from "../api/terminal.ts";
+import type { CommandIo } from "../api/io.ts";
 import type { OptionTable, Resolved } from "../core/config/option.ts";
 
 export interface Positional {
@@ -40,23 +40,3 @@ export interface CommandInput<Table extends OptionTable> {
 
 /** Gives a command the types of its options. */
 export const defineCommand = <Table extends OptionTable>(command: Command<Table>): Command<Table> => command;
-
-/** The connection of a command to its process. */
-export interface CommandIo {
-  /** Writes data. If the reader of stdout ends (`| head`), the command goes on, and its data are lost. */
-  stdout(text: string): void;
-  /** Writes messages. */
-  stderr(text: string): void;
-  progress: Progress;
-  environment: Readonly<Record<string, string | undefined>>;
-  cwd: string;
-  /** The command line without node and script. */
-  argv: readonly string[];
-  colour: { stdout: boolean; stderr: boolean };
-  /** The width of the terminal in columns, or 100 if there is no terminal. */
-  width: number;
-  /** Is aborted by the first SIGINT, SIGTERM or SIGHUP. The command then stops the load, undoes the faults, and stores what it has. */
-  signal: AbortSignal;
-  /** Sets the folder into which the stack of an internal error is written. */
-  setRunFolder(folder: string): void;
-}

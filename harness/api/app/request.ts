@@ -2,7 +2,6 @@ import { randomInt } from "node:crypto";
 import { effectPattern } from "../../app/effects.ts";
 import { appOptions } from "../../app/options.ts";
 import type { AppPlan, EffectSource, RequestIdentity, Work } from "../../app/plan.ts";
-import { defineCommand } from "../../cli/command.ts";
 import { type Resolved, shellQuote } from "../../core/config/option.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
@@ -14,48 +13,15 @@ import { readFaults } from "../lock/request.ts";
 import { type RequestContext, resolveRequest } from "../request.ts";
 import type { AppRequest } from "./run.ts";
 
-const appTable = { ...appOptions, ...commonOptions } as const;
+export const appTable = { ...appOptions, ...commonOptions } as const;
 type AppOptions = Resolved<typeof appTable>;
-
-export const command = defineCommand({
-  name: "app",
-  note: "The program really does its jobs. Use test accounts, so that no customer gets what it sends.",
-  positionals: [
-    {
-      name: "COMMAND",
-      summary: "After --: the command that starts one worker",
-      required: true,
-      many: true,
-    },
-  ],
-  options: appTable,
-  examples: [
-    {
-      command: "app --effect 'sent invoice (\\S+)' --start 'node enqueue.js' -- node worker.js",
-      does: "tests three copies of a worker, with the jobs that your script adds",
-    },
-    {
-      command: `app --effect 'sent invoice (\\S+)' --bullmq invoices --data '{"invoice":"{id}"}' -- node worker.js`,
-      does: "adds the jobs to a BullMQ queue itself",
-    },
-  ],
-  async run({ options, file, positionals }, io) {
-    const request = await makeAppRequest(options, positionals, { cwd: io.cwd, argv: io.argv, file });
-    if (options.values.dryRun) {
-      io.stdout(`${JSON.stringify({ ...request.plan, faults: request.given?.faults }, null, 2)}\n`);
-      return 0;
-    }
-    const { runApp } = await import("./run.ts");
-    return await runApp(request, io);
-  },
-});
 
 /**
  * Checks the options, and makes the plan. Starts nothing.
  * @param command the program and its arguments
  * @throws UsageError
  */
-async function makeAppRequest(
+export async function makeAppRequest(
   options: AppOptions,
   command: readonly string[],
   context: RequestContext,

@@ -6,7 +6,6 @@ import { troubleRound } from "../../app/judge.ts";
 import type { AppPlan } from "../../app/plan.ts";
 import type { RoundPhase } from "../../app/round.ts";
 import type { Trouble } from "../../app/trouble.ts";
-import type { CommandIo } from "../../cli/command.ts";
 import type { ArmRound } from "../../contracts/check.ts";
 import type { PlannedFault } from "../../contracts/fault.ts";
 import { HarnessError } from "../../core/errors.ts";
@@ -15,6 +14,7 @@ import { JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
 import { readStoredHistory } from "../../history/read.ts";
 import { faultRecordsOf } from "../../lock/result/fault-records.ts";
 import type { FaultRecord } from "../../results/lock-schema.ts";
+import type { CommandIo } from "../io.ts";
 import type { ResolvedRequest } from "../request.ts";
 import { NOT_JUDGED, type Run, recordAndReport } from "../run.ts";
 

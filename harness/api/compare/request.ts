@@ -4,7 +4,6 @@ import { join, resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { type SameOption, thresholdNames } from "../../../reports/compare/judge.ts";
 import { appOptions } from "../../app/options.ts";
-import { defineCommand } from "../../cli/command.ts";
 import { convergeOptions } from "../../converge/options.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { flagName, isGiven, type OptionTable, type Resolved, shellQuote } from "../../core/config/option.ts";
@@ -12,74 +11,18 @@ import { impossible, UsageError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
 import { lockOptions } from "../../lock/options.ts";
 import type { RunResult } from "../../results/result-schema.ts";
-import { serializePlan } from "../../results/store.ts";
 import { benchOptions, compareOptions, exploreOptions, matrixOptions } from "../config/command-options.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { type RequestContext, resolveRequest } from "../request.ts";
 import { parseWorkloadText } from "../workloads.ts";
 import type { ComparedKind, CompareRequest, Side, TurnsRequest } from "./run.ts";
 
-const compareTable = { ...compareOptions, ...commonOptions } as const;
+export const compareTable = { ...compareOptions, ...commonOptions } as const;
 
 type CompareFlags = Resolved<typeof compareTable>;
 
-export const command = defineCommand({
-  name: "compare",
-  positionals: [
-    {
-      name: "BASE",
-      summary:
-        "A run's folder, a result.json, or latest. With --run: a configuration file, options in quotes, or a build",
-    },
-    { name: "HEAD", summary: "The same for the new side. Default: the latest run" },
-  ],
-  options: compareTable,
-  examples: [
-    {
-      command: "compare base/result.json latest",
-      does: "compares two stored results; a new finding fails, a slowdown does not",
-    },
-    {
-      command:
-        "compare --run '--lock set-nx' '--lock set-nx-fenced' --common '--rate 6000 --faults none --job-time constant(5ms)' --round 2s",
-      does: "runs two locks in turns, and says whether the second is slower",
-    },
-    {
-      command: "compare --run ../base . --common 'converge --crdt document' --round 1s",
-      does: "runs two builds of Holdfast in turns",
-    },
-    {
-      command: "compare --calibrate '--rate 6000 --faults none' --round 1s",
-      does: "measures how much the figures of this machine vary",
-    },
-  ],
-  async run({ options, positionals, file }, io) {
-    const { values } = options;
-    if (positionals.length === 0 && !values.calibrate)
-      throw new UsageError(
-        "harness compare needs BASE: a run's folder or a result.json. With --run: a configuration file, options in quotes, or a build.",
-        {
-          code: "MISSING_ARGUMENT",
-        },
-      );
-    const context = { cwd: io.cwd, argv: io.argv, file };
-    if (values.run || values.calibrate) {
-      const { compareRun, planOf, refusePlans } = await import("./run.ts");
-      const turns = await makeTurnsRequest(options, positionals, context);
-      if (values.dryRun) {
-        await refusePlans(turns, io);
-        io.stdout(serializePlan(planOf(turns)));
-        return 0;
-      }
-      return await compareRun(turns, io);
-    }
-    const { compareStored } = await import("./run.ts");
-    return await compareStored(await makeCompareRequest(options, positionals, context), io);
-  },
-});
-
 /** Checks the options. Starts nothing. @throws UsageError */
-async function makeCompareRequest(
+export async function makeCompareRequest(
   options: CompareFlags,
   sides: readonly string[],
   context: RequestContext,
@@ -108,7 +51,7 @@ async function makeCompareRequest(
 }
 
 /** Checks the options of --run and --calibrate. */
-async function makeTurnsRequest(
+export async function makeTurnsRequest(
   options: CompareFlags,
   sides: readonly string[],
   context: RequestContext,

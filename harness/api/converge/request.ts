@@ -1,6 +1,5 @@
 import { randomInt } from "node:crypto";
 import { crdtRegistry } from "../../../workloads/crdts/registry.ts";
-import { defineCommand } from "../../cli/command.ts";
 import { convergeDefaults, convergeOptions } from "../../converge/options.ts";
 import type { ConvergePlan, CrdtRef } from "../../converge/plan.ts";
 import { checkTestFile } from "../../converge/replay-file.ts";
@@ -13,7 +12,6 @@ import {
   withoutOverridden,
 } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
-import { serializePlan } from "../../results/store.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
 import { type RequestContext, resolveRequest } from "../request.ts";
@@ -23,29 +21,6 @@ import type { ConvergeRequest } from "./run.ts";
 export const convergeTable = { ...convergeOptions, ...commonOptions } as const;
 
 type ConvergeFlags = Resolved<typeof convergeTable>;
-
-export const command = defineCommand({
-  name: "converge",
-  options: convergeTable,
-  examples: [
-    { command: "converge --regions 3", does: "tests the CRDT that comes with Holdfast, for ten seconds" },
-    {
-      command: "converge --crdt row-lww --schedules 200 --seed 7",
-      does: "tests a type that loses updates",
-    },
-    { command: "converge --crdt pn-counter --exhaustive --depth 3", does: "runs every schedule of up to three events" },
-  ],
-  async run({ options, file }, io) {
-    const request = await makeConvergeRequest(options, { cwd: io.cwd, argv: io.argv, file });
-    if (options.values.dryRun) {
-      io.stdout(serializePlan(request.plan));
-      return 0;
-    }
-    const { agents } = request;
-    const { runConvergeCommand, runConvergeOnAgents } = await import("./run.ts");
-    return agents ? await runConvergeOnAgents(request, agents, io) : await runConvergeCommand(request, io);
-  },
-});
 
 /** Checks the options, and makes the plan. Starts nothing. @throws UsageError */
 export async function makeConvergeRequest(asked: ConvergeFlags, context: RequestContext): Promise<ConvergeRequest> {

@@ -1,6 +1,5 @@
 import { mkdirSync } from "node:fs";
 import { dirname, join, relative, sep } from "node:path";
-import type { CommandIo } from "../../cli/command.ts";
 import { type AnsweredShard, runOnAgents } from "../../converge/agents/campaign.ts";
 import type { ConvergeProgress, ConvergeRun, CrdtRun } from "../../converge/crdt-run.ts";
 import { mergeRuns } from "../../converge/merge-shards.ts";
@@ -25,6 +24,7 @@ import type { Status } from "../../results/common-schema.ts";
 import { type ConvergeCrdt, type ConvergeResult, firstOfEachCause } from "../../results/converge-schema.ts";
 import { type MergedShard, shardText } from "../../results/shards.ts";
 import { type RunFolder, writeAtomically } from "../../results/store.ts";
+import type { CommandIo } from "../io.ts";
 import { moduleHashes, openAgentsQueue } from "../other-machines.ts";
 import type { ResolvedRequest } from "../request.ts";
 import { type RecordedRun, type Run, recordAndReport, recordRun, reportRun } from "../run.ts";

@@ -3,7 +3,6 @@ import { createRequire } from "node:module";
 import { join, relative, sep } from "node:path";
 import { causeInSchedule } from "../../../reports/documents/explore.ts";
 import { plural } from "../../../reports/format.ts";
-import { type CommandIo, defineCommand } from "../../cli/command.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { type Resolved, shellQuote } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
@@ -25,8 +24,9 @@ import { defectFile, serializePlan } from "../../results/store.ts";
 import { exploreOptions } from "../config/command-options.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { baseFolder } from "../config/config-file.ts";
+import type { CommandIo } from "../io.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
-import { type RecordedRun, type Run, recordRun, reportRun } from "../run.ts";
+import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import { findMatrixLocks, matrixWorkloads } from "../workloads.ts";
 
 export const exploreTable = { ...exploreOptions, ...commonOptions } as const;
@@ -43,24 +43,6 @@ interface ExploreRequest extends ResolvedRequest {
   lockInTests: string;
   testRunner: TestRunner;
 }
-
-export const command = defineCommand({
-  name: "explore",
-  options: exploreTable,
-  examples: [
-    { command: "explore --lock ./my-lock.ts", does: "tests your lock for ten seconds" },
-    { command: "explore --lock redlock-5 --time 1m", does: "tests a library for one minute" },
-  ],
-  async run({ options, file }, io) {
-    const request = await makeExploreRequest(options, { cwd: io.cwd, argv: io.argv, file });
-    const { subject, seed, timeMs } = request;
-    if (options.values.dryRun) {
-      io.stdout(`${JSON.stringify({ lock: subject.lock.name, seed, timeMs }, null, 2)}\n`);
-      return 0;
-    }
-    return await reportRun(await recordExploreRun(request, io), request, io);
-  },
-});
 
 /**
  * @param given what the test of a defect gives. Without it, the command searches

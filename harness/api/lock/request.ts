@@ -2,7 +2,6 @@ import { randomInt } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { relative, resolve } from "node:path";
 import { trialScenarios } from "../../../workloads/scenarios/registry.ts";
-import { defineCommand } from "../../cli/command.ts";
 import { awaitsCommand, numbered, type TopologyName } from "../../contracts/fault.ts";
 import type { JobTime, LockPlan } from "../../contracts/lock-plan.ts";
 import { isGiven, type Resolved } from "../../core/config/option.ts";
@@ -18,9 +17,8 @@ import { planTrials } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { countParts, type LockValues, lockOptions, refuseImpossible } from "../../lock/options.ts";
 import { parseRecordedMs, type WrittenJobTime } from "../../lock/plan/job-time.ts";
-import { describePlan, type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
+import { type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
-import { serializePlan } from "../../results/store.ts";
 import { notSimulated } from "../../simulation/server-faults.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
@@ -43,32 +41,6 @@ import type { LockRequest } from "./run.ts";
 export const lockTable = { ...lockOptions, ...commonOptions } as const;
 
 type LockOptions = Resolved<typeof lockTable>;
-
-export const command = defineCommand({
-  name: "lock",
-  options: lockTable,
-  examples: [
-    { command: "lock --workers 4 --rate 1200", does: "tests the default lock, in about a minute" },
-    {
-      command: "lock --ttl 500ms --job-time 'constant(3s)' --duration 15s",
-      does: "jobs take longer than the lock lasts: see how it fails",
-    },
-    {
-      command: "lock --faults 'redis-pause(at=1s, for=2s), worker-stop(on=grant, nth=3, for=1.5s)' --dry-run",
-      does: "prints the plan for faults that you choose, and starts nothing",
-    },
-  ],
-  async run({ options, file }, io) {
-    const request = await makeLockRequest(options, { cwd: io.cwd, argv: io.argv, file });
-    if (options.values.dryRun) {
-      io.stdout(request.json ? serializePlan(request.plan) : `${describePlan(request.plan, faultRegistry)}\n`);
-      if (request.parts) io.stderr(`This is the first of ${request.parts.count} parts. The others have other seeds.\n`);
-      return 0;
-    }
-    const { runLockCommand } = await import("./run.ts");
-    return await runLockCommand(request, io);
-  },
-});
 
 /** Checks the options, and makes the plan. Starts nothing. @throws UsageError or UnavailableError */
 export async function makeLockRequest(options: LockOptions, context: RequestContext): Promise<LockRequest> {

@@ -2,7 +2,6 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { armTitle } from "../../../reports/summary/lock.ts";
 import { scenarioRegistry } from "../../../workloads/scenarios/registry.ts";
-import type { CommandIo } from "../../cli/command.ts";
 import type { HistoryHeader } from "../../contracts/history.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
@@ -24,6 +23,7 @@ import type { RedisInstallation } from "../../redis/find-system.ts";
 import type { ExploredLock, LockResult } from "../../results/lock-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
 import { SIMULATED } from "../../simulation/server-faults.ts";
+import type { CommandIo } from "../io.ts";
 import { sentModules } from "../other-machines.ts";
 import type { ResolvedRequest } from "../request.ts";
 import { NOT_JUDGED, type RecordedRun, type Run, recordRun, reportRun, withFullStop } from "../run.ts";
@@ -154,7 +154,7 @@ const simulatedHeader = ({ folder, startedAt }: Run<"lock">): HistoryHeader => (
 });
 
 async function storeSimulatedHistory({ plan, parts }: LockRequest, run: Run<"lock">, io: CommandIo) {
-  const { startSimulationProcess } = await import("../../simulation/simulation-process.ts");
+  const { startSimulationProcess } = await import("../../lock/virtual/process.ts");
   const count = turnsOf(plan).length;
   const part = parts ? ` part 1 of ${parts.count}` : "";
   // The later parts run side by side, and have no trials. So the first part does not tell how long they take.

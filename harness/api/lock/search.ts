@@ -1,5 +1,4 @@
 import { causeInSchedule } from "../../../reports/documents/explore.ts";
-import type { CommandIo } from "../../cli/command.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import { messageOf } from "../../core/errors.ts";
@@ -10,6 +9,7 @@ import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { turnsOf } from "../../lock/run/run.ts";
 import type { ExploredLock } from "../../results/lock-schema.ts";
 import { gravestDefectsFirst, lockTextIn, subjectOf } from "../explore/explore.ts";
+import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 
 export interface Search {

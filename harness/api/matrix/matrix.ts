@@ -4,7 +4,6 @@ import { basename, join } from "node:path";
 import { z } from "zod";
 import { lockRegistry } from "../../../workloads/locks/registry.ts";
 import { scenarioRegistry } from "../../../workloads/scenarios/registry.ts";
-import { type CommandIo, defineCommand } from "../../cli/command.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { flagName, isGiven, type Resolved, shellQuote } from "../../core/config/option.ts";
@@ -23,12 +22,13 @@ import {
 import { type MatrixProgress, runCells } from "../../lock/matrix/run-matrix.ts";
 import { lockOptions } from "../../lock/options.ts";
 import type { MatrixCell, MatrixResult } from "../../results/matrix-schema.ts";
-import { openRunFolder, PLAN_FILE, readResult, serializePlan } from "../../results/store.ts";
+import { openRunFolder, PLAN_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
 import { SIMULATED } from "../../simulation/server-faults.ts";
 import { matrixOptions } from "../config/command-options.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
+import type { CommandIo } from "../io.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
 import { recordAndReport } from "../run.ts";
 import { findRunFolder } from "../stored-run.ts";
@@ -37,31 +37,9 @@ import { findMatrixLocks, matrixWorkloads } from "../workloads.ts";
 
 const { redisBin, virtual } = lockOptions;
 
-const matrixTable = { ...matrixOptions, redisBin, virtual, ...commonOptions } as const;
+export const matrixTable = { ...matrixOptions, redisBin, virtual, ...commonOptions } as const;
 
 type MatrixFlags = Resolved<typeof matrixTable>;
-
-export const command = defineCommand({
-  name: "matrix",
-  options: matrixTable,
-  examples: [
-    { command: "matrix --lock set-nx --lock redlock-5", does: "tests two locks in every scenario that fits them" },
-    {
-      command: "matrix --lock set-nx --lock set-nx-fenced --scenario slow-job --scenario pause-after-grant",
-      does: "shows what a fencing token prevents",
-    },
-    { command: "matrix --self-test", does: "tests the checks with broken and sound locks" },
-    { command: "matrix --resume harness-results/latest", does: "runs the missing cells of an interrupted matrix" },
-  ],
-  async run({ options, file }, io) {
-    const request = await makeMatrixRequest(options, { cwd: io.cwd, argv: io.argv, file });
-    if (options.values.dryRun) {
-      io.stdout(request.json ? serializePlan(request.plan) : describeMatrix(request, io.width));
-      return 0;
-    }
-    return await runMatrixCommand(request, io);
-  },
-});
 
 const planSchema = z.object({
   schema: z.literal("harness.plan/1"),
@@ -100,7 +78,7 @@ interface MatrixRequest extends ResolvedRequest {
 }
 
 /** Checks the options, and makes the plan. Starts nothing. @throws UsageError or UnavailableError */
-async function makeMatrixRequest(options: MatrixFlags, context: RequestContext): Promise<MatrixRequest> {
+export async function makeMatrixRequest(options: MatrixFlags, context: RequestContext): Promise<MatrixRequest> {
   const { values, origins } = options;
   const { resume } = values;
   const resumed =
@@ -250,7 +228,7 @@ function refuseTwice(kind: string, names: readonly string[]): void {
 }
 
 /** The text of --dry-run. */
-function describeMatrix(
+export function describeMatrix(
   { plan, locks, scenarios, cells, sideBySide, workloads }: MatrixRequest,
   width: number,
 ): string {
@@ -285,7 +263,7 @@ function describeMatrix(
 }
 
 /** Runs the cells of a matrix, stores each result, and makes the reports. Returns the exit code. */
-async function runMatrixCommand(request: MatrixRequest, io: CommandIo): Promise<number> {
+export async function runMatrixCommand(request: MatrixRequest, io: CommandIo): Promise<number> {
   const { plan, resumed } = request;
   const opened = resumed === undefined ? undefined : openRunFolder(resumed, basename(resumed));
   return await recordAndReport({ kind: "matrix", request, io, folder: opened }, async (run) => {

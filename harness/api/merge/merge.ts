@@ -1,6 +1,5 @@
 import { cpSync, existsSync, lstatSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
-import { type CommandIo, defineCommand } from "../../cli/command.ts";
 import type { ConvergeRun } from "../../converge/crdt-run.ts";
 import { campaignOf, mergeRuns, type ShardRun } from "../../converge/merge-shards.ts";
 import { type ConvergePlan, parseConvergePlan } from "../../converge/plan.ts";
@@ -15,8 +14,8 @@ import type { Result } from "../../results/result-schema.ts";
 import { completeShards, type MergedShard, refuseDifferent, type Shard, shardText } from "../../results/shards.ts";
 import { PLAN_FILE, RESULT_FILE, readResult } from "../../results/store.ts";
 import { parsePlan } from "../../results/stored-document.ts";
-import { storedRunOptions } from "../config/common-options.ts";
 import { beginConverge, type ConvergeRequest, convergeResult } from "../converge/run.ts";
+import type { CommandIo } from "../io.ts";
 import {
   cellsOfPlan,
   expectationsOfPlan,
@@ -26,34 +25,8 @@ import {
   readMatrixPlan,
   replayOfCell,
 } from "../matrix/matrix.ts";
-import { outputRequest } from "../request.ts";
 import { type RunRequest, recordAndReport } from "../run.ts";
 import { findMatrixLocks } from "../workloads.ts";
-
-export const command = defineCommand({
-  name: "merge",
-  positionals: [
-    {
-      name: "DIR",
-      summary: "The run folders of all parts, or folders that contain them",
-      required: true,
-      many: true,
-    },
-  ],
-  options: storedRunOptions,
-  examples: [
-    {
-      command: "merge part-1 part-2 part-3",
-      does: "joins three parts that ran with --shard 1/3 to 3/3 and the same --seed",
-    },
-    { command: "merge artifacts --reporter terminal,markdown", does: "joins all parts below a folder" },
-  ],
-  async run({ options, positionals, file }, io) {
-    const inputs = readMergeInputs(positionals, io.cwd);
-    const request = await outputRequest(options, { cwd: io.cwd, argv: io.argv, file });
-    return await mergeResults(inputs, request, io);
-  },
-});
 
 /** A result to merge, and its place. */
 interface MergeInput<Kind extends Result["kind"] = Result["kind"]> {
@@ -117,7 +90,7 @@ const INSTEAD_OF_LOCK =
   " One run on several machines is harness lock --remote-workers N with harness worker --join; to compare two runs, use harness compare BASE HEAD.";
 
 /** Joins results of one kind into one. Returns the exit code. */
-async function mergeResults(inputs: readonly MergeInput[], options: RunRequest, io: CommandIo): Promise<number> {
+export async function mergeResults(inputs: readonly MergeInput[], options: RunRequest, io: CommandIo): Promise<number> {
   const kind = inputs[0]?.result.kind;
   if (kind === "converge") return await mergeConverge(inputs as MergeInput<"converge">[], options, io);
   if (kind === "matrix") return await mergeMatrix(inputs as MergeInput<"matrix">[], options, io);

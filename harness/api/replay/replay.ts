@@ -1,117 +1,40 @@
 import { existsSync, readFileSync, statSync } from "node:fs";
-import { basename, dirname, join, relative, resolve } from "node:path";
+import { basename, dirname, join, resolve } from "node:path";
 import { causeOfDefect } from "../../../reports/documents/explore.ts";
-import { type CommandIo, defineCommand } from "../../cli/command.ts";
 import { awaitsCommand, type PlannedFault, parseTargets } from "../../contracts/fault.ts";
 import { type LockPlan, parseLockPlan } from "../../contracts/lock-plan.ts";
 import type { ModuleRef } from "../../contracts/module-ref.ts";
 import type { ConvergeRun } from "../../converge/crdt-run.ts";
 import { convergeOptions } from "../../converge/options.ts";
 import { type ConvergePlan, parseConvergePlan } from "../../converge/plan.ts";
-import { checkTestFile, parseReplayFile, type ReplayFile } from "../../converge/replay-file.ts";
+import { parseReplayFile, type ReplayFile } from "../../converge/replay-file.ts";
 import { runReplay } from "../../converge/run-converge.ts";
 import type { Counterexample } from "../../converge/search/counterexample.ts";
 import { REGION_IDS } from "../../converge/world/region.ts";
 import { flag, type OptionValues, shellQuote } from "../../core/config/option.ts";
 import { impossible, UsageError } from "../../core/errors.ts";
 import { networkFaults } from "../../faults/proxy/network/registry.ts";
-import { faultNamed, faultRegistry } from "../../faults/registry.ts";
+import { faultNamed } from "../../faults/registry.ts";
 import { lockOptions } from "../../lock/options.ts";
-import { describePlan } from "../../lock/plan/make-lock-plan.ts";
 import { completeFault, mistakesOfFault } from "../../lock/plan/stored-fault.ts";
 import { NO_CONTROL } from "../../lock/result/status.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
 import { tagOf } from "../../results/causes.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
-import { defectFile, PLAN_FILE, RESULT_FILE, readResult, serializePlan } from "../../results/store.ts";
+import { defectFile, PLAN_FILE, RESULT_FILE, readResult } from "../../results/store.ts";
 import { kindOfPlan, readStoredPlan } from "../../results/stored-document.ts";
-import { commonOptions } from "../config/common-options.ts";
-import { pathOf } from "../config/config-file.ts";
 import { beginConverge, type ConvergeRequest, convergeResult, superviseAdapters } from "../converge/run.ts";
+import type { CommandIo } from "../io.ts";
 import { refuseNotSimulated } from "../lock/request.ts";
-import { outputRequest } from "../request.ts";
-import { recordAndReport, reportRun } from "../run.ts";
+import { recordAndReport } from "../run.ts";
 import { findRunFolder, lastingPath, namesFile } from "../stored-run.ts";
 import { crdtOfCounterexample, findWorkload, loadJob, loadLock, type WorkloadKind } from "../workloads.ts";
 
-const { emitTest } = convergeOptions;
-const { redis, redisBin, runtime, allowFaultsOnExternal, virtual } = lockOptions;
-const real = flag({
+export const { emitTest } = convergeOptions;
+export const { redis, redisBin, runtime, allowFaultsOnExternal, virtual } = lockOptions;
+export const real = flag({
   group: "Servers",
   summary: "Run a defect of harness explore on a real Redis, and say whether it happens there, too",
-});
-
-export const command = defineCommand({
-  name: "replay",
-  positionals: [
-    {
-      name: "FILE",
-      summary: "A plan.json, a counterexample, a defect, or the folder of a run. Default: the latest run",
-    },
-  ],
-  options: { redis, redisBin, runtime, allowFaultsOnExternal, virtual, real, emitTest, ...commonOptions },
-  examples: [
-    { command: "replay", does: "runs the plan of the latest run again" },
-    { command: "replay harness-results/latest/plan.json --dry-run", does: "shows a stored plan" },
-    {
-      command: "replay harness-results/latest/defect-1.json --real",
-      does: "runs a defect of harness explore on a real Redis",
-    },
-  ],
-  async run({ options, positionals: [named], file }, io) {
-    const { values, origins } = options;
-    const context = { cwd: io.cwd, argv: io.argv, file };
-    const output = await outputRequest(options, context);
-    const converge = { ...output, emitTest: pathOf(values.emitTest, origins.emitTest, context) };
-    checkTestFile(converge.emitTest);
-    if (values.real && values.virtual) throw impossible("--real and --virtual exclude each other: give one.");
-    const counterexample = named !== undefined && isCounterexample(resolve(io.cwd, named)) ? named : undefined;
-    const path = counterexample === undefined ? planPath(named, io.cwd) : resolve(io.cwd, counterexample);
-    const defect = defectOf(path);
-    if (values.real && !defect) {
-      throw impossible(
-        `--real needs a defect of harness explore in the folder of its run, such as harness-results/latest/defect-1.json. ${path} is not one. Without --real, a plan runs on real processes, too.`,
-      );
-    }
-    if (counterexample !== undefined) return await replayCounterexample(counterexample, converge, values.dryRun, io);
-    const replay = `npx harness replay ${shellQuote(relative(io.cwd, path) || path)}`;
-    if (isConvergePlan(path)) {
-      const plan = readConvergePlan(path);
-      if (values.dryRun) {
-        io.stdout(serializePlan(plan));
-        return 0;
-      }
-      const { runConvergeCommand } = await import("../converge/run.ts");
-      return await runConvergeCommand(
-        { ...converge, plan, replay, config: { plan: path, seed: String(plan.seed) } },
-        io,
-      );
-    }
-    const plan = await readLockPlan(path, values);
-    if (values.dryRun) {
-      io.stdout(values.json ? serializePlan(plan) : `${describePlan(plan, faultRegistry)}\n`);
-      return 0;
-    }
-    const { recordLockRun } = await import("../lock/run.ts");
-    const request = {
-      ...output,
-      plan,
-      replay: values.virtual ? `${replay} --virtual` : values.real ? `${replay} --real` : replay,
-      config: { plan: path, seed: String(plan.seed) },
-      virtual: values.virtual,
-      ownLocks: [],
-      externalServers: values.redis,
-      redisBin: pathOf(values.redisBin, origins.redisBin, context),
-      runtime: values.runtime,
-      amend: defect && ((result: LockResult) => aboutDefect(result, defect)),
-    };
-    const recorded = await recordLockRun(request, io);
-    const exitCode = await reportRun(recorded, request, io);
-    if (defect && recorded.result.status !== "interrupted")
-      io.stderr(`\n${outcomeOf(defect, recorded.result, plan)}\n`);
-    if (defect?.inherent) io.stderr(`\nThis is a limit of leases, and \`harness explore\` does not count it.\n`);
-    return exitCode;
-  },
 });
 
 /** A defect that `harness explore` found. */
@@ -123,7 +46,7 @@ interface FoundDefect {
 }
 
 /** The defect that this plan shows. Undefined: `harness explore` did not write the plan. */
-function defectOf(path: string): FoundDefect | undefined {
+export function defectOf(path: string): FoundDefect | undefined {
   if (!/^defect-\d+\.json$/.test(basename(path)) || !existsSync(join(dirname(path), RESULT_FILE))) return undefined;
   const result = readResult(dirname(path));
   if (result.kind !== "explore") return undefined;
@@ -158,7 +81,7 @@ export function outcomeOf({ tag, title }: FoundDefect, result: LockResult, plan:
 }
 
 /** Whether a file is a counterexample, and not a plan. Its first bytes show this. */
-function isCounterexample(path: string): boolean {
+export function isCounterexample(path: string): boolean {
   try {
     return (
       statSync(path).isFile() && /"schema":\s*"harness\.counterexample\//.test(readFileSync(path, "utf8").slice(0, 200))
@@ -169,7 +92,7 @@ function isCounterexample(path: string): boolean {
 }
 
 /** Reads the stored plan of a lock run. @throws UsageError or UnavailableError if something that it needs is missing */
-async function readLockPlan(path: string, servers: ServerValues): Promise<LockPlan> {
+export async function readLockPlan(path: string, servers: ServerValues): Promise<LockPlan> {
   const plan = rebind(readStoredPlan(path, "lock", parseLockPlan));
   refuseWrongFaults(plan);
   refuseUnfitServers(plan, servers);
@@ -185,7 +108,7 @@ type ServerValues = Pick<OptionValues<typeof lockOptions>, "redis" | "redisBin" 
  * The path of the plan. The user can name the plan, or the folder of its run. The default is the latest run. Of a search, it is the plan
  * of the first defect.
  */
-function planPath(named: string | undefined, cwd: string): string {
+export function planPath(named: string | undefined, cwd: string): string {
   if (named !== undefined && namesFile(named)) return resolve(cwd, lastingPath(named, cwd));
   const folder = findRunFolder(named, { cwd });
   const defect = join(folder, defectFile(1));
@@ -255,7 +178,7 @@ function refuseWrongFaults(plan: LockPlan): void {
 }
 
 /** Whether a file is the plan of a convergence run. If it cannot be read, the answer is no, and the next reader throws the error. */
-function isConvergePlan(path: string): boolean {
+export function isConvergePlan(path: string): boolean {
   try {
     return kindOfPlan(readFileSync(path, "utf8")) === "converge";
   } catch {
@@ -263,7 +186,7 @@ function isConvergePlan(path: string): boolean {
   }
 }
 
-function readConvergePlan(path: string): ConvergePlan {
+export function readConvergePlan(path: string): ConvergePlan {
   const stored = readStoredPlan(path, "converge", parseConvergePlan);
   return { ...stored, crdts: stored.crdts.map((crdt) => ({ ...crdt, ...rebound("crdt", crdt) })) };
 }
@@ -272,7 +195,7 @@ function readConvergePlan(path: string): ConvergePlan {
  * Runs the schedule of a counterexample again, and says whether it still fails. Returns the exit code.
  * @param named the file, as the user wrote it
  */
-async function replayCounterexample(
+export async function replayCounterexample(
   named: string,
   output: Omit<ConvergeRequest, "plan" | "config" | "replay">,
   isDryRun: boolean,

@@ -1,13 +1,14 @@
 import { benchOptions } from "../../api/config/command-options.ts";
 import { commonOptions } from "../../api/config/common-options.ts";
 import { pathOf } from "../../api/config/config-file.ts";
+import type { CommandIo } from "../../api/io.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../../api/request.ts";
 import { recordAndReport } from "../../api/run.ts";
 import { type Resolved, shellQuote } from "../../core/config/option.ts";
 import type { Benchmark, BenchResult } from "../../results/bench-schema.ts";
 import { serializePlan } from "../../results/store.ts";
 import { BenchServers, benchmarkRegistry, chooseBenchmarks } from "../benchmarks.ts";
-import { type CommandIo, defineCommand } from "../command.ts";
+import { defineCommand } from "../command.ts";
 import { type BenchPlan, type MicroBenchmark, runBenchmarks } from "../run-benchmarks.ts";
 
 const benchTable = { ...benchOptions, ...commonOptions } as const;

@@ -3,6 +3,7 @@ import { basename, join, resolve } from "node:path";
 import { scenarioRegistry } from "../../../workloads/scenarios/registry.ts";
 import { storedRunOptions } from "../../api/config/common-options.ts";
 import { baseFolder } from "../../api/config/config-file.ts";
+import type { CommandIo } from "../../api/io.ts";
 import {
   cellsOfPlan,
   expectationsOfPlan,
@@ -28,7 +29,7 @@ import type { LockResult } from "../../results/lock-schema.ts";
 import type { MatrixResult } from "../../results/matrix-schema.ts";
 import { PLAN_FILE, RESULT_FILE, readResult, resultText } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
-import { type CommandIo, defineCommand } from "../command.ts";
+import { defineCommand } from "../command.ts";
 
 export const command = defineCommand({
   name: "check",

@@ -1,10 +1,11 @@
 import { createInterface } from "node:readline";
 import { findScenes, type LabScene, labScenes } from "../../../workloads/lab/registry.ts";
 import { renderLab, renderLabSteps } from "../../../workloads/lab/render.ts";
+import type { CommandIo } from "../../api/io.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { flag } from "../../core/config/option.ts";
 import { UsageError } from "../../core/errors.ts";
-import { type CommandIo, defineCommand } from "../command.ts";
+import { defineCommand } from "../command.ts";
 
 const group = "Output";
 

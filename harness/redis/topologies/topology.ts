@@ -3,7 +3,7 @@ import { UnavailableError } from "../../core/errors.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { RedisInstallation } from "../find-system.ts";
 import { type NodeNetwork, ownedNode, type RedisNodeHandle } from "../node-handle.ts";
-import { type RedisServer, startRedisServer, type UnplannedExit, type UnplannedExit } from "../server.ts";
+import { type RedisServer, startRedisServer, type UnplannedExit } from "../server.ts";
 import type { Directives } from "../server-process.ts";
 
 export interface TopologyContext {

@@ -2,8 +2,8 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import type { CommandIo } from "../../../../harness/api/io.ts";
 import { loadReporters, type NamedReporter, runReporters, tellBegin } from "../../../../harness/api/reporters.ts";
-import type { CommandIo } from "../../../../harness/cli/command.ts";
 import { lockResult } from "../../../fixtures/results/lock-result.ts";
 
 let folder: string;

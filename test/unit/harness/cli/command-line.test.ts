@@ -1,8 +1,8 @@
 import { tmpdir } from "node:os";
 import { expect, test } from "vitest";
-import { command } from "../../../../harness/api/converge/request.ts";
 import { type Command, defineCommand } from "../../../../harness/cli/command.ts";
 import { parseArgv, resolveCommand } from "../../../../harness/cli/command-line.ts";
+import { command } from "../../../../harness/cli/commands/converge.ts";
 import { flag, listOption, option, text, whole } from "../../../../harness/core/config/option.ts";
 import { UsageError } from "../../../../harness/core/errors.ts";
 

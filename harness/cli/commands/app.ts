@@ -1,0 +1,35 @@
+import { appTable, makeAppRequest } from "../../api/app/request.ts";
+import { defineCommand } from "../command.ts";
+
+export const command = defineCommand({
+  name: "app",
+  note: "The program really does its jobs. Use test accounts, so that no customer gets what it sends.",
+  positionals: [
+    {
+      name: "COMMAND",
+      summary: "After --: the command that starts one worker",
+      required: true,
+      many: true,
+    },
+  ],
+  options: appTable,
+  examples: [
+    {
+      command: "app --effect 'sent invoice (\\S+)' --start 'node enqueue.js' -- node worker.js",
+      does: "tests three copies of a worker, with the jobs that your script adds",
+    },
+    {
+      command: `app --effect 'sent invoice (\\S+)' --bullmq invoices --data '{"invoice":"{id}"}' -- node worker.js`,
+      does: "adds the jobs to a BullMQ queue itself",
+    },
+  ],
+  async run({ options, file, positionals }, io) {
+    const request = await makeAppRequest(options, positionals, { cwd: io.cwd, argv: io.argv, file });
+    if (options.values.dryRun) {
+      io.stdout(`${JSON.stringify({ ...request.plan, faults: request.given?.faults }, null, 2)}\n`);
+      return 0;
+    }
+    const { runApp } = await import("../../api/app/run.ts");
+    return await runApp(request, io);
+  },
+});

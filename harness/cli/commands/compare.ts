@@ -1,0 +1,59 @@
+import { compareTable, makeCompareRequest, makeTurnsRequest } from "../../api/compare/request.ts";
+import { UsageError } from "../../core/errors.ts";
+import { serializePlan } from "../../results/store.ts";
+import { defineCommand } from "../command.ts";
+
+export const command = defineCommand({
+  name: "compare",
+  positionals: [
+    {
+      name: "BASE",
+      summary:
+        "A run's folder, a result.json, or latest. With --run: a configuration file, options in quotes, or a build",
+    },
+    { name: "HEAD", summary: "The same for the new side. Default: the latest run" },
+  ],
+  options: compareTable,
+  examples: [
+    {
+      command: "compare base/result.json latest",
+      does: "compares two stored results; a new finding fails, a slowdown does not",
+    },
+    {
+      command:
+        "compare --run '--lock set-nx' '--lock set-nx-fenced' --common '--rate 6000 --faults none --job-time constant(5ms)' --round 2s",
+      does: "runs two locks in turns, and says whether the second is slower",
+    },
+    {
+      command: "compare --run ../base . --common 'converge --crdt document' --round 1s",
+      does: "runs two builds of Holdfast in turns",
+    },
+    {
+      command: "compare --calibrate '--rate 6000 --faults none' --round 1s",
+      does: "measures how much the figures of this machine vary",
+    },
+  ],
+  async run({ options, positionals, file }, io) {
+    const { values } = options;
+    if (positionals.length === 0 && !values.calibrate)
+      throw new UsageError(
+        "harness compare needs BASE: a run's folder or a result.json. With --run: a configuration file, options in quotes, or a build.",
+        {
+          code: "MISSING_ARGUMENT",
+        },
+      );
+    const context = { cwd: io.cwd, argv: io.argv, file };
+    if (values.run || values.calibrate) {
+      const { compareRun, planOf, refusePlans } = await import("../../api/compare/run.ts");
+      const turns = await makeTurnsRequest(options, positionals, context);
+      if (values.dryRun) {
+        await refusePlans(turns, io);
+        io.stdout(serializePlan(planOf(turns)));
+        return 0;
+      }
+      return await compareRun(turns, io);
+    }
+    const { compareStored } = await import("../../api/compare/run.ts");
+    return await compareStored(await makeCompareRequest(options, positionals, context), io);
+  },
+});

@@ -1,0 +1,26 @@
+import { convergeTable, makeConvergeRequest } from "../../api/converge/request.ts";
+import { serializePlan } from "../../results/store.ts";
+import { defineCommand } from "../command.ts";
+
+export const command = defineCommand({
+  name: "converge",
+  options: convergeTable,
+  examples: [
+    { command: "converge --regions 3", does: "tests the CRDT that comes with Holdfast, for ten seconds" },
+    {
+      command: "converge --crdt row-lww --schedules 200 --seed 7",
+      does: "tests a type that loses updates",
+    },
+    { command: "converge --crdt pn-counter --exhaustive --depth 3", does: "runs every schedule of up to three events" },
+  ],
+  async run({ options, file }, io) {
+    const request = await makeConvergeRequest(options, { cwd: io.cwd, argv: io.argv, file });
+    if (options.values.dryRun) {
+      io.stdout(serializePlan(request.plan));
+      return 0;
+    }
+    const { agents } = request;
+    const { runConvergeCommand, runConvergeOnAgents } = await import("../../api/converge/run.ts");
+    return agents ? await runConvergeOnAgents(request, agents, io) : await runConvergeCommand(request, io);
+  },
+});

@@ -1,0 +1,21 @@
+import { exploreTable, makeExploreRequest, recordExploreRun } from "../../api/explore/explore.ts";
+import { reportRun } from "../../api/run.ts";
+import { defineCommand } from "../command.ts";
+
+export const command = defineCommand({
+  name: "explore",
+  options: exploreTable,
+  examples: [
+    { command: "explore --lock ./my-lock.ts", does: "tests your lock for ten seconds" },
+    { command: "explore --lock redlock-5 --time 1m", does: "tests a library for one minute" },
+  ],
+  async run({ options, file }, io) {
+    const request = await makeExploreRequest(options, { cwd: io.cwd, argv: io.argv, file });
+    const { subject, seed, timeMs } = request;
+    if (options.values.dryRun) {
+      io.stdout(`${JSON.stringify({ lock: subject.lock.name, seed, timeMs }, null, 2)}\n`);
+      return 0;
+    }
+    return await reportRun(await recordExploreRun(request, io), request, io);
+  },
+});

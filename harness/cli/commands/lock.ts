@@ -1,0 +1,31 @@
+import { lockTable, makeLockRequest } from "../../api/lock/request.ts";
+import { faultRegistry } from "../../faults/registry.ts";
+import { describePlan } from "../../lock/plan/make-lock-plan.ts";
+import { serializePlan } from "../../results/store.ts";
+import { defineCommand } from "../command.ts";
+
+export const command = defineCommand({
+  name: "lock",
+  options: lockTable,
+  examples: [
+    { command: "lock --workers 4 --rate 1200", does: "tests the default lock, in about a minute" },
+    {
+      command: "lock --ttl 500ms --job-time 'constant(3s)' --duration 15s",
+      does: "jobs take longer than the lock lasts: see how it fails",
+    },
+    {
+      command: "lock --faults 'redis-pause(at=1s, for=2s), worker-stop(on=grant, nth=3, for=1.5s)' --dry-run",
+      does: "prints the plan for faults that you choose, and starts nothing",
+    },
+  ],
+  async run({ options, file }, io) {
+    const request = await makeLockRequest(options, { cwd: io.cwd, argv: io.argv, file });
+    if (options.values.dryRun) {
+      io.stdout(request.json ? serializePlan(request.plan) : `${describePlan(request.plan, faultRegistry)}\n`);
+      if (request.parts) io.stderr(`This is the first of ${request.parts.count} parts. The others have other seeds.\n`);
+      return 0;
+    }
+    const { runLockCommand } = await import("../../api/lock/run.ts");
+    return await runLockCommand(request, io);
+  },
+});

@@ -1,0 +1,25 @@
+import { describeMatrix, makeMatrixRequest, matrixTable, runMatrixCommand } from "../../api/matrix/matrix.ts";
+import { serializePlan } from "../../results/store.ts";
+import { defineCommand } from "../command.ts";
+
+export const command = defineCommand({
+  name: "matrix",
+  options: matrixTable,
+  examples: [
+    { command: "matrix --lock set-nx --lock redlock-5", does: "tests two locks in every scenario that fits them" },
+    {
+      command: "matrix --lock set-nx --lock set-nx-fenced --scenario slow-job --scenario pause-after-grant",
+      does: "shows what a fencing token prevents",
+    },
+    { command: "matrix --self-test", does: "tests the checks with broken and sound locks" },
+    { command: "matrix --resume harness-results/latest", does: "runs the missing cells of an interrupted matrix" },
+  ],
+  async run({ options, file }, io) {
+    const request = await makeMatrixRequest(options, { cwd: io.cwd, argv: io.argv, file });
+    if (options.values.dryRun) {
+      io.stdout(request.json ? serializePlan(request.plan) : describeMatrix(request, io.width));
+      return 0;
+    }
+    return await runMatrixCommand(request, io);
+  },
+});

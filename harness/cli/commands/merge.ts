@@ -1,0 +1,29 @@
+import { storedRunOptions } from "../../api/config/common-options.ts";
+import { mergeResults, readMergeInputs } from "../../api/merge/merge.ts";
+import { outputRequest } from "../../api/request.ts";
+import { defineCommand } from "../command.ts";
+
+export const command = defineCommand({
+  name: "merge",
+  positionals: [
+    {
+      name: "DIR",
+      summary: "The run folders of all parts, or folders that contain them",
+      required: true,
+      many: true,
+    },
+  ],
+  options: storedRunOptions,
+  examples: [
+    {
+      command: "merge part-1 part-2 part-3",
+      does: "joins three parts that ran with --shard 1/3 to 3/3 and the same --seed",
+    },
+    { command: "merge artifacts --reporter terminal,markdown", does: "joins all parts below a folder" },
+  ],
+  async run({ options, positionals, file }, io) {
+    const inputs = readMergeInputs(positionals, io.cwd);
+    const request = await outputRequest(options, { cwd: io.cwd, argv: io.argv, file });
+    return await mergeResults(inputs, request, io);
+  },
+});

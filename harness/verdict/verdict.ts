@@ -1,0 +1,34 @@
+import { groupBy } from "../core/collections.ts";
+import type { Property } from "./property.ts";
+
+export type Verdict = "passed" | "failed" | "unknown";
+
+/** The verdict of every command. A run without properties has tested nothing. */
+export function verdictOf(properties: readonly Pick<Property, "state">[]): Verdict {
+  if (properties.some(({ state }) => state === "violated")) return "failed";
+  return properties.length > 0 && properties.every(({ state }) => state === "held") ? "passed" : "unknown";
+}
+
+/**
+ * One table from several attempts to break the same properties, such as rounds, trials and schedules. One violation decides.
+ * Otherwise a property held if any attempt tested it, and the counts add up.
+ */
+export function mergeProperties(properties: readonly Property[]): Property[] {
+  const attempts = groupBy(properties, ({ arm = "", name }) => `${arm}\n${name}`);
+  return [...attempts.values()].map((same) => same.reduce(mergeTwo));
+}
+
+function mergeTwo(first: Property, second: Property): Property {
+  if (first.state === "violated" && second.state === "violated") {
+    const findings = [...new Set([...(first.findings ?? []), ...(second.findings ?? [])])];
+    return findings.length === 0 ? first : { ...first, findings };
+  }
+  if (first.state === "held" && second.state === "held") {
+    const tested = { ...first.tested };
+    for (const [unit, count] of Object.entries(second.tested)) tested[unit] = (tested[unit] ?? 0) + count;
+    return { ...first, tested };
+  }
+  return WEIGHT[second.state] > WEIGHT[first.state] ? second : first;
+}
+
+const WEIGHT = { "not tested": 0, held: 1, violated: 2 } as const;
