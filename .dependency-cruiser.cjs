@@ -2,6 +2,8 @@
 const NODE_IO =
   "^(node:)?(fs|fs/promises|net|http|https|http2|tls|dgram|dns|child_process|cluster|worker_threads|readline|os|process)$";
 
+const SUBJECTS = "lock|app|converge";
+
 /** @type {import('dependency-cruiser').IConfiguration} */
 module.exports = {
   forbidden: [
@@ -26,13 +28,13 @@ module.exports = {
       to: {
         path: "^(harness|workloads)/",
         pathNot:
-          "^harness/((results|statistics|contracts)/|(lock/checks|converge/oracles)/registry[.]ts|app/finding-texts[.]ts)",
+          "^harness/((results|statistics|contracts|verdict)/|(lock/checks|converge/oracles)/registry[.]ts|app/finding-texts[.]ts)",
       },
     },
     {
       name: "engine-knows-no-workload-and-no-report",
       severity: "error",
-      from: { path: "^harness/", pathNot: "^harness/cli/" },
+      from: { path: "^harness/", pathNot: "^harness/(cli|api)/" },
       to: { path: "^(workloads|reports)/" },
     },
     {
@@ -42,34 +44,28 @@ module.exports = {
       to: { path: "^harness/cli/" },
     },
     {
-      name: "the-lock-wing-does-not-see-the-replica-wing",
+      name: "only-the-command-line-imports-the-api",
       severity: "error",
-      from: { path: "^harness/lock/" },
-      to: { path: "^harness/converge/" },
+      from: { pathNot: "^harness/(cli|api)/" },
+      to: { path: "^harness/api/" },
     },
     {
-      name: "the-replica-wing-does-not-see-the-lock-wing",
+      name: "no-subject-imports-another",
       severity: "error",
-      from: { path: "^harness/converge/" },
-      to: { path: "^harness/lock/" },
+      from: { path: `^harness/(${SUBJECTS})/` },
+      to: { path: `^harness/(${SUBJECTS})/`, pathNot: "^harness/$1/" },
     },
     {
-      name: "the-app-wing-stands-on-the-lock-wing-alone",
+      name: "shared-parts-know-no-subject",
       severity: "error",
-      from: { path: "^harness/app/" },
-      to: { path: "^harness/converge/" },
+      from: { path: "^harness/", pathNot: `^harness/(cli|api|${SUBJECTS})/` },
+      to: { path: `^harness/(${SUBJECTS})/` },
     },
     {
-      name: "no-wing-sees-the-app-wing",
+      name: "core-and-results-know-no-engine",
       severity: "error",
-      from: { path: "^harness/(lock|converge)/" },
-      to: { path: "^harness/app/" },
-    },
-    {
-      name: "core-and-results-see-no-wing",
-      severity: "error",
-      from: { path: "^harness/(core|statistics|results)/" },
-      to: { path: "^harness/(app|lock|converge|simulation)/" },
+      from: { path: "^harness/(core|statistics|results|verdict)/" },
+      to: { path: "^harness/(simulation|faults|redis)/" },
     },
     {
       // A contract may be a schema, from which its type is inferred.
@@ -81,13 +77,13 @@ module.exports = {
     {
       name: "checks-and-statistics-do-no-io",
       severity: "error",
-      from: { path: "^harness/(lock/checks|statistics)/" },
+      from: { path: "^harness/(lock/checks|statistics|verdict)/" },
       to: { path: NODE_IO, reachable: true },
     },
     {
       name: "checks-and-statistics-use-no-io-library",
       severity: "error",
-      from: { path: "^harness/(lock/checks|statistics)/" },
+      from: { path: "^harness/(lock/checks|statistics|verdict)/" },
       to: { path: "node_modules/(ioredis|execa|jiti|yargs|bullmq)/", reachable: true },
     },
   ],

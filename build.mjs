@@ -46,7 +46,7 @@ const bundledPackages = new Set([
 ]);
 
 /** What the package exports; vitest's own helper is for ES modules only, as vitest is. */
-const exported = ["harness/cli/library", "harness/api/assert", "harness/api/vitest"];
+const exported = ["harness/api/library", "harness/api/assert", "harness/api/vitest"];
 const alsoByRequire = exported.filter((entry) => !entry.endsWith("vitest"));
 
 const packageName = (specifier) => specifier.split("/", specifier.startsWith("@") ? 2 : 1).join("/");

@@ -13,6 +13,7 @@ const isolated = [
   "harness/lock/explore",
   "harness/cli/commands",
   "harness/api/*",
+  "harness/test-redis",
 ].map((folder) => `test/unit/${folder}/**/*.test.ts`);
 
 /**
@@ -40,7 +41,9 @@ const long = [
   "public-bugs",
   "reports-in-browser",
   "use-from-code",
-].map((name) => `test/e2e/${name}.test.ts`);
+]
+  .map((name) => `test/e2e/${name}.test.ts`)
+  .concat("test/**/*.long.test.ts");
 
 /** On two cores: most of the time of tests on servers is waiting, for leases to end and for processes to start. */
 const maxWorkers = 3;
@@ -75,7 +78,7 @@ export default defineConfig({
         test: {
           name: "unit",
           include: ["test/unit/**/*.test.ts"],
-          exclude: isolated,
+          exclude: [...isolated, ...long],
           isolate: false,
           testTimeout: 120_000,
           hookTimeout: 120_000,
@@ -87,6 +90,7 @@ export default defineConfig({
           ...onServers,
           name: "unit-isolated",
           include: isolated,
+          exclude: long,
           globalSetup: ["test/redis-once.ts"],
         },
       },

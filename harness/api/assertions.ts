@@ -12,7 +12,8 @@ import type { ExploreResult } from "../results/explore-schema.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import type { MatrixResult } from "../results/matrix-schema.ts";
 import { type Result, resultSchema } from "../results/result-schema.ts";
-import { runFolder, whatThisIs } from "./runs.ts";
+import { whatThisIs } from "./code-options.ts";
+import { runFolder } from "./runs.ts";
 
 /** Whether a result proves a claim, such as "the lock held". */
 export interface Judgement {

@@ -23,14 +23,18 @@ export type * from "../contracts/queue.ts";
 export type { Reporter, ReporterContext, ReporterOutput, RunBegin } from "../contracts/reporter.ts";
 export type { ReplayFile } from "../converge/replay-file.ts";
 export { HarnessError, UnavailableError, UsageError } from "../core/errors.ts";
+export type { AppResult } from "../results/app-schema.ts";
 export type { CompareResult } from "../results/compare-schema.ts";
 export type { ConvergeResult } from "../results/converge-schema.ts";
 export type { ExploreResult } from "../results/explore-schema.ts";
 export type { LockResult } from "../results/lock-schema.ts";
 export type { MatrixResult } from "../results/matrix-schema.ts";
 export type { Result } from "../results/result-schema.ts";
+export type { Limit, Property } from "../verdict/property.ts";
+export type { RunOptions } from "./code-options.ts";
 export { type Config, defineConfig } from "./config/config-file.ts";
 export type {
+  AppRunOptions,
   ComparedSide,
   CompareRunOptions,
   ConvergeRunOptions,
@@ -39,7 +43,6 @@ export type {
   MatrixRunOptions,
   Replayed,
   ReplayOptions,
-  RunOptions,
 } from "./runs.ts";
 export { runFolder } from "./runs.ts";
 export type { ProcessAdapterOptions };
@@ -52,6 +55,11 @@ export function defineReporter(reporter: Reporter<Result>): Reporter<Result> {
 /** The large part of the package is loaded only when something runs. So the module of a lock, which imports only types and helpers, loads fast. */
 export const runLock: typeof import("./runs.ts").runLock = async (options) =>
   (await import("./runs.ts")).runLock(options);
+
+export const runApp: typeof import("./runs.ts").runApp = async (options) => (await import("./runs.ts")).runApp(options);
+
+export const merge: typeof import("./runs.ts").merge = async (shards, options) =>
+  (await import("./runs.ts")).merge(shards, options);
 
 export const runMatrix: typeof import("./runs.ts").runMatrix = async (options) =>
   (await import("./runs.ts")).runMatrix(options);

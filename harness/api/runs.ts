@@ -3,37 +3,39 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { exampleSentence } from "../../reports/summary/converge.ts";
-import type { Command } from "../cli/command.ts";
-import { command } from "../cli/commands/compare.ts";
-import { command as matrixCommand } from "../cli/commands/matrix.ts";
+import type { appOptions } from "../app/options.ts";
 import type { convergeOptions } from "../converge/options.ts";
 import { parseReplayFile, type ReplayFile } from "../converge/replay-file.ts";
 import { type RunReplayOptions, runReplay } from "../converge/run-converge.ts";
 import type { Counterexample } from "../converge/search/counterexample.ts";
-import { didYouMean } from "../core/config/nearest.ts";
-import { fileKey, type Given, type OptionTable, type Resolved, resolveOptions } from "../core/config/option.ts";
-import { formatDurationMs } from "../core/config/units.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
 import type { KnownDefect, Schedule } from "../lock/explore/schedule.ts";
 import type { lockOptions } from "../lock/options.ts";
+import type { AppResult } from "../results/app-schema.ts";
 import type { CompareResult } from "../results/compare-schema.ts";
 import type { ConvergeResult } from "../results/converge-schema.ts";
 import type { ExploreResult } from "../results/explore-schema.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import type { MatrixResult } from "../results/matrix-schema.ts";
-import { parseResult, type Result } from "../results/result-schema.ts";
+import type { Result } from "../results/result-schema.ts";
 import { resultText } from "../results/store.ts";
+import { appTable, makeAppRequest } from "./app/request.ts";
+import { recordAppRun } from "./app/run.ts";
+import { type CodeSection, codeIo, givenOptions, type RunOptions, resolveCode, whatThisIs } from "./code-options.ts";
+import { compareTable, makeCompareRequest, makeTurnsRequest } from "./compare/request.ts";
+import { compareRun, compareStored } from "./compare/run.ts";
 import type { compareOptions, exploreOptions, matrixOptions } from "./config/command-options.ts";
-import type { commonOptions } from "./config/common-options.ts";
-import { type ConfigFile, readConfigFile, type Section } from "./config/config-file.ts";
+import { commonOptions } from "./config/common-options.ts";
 import { convergeTable, makeConvergeRequest } from "./converge/request.ts";
 import { recordConvergeRun } from "./converge/run.ts";
 import { exploreTable, makeExploreRequest, recordExploreRun } from "./explore/explore.ts";
 import type { CommandIo } from "./io.ts";
 import { lockTable, makeLockRequest } from "./lock/request.ts";
 import { recordLockRun } from "./lock/run.ts";
+import { makeMatrixRequest, matrixTable, recordMatrixRun } from "./matrix/matrix.ts";
+import { mergeResults, readMergeInputs } from "./merge/merge.ts";
+import { outputRequest } from "./request.ts";
 import { type RecordedRun, type RunRequest, reportRun } from "./run.ts";
-import { createProgress, usesColour } from "./terminal.ts";
 import { crdtOfCounterexample } from "./workloads.ts";
 
 /** The options of `harness lock`. */
@@ -108,8 +110,60 @@ export interface MatrixRunOptions extends RunOptions, CodeSection<typeof matrixO
  * Resolves with the table, even if locks broke. Rejects with a `UsageError` or an `UnavailableError` if it cannot
  * start.
  */
-export function runMatrix(given: MatrixRunOptions = {}): Promise<MatrixResult> {
-  return resultOfCommand(matrixCommand as unknown as Command, "matrix", { given, caller: "runMatrix" });
+export async function runMatrix(given: MatrixRunOptions = {}): Promise<MatrixResult> {
+  const { cwd } = givenOptions(given, "runMatrix");
+  const { options, file } = await resolveCode(matrixTable, given, { caller: "runMatrix", section: "matrix", cwd });
+  const request = await makeMatrixRequest(options, { cwd, argv: ["matrix"], file });
+  return await runFromCode(recordMatrixRun, request, codeIo(given, { cwd, argv: request.argv }));
+}
+
+/** The options of `harness app`. */
+export interface AppRunOptions extends RunOptions, CodeSection<typeof appOptions> {
+  /** The program and its arguments: `["node", "worker.js"]`. */
+  readonly command: readonly string[];
+}
+
+/**
+ * Runs `harness app`: your program as it is, on a real Redis, under faults.
+ * Resolves with the result, even if the program failed. Rejects with a `UsageError` if an option is wrong or the program cannot be tested.
+ */
+export async function runApp(given: AppRunOptions): Promise<AppResult> {
+  const { cwd } = givenOptions(given, "runApp");
+  const { command, ...rest } = given;
+  if (!Array.isArray(command) || command.length === 0 || command.some((word) => typeof word !== "string")) {
+    throw new UsageError(
+      `runApp needs the program as a list of words, such as { command: ["node", "worker.js"] }; this is ${JSON.stringify(command)}.`,
+      { code: "BAD_VALUE" },
+    );
+  }
+  const { options, file } = await resolveCode(appTable, rest, { caller: "runApp", section: "app", cwd });
+  const request = await makeAppRequest(options, command, { cwd, argv: ["app", "--", ...command], file });
+  return await runFromCode(recordAppRun, request, codeIo(rest, { cwd, argv: request.argv }));
+}
+
+/**
+ * Merges the shards of a convergence run or a matrix into one result, as `harness merge` does.
+ * @param shards results that this process made, or the folders of their runs
+ */
+export async function merge(
+  shards: readonly (ConvergeResult | MatrixResult | string)[],
+  given: RunOptions = {},
+): Promise<ConvergeResult | MatrixResult> {
+  const { cwd } = givenOptions(given, "merge");
+  const folders = Array.isArray(shards) ? shards.map((one) => (typeof one === "string" ? one : runFolder(one))) : [];
+  if (folders.length === 0 || !folders.every((folder) => folder !== undefined)) {
+    throw new UsageError(
+      "merge takes a list of shards: results that this process made, or the folders of their runs.",
+      {
+        code: "BAD_SHARDS",
+      },
+    );
+  }
+  const inputs = readMergeInputs(folders, cwd);
+  const { options, file } = await resolveCode(commonOptions, given, { caller: "merge", section: "merge", cwd });
+  const request = await outputRequest(options, { cwd, argv: ["merge", ...folders], file });
+  const io = codeIo(given, { cwd, argv: request.argv });
+  return await runFromCode(() => mergeResults(inputs, request, io), request, io);
 }
 
 /** The options of `harness compare`. */
@@ -130,12 +184,17 @@ export async function compare(
   head: ComparedSide,
   given: CompareRunOptions = {},
 ): Promise<CompareResult> {
-  givenOptions(given, "compare");
+  const { cwd } = givenOptions(given, "compare");
   const sides = [base, head].map((side) => (typeof side === "string" ? side : comparedResult(side)));
   const folder = mkdtempSync(join(tmpdir(), "holdfast-compare-"));
   try {
     const positionals = sides.map((side, index) => sideText(side, join(folder, `${index}.json`)));
-    return await resultOfCommand(command as unknown as Command, "compare", { given, positionals, caller: "compare" });
+    const { options, file } = await resolveCode(compareTable, given, { caller: "compare", section: "compare", cwd });
+    const context = { cwd, argv: ["compare", ...positionals], file };
+    const io = codeIo(given, context);
+    return options.values.run || options.values.calibrate
+      ? await runFromCode(compareRun, await makeTurnsRequest(options, positionals, context), io)
+      : await runFromCode(compareStored, await makeCompareRequest(options, positionals, context), io);
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }
@@ -159,34 +218,6 @@ function sideText(side: ComparedSide, file: string): string {
   return file;
 }
 
-/**
- * Runs a command as the command line would with `--json`, and gives the document as an object.
- * @param caller name of the function, for messages
- */
-async function resultOfCommand<Kind extends Result["kind"]>(
-  command: Command,
-  kind: Kind,
-  { given, positionals = [], caller }: { given: RunOptions; positionals?: readonly string[]; caller: string },
-): Promise<Extract<Result, { kind: Kind }>> {
-  const { cwd } = givenOptions(given, caller);
-  const { options, file } = await resolveCode(command.options, given, { caller, section: command.name, cwd });
-  let document = "";
-  let folder = "";
-  const io = {
-    ...codeIo(given, { cwd, argv: [command.name, ...positionals] }),
-    stdout(text: string) {
-      document += text;
-    },
-    setRunFolder(path: string) {
-      folder = path;
-    },
-  };
-  await command.run({ options: { ...options, values: { ...options.values, json: true } }, positionals, file }, io);
-  const result = parseResult(document, caller);
-  if (result.kind !== kind) throw new Error(`${caller} made a result of the kind ${result.kind}, not ${kind}`);
-  return storedIn(result as Extract<Result, { kind: Kind }>, folder);
-}
-
 const folders = new WeakMap<object, string>();
 
 /** Remembers where a result was stored, and returns the result. */
@@ -201,142 +232,6 @@ function storedIn<Stored extends Result>(result: Stored, folder: string): Stored
  */
 export function runFolder(result: Result): string | undefined {
   return folders.get(result);
-}
-
-/** The place of your own module: a path, relative to `cwd`, or `new URL("./my-lock.ts", import.meta.url)`. */
-type OrUrl<Value> = Value extends string ? (string extends Value ? string | URL : Value) : Value;
-
-/**
- * The options of a command, with keys in camel case and values as in the configuration file. A duration can also be a number of ms.
- */
-type CodeSection<Table extends OptionTable> = {
-  readonly [Key in keyof Section<Table>]: Section<Table>[Key] extends infer Value | undefined
-    ? OrUrl<Value> | (Value extends readonly (infer One)[] ? readonly OrUrl<One>[] : never) | undefined
-    : never;
-};
-
-/** The options that every function has besides the options of its command. */
-export interface RunOptions extends Omit<CodeSection<typeof commonOptions>, "json" | "dryRun" | "quiet" | "color"> {
-  /**
-   * A configuration file for options that the code does not set. Without this, no file and no `HARNESS_*` variable is read, so that a test does the
-   * same everywhere.
-   */
-  readonly config?: string | undefined;
-  /** The folder for relative paths. Default: the working folder. */
-  readonly cwd?: string | undefined;
-  /** Ends the run early. What it recorded until then is stored, and returned as *interrupted*. */
-  readonly signal?: AbortSignal | undefined;
-  /** Gets lines that say how far the run is. */
-  readonly onProgress?: ((line: string) => void) | undefined;
-}
-
-/** Keys of `RunOptions` that no option table has. */
-const aboutTheCall: ReadonlySet<string> = new Set(["config", "cwd", "signal", "onProgress"]);
-/** Options of the command line that make no sense in code. */
-const commandLineOnly: ReadonlySet<string> = new Set(["json", "dryRun", "quiet", "color", "printConfig"]);
-
-/**
- * Checks the options of a call, and returns the folder for their relative paths.
- * @throws UsageError if the options are not an object, such as `null`, a name, or a promise
- */
-function givenOptions(given: { readonly cwd?: string | undefined }, caller: string): { cwd: string } {
-  const value: unknown = given;
-  const plain = typeof value === "object" && value !== null && !Array.isArray(value) && !("then" in value);
-  if (plain && !(value instanceof URL)) return { cwd: given.cwd ?? process.cwd() };
-  throw new UsageError(`${caller} takes its options as an object, such as { seed: 7 }; this is ${whatThisIs(value)}.`, {
-    code: "BAD_VALUE",
-  });
-}
-
-interface ResolvedCode<Table extends OptionTable> {
-  options: Resolved<Table>;
-  file: ConfigFile | undefined;
-}
-
-/**
- * Resolves the options of a call, in this order: code, the named configuration file, the preset, the defaults. The
- * default report is HTML only. Throws `UsageError`.
- * @param caller name of the function, for messages
- */
-export async function resolveCode<Table extends OptionTable>(
-  table: Table,
-  given: object,
-  { caller, section, cwd }: { caller: string; section: string; cwd: string },
-): Promise<ResolvedCode<Table>> {
-  const { config } = given as RunOptions;
-  const code = fromCode(table, given as Readonly<Record<string, unknown>>, caller);
-  const file = config === undefined ? undefined : await readConfigFile({ named: config, cwd });
-  const sources = file ? [code, file.given(section)] : [code];
-  const reports: Given = { kind: "derived", nameOf: () => "used from code", texts: { reporter: ["html"] } };
-  return { options: resolveOptions(table, [...sources, reports]), file };
-}
-
-/** Converts options from code to their command-line texts. */
-function fromCode(table: OptionTable, given: Readonly<Record<string, unknown>>, caller: string): Given {
-  const texts: Record<string, readonly string[]> = {};
-  const options = Object.entries(table).filter(([key]) => !commandLineOnly.has(key));
-  const byName = new Map(options.map(([key, option]) => [fileKey(key, option), { key, option }]));
-  for (const [name, value] of Object.entries(given)) {
-    if (value === undefined || aboutTheCall.has(name)) continue;
-    const found = byName.get(name);
-    if (found === undefined) {
-      const hint = didYouMean(name, new Set([...byName.keys(), ...aboutTheCall]));
-      throw new UsageError(`${caller} has no option "${name}".${hint}`, { code: "UNKNOWN_OPTION" });
-    }
-    const { key, option } = found;
-    const values = option.inFile?.map ? pairsOf(value) : Array.isArray(value) ? value : [value];
-    texts[key] = values.map((one) => textOf(one, option.argument === "DURATION", `${caller}: ${name}`));
-  }
-  return { kind: "code", nameOf: (key) => `${caller}: ${key}`, texts };
-}
-
-/** `{ p99: 15 }` -> `p99=15` */
-const pairsOf = (value: unknown): unknown[] =>
-  typeof value === "object" && value !== null ? Object.entries(value).map(([key, one]) => `${key}=${one}`) : [value];
-
-function textOf(value: unknown, isDuration: boolean, name: string): string {
-  if (value instanceof URL) {
-    if (value.protocol === "file:") return fileURLToPath(value);
-    return value.href;
-  }
-  if (typeof value === "number" && isDuration) return Number.isFinite(value) ? formatDurationMs(value) : String(value);
-  if (typeof value === "object" && value !== null) return JSON.stringify(value);
-  if (["string", "number", "boolean"].includes(typeof value)) return String(value);
-  throw new UsageError(`${name} is ${value === null ? "null" : `a ${typeof value}`}: leave it out, or give a value.`, {
-    code: "BAD_VALUE",
-  });
-}
-
-const width = 100;
-
-/**
- * The I/O of a command that is called from code. Progress goes only to `onProgress`. Only the caller's signal
- * interrupts the command, and signals of the process do not.
- */
-function codeIo({ signal, onProgress }: RunOptions, { cwd, argv }: Pick<CommandIo, "cwd" | "argv">): CommandIo {
-  const environment = process.env;
-  const progress = createProgress({
-    write: (text) => onProgress?.(text.trimEnd()),
-    inPlace: false,
-    quiet: onProgress === undefined,
-    width,
-    now: () => performance.now(),
-  });
-  return {
-    stdout: (text) => void process.stdout.write(text),
-    stderr: (text) => void process.stderr.write(text),
-    progress,
-    environment,
-    cwd,
-    argv,
-    width,
-    colour: {
-      stdout: usesColour({ environment, wanted: true, isTty: process.stdout.isTTY === true }),
-      stderr: usesColour({ environment, wanted: true, isTty: process.stderr.isTTY === true }),
-    },
-    signal: signal ?? new AbortController().signal,
-    setRunFolder: () => {},
-  };
 }
 
 /** The result of replaying a counterexample. */
@@ -390,12 +285,3 @@ function read(counterexample: ReplayFile | string | URL, cwd: string): { stored:
 
 const isContent = (value: unknown): value is ReplayFile =>
   typeof value === "object" && value !== null && !(value instanceof URL) && !("then" in value);
-
-/** Describes a wrong argument for a message: `null`, `a string`, `a promise: await it`. */
-export function whatThisIs(value: unknown): string {
-  if (value === null || value === undefined) return String(value);
-  if (typeof value !== "object" && typeof value !== "function") return `a ${typeof value}`;
-  if ("then" in value && typeof value.then === "function") return "a promise: await it";
-  if (Array.isArray(value)) return "an array";
-  return typeof value === "function" ? "a function" : "an object of another kind";
-}

@@ -1,16 +1,10 @@
 import { existsSync, readdirSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, isAbsolute, join, relative, resolve } from "node:path";
-import type { Positional } from "../cli/command.ts";
 import { impossible, messageOf, UsageError } from "../core/errors.ts";
 import type { RunResult } from "../results/result-schema.ts";
 import { PLAN_FILE, RESULT_FILE, readResult } from "../results/store.ts";
 import { hintOfRuns } from "../results/stored-document.ts";
 import { commonOptions } from "./config/common-options.ts";
-
-export const runFolderArgument: Positional = {
-  name: "DIR",
-  summary: "The folder of a run. Default: the latest run",
-};
 
 /**
  * The folder of a stored run. The user can name the folder, or a file in it. The default is the latest run. The link `latest` is resolved at once, because

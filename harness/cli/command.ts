@@ -40,3 +40,8 @@ export interface CommandInput<Table extends OptionTable> {
 
 /** Gives a command the types of its options. */
 export const defineCommand = <Table extends OptionTable>(command: Command<Table>): Command<Table> => command;
+
+export const runFolderArgument: Positional = {
+  name: "DIR",
+  summary: "The folder of a run. Default: the latest run",
+};

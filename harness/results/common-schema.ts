@@ -1,5 +1,6 @@
 import { z } from "zod";
 import { historyEventSchema } from "../contracts/history-schema.ts";
+import { verdictShape } from "../verdict/property.ts";
 
 /** The parts that all kinds of results share. Times are ms, unless the name says otherwise. */
 
@@ -55,6 +56,7 @@ export const envelopeShape = {
   tool: toolSchema,
   environment: environmentSchema,
   findings: z.array(findingSchema),
+  ...verdictShape,
 } as const;
 
 export type Status = z.infer<typeof statusSchema>;

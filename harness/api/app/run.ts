@@ -13,10 +13,11 @@ import type { NodeAddress } from "../../core/redis-url.ts";
 import { JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
 import { readStoredHistory } from "../../history/read.ts";
 import { faultRecordsOf } from "../../lock/result/fault-records.ts";
+import type { AppResult } from "../../results/app-schema.ts";
 import type { FaultRecord } from "../../results/lock-schema.ts";
 import type { CommandIo } from "../io.ts";
 import type { ResolvedRequest } from "../request.ts";
-import { NOT_JUDGED, type Run, recordAndReport } from "../run.ts";
+import { NOT_JUDGED, type RecordedRun, type Run, recordRun } from "../run.ts";
 
 /** The checked options of `harness app`. */
 export interface AppRequest extends ResolvedRequest {
@@ -30,9 +31,9 @@ export interface AppRequest extends ResolvedRequest {
   redisBin?: string | undefined;
 }
 
-/** Runs `harness app`, stores the result, and makes the reports. Returns the exit code. */
-export async function runApp(request: AppRequest, io: CommandIo): Promise<number> {
-  return await recordAndReport({ kind: "app", request, io }, async (run) => {
+/** Runs `harness app`, and stores the result. */
+export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<RecordedRun<AppResult>> {
+  return await recordRun({ kind: "app", request, io }, async (run) => {
     const { plan, externalServer, config, replay } = request;
     const redis = externalServer === undefined ? await run.findRedis(request) : undefined;
     const { folder } = run;

@@ -15,7 +15,7 @@ import { uniteRounds } from "../../results/unite-rounds.ts";
 import { roundsForComparison } from "../../statistics/significance.ts";
 import type { CommandIo } from "../io.ts";
 import type { ResolvedRequest } from "../request.ts";
-import { type Run, recordAndReport } from "../run.ts";
+import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import { type FoundResult, findResult } from "../stored-run.ts";
 import type { Progress } from "../terminal.ts";
 
@@ -52,12 +52,12 @@ export interface Side {
 
 /**
  * Runs base and head in turns, and compares them pair by pair. If there is a regression, a second batch of pairs must confirm it before the comparison
- * fails. Returns the exit code.
+ * fails.
  */
-export async function compareRun(request: TurnsRequest, io: CommandIo): Promise<number> {
+export async function compareRun(request: TurnsRequest, io: CommandIo): Promise<RecordedRun<CompareResult>> {
   const startedMs = performance.now();
   const { seed, pairs } = request;
-  return await recordAndReport({ kind: "compare", request, io }, async (run) => {
+  return await recordRun({ kind: "compare", request, io }, async (run) => {
     const around = {
       supervisor: await run.supervisor(),
       cwd: io.cwd,
@@ -236,8 +236,8 @@ function noPair(
   };
 }
 
-/** Compares two stored results, stores the comparison, and makes the reports. Returns the exit code. */
-export async function compareStored(request: CompareRequest, io: CommandIo): Promise<number> {
+/** Compares two stored results, and stores the comparison. */
+export async function compareStored(request: CompareRequest, io: CommandIo): Promise<RecordedRun<CompareResult>> {
   const place = { cwd: io.cwd, out: request.outFolder };
   const [baseName = "", headName = "latest"] = request.sides;
   const [base, head] = [findResult(baseName, place), findResult(headName, place)];
@@ -250,7 +250,7 @@ export async function compareStored(request: CompareRequest, io: CommandIo): Pro
   if (refused !== undefined && request.statistics.force !== true)
     throw new UsageError(refused, { code: "NOT_COMPARABLE" });
 
-  return await recordAndReport({ kind: "compare", request, io }, async (run) =>
+  return await recordRun({ kind: "compare", request, io }, async (run) =>
     compareResults(base.result, head.result, request.statistics, {
       ...run.envelope(),
       config: request.config,

@@ -30,7 +30,7 @@ import { commonOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
 import type { CommandIo } from "../io.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
-import { recordAndReport } from "../run.ts";
+import { type RecordedRun, recordRun } from "../run.ts";
 import { findRunFolder } from "../stored-run.ts";
 import { type Progress, table, wrap } from "../terminal.ts";
 import { findMatrixLocks, matrixWorkloads } from "../workloads.ts";
@@ -262,11 +262,11 @@ export function describeMatrix(
   return `${lines.join("\n").trimEnd()}\n`;
 }
 
-/** Runs the cells of a matrix, stores each result, and makes the reports. Returns the exit code. */
-export async function runMatrixCommand(request: MatrixRequest, io: CommandIo): Promise<number> {
+/** Runs the cells of a matrix, stores each result, and makes the reports. */
+export async function recordMatrixRun(request: MatrixRequest, io: CommandIo): Promise<RecordedRun<MatrixResult>> {
   const { plan, resumed } = request;
   const opened = resumed === undefined ? undefined : openRunFolder(resumed, basename(resumed));
-  return await recordAndReport({ kind: "matrix", request, io, folder: opened }, async (run) => {
+  return await recordRun({ kind: "matrix", request, io, folder: opened }, async (run) => {
     const redis = request.plan.virtual ? undefined : await run.findRedis(request);
     const { folder } = run;
     const ranBeforeMs = resumed === undefined ? 0 : readResult(folder.path).durationMs;

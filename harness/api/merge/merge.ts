@@ -25,7 +25,7 @@ import {
   readMatrixPlan,
   replayOfCell,
 } from "../matrix/matrix.ts";
-import { type RunRequest, recordAndReport } from "../run.ts";
+import { type RecordedRun, type RunRequest, recordRun } from "../run.ts";
 import { findMatrixLocks } from "../workloads.ts";
 
 /** A result to merge, and its place. */
@@ -89,8 +89,12 @@ function runFoldersBelow(folder: string, depth: number): string[] {
 const INSTEAD_OF_LOCK =
   " One run on several machines is harness lock --remote-workers N with harness worker --join; to compare two runs, use harness compare BASE HEAD.";
 
-/** Joins results of one kind into one. Returns the exit code. */
-export async function mergeResults(inputs: readonly MergeInput[], options: RunRequest, io: CommandIo): Promise<number> {
+/** Joins results of one kind into one. */
+export async function mergeResults(
+  inputs: readonly MergeInput[],
+  options: RunRequest,
+  io: CommandIo,
+): Promise<RecordedRun<ConvergeResult | MatrixResult>> {
   const kind = inputs[0]?.result.kind;
   if (kind === "converge") return await mergeConverge(inputs as MergeInput<"converge">[], options, io);
   if (kind === "matrix") return await mergeMatrix(inputs as MergeInput<"matrix">[], options, io);
@@ -100,12 +104,12 @@ export async function mergeResults(inputs: readonly MergeInput[], options: RunRe
   );
 }
 
-/** Joins the parts of a convergence run into one result, and makes its reports. Returns the exit code. */
+/** Joins the parts of a convergence run into one result, and makes its reports. */
 async function mergeConverge(
   inputs: readonly MergeInput<"converge">[],
   options: RunRequest,
   io: CommandIo,
-): Promise<number> {
+): Promise<RecordedRun<ConvergeResult>> {
   const parts = partsOfOne(inputs.map(readConvergePart), ({ campaign }) => campaign);
   const [first] = parts as [ConvergePart];
   const { plan, result } = first;
@@ -116,7 +120,7 @@ async function mergeConverge(
   });
   const { startedAt, durationMs } = spanOf(parts);
   const request = requestOf(first, run, options);
-  return await recordAndReport({ kind: "converge", request, io, startedAt }, async (merged) => {
+  return await recordRun({ kind: "converge", request, io, startedAt }, async (merged) => {
     beginConverge(request, merged, io);
     return {
       ...convergeResult(request, run, merged, io),
@@ -232,13 +236,13 @@ function readText(file: string): string {
 }
 
 /**
- * Joins the parts of a matrix into one, as if one machine had run all cells. The new folder has the cells of all parts. Returns the exit code.
+ * Joins the parts of a matrix into one, as if one machine had run all cells. The new folder has the cells of all parts.
  */
 async function mergeMatrix(
   inputs: readonly MergeInput<"matrix">[],
   options: RunRequest,
   io: CommandIo,
-): Promise<number> {
+): Promise<RecordedRun<MatrixResult>> {
   const parts = partsOfOne(inputs.map(readMatrixPart), ({ plan: { shard: _, ...whole } }) => whole);
   const [first] = parts as [MatrixPart];
   const { shard: _, ...plan } = first.plan;
@@ -248,7 +252,7 @@ async function mergeMatrix(
   const outcomes = unite(parts, cells);
   const expectations = expectationsOfPlan(plan);
   const { startedAt, durationMs } = spanOf(parts);
-  return await recordAndReport({ kind: "matrix", request: options, io, startedAt }, async (run) => {
+  return await recordRun({ kind: "matrix", request: options, io, startedAt }, async (run) => {
     const { folder } = run;
     folder.writePlan(plan);
     run.storing(() => {

@@ -29,7 +29,8 @@ export const command = defineCommand({
       io.stdout(`${JSON.stringify({ ...request.plan, faults: request.given?.faults }, null, 2)}\n`);
       return 0;
     }
-    const { runApp } = await import("../../api/app/run.ts");
-    return await runApp(request, io);
+    const { recordAppRun } = await import("../../api/app/run.ts");
+    const { reportRun } = await import("../../api/run.ts");
+    return await reportRun(await recordAppRun(request, io), request, io);
   },
 });

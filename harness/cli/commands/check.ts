@@ -14,7 +14,7 @@ import {
 } from "../../api/matrix/matrix.ts";
 import { loadReporters, runReporters } from "../../api/reporters.ts";
 import { exitCodeOf } from "../../api/run.ts";
-import { findRunFolder, newestOf, runFolderArgument } from "../../api/stored-run.ts";
+import { findRunFolder, newestOf } from "../../api/stored-run.ts";
 import { findMatrixLocks, matrixWorkloads } from "../../api/workloads.ts";
 import { assembleAppResult } from "../../app/assemble-result.ts";
 import { appPlanSchema } from "../../app/plan.ts";
@@ -29,7 +29,7 @@ import type { LockResult } from "../../results/lock-schema.ts";
 import type { MatrixResult } from "../../results/matrix-schema.ts";
 import { PLAN_FILE, RESULT_FILE, readResult, resultText } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
-import { defineCommand } from "../command.ts";
+import { defineCommand, runFolderArgument } from "../command.ts";
 
 export const command = defineCommand({
   name: "check",

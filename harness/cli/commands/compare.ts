@@ -43,6 +43,7 @@ export const command = defineCommand({
         },
       );
     const context = { cwd: io.cwd, argv: io.argv, file };
+    const { reportRun } = await import("../../api/run.ts");
     if (values.run || values.calibrate) {
       const { compareRun, planOf, refusePlans } = await import("../../api/compare/run.ts");
       const turns = await makeTurnsRequest(options, positionals, context);
@@ -51,9 +52,10 @@ export const command = defineCommand({
         io.stdout(serializePlan(planOf(turns)));
         return 0;
       }
-      return await compareRun(turns, io);
+      return await reportRun(await compareRun(turns, io), turns, io);
     }
     const { compareStored } = await import("../../api/compare/run.ts");
-    return await compareStored(await makeCompareRequest(options, positionals, context), io);
+    const request = await makeCompareRequest(options, positionals, context);
+    return await reportRun(await compareStored(request, io), request, io);
   },
 });

@@ -1,13 +1,13 @@
 import { writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { commonOptions } from "../../api/config/common-options.ts";
-import { findRunFolder, runFolderArgument } from "../../api/stored-run.ts";
+import { findRunFolder } from "../../api/stored-run.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { listOption, option, text } from "../../core/config/option.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { exportFormats } from "../../history/export/registry.ts";
 import { readStoredHistory } from "../../history/read.ts";
-import { defineCommand } from "../command.ts";
+import { defineCommand, runFolderArgument } from "../command.ts";
 
 const group = "Export";
 const names = exportFormats.map(({ name }) => name);

@@ -1,4 +1,5 @@
-import { describeMatrix, makeMatrixRequest, matrixTable, runMatrixCommand } from "../../api/matrix/matrix.ts";
+import { describeMatrix, makeMatrixRequest, matrixTable, recordMatrixRun } from "../../api/matrix/matrix.ts";
+import { reportRun } from "../../api/run.ts";
 import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
 
@@ -20,6 +21,6 @@ export const command = defineCommand({
       io.stdout(request.json ? serializePlan(request.plan) : describeMatrix(request, io.width));
       return 0;
     }
-    return await runMatrixCommand(request, io);
+    return await reportRun(await recordMatrixRun(request, io), request, io);
   },
 });

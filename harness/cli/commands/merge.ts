@@ -1,6 +1,7 @@
 import { storedRunOptions } from "../../api/config/common-options.ts";
 import { mergeResults, readMergeInputs } from "../../api/merge/merge.ts";
 import { outputRequest } from "../../api/request.ts";
+import { reportRun } from "../../api/run.ts";
 import { defineCommand } from "../command.ts";
 
 export const command = defineCommand({
@@ -24,6 +25,6 @@ export const command = defineCommand({
   async run({ options, positionals, file }, io) {
     const inputs = readMergeInputs(positionals, io.cwd);
     const request = await outputRequest(options, { cwd: io.cwd, argv: io.argv, file });
-    return await mergeResults(inputs, request, io);
+    return await reportRun(await mergeResults(inputs, request, io), request, io);
   },
 });

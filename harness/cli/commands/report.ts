@@ -4,12 +4,12 @@ import { renderBundleHtml } from "../../../reports/html/page.ts";
 import { storedRunOptions } from "../../api/config/common-options.ts";
 import { baseFolder } from "../../api/config/config-file.ts";
 import { loadReporters, NOT_REPORTED, runReporters } from "../../api/reporters.ts";
-import { findRunFolder, runFolderArgument } from "../../api/stored-run.ts";
+import { findRunFolder } from "../../api/stored-run.ts";
 import { option, text } from "../../core/config/option.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { withKnownLength } from "../../lock/result/recheck.ts";
 import { readResult } from "../../results/store.ts";
-import { defineCommand } from "../command.ts";
+import { defineCommand, runFolderArgument } from "../command.ts";
 
 export const command = defineCommand({
   name: "report",

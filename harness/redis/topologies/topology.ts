@@ -97,8 +97,6 @@ export function serversOf(nodes: readonly RedisNodeHandle[]): RedisServer[] {
   return nodes.flatMap(({ server }) => (server ? [server] : []));
 }
 
-
-
 const MAX_LOG_LINE_LENGTH = 160;
 
 /** The last two lines of a server's log, without warnings about the machine, and without pid, role and time. */

@@ -18,7 +18,7 @@ test("the pages of the reference are those that the registries give", async () =
 
 test("the examples for new faults and checks are copies of code that runs", () => {
   const withoutIndent = (text: string) => text.replace(/^ +/gm, "");
-  const sources = ["harness/lock", "workloads/locks", "test"].flatMap((folder) =>
+  const sources = ["harness", "workloads/locks", "test"].flatMap((folder) =>
     readdirSync(folder, { recursive: true, encoding: "utf8" })
       .filter((name) => name.endsWith(".ts"))
       .map((name) => withoutIndent(readFileSync(join(folder, name), "utf8"))),

@@ -3,16 +3,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
+import { resolveCode } from "../../../../harness/api/code-options.ts";
 import { lockTable } from "../../../../harness/api/lock/request.ts";
-import {
-  compare,
-  converge,
-  type LockRunOptions,
-  replay,
-  resolveCode,
-  runLock,
-  runMatrix,
-} from "../../../../harness/api/runs.ts";
+import { compare, converge, type LockRunOptions, replay, runLock, runMatrix } from "../../../../harness/api/runs.ts";
 import { UsageError } from "../../../../harness/core/errors.ts";
 
 const resolveLock = (given: LockRunOptions, cwd = "/") =>

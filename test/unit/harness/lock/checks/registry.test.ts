@@ -80,17 +80,17 @@ test("every class of findings says what happened, why, and what helps", () => {
 });
 
 /** These files choose faults, or make them happen. All others get them from a plan or a history. */
-const makers = ["lock/faults/", "app/trouble.ts", "simulation/server-faults.ts", "simulation/explore/"];
+const makers = ["app/trouble.ts", "simulation/server-faults.ts", "lock/explore/"];
 
 test("nobody who judges or runs faults knows them by their names: their effects decide", () => {
   const names = faultRegistry.flatMap(({ name, group }) => (group === "network" ? [] : [name]));
   const root = join(import.meta.dirname, "../../../../../harness");
-  const sources = ["lock", "results", "app", "simulation"].flatMap((folder) =>
+  const sources = ["lock", "history", "results", "app", "simulation"].flatMap((folder) =>
     readdirSync(join(root, folder), { recursive: true, encoding: "utf8" })
       .map((file) => `${folder}/${file}`)
       .filter((file) => file.endsWith(".ts") && !makers.some((maker) => file.startsWith(maker))),
   );
-  for (const folder of ["lock", "results", "app", "simulation"])
+  for (const folder of ["lock", "history", "results", "app", "simulation"])
     expect(sources.filter((file) => file.startsWith(folder)).length).toBeGreaterThan(5);
   const isKnownIn = (file: string) => {
     const text = readFileSync(join(root, file), "utf8");

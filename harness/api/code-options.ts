@@ -1,0 +1,154 @@
+import { fileURLToPath } from "node:url";
+import { didYouMean } from "../core/config/nearest.ts";
+import { fileKey, type Given, type OptionTable, type Resolved, resolveOptions } from "../core/config/option.ts";
+import { formatDurationMs } from "../core/config/units.ts";
+import { UsageError } from "../core/errors.ts";
+import type { commonOptions } from "./config/common-options.ts";
+import { type ConfigFile, readConfigFile, type Section } from "./config/config-file.ts";
+import type { CommandIo } from "./io.ts";
+import { createProgress, usesColour } from "./terminal.ts";
+
+/** The place of your own module: a path, relative to `cwd`, or `new URL("./my-lock.ts", import.meta.url)`. */
+type OrUrl<Value> = Value extends string ? (string extends Value ? string | URL : Value) : Value;
+
+/**
+ * The options of a command, with keys in camel case and values as in the configuration file. A duration can also be a number of ms.
+ */
+export type CodeSection<Table extends OptionTable> = {
+  readonly [Key in keyof Section<Table>]: Section<Table>[Key] extends infer Value | undefined
+    ? OrUrl<Value> | (Value extends readonly (infer One)[] ? readonly OrUrl<One>[] : never) | undefined
+    : never;
+};
+
+/** The options that every function has besides the options of its command. */
+export interface RunOptions extends Omit<CodeSection<typeof commonOptions>, "json" | "dryRun" | "quiet" | "color"> {
+  /**
+   * A configuration file for options that the code does not set. Without this, no file and no `HARNESS_*` variable is read, so that a test does the
+   * same everywhere.
+   */
+  readonly config?: string | undefined;
+  /** The folder for relative paths. Default: the working folder. */
+  readonly cwd?: string | undefined;
+  /** Ends the run early. What it recorded until then is stored, and returned as *interrupted*. */
+  readonly signal?: AbortSignal | undefined;
+  /** Gets lines that say how far the run is. */
+  readonly onProgress?: ((line: string) => void) | undefined;
+}
+
+/** Keys of `RunOptions` that no option table has. */
+const aboutTheCall: ReadonlySet<string> = new Set(["config", "cwd", "signal", "onProgress"]);
+/** Options of the command line that make no sense in code. */
+const commandLineOnly: ReadonlySet<string> = new Set(["json", "dryRun", "quiet", "color", "printConfig"]);
+
+/**
+ * Checks the options of a call, and returns the folder for their relative paths.
+ * @throws UsageError if the options are not an object, such as `null`, a name, or a promise
+ */
+export function givenOptions(given: { readonly cwd?: string | undefined }, caller: string): { cwd: string } {
+  const value: unknown = given;
+  const plain = typeof value === "object" && value !== null && !Array.isArray(value) && !("then" in value);
+  if (plain && !(value instanceof URL)) return { cwd: given.cwd ?? process.cwd() };
+  throw new UsageError(`${caller} takes its options as an object, such as { seed: 7 }; this is ${whatThisIs(value)}.`, {
+    code: "BAD_VALUE",
+  });
+}
+
+interface ResolvedCode<Table extends OptionTable> {
+  options: Resolved<Table>;
+  file: ConfigFile | undefined;
+}
+
+/**
+ * Resolves the options of a call, in this order: code, the named configuration file, the preset, the defaults. The
+ * default report is HTML only. Throws `UsageError`.
+ * @param caller name of the function, for messages
+ */
+export async function resolveCode<Table extends OptionTable>(
+  table: Table,
+  given: object,
+  { caller, section, cwd }: { caller: string; section: string; cwd: string },
+): Promise<ResolvedCode<Table>> {
+  const { config } = given as RunOptions;
+  const code = fromCode(table, given as Readonly<Record<string, unknown>>, caller);
+  const file = config === undefined ? undefined : await readConfigFile({ named: config, cwd });
+  const sources = file ? [code, file.given(section)] : [code];
+  const reports: Given = { kind: "derived", nameOf: () => "used from code", texts: { reporter: ["html"] } };
+  return { options: resolveOptions(table, [...sources, reports]), file };
+}
+
+/** Converts options from code to their command-line texts. */
+function fromCode(table: OptionTable, given: Readonly<Record<string, unknown>>, caller: string): Given {
+  const texts: Record<string, readonly string[]> = {};
+  const options = Object.entries(table).filter(([key]) => !commandLineOnly.has(key));
+  const byName = new Map(options.map(([key, option]) => [fileKey(key, option), { key, option }]));
+  for (const [name, value] of Object.entries(given)) {
+    if (value === undefined || aboutTheCall.has(name)) continue;
+    const found = byName.get(name);
+    if (found === undefined) {
+      const hint = didYouMean(name, new Set([...byName.keys(), ...aboutTheCall]));
+      throw new UsageError(`${caller} has no option "${name}".${hint}`, { code: "UNKNOWN_OPTION" });
+    }
+    const { key, option } = found;
+    const values = option.inFile?.map ? pairsOf(value) : Array.isArray(value) ? value : [value];
+    texts[key] = values.map((one) => textOf(one, option.argument === "DURATION", `${caller}: ${name}`));
+  }
+  return { kind: "code", nameOf: (key) => `${caller}: ${key}`, texts };
+}
+
+/** `{ p99: 15 }` -> `p99=15` */
+const pairsOf = (value: unknown): unknown[] =>
+  typeof value === "object" && value !== null ? Object.entries(value).map(([key, one]) => `${key}=${one}`) : [value];
+
+function textOf(value: unknown, isDuration: boolean, name: string): string {
+  if (value instanceof URL) {
+    if (value.protocol === "file:") return fileURLToPath(value);
+    return value.href;
+  }
+  if (typeof value === "number" && isDuration) return Number.isFinite(value) ? formatDurationMs(value) : String(value);
+  if (typeof value === "object" && value !== null) return JSON.stringify(value);
+  if (["string", "number", "boolean"].includes(typeof value)) return String(value);
+  throw new UsageError(`${name} is ${value === null ? "null" : `a ${typeof value}`}: leave it out, or give a value.`, {
+    code: "BAD_VALUE",
+  });
+}
+
+const width = 100;
+
+/**
+ * The I/O of a command that is called from code. Progress goes only to `onProgress`. Only the caller's signal
+ * interrupts the command, and signals of the process do not.
+ */
+export function codeIo({ signal, onProgress }: RunOptions, { cwd, argv }: Pick<CommandIo, "cwd" | "argv">): CommandIo {
+  const environment = process.env;
+  const progress = createProgress({
+    write: (text) => onProgress?.(text.trimEnd()),
+    inPlace: false,
+    quiet: onProgress === undefined,
+    width,
+    now: () => performance.now(),
+  });
+  return {
+    stdout: (text) => void process.stdout.write(text),
+    stderr: (text) => void process.stderr.write(text),
+    progress,
+    environment,
+    cwd,
+    argv,
+    width,
+    colour: {
+      stdout: usesColour({ environment, wanted: true, isTty: process.stdout.isTTY === true }),
+      stderr: usesColour({ environment, wanted: true, isTty: process.stderr.isTTY === true }),
+    },
+    signal: signal ?? new AbortController().signal,
+    setRunFolder: () => {},
+  };
+}
+
+/** Describes a wrong argument for a message: `null`, `a string`, `a promise: await it`. */
+export function whatThisIs(value: unknown): string {
+  if (value === null || value === undefined) return String(value);
+  if (typeof value !== "object" && typeof value !== "function") return `a ${typeof value}`;
+  if ("then" in value && typeof value.then === "function") return "a promise: await it";
+  if (Array.isArray(value)) return "an array";
+  return typeof value === "function" ? "a function" : "an object of another kind";
+}
