@@ -42,7 +42,7 @@ export function lockDocument(result: LockResult): ReportDocument {
   const { status, plan, parts, seed, durationMs, findings } = result;
   const causes = causesOf(findings).map((cause) => ({ ...cause, faults: faultsNear(result, cause.findings[0]) }));
   const { worst, others } = causeBlocks(status, causes);
-  const bars: Block = { picture: () => duplicateBars(result) };
+  const bars: Block = { picture: () => duplicateBars(timedArms(result).filter(({ arm }) => mainArms(result).includes(arm))) };
   const faults = plan.profile === null ? "own faults" : `faults ${visible(plan.profile, 60)}`;
   return {
     kind: "lock report",
@@ -257,12 +257,15 @@ export const comparisonTable = (result: LockResult): Table =>
 
 /** The few figures that a reader wants first, without and with the lock. */
 function mainTable(result: LockResult): Table {
-  const control = mainControl(result);
-  const arms = [...(control === undefined ? [] : [control]), ...lockArms(result)];
   return tableOf(
-    arms,
+    mainArms(result),
     measures(result).filter(({ main }) => main),
   );
+}
+
+function mainArms(result: LockResult): ArmResult[] {
+  const control = mainControl(result);
+  return [...(control === undefined ? [] : [control]), ...lockArms(result)];
 }
 
 function tableOf(arms: readonly ArmResult[], all: readonly Measure[], withArticle = false): Table {

@@ -301,6 +301,7 @@ pre{white-space:pre-wrap;overflow-wrap:anywhere;margin:.5rem 0}
 .f-worker{--f:var(--f-worker)}
 .f-clock{--f:var(--f-clock)}
 .window{opacity:.34}
+.band{stroke:var(--f);stroke-width:1}
 .window-label{fill:var(--f);font-size:11px;font-weight:600}
 .pattern-ground{fill:var(--f);opacity:.22}
 .pattern-ink{stroke:var(--f);stroke-width:1.4;fill:none}

@@ -1,27 +1,37 @@
 import { scaleLinear } from "d3-scale";
 import type { Benchmark } from "../../../harness/results/bench-schema.ts";
-import type { LockResult } from "../../../harness/results/lock-schema.ts";
-import { formatFigure, formatNumber } from "../../format.ts";
-import { lockArms, mainControl } from "../../summary/lock.ts";
+import type { ArmResult } from "../../../harness/results/lock-schema.ts";
+import { formatFigure, formatNumber, formatShare } from "../../format.ts";
 import { clip, html, type Markup, name } from "../markup.ts";
 import { drawing, figure, type Size } from "./figure.ts";
+import type { TimedArm } from "./over-time.ts";
 
-/** How many jobs ran twice without the lock, and with it; each bar with its 95 % interval. */
-export function duplicateBars(result: LockResult): Markup {
-  const control = mainControl(result);
-  const arms = [...(control === undefined ? [] : [control]), ...lockArms(result)].filter(
-    ({ jobs }) => jobs.offered > 0,
-  );
-  if (control === undefined || arms.length < 2) return html``;
-  const most = Math.max(0.01, ...arms.map(({ jobs }) => jobs.duplicateRate95[1]));
-  const width = (share: number) => `${Math.round((share / most) * 9800) / 100}%`;
-  const rows = arms.map(({ name: arm, role, jobs }, index) => {
-    const y = index * 40;
+/** Which share of the jobs ran twice without the lock, and with it. Each bar has its 95 % interval. */
+export function duplicateBars(timed: readonly TimedArm<ArmResult>[]): Markup {
+  const arms = timed.filter(({ arm }) => arm.jobs.offered > 0);
+  if (arms.length < 2 || arms[0]?.arm.role !== "control") return html``;
+  const most = Math.max(0.01, ...arms.map(({ arm }) => arm.jobs.duplicateRate95[1]));
+  const bottom = arms.length * rowHeight;
+  const { at, ticks } = axisUpTo(most, bottom, formatShare);
+  const rows = arms.map(({ arm: { name: arm, role, jobs }, series }, index) => {
+    const y = index * rowHeight;
     const [low, high] = jobs.duplicateRate95;
     const who = role === "control" ? "Without the lock" : `With ${name(arm, 30)}`;
-    return html`<text class="label strong" x="0" y="${y + 13}">${who}<tspan class="label" dx="8">${formatNumber(jobs.duplicated)} of ${formatNumber(jobs.offered)} jobs ran twice</tspan></text><rect class="bar ${role === "control" ? "s-control" : "s1"}" y="${y + 19}" width="${width(jobs.duplicateRate)}" height="12"/><line class="interval-line" x1="${width(low)}" x2="${width(high)}" y1="${y + 25}" y2="${y + 25}"/>`;
+    return html`<text class="label strong halo" x="0" y="${y + 13}">${who}<tspan class="label" dx="8">${formatNumber(jobs.duplicated)} of ${formatNumber(jobs.offered)} jobs ran twice</tspan></text><rect class="bar ${series}" y="${y + 19}" width="${at(jobs.duplicateRate)}" height="12"/><line class="interval-line" x1="${at(low)}" x2="${at(high)}" y1="${y + 25}" y2="${y + 25}"/>`;
   });
-  return html`<figure class="bars"><svg height="${arms.length * 40}" role="img" aria-label="Jobs that ran twice, without and with the lock">${rows}</svg><p class="small quiet">The black lines show how much of this may be chance (95 % interval).</p></figure>`;
+  return html`<figure class="bars"><svg height="${bottom + 20}" role="img" aria-label="Jobs that ran twice, without and with the lock">${ticks}${rows}</svg><p class="small quiet">The thin lines show how much of this may be chance (95 % interval).</p></figure>`;
+}
+
+/** A horizontal axis from zero, with grid lines. `at` gives the place of a value as a percentage of the width. */
+function axisUpTo(most: number, bottom: number, label: (value: number) => string) {
+  const scale = scaleLinear().domain([0, most]).nice(4);
+  const [, end = most] = scale.domain();
+  const at = (value: number) => `${Math.round(10_000 * Math.min(1, value / end)) / 100}%`;
+  const ticks = scale.ticks(4).map((value) => {
+    const anchor = value === 0 ? "start" : value >= end * 0.97 ? "end" : "middle";
+    return html`<line class="grid" x1="${at(value)}" x2="${at(value)}" y1="0" y2="${bottom}"/><text class="tick" x="${at(value)}" y="${bottom + 15}" text-anchor="${anchor}">${label(value)}</text>`;
+  });
+  return { at, ticks };
 }
 
 const maxRows = 60;
@@ -39,14 +49,9 @@ export function benchmarkDots(benchmarks: readonly Benchmark[]): Markup {
   // at the edge.
   const widest = Math.max(...alike.map(({ p50, range }) => range?.[1] ?? p50));
   const most = Math.min(widest, 1.6 * Math.max(...alike.map(({ p50 }) => p50)));
-  const scale = scaleLinear().domain([0, most]).nice(4);
-  const [, end = most] = scale.domain();
-  const at = (value: number) => `${Math.round(10_000 * Math.min(1, value / end)) / 100}%`;
   const bottom = alike.length * rowHeight;
-  const ticks = scale.ticks(4).map((value) => {
-    const anchor = value === 0 ? "start" : value >= end * 0.97 ? "end" : "middle";
-    return html`<line class="grid" x1="${at(value)}" x2="${at(value)}" y1="0" y2="${bottom}"/><text class="tick" x="${at(value)}" y="${bottom + 15}" text-anchor="${anchor}">${formatNumber(value, 3)}${value === 0 && ` ${name(first.unit, 20)}`}</text>`;
-  });
+  const label = (value: number) => (value === 0 ? `0 ${name(first.unit, 20)}` : formatNumber(value, 3));
+  const { at, ticks } = axisUpTo(most, bottom, label);
   const rows = alike.map((one, index) => {
     const y = index * rowHeight;
     const [low, high] = one.range ?? [one.p50, one.p50];

@@ -10,6 +10,7 @@ import {
   type LegendEntry,
   latencyScale,
   legendList,
+  lineSwatch,
   numbers,
   type ValueScale,
 } from "./figure.ts";
@@ -30,22 +31,30 @@ const steps = 60;
 const lockHeight = 120;
 const controlHeight = 44;
 const rateHeight = 70;
+const bandHeight = 7;
+/** Kinds of faults that get a lane and an entry in the legend. */
+const maxKinds = 8;
 
 /**
  * A whole run on one time axis. Every acquire is a dot. A red mark shows where a second run of a job began. Below are
- * the jobs done in each second, and the faults are in the background. It zooms like the timeline of a finding.
+ * the jobs done in each second, and each kind of fault has a lane below its arm, so that faults never cover each other.
+ * It zooms like the timeline of a finding.
  */
 export function runOverTime(arms: readonly TimedArm[], faults: readonly FaultRecord[], loadMs: number): Markup {
   if (arms.every(({ arm }) => arm.series.length === 0)) return html``;
   const binned = arms.map(({ arm }) => rebin(arm, steps));
   const time = runTime(binned, loadMs);
   const values = arms.flatMap(({ arm }) => dotsOf(arm).flatMap(({ points }) => points.map(([, , tookMs]) => tookMs)));
+  const kinds = [...new Set(faults.map(({ name }) => name))].slice(0, maxKinds);
   let top = 0;
   const panels = arms.map((timed) => {
     const height = dotsOf(timed.arm).length > 0 ? lockHeight : controlHeight;
     const panel = { top: top + 20, bottom: top + height - 6 };
-    top += height;
-    return drawArm(timed, faults, time, panel, values);
+    top += height + kinds.length * (bandHeight + 1) + 4;
+    const bands = faults
+      .filter((fault) => fault.arm === timed.arm.name && kinds.includes(fault.name))
+      .map((fault) => drawBand(fault, time, panel.bottom + 3 + kinds.indexOf(fault.name) * (bandHeight + 1)));
+    return drawArm(timed, bands, time, panel, values);
   });
   const rates = drawRates(arms, binned, time, { top: top + 20, bottom: top + rateHeight });
   const bottom = top + rateHeight;
@@ -55,14 +64,13 @@ export function runOverTime(arms: readonly TimedArm[], faults: readonly FaultRec
       ? html`<text class="tick" x="${time.place.at(index * time.roundMs)}" y="${bottom + 15}">${time.rounds.length > 1 ? `round ${round}` : "0 s"}</text>`
       : "",
   );
+  const isDrawn = (wanted: Outcome) => arms.some(({ arm }) => dotsOf(arm).some(({ outcome }) => outcome === wanted));
   const legend: LegendEntry[] = [
-    ...(arms.some(({ arm }) => dotsOf(arm).length > 0)
-      ? [
-          { label: "the lock was granted", swatch: dot("granted") },
-          { label: "refused", swatch: dot("refused") },
-          { label: "failed", swatch: dot("failed") },
-        ]
-      : []),
+    ...arms.map(({ label, series }) => ({ label: clip(label, 30), swatch: lineSwatch(series) })),
+    ...arms
+      .filter(({ arm }) => dotsOf(arm).length > 0)
+      .map(({ label, series }) => ({ label: `granted by ${clip(label, 30)}`, swatch: dot("granted", series) })),
+    ...(["refused", "failed"] as const).filter(isDrawn).map((outcome) => ({ label: outcome, swatch: dot(outcome) })),
     { label: "a job began to run a second time", swatch: dot("again") },
     ...faultLegend(faults),
   ];
@@ -104,7 +112,7 @@ interface Drawn {
 
 function drawArm(
   { arm, label, series }: TimedArm,
-  faults: readonly FaultRecord[],
+  bands: readonly Markup[],
   time: RunTime,
   panel: Panel,
   values: readonly number[],
@@ -121,12 +129,11 @@ function drawArm(
   const again = arm.series
     .filter(({ duplicates }) => duplicates > 0)
     .map(({ round, atMs }) => `M${x(time, round, atMs)} ${bottom - top}v-14`);
-  const windows = faults.filter((fault) => fault.arm === arm.name).map((fault) => drawWindow(fault, time, panel));
   const twice = arm.jobs.duplicated;
   const said =
     arm.jobs.offered === 0 ? "" : twice === 0 ? "none ran twice" : `${formatNumber(twice)} ran twice or more`;
   return {
-    moving: html`${windows}${stretched(panel, html`<g class="${series}">${dots}</g><path class="call again" d="${numeric(again.join(""))}"/>`)}`,
+    moving: html`${bands}${stretched(panel, html`<g class="${series}">${dots}</g><path class="call again" d="${numeric(again.join(""))}"/>`)}`,
     fixed: html`${dots.length > 0 && valueLines(scale)}<line class="axis" x1="0" x2="100%" y1="${bottom}" y2="${bottom}"/><text class="label strong halo" x="0" y="${top - 6}">${clip(label, 30)}<tspan class="label" dx="8">${said}</tspan></text>`,
   };
 }
@@ -176,17 +183,15 @@ function dotsOf({ acquires }: Timed): { outcome: Outcome; points: readonly [numb
     .filter(({ points }) => points.length > 0);
 }
 
-const dot = (className: Outcome | "again"): Markup =>
-  html`<svg viewBox="0 0 26 12" class="s1" aria-hidden="true"><path class="call ${className}" d="M13 ${className === "granted" ? "6v0" : "1v9"}"/></svg>`;
+const dot = (className: Outcome | "again", series: SeriesName = "s1"): Markup =>
+  html`<svg viewBox="0 0 26 12" class="${series}" aria-hidden="true"><path class="call ${className}" d="M13 ${className === "granted" ? "6v0" : "1v9"}"/></svg>`;
 
-/** The window of a fault. A fault that lasts the whole round is a thin strip, so that it hides no other fault. */
-function drawWindow(fault: FaultRecord, time: RunTime, { top, bottom }: Panel): Markup {
+function drawBand(fault: FaultRecord, time: RunTime, y: number): Markup {
   const { injectedAtMs, healedAtMs, round, look } = fault;
   if (injectedAtMs === null || !time.rounds.includes(round)) return html``;
   const { className, fill } = fillOf(look);
   const [from, to] = [time.at(round, injectedAtMs), time.at(round, healedAtMs ?? injectedAtMs)];
-  const whole = to - from > 0.8 * time.roundMs;
-  return html`<rect class="${className} window" x="${time.place.at(from)}" y="${whole ? bottom - 4 : top}" width="${time.place.length(from, to)}" height="${whole ? 4 : bottom - top}" fill="${fill}"><title>${name(fault.name)} on ${targetText(name(fault.target, 2000))}</title></rect>`;
+  return html`<rect class="${className} band" x="${time.place.at(from)}" y="${y}" width="${time.place.length(from, to)}" height="${bandHeight}" fill="${fill}"><title>${name(fault.name)} on ${targetText(name(fault.target, 2000))}</title></rect>`;
 }
 
 function faultLegend(faults: readonly FaultRecord[]): LegendEntry[] {
@@ -200,10 +205,11 @@ function faultLegend(faults: readonly FaultRecord[]): LegendEntry[] {
     const { className, fill } = fillOf(fault.look);
     const where =
       targets.size > 4 ? `${targets.size} targets` : [...targets].map((target) => name(target, 40)).join(", ");
-    return { label: `${name(fault.name, 40)} on ${where}`, swatch: areaSwatch(className, fill) };
+    return { label: `${name(fault.name, 40)} on ${where}`, swatch: areaSwatch(`${className} band`, fill) };
   });
-  const left = entries.length - 8;
-  return left > 0 ? [...entries.slice(0, 8), { label: `and ${left} more kinds of faults`, swatch: html`` }] : entries;
+  const left = entries.length - maxKinds;
+  if (left <= 0) return entries;
+  return [...entries.slice(0, maxKinds), { label: `${left} more kinds of faults are not drawn`, swatch: html`` }];
 }
 
 /** The numbers, by steps; the page's script goes from row to row. */
