@@ -15,6 +15,14 @@ export interface ReportDocument {
   setting: string;
   /** The evidence that is shown beside the verdict. */
   evidence: readonly Block[];
+  /** The few figures that a reader wants first. They stand above the table of properties. */
+  figures?: Table | undefined;
+  /** The causes that the rows of violated properties open to. Default: those of the result's findings. */
+  causes?: readonly ShownCause[];
+  /** True: a section shows the result's properties in its own way. */
+  hidesProperties?: boolean;
+  /** Warnings besides those of the result. */
+  warnings?: readonly string[];
   /** A section without content is left out. */
   sections: readonly Section[];
 }
@@ -24,6 +32,8 @@ export interface Section {
   id: string;
   title: string;
   lead?: string | undefined;
+  /** True: only the page and Markdown have it, so that the verdict fits on one screen. */
+  notInTerminal?: boolean;
   blocks: readonly Block[];
 }
 

@@ -4,16 +4,19 @@ import type { ConvergeResult } from "../harness/results/converge-schema.ts";
 import type { MatrixResult } from "../harness/results/matrix-schema.ts";
 import type { Result } from "../harness/results/result-schema.ts";
 import type { BuiltInReporter } from "./document.ts";
+import { documentOf } from "./documents/registry.ts";
 import { causesOf } from "./evidence/describe.ts";
 import { plural, visible } from "./format.ts";
 import { metricWithEffect } from "./summary/compare.ts";
 import { counterexamplesOf } from "./summary/converge.ts";
 import { cellWeights, onPurposeOf } from "./summary/matrix.ts";
+import { propertyTableOf } from "./summary/properties.ts";
 import { spokenVerdict } from "./summary/verdict.ts";
 
 export const github: BuiltInReporter = {
   name: "github",
-  summary: "Annotations for GitHub Actions: an error for each finding, a warning where there is no verdict",
+  summary:
+    "Annotations for GitHub Actions: an error for each violated property, a warning for each that was not tested",
   writes: "stdout",
   onResult: (result) => {
     const warnings = result.warnings.map((message): Annotation => ({ level: "warning", title: "Holdfast", message }));
@@ -22,6 +25,22 @@ export const github: BuiltInReporter = {
 };
 
 function annotationsOf(result: Result): Annotation[] {
+  const table = propertyTableOf(result, result.properties && documentOf(result));
+  if (table === undefined) return annotationsByKind(result);
+  const rows = table.groups.flatMap(({ arm, rows }) =>
+    rows.flatMap(({ name, state, detail, causes, evidence }): Annotation[] => {
+      if (state === "held") return [];
+      const [{ fix = "", replay = "" } = {}] = causes;
+      const message = [detail, ...evidence, fix, replay && `Run it again: ${replay}`].filter(Boolean).join(" ");
+      const title = `${arm === undefined ? "" : `${arm}: `}${name} ${state}`;
+      return [{ level: state === "violated" ? "error" : "warning", title, message }];
+    }),
+  );
+  return [...rows, ...table.limits.map((message): Annotation => ({ level: "notice", title: "Limit", message }))];
+}
+
+/** For results without a table of properties. */
+function annotationsByKind(result: Result): Annotation[] {
   switch (result.kind) {
     case "app":
     case "explore":

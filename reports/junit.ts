@@ -9,22 +9,45 @@ import type { Result } from "../harness/results/result-schema.ts";
 import type { BuiltInReporter } from "./document.ts";
 import { groupsOf, ratioText } from "./documents/bench.ts";
 import { exampleOf } from "./documents/converge.ts";
+import { documentOf } from "./documents/registry.ts";
 import { causesOf, textOfFinding } from "./evidence/describe.ts";
 import { escapeXml, formatFigure, visible } from "./format.ts";
 import { effectText, metricsToShow } from "./summary/compare.ts";
 import { crdtVerdict } from "./summary/converge.ts";
 import { type CellWeight, cellWeights } from "./summary/matrix.ts";
+import { type PropertyRow, propertyTableOf } from "./summary/properties.ts";
 import { renderCauses } from "./terminal/reporter.ts";
 import { createPaint } from "./terminal/text.ts";
 
 export const junit: BuiltInReporter = {
   name: "junit",
-  summary: "JUnit XML, one case for each workload and check",
+  summary: "JUnit XML, one case for each property",
   writes: "junit.xml",
   onResult: (result) => ({ files: { "junit.xml": renderSuites(result, suitesOf(result)) } }),
 };
 
 function suitesOf(result: Result): TestSuite[] {
+  const table = propertyTableOf(result, result.properties && documentOf(result));
+  if (table === undefined) return suitesByKind(result);
+  const [{ arm: only } = {}] = result.properties ?? [];
+  return table.groups.map(({ arm = only, rows }) => ({
+    name: arm === undefined ? result.kind : `${result.kind} ${arm}`,
+    seconds: result.durationMs / 1000 / table.groups.length,
+    cases: rows.map(propertyCase),
+  }));
+}
+
+function propertyCase({ name, state, detail, causes, evidence, limits }: PropertyRow): TestCase {
+  if (state === "held") {
+    const output = [detail, ...limits.map((limit) => `Limit: ${limit}`)].filter(Boolean).join("\n");
+    return output === "" ? { name } : { name, output };
+  }
+  const text = [...evidence, renderCauses(causes, createPaint(false), 120)].join("\n").trim();
+  return { name, outcome: { kind: state === "violated" ? "failure" : "error", type: state, message: detail, text } };
+}
+
+/** For results without a table of properties. */
+function suitesByKind(result: Result): TestSuite[] {
   switch (result.kind) {
     case "app":
       return appSuites(result);

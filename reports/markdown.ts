@@ -12,6 +12,7 @@ import {
 } from "./document.ts";
 import { documentOf } from "./documents/registry.ts";
 import { escapeMarkdown, formatNumber, visible } from "./format.ts";
+import { type PropertyTable, propertyTableOf, stateMarks } from "./summary/properties.ts";
 import { spokenVerdict } from "./summary/verdict.ts";
 import { proofLines } from "./terminal/reporter.ts";
 import { createPaint } from "./terminal/text.ts";
@@ -29,7 +30,9 @@ export const markdown: BuiltInReporter = {
 /** A marker with which a workflow finds its own comment on a pull request. */
 const commentMark = "<!-- holdfast compare -->\n";
 
-function renderDocument(result: Result, { setting, evidence, sections }: ReportDocument): string {
+function renderDocument(result: Result, document: ReportDocument): string {
+  const { setting, evidence, sections, figures, warnings = [] } = document;
+  const properties = propertyTableOf(result, document);
   const { word, headline, reason, fix } = spokenVerdict(result);
   const sign = word === undefined ? statusSign[result.status] : "▫️";
   const parts = [
@@ -37,15 +40,39 @@ function renderDocument(result: Result, { setting, evidence, sections }: ReportD
     reason === undefined ? "" : inline(reason, 1000),
     fix === undefined ? "" : `**What helps:** ${inline(fix, 1000)}`,
     `<sub>${inline(setting, 400)}</sub>`,
+    figures ? renderTable(figures) : "",
+    ...(properties ? renderProperties(properties) : []),
     ...evidence.map((block) => renderBlock(block, true)),
     ...sections.map(renderSection),
-    renderList(result.warnings.map((warning) => `Warning: ${visible(warning, 600)}`)),
+    renderList([...result.warnings, ...warnings].map((warning) => `Warning: ${visible(warning, 600)}`)),
     `Run it again:\n\n${codeBlock(visible(result.replay, 2000), "sh")}`,
   ];
   return `${result.kind === "compare" ? commentMark : ""}${parts.filter((part) => part !== "").join("\n\n")}\n`;
 }
 
 const statusSign = { passed: "✅", failed: "❌", unknown: "❔", interrupted: "⏸️" } as const;
+
+function renderProperties({ groups, leftOut = "", limits }: PropertyTable): string[] {
+  const rows = groups.flatMap(({ arm, rows }) =>
+    rows.map((row) => ({ ...row, name: arm ? `${arm}: ${row.name}` : row.name })),
+  );
+  // A long table is cut. So what did not hold comes first.
+  const shown =
+    rows.length > maxRows ? rows.toSorted((a, b) => Number(a.state === "held") - Number(b.state === "held")) : rows;
+  const cells = shown.map(({ name, state, detail }) => {
+    const { sign, tone } = stateMarks[state];
+    return [name, { text: `${sign} ${state}`, tone }, detail];
+  });
+  return [
+    renderTable({ head: ["Property", "State", "Evidence"], align: "llt", rows: cells }),
+    ...rows
+      .filter(({ evidence }) => evidence.length > 0)
+      .slice(0, maxCauses)
+      .map(({ name, evidence }) => renderDetails(inline(name), codeBlock(evidence.slice(0, maxRows).join("\n")))),
+    inline(leftOut, 1000),
+    renderList(limits.map((limit) => `Limit: ${limit}`)),
+  ];
+}
 
 function renderSection({ title, lead, blocks }: Section): string {
   const shown = blocks.map((block) => renderBlock(block)).filter((block) => block !== "");
@@ -91,7 +118,7 @@ function renderTable({ head, align, rows }: Table): string {
 
 /** Markdown has no colours. Signs and bold letters stand for them. */
 function renderCell(cell: Cell): string {
-  const text = inline(cellText(cell)).replace("✓", "✅").replace("✗", "❌");
+  const text = inline(cellText(cell), 1000).replace("✓", "✅").replace("✗", "❌");
   const isStrong = typeof cell === "object" && (cell.tone === "bad" || cell.tone === "strong");
   return isStrong && text !== "" ? `**${text}**` : text;
 }

@@ -1,8 +1,11 @@
 import { exampleOf } from "../../reports/documents/converge.ts";
 import { causeOfDefect, exploreHeadline } from "../../reports/documents/explore.ts";
+import { documentOf } from "../../reports/documents/registry.ts";
 import { causesOf } from "../../reports/evidence/describe.ts";
 import { shownFolder } from "../../reports/format.ts";
 import { headline } from "../../reports/summary/lock.ts";
+import { namesIn, propertyTableOf } from "../../reports/summary/properties.ts";
+import { renderProperties } from "../../reports/terminal/properties.ts";
 import { renderCauses } from "../../reports/terminal/reporter.ts";
 import { createPaint } from "../../reports/terminal/text.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
@@ -12,6 +15,7 @@ import type { ExploreResult } from "../results/explore-schema.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import type { MatrixResult } from "../results/matrix-schema.ts";
 import { type Result, resultSchema } from "../results/result-schema.ts";
+import { verdictOf } from "../verdict/verdict.ts";
 import { whatThisIs } from "./code-options.ts";
 import { runFolder } from "./runs.ts";
 
@@ -33,9 +37,38 @@ const maxCounterexamples = 3;
  * @param name judges one lock of several: the name of an arm, or of a lock of a matrix
  */
 export function judgeHold(result: HoldResult, name?: string): Judgement {
-  if (result.kind === "explore") return judgeExplored(result, name);
-  return result.kind === "lock" ? judgeLock(result, name) : judgeMatrix(result, name);
+  if (result.kind === "matrix") return judgeMatrix(result, name);
+  if (result.properties?.length) return judgeProperties(result, name);
+  // Results of version 0.1 have no properties.
+  return result.kind === "lock" ? judgeLock(result, name) : judgeExplored(result, name);
 }
+
+/** Judges the properties of one subject, or of all. The message has their table, and the evidence of each violation. */
+function judgeProperties(result: Result, name: string | undefined): Judgement {
+  const { properties: all = [], limits = [] } = result;
+  const subject = "lock" in result ? result.lock : "The run";
+  const names = [...new Set(all.map(({ arm = subject }) => arm))];
+  if (name !== undefined && !names.includes(name)) return unknown(result, notTested(name, names));
+  const isAsked = ({ arm }: { arm?: string | undefined }) => name === undefined || (arm ?? name) === name;
+  const properties = all.filter(isAsked);
+  const asked = { ...result, properties, limits: limits.filter(isAsked) };
+  const table = propertyTableOf(asked, { ...documentOf(result), hidesProperties: false })!;
+  const shown = renderProperties(table, paint, width);
+  const verdict = verdictOf(properties);
+  if (verdict === "failed") {
+    const broken = new Set(properties.filter(({ state }) => state === "violated").map(({ arm = subject }) => arm));
+    const causes = table.groups.flatMap(({ rows }) => rows.flatMap((row) => row.causes));
+    const onceEach = causes.filter(({ root }, index) => causes.findIndex((one) => one.root === root) === index);
+    const words = `${list([...broken])} did not hold: ${namesIn("violated", properties)} violated.`;
+    return no(result, words, [shown, renderCauses(onceEach, paint, width)].filter(Boolean));
+  }
+  if (result.status === "interrupted") return unknown(result, result.statusReason);
+  if (verdict === "unknown") return unknown(result, `not tested: ${namesIn("not tested", properties)}`, [shown]);
+  if (result.kind === "lock" && result.power === null) return unknown(result, ONLY_COST);
+  return { verdict: "yes", message: [`${list(name ? [name] : names)} held.`, shown, ending(result)].join("\n\n") };
+}
+
+const ONLY_COST = "a run without faults measures cost, and cannot show that a lock holds";
 
 /** Results that say whether a lock holds. */
 export type HoldResult = LockResult | MatrixResult | ExploreResult;
@@ -80,7 +113,7 @@ function judgeLock(result: LockResult, name: string | undefined): Judgement {
     ]);
   }
   if (result.status === "passed" && result.power === null) {
-    return unknown(result, "a run without faults measures cost, and cannot show that a lock holds");
+    return unknown(result, ONLY_COST);
   }
   // Findings of other arms do not count. Without them, the power of the control would have decided the status.
   if (result.status === "failed" && result.power?.enough === true) return yes(result, `${list([name ?? ""])} held`);
@@ -143,9 +176,9 @@ const no = (result: Result, words: string, proof: readonly string[]): Judgement 
   message: [words, ...proof, ending(result)].join("\n\n"),
 });
 
-const unknown = (result: Result, reason: string): Judgement => ({
+const unknown = (result: Result, reason: string, proof: readonly string[] = []): Judgement => ({
   verdict: "unknown",
-  message: `Nothing was shown: ${reason.replace(/\.$/, "")}.\n\n${ending(result)}`,
+  message: [`Nothing was shown: ${reason.replace(/\.$/, "")}.`, ...proof, ending(result)].join("\n\n"),
 });
 
 function ending(result: Result): string {

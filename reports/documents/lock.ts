@@ -42,7 +42,9 @@ export function lockDocument(result: LockResult): ReportDocument {
   const { status, plan, parts, seed, durationMs, findings } = result;
   const causes = causesOf(findings).map((cause) => ({ ...cause, faults: faultsNear(result, cause.findings[0]) }));
   const { worst, others } = causeBlocks(status, causes);
-  const bars: Block = { picture: () => duplicateBars(timedArms(result).filter(({ arm }) => mainArms(result).includes(arm))) };
+  const bars: Block = {
+    picture: () => duplicateBars(timedArms(result).filter(({ arm }) => mainArms(result).includes(arm))),
+  };
   const faults = plan.profile === null ? "own faults" : `faults ${visible(plan.profile, 60)}`;
   return {
     kind: "lock report",

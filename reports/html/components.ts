@@ -14,6 +14,8 @@ interface Verdict extends SpokenVerdict {
   setting: string;
   /** Shown beside the status: the two sides of a comparison. */
   about?: string | undefined;
+  /** The figures and the properties. */
+  tables?: Fragment;
   /** A drawing of the worst finding. */
   picture?: Fragment;
   /** The command that does it again; absent on a page of several results. */
@@ -22,12 +24,13 @@ interface Verdict extends SpokenVerdict {
 
 /** What a reader must know within ten seconds: what happened, why, how it looks, what helps, and how to see it again. */
 export function verdictBanner(verdict: Verdict): Markup {
-  const { status, word, headline, reason, fix, setting, about, picture, replay } = verdict;
+  const { status, word, headline, reason, fix, setting, about, tables, picture, replay } = verdict;
   const say = html`<div class="verdict-say"><span class="badge">${word === undefined && signs[status]}${word ?? status}</span>${about !== undefined && html`<span class="about">${about}</span>`}<h1>${wholeWords(unbroken(headline))}</h1>${reason !== undefined && html`<p class="why">${withCode(unbroken(reason))}</p>`}</div>`;
   const help = fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${unbroken(fix)}</p>`;
   const again = replay !== undefined && html`<p class="again">Run it again</p>${command(replay)}`;
+  const first = render(tables) !== "" && html`<div class="verdict-do">${tables}</div>`;
   const shown = render(picture) !== "" && html`<div class="picture">${picture}</div>`;
-  return html`<div class="verdict is-${word === undefined ? status : "neutral"}">${say}${shown}<div class="verdict-do">${help}${again}<p class="small quiet">${setting}</p></div></div>`;
+  return html`<div class="verdict is-${word === undefined ? status : "neutral"}">${say}${first}${shown}<div class="verdict-do">${help}${again}<p class="small quiet">${setting}</p></div></div>`;
 }
 
 /** Shows text between backticks as code. */
@@ -69,6 +72,12 @@ function card(cause: ShownCause, place: string, open: boolean): Markup {
   const { arm, title, why, fix, inherent, id = place } = cause;
   const limit = inherent && " This is a limit of leases, and it does not fail the run.";
   return html`<article class="finding${inherent && " inherent"}" id="${id}" aria-labelledby="${id}-title"><h3 id="${id}-title">${title}${timesText(cause)}</h3><p class="why"><strong>${name(arm)}</strong> ${why}${limit}</p>${causePicture(cause, open, why)}${fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${fix}</p>`}</article>`;
+}
+
+/** A cause in the row of a property: the evidence first, then its explanation. */
+export function causeInRow(cause: ShownCause, alreadySaid: string): Markup {
+  const { why, fix } = cause;
+  return html`${causePicture(cause, true, alreadySaid)}${!says(alreadySaid, why) && html`<p class="why">${why}</p>`}${fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${fix}</p>`}`;
 }
 
 /**

@@ -12,6 +12,7 @@ import {
 } from "../document.ts";
 import { documentOf } from "../documents/registry.ts";
 import { enumerate, formatDuration, formatInstant, plural, unbroken } from "../format.ts";
+import { propertyTableOf } from "../summary/properties.ts";
 import { spokenVerdict } from "../summary/verdict.ts";
 import { definitionsFor } from "./charts/figure.ts";
 import { timelineLegend } from "./charts/timeline.ts";
@@ -27,11 +28,13 @@ import {
   warnings,
 } from "./components.ts";
 import { type Fragment, html, type Markup, name, render, trusted } from "./markup.ts";
+import { limitLines, propertyRows } from "./properties.ts";
 import { scriptFor } from "./script.ts";
 import { base, components, tokens } from "./style.ts";
 
 /** The page of one result: its verdict with the evidence and the warnings, then the sections. */
-function renderDocument(result: Result, { kind, about, setting, evidence, sections }: ReportDocument): string {
+function renderDocument(result: Result, document: ReportDocument): string {
+  const { kind, about, setting, evidence, sections } = document;
   const { status, replay, startedAt } = result;
   const verdict = spokenVerdict(result);
   const verdictText = [verdict.headline, verdict.reason].join(" ");
@@ -43,6 +46,7 @@ function renderDocument(result: Result, { kind, about, setting, evidence, sectio
     status,
     about,
     replay,
+    tables: firstTables(result, document),
     picture: html`${shown}${legend}`,
     setting: `${setting} ${formatInstant(startedAt)}.`,
   });
@@ -52,12 +56,20 @@ function renderDocument(result: Result, { kind, about, setting, evidence, sectio
     id: name(result.id),
     startedAt: name(startedAt),
     version: name(result.tool.version),
-    verdict: html`${banner}${warnings(result.warnings)}`,
+    verdict: html`${banner}${warnings([...result.warnings, ...(document.warnings ?? [])])}`,
     sections: [
       ...sections.map((section) => renderSection(section, legend.text === "")),
       { id: "plan", title: "Machine", content: html`${heading("plan", "Machine and command")}${runFacts(result)}` },
     ],
   });
+}
+
+/** The figures beside the properties, and the limits below both. */
+function firstTables(result: Result, document: ReportDocument): Markup {
+  const properties = propertyTableOf(result, document);
+  const { figures } = document;
+  if (!properties && !figures) return html``;
+  return html`<div class="first-tables">${figures && renderTable("Figures", figures)}${properties && propertyRows(properties)}</div>${properties && limitLines(properties)}`;
 }
 
 function renderSection({ id, title, lead, blocks }: Section, withLegend: boolean): PageSection {

@@ -157,6 +157,16 @@ export const components = `
 .verdict .why{color:var(--ink);max-width:52rem}
 .picture{padding:.9rem 1.5rem .5rem;border-top:1px solid var(--rule)}
 .verdict-do{padding:1rem 1.5rem;border-top:1px solid var(--rule)}
+.first-tables{display:flex;flex-wrap:wrap;gap:.5rem 2.5rem;align-items:flex-start}
+.first-tables>.scroll{margin:0}
+.properties{flex:1 1 16rem;min-width:0}
+.properties:has([open] .case,[open] .events,[open] pre,[open] .steps){flex-basis:100%}
+.properties>ul{list-style:none;margin:0;padding:0}
+.properties>ul>li{border-bottom:1px solid var(--rule-2)}
+.properties>ul>li>details{margin:0}
+.properties>ul>li>details>summary{width:auto;padding:.3rem 0;font-size:.9375rem;color:var(--ink)}
+.state{float:right;font-size:.8125rem}
+.verdict .limit{margin-top:.75rem;max-width:none;color:var(--ink)}
 .fix strong{display:block;font-size:.8125rem;color:var(--passed)}
 .again{margin-bottom:0;font-size:.8125rem}
 .case{color:var(--ink-2);font-size:.9375rem}

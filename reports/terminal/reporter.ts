@@ -14,7 +14,9 @@ import {
 import { documentOf } from "../documents/registry.ts";
 import { describeEvidence } from "../evidence/describe.ts";
 import { formatMs, formatNumber, shownFolder, visible } from "../format.ts";
+import { propertyTableOf } from "../summary/properties.ts";
 import { spokenVerdict } from "../summary/verdict.ts";
+import { renderProperties } from "./properties.ts";
 import { columns, createPaint, padEnd, padStart, paragraph, renderTable } from "./text.ts";
 
 export const terminal: BuiltInReporter = {
@@ -32,15 +34,22 @@ export const terminal: BuiltInReporter = {
 /** The verdict and its evidence come last, so that they are still on the screen when the run is over. */
 function renderDocument(
   result: Result,
-  { setting, sections, evidence }: ReportDocument,
+  document: ReportDocument,
   { paint, width, folder }: { paint: Paint; width: number; folder: string | undefined },
 ): string {
+  const { setting, sections, evidence, figures, warnings = [] } = document;
   const verdict = spokenVerdict(result);
+  const verdictText = [verdict.headline, verdict.reason].join(" ");
+  const properties = propertyTableOf(result, document);
   const parts = [
     paint.quiet(paragraph(setting, width)),
-    ...sections.map((section) => renderSection(section, paint, width)),
-    result.warnings.map((text) => paragraph(`Warning: ${visible(text, 600)}`, width, "  ", "")).join("\n"),
-    ...evidence.map((block) => renderBlock(block, paint, width, [verdict.headline, verdict.reason].join(" "))),
+    ...sections.filter(({ notInTerminal }) => !notInTerminal).map((section) => renderSection(section, paint, width)),
+    [...result.warnings, ...warnings]
+      .map((text) => paragraph(`Warning: ${visible(text, 600)}`, width, "  ", ""))
+      .join("\n"),
+    figures ? renderTable(figures, paint, width) : "",
+    ...evidence.map((block) => renderBlock(block, paint, width, verdictText)),
+    properties ? renderProperties(properties, paint, width, verdictText) : "",
     renderVerdict(result, verdict, paint, width),
     renderEnding(result, verdict, folder, paint, width),
   ];

@@ -1,0 +1,103 @@
+import { groupBy } from "../../harness/core/collections.ts";
+import { tagOf } from "../../harness/results/causes.ts";
+import type { Result } from "../../harness/results/result-schema.ts";
+import type { Limit, Property } from "../../harness/verdict/property.ts";
+import type { ReportDocument, ShownCause, Tone } from "../document.ts";
+import { causesOf } from "../evidence/describe.ts";
+import { enumerate, plural, visible } from "../format.ts";
+
+/** The table of properties, as every report shows it. */
+export interface PropertyTable {
+  groups: readonly PropertyGroup[];
+  /** What is not in the table, as a sentence. */
+  leftOut: string | undefined;
+  /** One line each. */
+  limits: readonly string[];
+}
+
+/** The properties of one lock or data type. */
+export interface PropertyGroup {
+  /** Undefined: the run has one subject. */
+  arm: string | undefined;
+  rows: readonly PropertyRow[];
+  /** How much testing stands behind the properties that held: `179 hand-overs, 1,311 schedules`. */
+  tested: string;
+}
+
+export interface PropertyRow {
+  name: string;
+  state: Property["state"];
+  /** How often it was tested, what broke, or why the run could not tell. */
+  detail: string;
+  /** The causes of a violation, each with the events that prove this property's finding. */
+  causes: readonly ShownCause[];
+  /** Proof that is no event of a history. */
+  evidence: readonly string[];
+  limits: readonly string[];
+}
+
+/** A sign for each state, so that colour is not the only signal. */
+export const stateMarks: Readonly<Record<Property["state"], { sign: string; tone: Tone }>> = {
+  held: { sign: "✓", tone: "good" },
+  violated: { sign: "✗", tone: "bad" },
+  "not tested": { sign: "?", tone: "strong" },
+};
+
+/** Undefined: the result has no properties, as those of version 0.1, or its report shows them in another way. */
+export function propertyTableOf(
+  result: Pick<Result, "properties" | "leftOut" | "limits" | "findings">,
+  { causes, hidesProperties }: Pick<ReportDocument, "causes" | "hidesProperties"> = {},
+): PropertyTable | undefined {
+  const { properties = [], leftOut = [], limits = [] } = result;
+  if (properties.length === 0 || hidesProperties) return undefined;
+  const known = causes ?? causesOf(result.findings);
+  const arms = groupBy(properties, ({ arm = "" }) => arm);
+  const lineOf = ({ arm, message }: Limit) =>
+    visible(arms.size > 1 && arm !== undefined ? `${arm}: ${message}` : message, 1000);
+  const rowOf = (property: Property): PropertyRow => ({
+    name: visible(property.name),
+    state: property.state,
+    detail: property.state === "held" ? testedText([property]) : visible(property.message, 1500),
+    causes: causesFor(property, known),
+    evidence: property.state === "violated" ? (property.evidence ?? []).map((line) => visible(line, 1000)) : [],
+    limits: limits
+      .filter(({ arm = property.arm, property: name }) => arm === property.arm && name === property.name)
+      .map(({ message }) => visible(message, 1000)),
+  });
+  return {
+    groups: [...arms].map(([arm, own]) => ({
+      arm: arms.size > 1 && arm !== "" ? visible(arm, 60) : undefined,
+      rows: own.map(rowOf),
+      tested: testedText(own),
+    })),
+    leftOut: leftOut.length === 0 ? undefined : `Left out: ${visible(leftOut.join("; "), 1000)}.`,
+    limits: [...new Set(limits.map(lineOf))],
+  };
+}
+
+/** For each unit, the highest count: the properties were tested by the same events. */
+function testedText(properties: readonly Property[]): string {
+  const most = new Map<string, number>();
+  for (const property of properties) {
+    if (property.state !== "held") continue;
+    for (const [unit, count] of Object.entries(property.tested)) most.set(unit, Math.max(count, most.get(unit) ?? 0));
+  }
+  return [...most]
+    .filter(([, count]) => count > 0)
+    .map(([unit, count]) => plural(count, visible(unit.replace(/s\b/, ""), 60), visible(unit, 60)))
+    .join(", ");
+}
+
+function causesFor(property: Property, causes: readonly ShownCause[]): ShownCause[] {
+  if (property.state !== "violated") return [];
+  const { arm, findings: tags = [] } = property;
+  return causes.flatMap((cause) => {
+    const own = cause.findings.find((finding) => tags.includes(tagOf(finding)));
+    if (!own || cause.inherent || (arm !== undefined && cause.arm !== arm)) return [];
+    return [{ ...cause, findings: [own, ...cause.findings.filter((other) => other !== own)] }];
+  });
+}
+
+/** `mutual exclusion and jobs`: the names of the properties in this state. */
+export const namesIn = (state: Property["state"], properties: readonly Property[]): string =>
+  enumerate([...new Set(properties.filter((one) => one.state === state).map(({ name }) => visible(name, 80)))]);

@@ -1,0 +1,67 @@
+import { groupBy } from "../../harness/core/collections.ts";
+import { type Paint, says } from "../document.ts";
+import { type PropertyGroup, type PropertyRow, type PropertyTable, stateMarks } from "../summary/properties.ts";
+import { columns, paragraph } from "./text.ts";
+
+const maxEvidenceLines = 12;
+
+/**
+ * The properties that held share a line. Each of the others has a line with its reason.
+ * @param alreadySaid a reason in this text is not repeated
+ */
+export function renderProperties(table: PropertyTable, paint: Paint, width: number, alreadySaid = ""): string {
+  const signed = ({ state, name }: PropertyRow) =>
+    `${paint.tone(stateMarks[state].tone, stateMarks[state].sign)} ${name}`;
+  const renderGroup = ({ arm, rows, tested }: PropertyGroup) => {
+    const held = rows.filter(({ state }) => state === "held");
+    // Properties that are not tested mostly have one reason.
+    const others = groupBy(
+      rows.filter(({ state }) => state !== "held"),
+      ({ state, detail, evidence }) => [state, detail, ...evidence].join("\n"),
+    );
+    return [
+      ...(arm === undefined ? [] : [paint.strong(paragraph(arm, width))]),
+      ...flow(held.map(signed), width),
+      ...(held.length === 0 || tested === "" ? [] : [paint.quiet(paragraph(tested, width, "  "))]),
+      ...[...others.values()].flatMap((same) => {
+        const { state, detail, evidence } = same[0]!;
+        const reason = says(alreadySaid, detail) ? "" : ` ${detail}`;
+        const left = evidence.length - maxEvidenceLines;
+        return [
+          paragraph(`${same.map(signed).join("  ")}: ${state}.${reason}`, width, "  ", ""),
+          ...evidence.slice(0, maxEvidenceLines).map((line) => paragraph(line, width, "      ", "    ")),
+          ...(left > 0 ? [paint.quiet(`    ... ${left} more lines in the report`)] : []),
+        ];
+      }),
+    ];
+  };
+  return [
+    ...joinAlike(table.groups).flatMap(renderGroup),
+    ...(table.leftOut === undefined ? [] : [paint.quiet(paragraph(table.leftOut, width, "  "))]),
+    ...table.limits.map((limit) => paragraph(`Limit: ${limit}`, width, "  ", "")),
+  ].join("\n");
+}
+
+/** Subjects for which the same properties all held are one group, so that many of them fit on a screen. */
+function joinAlike(groups: readonly PropertyGroup[]): PropertyGroup[] {
+  const alike = groupBy(groups, ({ arm, rows }) =>
+    rows.every(({ state }) => state === "held") ? rows.map(({ name }) => name).join("\n") : `\n${arm}`,
+  );
+  return [...alike.values()].map((same) => {
+    const first = same[0]!;
+    if (same.length === 1) return first;
+    const tested = same.every((one) => one.tested === first.tested) && first.tested ? `each: ${first.tested}` : "";
+    return { ...first, arm: same.map(({ arm }) => arm).join(", "), tested };
+  });
+}
+
+/** Puts as many items on a line as fit, and breaks none unless it is longer than a line. */
+function flow(items: readonly string[], width: number): string[] {
+  const lines: string[] = [];
+  for (const item of items) {
+    const last = lines.at(-1);
+    if (last !== undefined && columns(last) + 2 + columns(item) <= width) lines[lines.length - 1] = `${last}  ${item}`;
+    else lines.push(item);
+  }
+  return lines.map((line) => (columns(line) > width ? paragraph(line, width, "  ", "") : line));
+}

@@ -1,0 +1,29 @@
+import { expect, test } from "vitest";
+import { assertHolds } from "../../../harness/api/assert.ts";
+import { reported } from "../../fixtures/results/context.ts";
+import { failedLocks, passedLock, tableOf } from "../../fixtures/results/with-properties.ts";
+
+test("JUnit has one case for each property: a violation fails, and what was not tested is an error", () => {
+  const xml = reported("junit", failedLocks());
+  expect(xml).toContain('<testsuite name="lock set-nx" tests="7" failures="1" errors="0"');
+  expect(xml).toContain('<testsuite name="lock my-lock" tests="7" failures="0" errors="1"');
+  expect(xml).toMatch(/name="mutual exclusion"[^>]*>\s*<failure type="violated"[^<]*worker 3/);
+});
+
+test("the row of a violated property opens to its events", () => {
+  const rows = reported("html", failedLocks()).split("<li><details");
+  expect(rows.find((row) => row.includes("mutual exclusion <span"))).toContain('<ol class="events">');
+});
+
+test("locks for which everything held share their lines on the terminal", () => {
+  const text = reported("terminal", { ...passedLock(), properties: [...tableOf("a"), ...tableOf("b")] });
+  expect(text).toContain("a, b\n✓ mutual exclusion");
+  expect(text).toContain("each: 179 hand-overs, 1,311 schedules");
+});
+
+test("an assertion judges one lock of several by its own properties, and shows them", () => {
+  expect(() => assertHolds(failedLocks(), "set-nx")).toThrow(/✓ ownership[^✗]*✗ mutual exclusion: violated/);
+  expect(() => assertHolds(failedLocks(), "my-lock")).toThrow(/^Nothing was shown.*\? ownership: not tested/s);
+  const properties = [...failedLocks().properties.slice(0, 7), ...tableOf("my-lock")];
+  expect(() => assertHolds({ ...failedLocks(), properties }, "my-lock")).not.toThrow();
+});
