@@ -87,6 +87,8 @@ export interface FaultDescription {
   topologies?: readonly TopologyName[];
   /** False: it happens at one instant, such as a kill, and has no `for`. */
   lasts: boolean;
+  /** True: random plans draw it only if `of=` names it, because it leaves connections broken for good, or needs an idle client. */
+  onlyByName?: boolean;
   /** What the machine must have. Random plans do not use such faults. */
   needs?: MachineNeed;
   /**

@@ -113,7 +113,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
       begun.add(fault);
       const injection = await ("inject" in definition
         ? definition.inject(system, { ...fault, parameters: withDefaults(definition, fault.parameters) })
-        : setOnNetwork(system, fault));
+        : setOnNetwork(system, fault, definition));
       inForce.set(fault, injection);
       const returnedNs = journal.now();
       const { injectedAtNs } = injection;
@@ -223,9 +223,14 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
   };
 }
 
-async function setOnNetwork({ network }: SystemUnderTest, fault: PlannedFault): Promise<Injection> {
+async function setOnNetwork(
+  { network }: SystemUnderTest,
+  fault: PlannedFault,
+  { lasts }: FaultDefinition,
+): Promise<Injection> {
   if (!network) throw new Error(`${fault.name} needs the fault proxy, and this run has none`);
   const { atNs: injectedAtNs } = await network.setFault(fault.id, fault);
+  if (!lasts) return { injectedAtNs };
   return { injectedAtNs, heal: async () => (await network.clearFault(fault.id)).atNs };
 }
 

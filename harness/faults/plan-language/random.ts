@@ -30,7 +30,7 @@ export function readRandomFaults(entry: FaultEntry, faults: readonly FaultDescri
   return {
     kind: "random",
     count: count ? readPositive(count, parseInteger) : 3,
-    of: of ? namedFaults(of, faults) : faults.filter(isDrawable),
+    of: of ? namedFaults(of, faults) : faults.filter((fault) => isDrawable(fault) && !fault.onlyByName),
     longestMs: longest && readPositive(longest, parseDurationMs),
     name: entry.name,
   };

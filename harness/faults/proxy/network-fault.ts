@@ -10,7 +10,7 @@ export const longLatencyMs = 50;
 export type Direction = "requests" | "replies";
 
 /** What the proxy does for a fault. */
-export interface ProxyBehaviour extends Partial<Pick<FaultWithEffects, "parameters">> {
+export interface ProxyBehaviour extends Partial<Pick<FaultWithEffects, "parameters" | "lasts">> {
   /**
    * Runs in the proxy, once for each fault that is set. It reads the parameters and makes what all links share, such as
    * a counter. The function that it returns is called once for each connection, before the connection's first byte.
@@ -32,8 +32,12 @@ export interface Link {
   after(direction: Direction, action: () => void): void;
   /** Sends a TCP RST to both sides. */
   reset(): void;
-  /** Closes both sides in an orderly way. */
-  close(): void;
+  /** Closes both sides in an orderly way. The client gets `lastReply` first. */
+  close(lastReply?: Buffer): void;
+  /** The server loses the connection. The client is not told, and never gets another byte. This outlasts the fault. */
+  silence(): void;
+  /** Whether the client waits in a command such as BLPOP. */
+  isBlocked(): boolean;
   /** For watches: reports to the run that the command has come. */
   reportCommand(): void;
 }
@@ -71,6 +75,8 @@ export type CommandAction =
 export type ReplyAction =
   | { kind: "drop-reply" }
   | { kind: "replace-reply"; bytes: Buffer }
+  /** The client gets the edited reply. With `sentAs`, the server gets the request under this name. */
+  | { kind: "edit-reply"; edit(reply: Buffer): Buffer; sentAs?: string }
   /** The reply and all behind it do not arrive. */
   | { kind: "lose-reply" }
   /** In place of the reply both sides get a reset. */

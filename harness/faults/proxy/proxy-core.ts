@@ -171,6 +171,11 @@ export class ProxyCore {
     return { atNs: process.hrtime.bigint() };
   }
 
+  /** Resets the connections that a fault which is over has left silent or demoted. */
+  resetLeftBy(id: string): void {
+    for (const connection of [...this.connections]) if (connection.isMarkedBy(id)) connection.reset();
+  }
+
   /** With `reset`, the delay errors are counted anew from then on. */
   stats({ reset = false }: { reset?: boolean } = {}): ProxyStats {
     const { errors } = this.shared.delayLine;
@@ -186,6 +191,8 @@ export class ProxyCore {
 
   private async putOn(fault: ActiveFault): Promise<Applied> {
     const { id, behaviour } = fault;
+    // A fault of one instant stays on the connections that are open now, and later ones do not meet it.
+    if (behaviour.lasts === false) return this.attachToOpen(fault);
     const replaced = this.faults.get(id);
     this.faults.set(id, fault);
     this.onFaultsChanged(true);
@@ -193,10 +200,14 @@ export class ProxyCore {
     if (behaviour.refusesConnections) {
       for (const node of this.nodes.values()) if (fault.appliesToAllOf(node.name)) node.listener.refuse();
     }
-    for (const connection of [...this.connections]) if (fault.appliesTo(connection)) connection.attach([fault]);
-    const atNs = process.hrtime.bigint();
+    const applied = this.attachToOpen(fault);
     if (replaced?.behaviour.refusesConnections) await this.listenAgain();
-    return { atNs };
+    return applied;
+  }
+
+  private attachToOpen(fault: ActiveFault): Applied {
+    for (const connection of [...this.connections]) if (fault.appliesTo(connection)) connection.attach([fault]);
+    return { atNs: process.hrtime.bigint() };
   }
 
   private takeOff(fault: ActiveFault): void {

@@ -32,6 +32,8 @@ export const demonstrations: readonly Demonstration[] = [
   { fault: "reset", plan: "reset(at=1s, for=100ms)" },
   { fault: "reset-after-apply", plan: "reset-after-apply(command=SET NX, nth=5, target=client:1)" },
   { fault: "refuse", plan: "refuse(at=1s, for=500ms)" },
+  { fault: "drop-idle", plan: "drop-idle(idle=100ms, at=1s, for=1s)" },
+  { fault: "managed-failover", plan: "managed-failover(at=1s)" },
   { fault: "slow-close", plan: "slow-close(delay=400ms), redis-restart(at=1s)" },
   { fault: "limit-data", plan: "limit-data(bytes=500B, at=1s, for=500ms)" },
   { fault: "delay-reply", plan: "delay-reply(command=SET NX, base=20ms, at=1s)" },

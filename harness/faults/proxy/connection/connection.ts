@@ -57,6 +57,7 @@ export class Connection {
   private faults: readonly AttachedFault[] = [];
   /** Faults that took bytes away. When such a fault is over the connection is reset, since TCP has no gaps. */
   private readonly lossyFaults = new Set<ActiveFault>();
+  private silencedBy: ActiveFault | undefined;
   private isClosed = false;
   /** Which connection of this source to this node it is, from 0. */
   private readonly index: number;
@@ -112,7 +113,7 @@ export class Connection {
     if (!attached) return;
     this.setFaults(this.faults.filter((each) => each !== attached));
     attached.effect.end?.();
-    if (this.lossyFaults.has(fault)) {
+    if (this.lossyFaults.has(fault) && !this.silencedBy) {
       this.reset();
       return;
     }
@@ -120,6 +121,11 @@ export class Connection {
       flow.queue.release(fault, { ignoresDelays: attached.effect.shape?.[direction] !== undefined });
       flow.updateMode();
     }
+  }
+
+  /** Whether this fault has silenced the connection, or is still on it. */
+  isMarkedBy(faultId: string): boolean {
+    return this.silencedBy?.id === faultId || this.faults.some(({ fault }) => fault.id === faultId);
   }
 
   /** The fault loses everything in this direction from here on. */
@@ -164,16 +170,25 @@ export class Connection {
   reset(): void {
     if (this.isClosed) return;
     this.client.resetAndDestroy();
-    this.upstream.resetAndDestroy();
+    if (!this.silencedBy) this.upstream.resetAndDestroy();
     this.finish();
   }
 
   /** Closes both sides in an orderly way, without waiting for them. */
-  close(): void {
+  close(lastReply?: Buffer): void {
     if (this.isClosed) return;
+    if (lastReply && !this.replies.isInsideFrame) this.replies.insert(lastReply);
     this.client.destroySoon();
     this.upstream.destroySoon();
     this.finish();
+  }
+
+  private silence(fault: ActiveFault): void {
+    this.silencedBy = fault;
+    for (const [, flow] of this.flows) flow.queue.lose();
+    // A blocked command must not take an element that the client would never get.
+    this.upstream.destroy();
+    this.replies.end();
   }
 
   private get flows(): [Direction, Flow][] {
@@ -213,7 +228,9 @@ export class Connection {
       random: randomStream(shared.seed, fault.id, source, node, index).float,
       after: (direction, action) => this[direction].queue.after(action),
       reset: () => this.reset(),
-      close: () => this.close(),
+      close: (lastReply) => this.close(lastReply),
+      silence: () => this.silence(fault),
+      isBlocked: () => this.pendingReplies.next?.kind === "blocking",
       reportCommand: () => shared.onWatchedCommand(fault.id),
     };
   }

@@ -6,9 +6,10 @@ import {
   commandKind,
   encodeRequest,
   type KnownScripts,
+  renamedRequest,
   requestArguments,
 } from "../resp/command.ts";
-import { type Frame, type Framer, ReplyFramer, RequestFramer } from "../resp/framers.ts";
+import { Frame, type Framer, ReplyFramer, RequestFramer } from "../resp/framers.ts";
 import { type DelayLine, type FaultDelay, WriteQueue } from "./delay-line.ts";
 import type { PendingReplies, ReplyFault, Words } from "./pending-replies.ts";
 
@@ -172,6 +173,14 @@ export abstract class Flow {
     this.shape(frame.chunk.subarray(frame.start, frame.end));
   }
 
+  /** Passes `edited` in place of the frame. Returns true if they are the same, and the frame is still to be passed. */
+  protected passAs(frame: Frame, edited: Frame): boolean {
+    if (edited === frame) return true;
+    this.replaceFrame(frame);
+    this.passFrame(edited);
+    return false;
+  }
+
   /** Passes a frame that the fault holds back for `ms`, or until the fault is over. */
   protected passFrameHeld(frame: Frame, fault: ActiveFault, ms: number): void {
     this.heldBy = { fault, untilMs: this.nowMs + ms };
@@ -285,6 +294,7 @@ export class RequestFlow extends Flow {
     const { onRequest, onReply } = this.faultsOn(kind, frame);
     const replyFaults = this.replyFaultsNow(kind, onReply);
     const { pendingReplies } = this.connection;
+    const sent = asSent(frame, onReply);
     switch (onRequest?.action.kind) {
       case "lose-request":
         this.replaceFrame(frame);
@@ -300,21 +310,21 @@ export class RequestFlow extends Flow {
       case "delay-request":
         this.expectReply(kind, frame, replyFaults);
         this.replaceFrame(frame);
-        this.passFrameHeld(frame, onRequest.fault, onRequest.action.ms);
+        this.passFrameHeld(sent, onRequest.fault, onRequest.action.ms);
         return false;
       case "duplicate":
         this.expectReply(kind, frame, replyFaults);
         // A second SUBSCRIBE or MULTI would change the connection. In a transaction the EXEC would have one result
         // more.
-        if ((kind !== "plain" && kind !== "script") || pendingReplies.inTransaction) return true;
+        if (!repeatable.has(kind) || pendingReplies.inTransaction) return this.passAs(frame, sent);
         this.replaceFrame(frame);
-        this.passFrame(frame);
-        this.passFrame(frame);
+        this.passFrame(sent);
+        this.passFrame(sent);
         this.expectReply(kind, frame, [{ fault: onRequest.fault, action: { kind: "drop-reply" } }]);
         return false;
       default:
         this.expectReply(kind, frame, replyFaults);
-        return true;
+        return this.passAs(frame, sent);
     }
   }
 
@@ -370,10 +380,30 @@ export class RequestFlow extends Flow {
   }
 }
 
+const repeatable: ReadonlySet<CommandKind> = new Set(["plain", "blocking", "script"]);
+
+const frameOf = (bytes: Buffer): Frame => Object.assign(new Frame(), { chunk: bytes, end: bytes.length });
+
+/** The request as the server gets it. */
+function asSent(frame: Frame, faults: readonly ReplyFault[]): Frame {
+  for (const { action } of faults) {
+    if (action.kind === "edit-reply" && action.sentAs) return frameOf(renamedRequest(frame.bytes, action.sentAs));
+  }
+  return frame;
+}
+
+/** The reply as the client gets it. */
+function asReceived(frame: Frame, faults: readonly ReplyFault[] = []): Frame {
+  let received = frame;
+  for (const { action } of faults) if (action.kind === "edit-reply") received = frameOf(action.edit(received.bytes));
+  return received;
+}
+
 const isReplyAction = (action: CommandAction): action is ReplyAction => replyActions.has(action.kind);
 const replyActions: ReadonlySet<string> = new Set<ReplyAction["kind"]>([
   "drop-reply",
   "replace-reply",
+  "edit-reply",
   "lose-reply",
   "reset-at-reply",
   "delay-reply",
@@ -418,7 +448,7 @@ export class ReplyFlow extends Flow {
 
   private match(frame: Frame): ReturnType<PendingReplies["match"]> {
     const reply = this.connection.pendingReplies.match(frame);
-    if (reply?.requests) this.connection.report(reply.requests, readAnswer(frame.bytes));
+    if (reply?.requests) this.connection.report(reply.requests, readAnswer(asReceived(frame, reply.faults).bytes));
     this.checkFraming();
     return reply;
   }
@@ -439,7 +469,7 @@ export class ReplyFlow extends Flow {
         this.passOwn(action.bytes);
         return false;
       }
-      if (fault.isOver) continue;
+      if (fault.isOver || action.kind === "edit-reply") continue;
       if (action.kind === "delay-reply") {
         if (action.ms >= (longest?.ms ?? 0)) longest = { fault, ms: action.ms };
         continue;
@@ -449,9 +479,10 @@ export class ReplyFlow extends Flow {
       else this.queue.after(() => this.connection.reset());
       return false;
     }
-    if (!longest) return true;
+    const received = asReceived(frame, faults);
+    if (!longest) return this.passAs(frame, received);
     this.replaceFrame(frame);
-    this.passFrameHeld(frame, longest.fault, longest.ms);
+    this.passFrameHeld(received, longest.fault, longest.ms);
     return false;
   }
 

@@ -172,7 +172,7 @@ function errorText(given: string): string {
 }
 
 /** The texts of Redis 7. */
-const redisErrors: Readonly<Record<string, string>> = {
+export const redisErrors: Readonly<Record<string, string>> = {
   READONLY: "READONLY You can't write against a read only replica.",
   OOM: "OOM command not allowed when used memory > 'maxmemory'.",
   LOADING: "LOADING Redis is loading the dataset in memory",

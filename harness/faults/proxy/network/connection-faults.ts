@@ -7,6 +7,7 @@ import {
   networkFault,
   numberParameter,
   type ProxyBehaviour,
+  type Shaper,
   toxicityParameter,
 } from "../network-fault.ts";
 
@@ -54,6 +55,40 @@ export const refuse = networkFault({
     link.close();
     return {};
   },
+});
+
+/** As a load balancer or a NAT gateway does. A connection that waits in BLPOP or for messages is idle, too. */
+export const dropIdle = networkFault({
+  name: "drop-idle",
+  summary: "Connections on which nothing passes for some time are dropped, with a reset or silently",
+  parameters: {
+    idle: {
+      type: "duration",
+      summary: "Time without a byte, counted from the start of the fault at the earliest",
+      default: "1s",
+      min: 1,
+    },
+    mode: {
+      type: "enum",
+      summary:
+        "reset: the client gets a TCP RST; silent: it is told nothing and gets no more answers, also after the fault",
+      values: ["reset", "silent"],
+      default: "reset",
+    },
+  },
+  onlyByName: true,
+  style: { colour: "network", pattern: "cross" },
+  effects: () => ({ link: "interrupted" }),
+  prepare:
+    ({ idle, mode }) =>
+    (link) => {
+      const timer = setTimeout(() => (mode === "silent" ? link.silence() : link.reset()), Number(idle));
+      const keepAlive: Shaper = (bytes, dueMs, pass) => {
+        timer.refresh();
+        pass(bytes, dueMs);
+      };
+      return { shape: { requests: keepAlive, replies: keepAlive }, end: () => clearTimeout(timer) };
+    },
 });
 
 /** Delays the end of a connection. */

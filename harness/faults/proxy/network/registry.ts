@@ -10,7 +10,8 @@ import {
   pauseBetween,
   resetAfterApply,
 } from "./command-faults.ts";
-import { limitData, refuse, reset, slowClose } from "./connection-faults.ts";
+import { dropIdle, limitData, refuse, reset, slowClose } from "./connection-faults.ts";
+import { managedFailover } from "./managed-failover.ts";
 
 /**
  * Every fault of the network, in the order in which they are listed. The proxy's process loads only this list: the faults
@@ -25,6 +26,8 @@ export const networkFaults: readonly NetworkFaultDefinition[] = [
   reset,
   resetAfterApply,
   refuse,
+  dropIdle,
+  managedFailover,
   slowClose,
   limitData,
   delayReply,

@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import { exists, getKeyIndexes } from "@ioredis/commands";
+import { exists, getKeyIndexes, hasFlag } from "@ioredis/commands";
 import type { Frame } from "./framers.ts";
 
 /** A request as faults look at it. Only what a fault asks for is computed. */
@@ -22,6 +22,15 @@ export class Command {
     const name = this.name.toLowerCase();
     const indexes = exists(name) ? keyIndexes(name, args) : [0];
     return indexes.flatMap((index) => args[index]?.toString() ?? []);
+  }
+
+  /** Whether a replica refuses it. Not for scripts: what they do is known only when they run. */
+  get writes(): boolean {
+    const name = this.name.toLowerCase();
+    // The list of commands has no flags of subcommands.
+    if (name === "xgroup") return true;
+    if (name === "function") return /^(load|delete|flush|restore)$/i.test(this.words[1]?.toString("latin1") ?? "");
+    return exists(name) && hasFlag(name, "write");
   }
 
   /** True if one of the arguments is this word, in any case: the NX of a SET. */
@@ -87,6 +96,13 @@ export function encodeRequest(words: readonly string[]): Buffer {
   );
 }
 
+/** The same request under another name. */
+export function renamedRequest(frame: Buffer, name: string): Buffer {
+  const words = [Buffer.from(name), ...requestArguments(frame).slice(1)];
+  const parts = words.flatMap((word) => [Buffer.from(`$${word.length}\r\n`), word, Buffer.from("\r\n")]);
+  return Buffer.concat([Buffer.from(`*${words.length}\r\n`), ...parts]);
+}
+
 /** The name and the arguments of a request, as slices of the frame. An argument that was cut off is left out. */
 export function requestArguments(frame: Buffer): Buffer[] {
   return frame[0] === asterisk ? bulkArguments(frame) : inlineArguments(frame);
@@ -134,6 +150,8 @@ export type CommandKind =
   | "plain"
   /** Redis does not answer it: an empty line, `*0`. */
   | "ignored"
+  /** One reply, for which the server may let the client wait: BLPOP, XREAD. */
+  | "blocking"
   | "client"
   | "multi"
   | "exec"
@@ -179,7 +197,10 @@ function kindOfName(bytes: Buffer, start: number, length: number): CommandKind {
   return kinds.get(bytes.toString("latin1", start, start + length).toLowerCase()) ?? "plain";
 }
 
+const BLOCKING = "blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin xread xreadgroup".split(" ");
+
 const kinds = new Map<string, CommandKind>([
+  ...BLOCKING.map((name) => [name, "blocking"] as const),
   ["client", "client"],
   ["multi", "multi"],
   ["exec", "exec"],

@@ -1,0 +1,77 @@
+import { type CommandAction, type Link, type LinkFault, networkFault } from "../network-fault.ts";
+import type { Command } from "../resp/command.ts";
+import { redisErrors } from "./command-faults.ts";
+
+/**
+ * A failover behind one address, as on ElastiCache. The server plays the new primary. To the connections that are open now, the proxy
+ * makes it look like the demoted one: a replica that is in step. So the fault needs no second server, and loses no write.
+ */
+export const managedFailover = networkFault({
+  name: "managed-failover",
+  summary:
+    "A failover behind one address: new connections reach the new primary, open ones stay on the demoted server until they are closed",
+  parameters: {
+    old: {
+      type: "enum",
+      summary: "What open connections get: READONLY for every write, or no answer at all",
+      values: ["read-only", "silent"],
+      default: "read-only",
+    },
+  },
+  targets: ["node", "link", "client"],
+  topologies: ["single", "replicated", "redlock", "external"],
+  lasts: false,
+  readsCommands: true,
+  harmsQueue: true,
+  onlyByName: true,
+  style: { colour: "redis", pattern: "solid" },
+  effects: () => ({ link: "interrupted" }),
+  prepare:
+    ({ old }) =>
+    (link) => {
+      if (link.source.startsWith("node:")) return {};
+      if (old === "read-only") return demoted(link);
+      link.silence();
+      return {};
+    },
+});
+
+const errorReply = (text: string) => Buffer.from(`-${text}\r\n`);
+const READ_ONLY = `${redisErrors.READONLY}`;
+const REFUSED: CommandAction = { kind: "answer", bytes: errorReply(READ_ONLY) };
+const UNBLOCKED = "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)";
+const ROLE = Buffer.from("*5\r\n$5\r\nslave\r\n$9\r\n127.0.0.1\r\n:6379\r\n$9\r\nconnected\r\n:0\r\n");
+
+function demoted(link: Link): LinkFault {
+  // Redis does this to its blocked clients when it becomes a replica.
+  if (link.isBlocked()) link.close(errorReply(UNBLOCKED));
+  return { command: asReplica };
+}
+
+function asReplica(command: Command): CommandAction | undefined {
+  const { name } = command;
+  if (command.writes) return REFUSED;
+  if (name === "ROLE") return { kind: "edit-reply", edit: (reply) => (isRoleOfPrimary(reply) ? ROLE : reply) };
+  if (name === "INFO") return { kind: "edit-reply", edit: infoOfReplica };
+  // Only the server knows whether a script writes. The read-only form of the command lets it run until it tries.
+  if (SCRIPT_CALLS.has(name)) return { kind: "edit-reply", sentAs: `${name}_RO`, edit: withReadOnlyErrors };
+  return undefined;
+}
+
+const SCRIPT_CALLS: ReadonlySet<string> = new Set(["EVAL", "EVALSHA", "FCALL"]);
+
+/** Redis 6.2 has no read-only form, so that every script is refused there. */
+const SCRIPT_WROTE =
+  /^-ERR (?:Write commands are not allowed from read-only scripts\.|Can not execute a script with write flag[^\r]*|unknown command .\w+_RO[^\r]*)/gm;
+
+const withReadOnlyErrors = (reply: Buffer): Buffer =>
+  Buffer.from(reply.toString("latin1").replace(SCRIPT_WROTE, `-${READ_ONLY}`), "latin1");
+
+const isRoleOfPrimary = (reply: Buffer): boolean => reply.toString("latin1").startsWith("*3\r\n$6\r\nmaster\r\n");
+
+function infoOfReplica(reply: Buffer): Buffer {
+  const [, type, info] = /^([$=])\d+\r\n(.*)\r\n$/s.exec(reply.toString("latin1")) ?? [];
+  if (info === undefined) return reply;
+  const edited = info.replace(/^role:master/m, "role:slave\r\nmaster_link_status:up");
+  return Buffer.from(`${type}${edited.length}\r\n${edited}\r\n`, "latin1");
+}

@@ -1,0 +1,90 @@
+import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { freePort } from "../../../harness/redis/server.ts";
+import { isPending, type ProxiedRedis, startProxiedRedis, until } from "./proxied-redis.ts";
+
+let redis: ProxiedRedis;
+beforeAll(async () => {
+  redis = await startProxiedRedis();
+});
+afterAll(() => redis.close());
+const inject = (name, parameters = {}) => redis.proxy.setFault("f1", { name, targets: [], parameters });
+const blockedClients = async () => Number(/blocked_clients:(\d+)/.exec(await redis.direct().info("clients"))[1]);
+
+describe("managed-failover", () => {
+  const take = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end";
+
+  /** What a client gets for reads, writes, scripts and a transaction. Errors are cut to their code. */
+  async function answersTo(client) {
+    const calls = [
+      () => client.get("a"),
+      () => client.set("b", "1"),
+      () => client.xgroup("CREATE", "s", "g", "$", "MKSTREAM"),
+      () => client.eval(take, 1, "a", "other"),
+      () => client.eval(take, 1, "a", "mine"),
+      () => client.multi().get("a").incr("n").exec(),
+      async () => (await client.multi().get("a").eval(take, 1, "a", "mine").exec()).map(([e, v]) => v ?? codeOf(e)),
+      async () => (await client.role())[0],
+      async () => /^role:(\w+)/m.exec(await client.info())[1],
+    ];
+    const answers = [];
+    for (const call of calls) answers.push(await call().catch(codeOf));
+    return answers;
+  }
+  const codeOf = (error) => error.message.split(" ")[0];
+
+  it.each([2, 3])("answers an open connection as a real demoted server does, in RESP%i", async (protocol) => {
+    const direct = redis.direct();
+    const client = redis.client("client:1", { protocol });
+    await client.set("a", "mine");
+    await direct.replicaof("127.0.0.1", await freePort());
+    const ofReplica = await answersTo(client);
+    await direct.replicaof("NO", "ONE");
+    await inject("managed-failover");
+    expect(await answersTo(client)).toEqual(ofReplica);
+    expect(ofReplica.slice(0, 5)).toEqual(["mine", "READONLY", "READONLY", 0, "READONLY"]);
+    expect(await redis.client("client:1").eval(take, 1, "a", "mine")).toBe(1);
+  });
+
+  it("ends a blocked command with UNBLOCKED, and closes its connection", async () => {
+    const raw = await redis.raw("client:1");
+    raw.send("BLPOP jobs 0\r\n");
+    await until(async () => (await blockedClients()) === 1);
+    await inject("managed-failover");
+    expect(await raw.ended()).toBe("end");
+    expect(raw.text).toMatch(/^-UNBLOCKED /);
+  });
+
+  it("with old=silent, tells an open connection nothing, and gives it no job", async () => {
+    const raw = await redis.raw("client:1");
+    raw.send("BLPOP jobs 0\r\n");
+    await until(async () => (await blockedClients()) === 1);
+    await inject("managed-failover", { old: "silent" });
+    await until(async () => (await blockedClients()) === 0);
+    const fresh = redis.client("client:1");
+    await fresh.rpush("jobs", "1");
+    raw.send("PING\r\n");
+    expect(await isPending(raw.ended())).toBe(true);
+    expect([raw.text, await fresh.lpop("jobs")]).toEqual(["", "1"]);
+  });
+});
+
+describe("drop-idle", () => {
+  it("resets an idle connection", async () => {
+    const idle = await redis.raw("client:1");
+    await inject("drop-idle", { idle: 20 });
+    expect(await idle.ended()).toBe("ECONNRESET");
+    await redis.proxy.clearFault("f1");
+  });
+
+  it("with mode=silent, leaves the connection dead after the fault", async () => {
+    const idle = await redis.raw("client:1");
+    idle.send("BLPOP jobs 0\r\n");
+    await until(async () => (await blockedClients()) === 1);
+    await inject("drop-idle", { idle: 20, mode: "silent" });
+    await until(async () => (await blockedClients()) === 0);
+    await redis.proxy.clearFault("f1");
+    idle.send("PING\r\n");
+    expect(await isPending(idle.ended())).toBe(true);
+    expect(idle.text).toBe("");
+  });
+});
