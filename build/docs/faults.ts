@@ -1,5 +1,5 @@
 import { machineNeeds } from "../../harness/cli/commands/list.ts";
-import type { FaultDescription, FaultParameter } from "../../harness/contracts/fault.ts";
+import { type FaultDescription, type FaultParameter, TRIGGER_EVENTS } from "../../harness/contracts/fault.ts";
 import { faultRegistry } from "../../harness/faults/registry.ts";
 import { code, page, sentence, table } from "./markdown.ts";
 
@@ -10,7 +10,8 @@ export function faultsPage(): string {
     "Faults",
     "Names and parameters for `--faults`. Every fault also has the parameters `at=` (time since the start of the round, default `0s`), " +
       "`every=` and `for=`. Instead of a time, a fault can wait for an event: " +
-      "`on=grant|extend|release|effect|command(NAME, key)`, with `nth=` and `after=`. `target=` names the targets, joined with `+`. " +
+      code(`on=${TRIGGER_EVENTS.join("|")}(NAME, key)`) +
+      ", with `nth=` and `after=`. `target=` names the targets, joined with `+`. " +
       "If a fault lists a parameter with one of these names, it has the meaning that is listed there.",
     Object.entries(groups).map(([group, title]) =>
       [`## ${title}`, ...faultRegistry.filter((fault) => fault.group === group).map(section)].join("\n\n"),

@@ -106,13 +106,19 @@ export interface FaultDescription {
   style: { colour: "network" | "redis" | "worker" | "clock"; pattern: "solid" | "hatch" | "cross" | "dots" };
 }
 
+/** The events of `on=` that a worker reports. */
+export const WORKER_EVENTS = ["grant", "release", "effect"] as const;
+
+/** Every event of `on=`. The proxy sees those that no worker reports. `extend` is among them, because a library renews its lock unseen. */
+export const TRIGGER_EVENTS = [...WORKER_EVENTS, "extend", "command"] as const;
+
 /** When a fault starts. Times are ms since the start of the round. */
 export type FaultTrigger =
   | { kind: "at"; atMs: number }
   /** Starts `afterMs` after the nth event of this kind. If the targets are workers, each worker counts its own events. */
   | {
       kind: "on";
-      event: "grant" | "extend" | "release" | "effect" | "command";
+      event: (typeof TRIGGER_EVENTS)[number];
       nth: number;
       afterMs: number;
       /** For `command`. */
@@ -120,12 +126,9 @@ export type FaultTrigger =
       keyPattern?: string;
     };
 
-/**
- * Whether the fault starts at a command that the proxy sees. This includes `extend`, because a worker does not see when
- * a library renews its lock.
- */
+/** Whether the fault starts at a command that the proxy sees. */
 export const awaitsCommand = ({ trigger }: Pick<PlannedFault, "trigger">): boolean =>
-  trigger.kind === "on" && (trigger.event === "command" || trigger.event === "extend");
+  trigger.kind === "on" && !WORKER_EVENTS.some((event) => event === trigger.event);
 
 /** One fault of a plan. All random choices are already made. */
 export interface PlannedFault {

@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { type PlannedFault, parseTargets, withSides } from "./fault.ts";
+import { type PlannedFault, parseTargets, TRIGGER_EVENTS, withSides } from "./fault.ts";
 import type { ChangedDefault } from "./lock-adapter.ts";
 
 const moduleRef = z.object({ name: z.string(), path: z.string() });
@@ -56,7 +56,7 @@ const plannedFault: z.ZodType<PlannedFault> = z.object({
     z.object({ kind: z.literal("at"), atMs: z.number().nonnegative() }),
     z.object({
       kind: z.literal("on"),
-      event: z.enum(["grant", "extend", "release", "effect", "command"]),
+      event: z.enum(TRIGGER_EVENTS),
       nth: z.int().nonnegative(),
       afterMs: z.number().nonnegative(),
       command: z.string().exactOptional(),

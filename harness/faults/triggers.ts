@@ -1,4 +1,5 @@
 import { writeSync } from "node:fs";
+import type { WORKER_EVENTS } from "../contracts/fault.ts";
 
 /** An event in a worker that a fault waits for. */
 export interface ArmedTrigger {
@@ -10,7 +11,7 @@ export interface ArmedTrigger {
   stopHere: boolean;
 }
 
-export type TriggerEvent = "grant" | "release" | "effect";
+export type TriggerEvent = (typeof WORKER_EVENTS)[number];
 
 /** A line on the trigger pipe. It is written synchronously, so that it arrives even if the worker stops right after. */
 export interface TriggerLine {

@@ -1,6 +1,6 @@
 import { type Row, table, wrap } from "../../api/terminal.ts";
 import type { Check } from "../../contracts/check.ts";
-import type { FaultDescription, MachineNeed } from "../../contracts/fault.ts";
+import { type FaultDescription, type MachineNeed, TRIGGER_EVENTS } from "../../contracts/fault.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { flag } from "../../core/config/option.ts";
 import { defineCommand } from "../command.ts";
@@ -136,7 +136,7 @@ function checkText({ name, summary, classes }: Check, width: number): string[] {
 function faultTexts(faults: readonly FaultDescription[], width: number): string[] {
   const shared = wrap(
     "Every fault also has these parameters: at= (time since the start of the round, default 0s), every=, and for= (default: to the end of the " +
-      "round). Instead of a time, a fault can wait for an event: on=grant|extend|release|effect|command(NAME, key), with nth= and after=. After a " +
+      `round). Instead of a time, a fault can wait for an event: on=${TRIGGER_EVENTS.join("|")}(NAME, key), with nth= and after=. After a ` +
       "command, the fault begins before the client gets the reply, unless there is after=. target= names the targets, joined with +: worker:2, " +
       "worker:any (a random one), node:all, client:1-node:3. random(faults=3, of=NAME+NAME, longest=1s) makes random faults.",
     width,

@@ -1,10 +1,11 @@
-import type {
-  FaultDescription,
-  FaultParameters,
-  FaultTrigger,
-  PlannedFault,
-  Sides,
-  TopologyName,
+import {
+  type FaultDescription,
+  type FaultParameters,
+  type FaultTrigger,
+  type PlannedFault,
+  type Sides,
+  type TopologyName,
+  TRIGGER_EVENTS,
 } from "../../contracts/fault.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { formatDurationMs, parseDurationMs, parseInteger, UnitError } from "../../core/config/units.ts";
@@ -249,14 +250,13 @@ function readTiming({ at, every, on, nth, after }: CommonParameters): FaultSpec[
   return { kind: "at", atMs: at ? readToken(at, (text) => parseDurationMs(text)) : (everyMs ?? 0), everyMs };
 }
 
-const events: readonly EventTrigger["event"][] = ["grant", "extend", "release", "effect", "command"];
-
 /** Reads `grant`, `command(SET, "lock:*")`, or `grant#3` for faults that have a parameter `nth` of their own. */
 function readEvent(token: Token): EventTrigger {
   const [, name = "", inner, count = "1"] = /^([a-z]+)\s*(?:\((.*)\))?(?:#(\d+))?$/is.exec(token.text) ?? [];
   const nth = readToken(token, () => parseCount(count));
-  const event = events.find((candidate) => candidate === name.toLowerCase());
-  if (!event) throw planError(token, `there is no event "${token.text}".${didYouMean(name || token.text, events)}`);
+  const event = TRIGGER_EVENTS.find((candidate) => candidate === name.toLowerCase());
+  if (!event)
+    throw planError(token, `there is no event "${token.text}".${didYouMean(name || token.text, TRIGGER_EVENTS)}`);
   const trigger: EventTrigger = { kind: "on", event, nth, afterMs: 0 };
   if (event !== "command") {
     if (inner !== undefined) throw planError(token, `the event ${event} takes nothing in parentheses.`);

@@ -1,6 +1,7 @@
 import { createHmac, randomBytes, timingSafeEqual } from "node:crypto";
 import type { Socket } from "node:net";
 import { z } from "zod";
+import { WORKER_EVENTS } from "../../contracts/fault.ts";
 
 /**
  * What an orchestrator and the hosts that join it say to each other over TCP: one JSON object a line, each checked by its
@@ -83,7 +84,7 @@ export const fromHostSchema = z.discriminatedUnion("type", [
     child,
     line: z.object({
       faultId: z.string(),
-      event: z.enum(["grant", "release", "effect"]),
+      event: z.enum(WORKER_EVENTS),
       atNs: z.number(),
       stopsHere: z.boolean(),
     }),
