@@ -42,22 +42,21 @@ export interface RecordedRun<R extends Result> {
   error?: unknown;
 }
 
+/** A run that is checked and planned, and has not begun. */
+export interface PreparedRun {
+  request: RunRequest;
+  /** What would run, for `--dry-run`. */
+  planText(): string;
+  /** `remarks` are sentences to print after the reports. */
+  record(io: CommandIo): Promise<RecordedRun<Result> & { remarks?: readonly string[] }>;
+}
+
 /**
- * Runs `work`, which does the work of a command and returns its result. Then it ends everything that the run started, and makes the reports.
- * It makes them even if an error ended the work early, or if the result could not be stored. Returns the exit code.
+ * Runs `work`, which does the work of a command and returns its result. Then it ends everything that the run started.
  *
  * The result is stored in three phases, so that a killed run keeps what it recorded: before the work (`Run.begin`), during the work
  * (`Run.save`), and at its end.
  */
-export async function recordAndReport<Kind extends Result["kind"]>(
-  options: RunOptions<Kind>,
-  work: (run: Run<Kind>) => Promise<ResultOf<Kind>>,
-): Promise<number> {
-  const recorded = await recordRun(options, work);
-  return await reportRun(recorded, options.request, options.io);
-}
-
-/** The first half: the run without its reports. */
 export async function recordRun<Kind extends Result["kind"]>(
   options: RunOptions<Kind>,
   work: (run: Run<Kind>) => Promise<ResultOf<Kind>>,
@@ -73,7 +72,10 @@ export async function recordRun<Kind extends Result["kind"]>(
   }
 }
 
-/** The second half: makes the reports, and returns the exit code. @throws the error that ended the run early */
+/**
+ * Makes the reports, also if an error ended the work early or the result could not be stored. Returns the exit code.
+ * @throws the error that ended the run early
+ */
 export async function reportRun(
   { result, folder, error }: RecordedRun<Result>,
   { reporters, json }: RunRequest,

@@ -27,7 +27,7 @@ import { type RunFolder, writeAtomically } from "../../results/store.ts";
 import type { CommandIo } from "../io.ts";
 import { moduleHashes, openAgentsQueue } from "../other-machines.ts";
 import type { ResolvedRequest } from "../request.ts";
-import { type RecordedRun, type Run, recordAndReport, recordRun, reportRun } from "../run.ts";
+import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import type { ProgressState } from "../terminal.ts";
 import { buildName } from "../version.ts";
 
@@ -40,11 +40,6 @@ export interface ConvergeRequest extends ResolvedRequest {
   emitTest?: string | undefined;
 }
 
-/** Runs schedules, stores the result, and makes the reports. Returns the exit code. */
-export async function runConvergeCommand(request: ConvergeRequest, io: CommandIo): Promise<number> {
-  return await reportRun(await recordConvergeRun(request, io, { ownsProcess: true }), request, io);
-}
-
 /**
  * The run without its reports.
  * @param ownsProcess false: the run is part of a user's program, whose other child processes must not be ended
@@ -54,6 +49,7 @@ export async function recordConvergeRun(
   io: CommandIo,
   { ownsProcess = false } = {},
 ): Promise<RecordedRun<ConvergeResult>> {
+  if (request.agents) return await recordOnAgents(request, request.agents, io);
   return await recordRun({ kind: "converge", request, io }, async (run) => {
     const stopMarking = ownsProcess ? await superviseAdapters(run, request.plan.crdts) : undefined;
     const startedMs = performance.now();
@@ -248,17 +244,17 @@ function testFileMessage(path: string, count: number, status: Status): string {
   return `${path}: ${count} test${count === 1 ? "" : "s"} for vitest.\n`;
 }
 
-/** Lets agents run the schedules, and joins their answers into one result. Returns the exit code. */
-export async function runConvergeOnAgents(
+/** Lets agents run the schedules, and joins their answers into one result. */
+async function recordOnAgents(
   request: ConvergeRequest,
   agents: NonNullable<ConvergeRequest["agents"]>,
   io: CommandIo,
-): Promise<number> {
+): Promise<RecordedRun<ConvergeResult>> {
   const { bullmq, connection } = await openAgentsQueue(agents.address);
   const modules = moduleHashes(request.plan.crdts);
   const { threads: _, ...campaign } = request.plan;
   const { schedules } = campaign;
-  return await recordAndReport({ kind: "converge", request, io }, async (run) => {
+  return await recordRun({ kind: "converge", request, io }, async (run) => {
     const startedMs = performance.now();
     const { folder } = run;
     beginConverge(request, run, io);

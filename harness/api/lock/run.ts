@@ -26,7 +26,7 @@ import { SIMULATED } from "../../simulation/server-faults.ts";
 import type { CommandIo } from "../io.ts";
 import { sentModules } from "../other-machines.ts";
 import type { ResolvedRequest } from "../request.ts";
-import { NOT_JUDGED, type RecordedRun, type Run, recordRun, reportRun, withFullStop } from "../run.ts";
+import { NOT_JUDGED, type RecordedRun, type Run, recordRun, withFullStop } from "../run.ts";
 import type { Progress } from "../terminal.ts";
 import { buildName } from "../version.ts";
 import type { Search } from "./search.ts";
@@ -50,11 +50,6 @@ export interface LockRequest extends ResolvedRequest {
   remote?: { workers: number; host: string; port: number; token: string | undefined; cwd: string } | undefined;
   /** Changes the result before it is stored. */
   amend?: ((result: LockResult) => LockResult) | undefined;
-}
-
-/** Runs the plan, stores the result, and makes the reports. Returns the exit code. */
-export async function runLockCommand(request: LockRequest, io: CommandIo): Promise<number> {
-  return await reportRun(await recordLockRun(request, io), request, io);
 }
 
 /** Runs `harness lock` without its reports. */

@@ -3,7 +3,7 @@ import { commonOptions } from "../../api/config/common-options.ts";
 import { pathOf } from "../../api/config/config-file.ts";
 import type { CommandIo } from "../../api/io.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../../api/request.ts";
-import { recordAndReport } from "../../api/run.ts";
+import { recordRun, reportRun } from "../../api/run.ts";
 import { type Resolved, shellQuote } from "../../core/config/option.ts";
 import type { Benchmark, BenchResult } from "../../results/bench-schema.ts";
 import { serializePlan } from "../../results/store.ts";
@@ -72,7 +72,7 @@ async function makeBenchRequest(
 
 /** Runs benchmarks in turns, stores the result, and makes the reports. Returns the exit code. */
 async function runBench(request: BenchRequest, io: CommandIo): Promise<number> {
-  return await recordAndReport({ kind: "bench", request, io }, async (run) => {
+  const recorded = await recordRun({ kind: "bench", request, io }, async (run) => {
     const servers = new BenchServers(run, request.redisBin);
     const chosen = chooseBenchmarks(benchmarkRegistry(servers), request.names);
     const { rounds, timeMs } = request.measurement;
@@ -116,6 +116,7 @@ async function runBench(request: BenchRequest, io: CommandIo): Promise<number> {
       await servers.close();
     }
   });
+  return await reportRun(recorded, request, io);
 }
 
 /** The plan, for --dry-run --json and for plan.json. */

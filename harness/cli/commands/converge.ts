@@ -19,8 +19,8 @@ export const command = defineCommand({
       io.stdout(serializePlan(request.plan));
       return 0;
     }
-    const { agents } = request;
-    const { runConvergeCommand, runConvergeOnAgents } = await import("../../api/converge/run.ts");
-    return agents ? await runConvergeOnAgents(request, agents, io) : await runConvergeCommand(request, io);
+    const { recordConvergeRun } = await import("../../api/converge/run.ts");
+    const { reportRun } = await import("../../api/run.ts");
+    return await reportRun(await recordConvergeRun(request, io, { ownsProcess: true }), request, io);
   },
 });

@@ -25,7 +25,8 @@ export const command = defineCommand({
       if (request.parts) io.stderr(`This is the first of ${request.parts.count} parts. The others have other seeds.\n`);
       return 0;
     }
-    const { runLockCommand } = await import("../../api/lock/run.ts");
-    return await runLockCommand(request, io);
+    const { recordLockRun } = await import("../../api/lock/run.ts");
+    const { reportRun } = await import("../../api/run.ts");
+    return await reportRun(await recordLockRun(request, io), request, io);
   },
 });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { aboutDefect, outcomeOf } from "../../../../../harness/api/replay/replay.ts";
+import { aboutDefect, outcomeOf } from "../../../../../harness/api/replay/defect.ts";
 import type { LockPlan } from "../../../../../harness/contracts/lock-plan.ts";
 import { NO_CONTROL } from "../../../../../harness/lock/result/status.ts";
 import type { LockResult } from "../../../../../harness/results/lock-schema.ts";

@@ -1,0 +1,124 @@
+import { readFileSync, statSync } from "node:fs";
+import { basename, resolve } from "node:path";
+import type { ConvergeRun } from "../../converge/crdt-run.ts";
+import type { ConvergePlan } from "../../converge/plan.ts";
+import { parseReplayFile, type ReplayFile } from "../../converge/replay-file.ts";
+import { runReplay } from "../../converge/run-converge.ts";
+import type { Counterexample } from "../../converge/search/counterexample.ts";
+import { REGION_IDS } from "../../converge/world/region.ts";
+import { shellQuote } from "../../core/config/option.ts";
+import { beginConverge, type ConvergeRequest, convergeResult, superviseAdapters } from "../converge/run.ts";
+import type { CommandIo } from "../io.ts";
+import { type PreparedRun, recordRun } from "../run.ts";
+import { lastingPath } from "../stored-run.ts";
+import { crdtOfCounterexample } from "../workloads.ts";
+
+/** Whether a file is a counterexample, and not a plan. Its first bytes show this. */
+export function isCounterexample(path: string): boolean {
+  try {
+    return (
+      statSync(path).isFile() && /"schema":\s*"harness\.counterexample\//.test(readFileSync(path, "utf8").slice(0, 200))
+    );
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * Reads a counterexample, whose run then says whether its schedule still fails.
+ * @param named the file, as the user wrote it
+ */
+export function counterexampleReplay(
+  named: string,
+  output: Omit<ConvergeRequest, "plan" | "config" | "replay">,
+  cwd: string,
+): PreparedRun {
+  const shown = lastingPath(named, cwd);
+  const path = resolve(cwd, named);
+  const text = readFileSync(path, "utf8");
+  const stored = parseReplayFile(text, shown);
+  const { seed, regions, index, all } = stored;
+  const crdt = crdtOfCounterexample(stored.crdt, path, cwd);
+  const plan: ConvergePlan = {
+    schema: "harness.plan/1",
+    kind: "converge",
+    seed,
+    regions,
+    index,
+    crdts: [crdt],
+    threads: 1,
+    oracles: all ? "all" : "tiers",
+  };
+  const replay = `npx harness replay ${shellQuote(shown)}`;
+  const request = { ...output, plan, replay, config: { replay: shown, seed: String(seed) } };
+  const record = (io: CommandIo) =>
+    recordRun({ kind: "converge", request, io }, async (run) => {
+      const stopMarking = await superviseAdapters(run, [crdt]);
+      const startedMs = performance.now();
+      const outcome = await runReplay(crdt, stored).finally(stopMarking);
+      const elapsedMs = performance.now() - startedMs;
+      beginConverge(request, run, io);
+      return convergeResult(request, replayedRun({ stored, outcome, text, elapsedMs, replay, named }), run, io);
+    });
+  return { request, planText: () => text, record };
+}
+
+/** Makes the result of a convergence run that had only this schedule. */
+function replayedRun({
+  stored,
+  outcome,
+  text,
+  elapsedMs,
+  replay,
+  named,
+}: {
+  stored: ReplayFile;
+  outcome: Counterexample;
+  text: string;
+  elapsedMs: number;
+  replay: string;
+  named: string;
+}): ConvergeRun {
+  const { regions, seed, index, crdt } = stored;
+  const { recording: _, ...shown } = outcome;
+  const { oracle } = outcome;
+  const fails = oracle !== "";
+  const file = `counterexamples/${basename(named)}`;
+  return {
+    mode: "fuzz",
+    seed,
+    threads: 1,
+    durationMs: elapsedMs,
+    warnings: [],
+    ...judgeReplay(stored, oracle),
+    crdts: [
+      {
+        name: crdt.name,
+        regions,
+        regionIds: REGION_IDS.slice(0, regions),
+        schedules: 1,
+        events: outcome.eventsAfter,
+        schedulesPerSecond: 0,
+        elapsedMs,
+        histogram: {},
+        sometimes: {},
+        failed: fails ? { [oracle]: 1 } : {},
+        failures: fails ? [{ ...shown, seed, index, file, replay }] : [],
+      },
+    ],
+    files: fails ? { [file]: text } : {},
+  };
+}
+
+export function judgeReplay(
+  { oracle: before, steps }: ReplayFile,
+  oracle: string,
+): Pick<ConvergeRun, "status" | "statusReason"> {
+  if (oracle !== "") {
+    const other = oracle === before ? "" : `. Before, it failed by ${before}`;
+    return { status: "failed", statusReason: `The schedule still fails by ${oracle}${other}.` };
+  }
+  if (steps.length === 0)
+    return { status: "unknown", statusReason: "The counterexample has no steps: nothing was tried." };
+  return { status: "passed", statusReason: `The schedule no longer fails by ${before}.` };
+}

@@ -1,0 +1,53 @@
+import { existsSync } from "node:fs";
+import { basename, dirname, join } from "node:path";
+import { causeOfDefect } from "../../../reports/documents/explore.ts";
+import { awaitsCommand } from "../../contracts/fault.ts";
+import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { NO_CONTROL } from "../../lock/result/status.ts";
+import { tagOf } from "../../results/causes.ts";
+import type { LockResult } from "../../results/lock-schema.ts";
+import { RESULT_FILE, readResult } from "../../results/store.ts";
+import { faultsOf } from "./stored-plan.ts";
+
+/** A defect that `harness explore` found. */
+interface FoundDefect {
+  tag: string;
+  title: string;
+  /** Every lock has this limit. */
+  inherent: boolean;
+}
+
+/** The defect that this plan shows. Undefined: `harness explore` did not write the plan. */
+export function defectOf(path: string): FoundDefect | undefined {
+  if (!/^defect-\d+\.json$/.test(basename(path)) || !existsSync(join(dirname(path), RESULT_FILE))) return undefined;
+  const result = readResult(dirname(path));
+  if (result.kind !== "explore") return undefined;
+  const defect = result.defects.find(({ file }) => file === basename(path));
+  return defect && { tag: defect.tag, title: causeOfDefect(result, defect).title, inherent: defect.inherent };
+}
+
+/** The result with the defect as its first finding, so that the headline names it. The plan of a defect never has a control. */
+export function aboutDefect(result: LockResult, { tag }: FoundDefect): LockResult {
+  return {
+    ...result,
+    findings: result.findings.toSorted((a, b) => Number(tagOf(b) === tag) - Number(tagOf(a) === tag)),
+    statusReason: result.statusReason.replace(NO_CONTROL, "A replay plays only one schedule, so it cannot pass."),
+  };
+}
+
+/** Says whether the defect happened again. If it did not, says why, and what to do. */
+export function outcomeOf({ tag, title }: FoundDefect, result: LockResult, plan: LockPlan): string {
+  const where = result.simulated ? "in virtual time" : "on real processes and a real Redis";
+  if (result.findings.some((finding) => tagOf(finding) === tag))
+    return `It happens ${result.simulated ? "again" : `${where}, too`}: ${title}.`;
+  const missed = result.faults.filter(({ injectedAtMs }) => injectedAtMs === null).map(({ id }) => id);
+  const why = faultsOf(plan).some((fault) => missed.includes(fault.id) && awaitsCommand(fault))
+    ? " A fault did not happen, because the lock did not send the command that it waits for."
+    : result.simulated
+      ? ""
+      : " If the lock is unchanged, it may happen in another run, because real delays vary.";
+  return (
+    `In this run, the defect did not happen ${where}: ${title}.${why} ` +
+    "To check a changed lock, run the regression test of the defect, or search again with `harness explore`."
+  );
+}

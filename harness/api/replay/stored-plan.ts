@@ -1,0 +1,118 @@
+import { existsSync, readFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { awaitsCommand, type PlannedFault, parseTargets } from "../../contracts/fault.ts";
+import { type LockPlan, parseLockPlan } from "../../contracts/lock-plan.ts";
+import type { ModuleRef } from "../../contracts/module-ref.ts";
+import { type ConvergePlan, parseConvergePlan } from "../../converge/plan.ts";
+import type { OptionValues } from "../../core/config/option.ts";
+import { impossible, UsageError } from "../../core/errors.ts";
+import { networkFaults } from "../../faults/proxy/network/registry.ts";
+import { faultNamed } from "../../faults/registry.ts";
+import type { lockOptions } from "../../lock/options.ts";
+import { completeFault, mistakesOfFault } from "../../lock/plan/stored-fault.ts";
+import { topologyNamed } from "../../redis/topologies/shapes.ts";
+import { defectFile, PLAN_FILE } from "../../results/store.ts";
+import { kindOfPlan, readStoredPlan } from "../../results/stored-document.ts";
+import { refuseNotSimulated } from "../lock/request.ts";
+import { findRunFolder, lastingPath, namesFile } from "../stored-run.ts";
+import { findWorkload, loadJob, loadLock, type WorkloadKind } from "../workloads.ts";
+
+/** Reads the stored plan of a lock run. @throws UsageError or UnavailableError if something that it needs is missing */
+export async function readLockPlan(path: string, servers: ServerValues): Promise<LockPlan> {
+  const plan = rebind(readStoredPlan(path, "lock", parseLockPlan));
+  refuseWrongFaults(plan);
+  refuseUnfitServers(plan, servers);
+  if (servers.virtual) refuseNotSimulated(plan);
+  for (const { lock } of plan.arms) await loadLock({ ref: lock, options: lock.options });
+  if (plan.load.kind === "open") await loadJob({ ref: plan.job, options: {} });
+  return plan;
+}
+
+type ServerValues = Pick<OptionValues<typeof lockOptions>, "redis" | "redisBin" | "allowFaultsOnExternal" | "virtual">;
+
+/**
+ * The path of the plan. The user can name the plan, or the folder of its run. The default is the latest run. Of a search, it is the plan
+ * of the first defect.
+ */
+export function planPath(named: string | undefined, cwd: string): string {
+  if (named !== undefined && namesFile(named)) return resolve(cwd, lastingPath(named, cwd));
+  const folder = findRunFolder(named, { cwd });
+  const defect = join(folder, defectFile(1));
+  return existsSync(defect) ? defect : join(folder, PLAN_FILE);
+}
+
+/** Replaces the paths of built-in modules, because the plan may come from another machine. They are found by their names. Adds missing defaults. */
+function rebind(plan: LockPlan): LockPlan {
+  return {
+    ...plan,
+    queue: rebound("queue", plan.queue),
+    job: { ...plan.job, ...rebound("job", plan.job) },
+    arms: plan.arms.map((arm) => ({ ...arm, lock: { ...arm.lock, ...rebound("lock", arm.lock) } })),
+    rounds: plan.rounds.map((round) => ({ ...round, faults: round.faults.map(completeFault) })),
+    trials: plan.trials?.map((trial) => ({ ...trial, plan: rebind(trial.plan) })),
+  };
+}
+
+function rebound(kind: WorkloadKind, { name, path }: ModuleRef): ModuleRef {
+  if (existsSync(path)) return { name, path };
+  if (/[/\\]dist[/\\]workloads[/\\]/.test(path)) return findWorkload(kind, name, ".").ref;
+  throw new UsageError(`The plan's ${kind} ${name} was at ${path}, but this file does not exist.`, { code: "NO_FILE" });
+}
+
+function refuseUnfitServers(plan: LockPlan, { redis, redisBin, allowFaultsOnExternal }: ServerValues): void {
+  if (plan.topology === "external" && redis.length === 0) {
+    throw impossible("This plan ran on servers that Holdfast did not start. Name them with --redis URL.");
+  }
+  if (plan.topology !== "external" && redis.length > 0) {
+    throw impossible(`This plan starts its own servers (topology ${plan.topology}): leave out --redis.`);
+  }
+  if (redis.length > 0 && redisBin !== undefined) {
+    throw impossible("--redis uses servers that run already and --redis-bin starts some: give one of the two.");
+  }
+  const harmful = faultsOf(plan).find(({ name }) => faultNamed(name)?.needsOwnServer)?.name;
+  if (redis.length > 0 && !allowFaultsOnExternal && harmful !== undefined) {
+    throw impossible(
+      `${harmful} would hurt others on servers that the run does not own. Allow it with --allow-faults-on-external.`,
+    );
+  }
+  const nodes = topologyNamed(plan.topology)?.nodes ?? redis.length;
+  const targets = plan.rounds.flatMap(({ faults }) => faults.flatMap((fault) => fault.targets));
+  const missing = parseTargets(targets.join(" ")).nodes.find((node) => node < 1 || node > nodes);
+  if (missing !== undefined)
+    throw new UsageError(`The plan has a fault on node:${missing}, but its last server is node:${nodes}.`, {
+      code: "BAD_PLAN",
+    });
+}
+
+export const faultsOf = ({ rounds, trials = [] }: LockPlan): PlannedFault[] => [
+  ...rounds.flatMap(({ faults }) => faults),
+  ...trials.flatMap(({ plan }) => faultsOf(plan)),
+];
+
+function refuseWrongFaults(plan: LockPlan): void {
+  const refused = (message: string) => new UsageError(message, { code: "BAD_PLAN" });
+  for (const fault of plan.rounds.flatMap(({ faults }) => faults)) {
+    const description = faultNamed(fault.name);
+    if (!description)
+      throw refused(`The plan has a fault "${fault.name}", which this version of Holdfast does not know.`);
+    const [mistake] = mistakesOfFault(fault, description);
+    if (mistake) throw refused(`The fault ${fault.id} (${fault.name}) of the plan is wrong: ${mistake}.`);
+    if (!plan.proxied && (awaitsCommand(fault) || networkFaults.some(({ name }) => name === description.name)))
+      throw refused(`The fault ${fault.id} (${fault.name}) needs the proxy, but the plan has "proxied": false.`);
+  }
+  for (const trial of plan.trials ?? []) refuseWrongFaults(trial.plan);
+}
+
+/** Whether a file is the plan of a convergence run. If it cannot be read, the answer is no, and the next reader throws the error. */
+export function isConvergePlan(path: string): boolean {
+  try {
+    return kindOfPlan(readFileSync(path, "utf8")) === "converge";
+  } catch {
+    return false;
+  }
+}
+
+export function readConvergePlan(path: string): ConvergePlan {
+  const stored = readStoredPlan(path, "converge", parseConvergePlan);
+  return { ...stored, crdts: stored.crdts.map((crdt) => ({ ...crdt, ...rebound("crdt", crdt) })) };
+}
