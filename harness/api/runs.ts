@@ -5,7 +5,7 @@ import { fileURLToPath } from "node:url";
 import { exampleSentence } from "../../reports/summary/converge.ts";
 import type { appOptions } from "../app/options.ts";
 import type { convergeOptions } from "../converge/options.ts";
-import { parseReplayFile, type ReplayFile } from "../converge/replay-file.ts";
+import { type AnyContent, type Format1File, parseReplayFile, type ReplayFile } from "../converge/replay-file.ts";
 import { type RunReplayOptions, runReplay } from "../converge/run-converge.ts";
 import type { Counterexample } from "../converge/search/counterexample.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
@@ -250,10 +250,13 @@ export interface ReplayOptions extends RunReplayOptions {
 /**
  * Runs a counterexample of `converge` against the current code of the type. The tests of `--emit-test` call this.
  * @param counterexample its content, or the path of its file
- * @throws UsageError if the file is incomplete or of another version, if the type is missing, or if the steps no longer
+ * @throws UsageError if the file is incomplete or of a newer version, if the type is missing, or if the steps no longer
  * apply to the type
  */
-export async function replay(counterexample: ReplayFile | string | URL, given: ReplayOptions = {}): Promise<Replayed> {
+export async function replay(
+  counterexample: ReplayFile | Format1File | string | URL,
+  given: ReplayOptions = {},
+): Promise<Replayed> {
   const { cwd } = givenOptions(given, "replay");
   const { cwd: _, ...options } = given;
   const { stored, path } = read(counterexample, cwd);
@@ -261,7 +264,7 @@ export async function replay(counterexample: ReplayFile | string | URL, given: R
   return outcome.oracle === "" ? { failure: undefined } : { failure: outcome, message: exampleSentence(outcome) };
 }
 
-function read(counterexample: ReplayFile | string | URL, cwd: string): { stored: ReplayFile; path?: string } {
+function read(counterexample: AnyContent | string | URL, cwd: string): { stored: AnyContent; path?: string } {
   if (isContent(counterexample)) {
     return { stored: parseReplayFile(JSON.stringify(counterexample), "The counterexample") };
   }
@@ -283,5 +286,5 @@ function read(counterexample: ReplayFile | string | URL, cwd: string): { stored:
   return { stored: parseReplayFile(text, path), path };
 }
 
-const isContent = (value: unknown): value is ReplayFile =>
+const isContent = (value: unknown): value is AnyContent =>
   typeof value === "object" && value !== null && !(value instanceof URL) && !("then" in value);

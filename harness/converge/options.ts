@@ -14,6 +14,7 @@ import {
   word,
 } from "../core/config/option.ts";
 import { formatDurationMs, UnitError } from "../core/config/units.ts";
+import { GENERATOR } from "./generator.ts";
 
 /** The bounds of the numbers in a plan. */
 export const convergeBounds = {
@@ -121,6 +122,12 @@ export const convergeOptions = {
     summary: "Number of threads. 0: run everything in the main thread without time limits, for a debugger",
   }),
   seed: option({ group: campaign, type: seed, whenAbsent: "random", summary: "Seed of everything random" }),
+  generator: option({
+    group: campaign,
+    type: whole(),
+    whenAbsent: String(GENERATOR),
+    summary: "Version of the schedule generator that the seed belongs to. Another version is refused",
+  }),
   index: option({
     group: campaign,
     type: whole({ min: 0 }),

@@ -44,6 +44,8 @@ export const convergePlanSchema = z.object({
   /** If a step takes longer, it fails with CRASH. */
   stepDeadlineMs: z.number().positive().optional(),
   seed: whole,
+  /** The version of the generator that makes schedules of the seed. Absent: the current one. */
+  generator: z.int().positive().optional(),
   /** How many threads run. 0: everything runs in the main thread, and steps have no deadline. Default: one for each core. */
   threads: within(convergeBounds.threads).optional(),
   /** Search all schedules up to a depth instead of random ones. */

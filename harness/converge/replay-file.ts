@@ -3,13 +3,14 @@ import { dirname, relative, sep } from "node:path";
 import { z } from "zod";
 import { messageOf, UsageError } from "../core/errors.ts";
 import { writing } from "../core/storage-error.ts";
+import { integersSchema } from "./format-1.ts";
 import type { CrdtRef } from "./plan.ts";
 import { recordingSchema } from "./world/recorded-steps.ts";
 
 const REPLAY_SCHEMA = "harness.counterexample/2";
+const FORMAT_1 = "harness.counterexample/1";
 
-const replaySchema = z.object({
-  schema: z.literal(REPLAY_SCHEMA),
+const failureShape = {
   crdt: z.object({
     name: z.string().min(1),
     /** The CRDT as it was named on the command line: a name, or a path relative to the working directory of the run. */
@@ -19,16 +20,26 @@ const replaySchema = z.object({
     options: z.record(z.string(), z.unknown()).optional(),
   }),
   seed: z.int(),
+  /** The version of the generator that made the schedule of `seed` and `index`. Absent: the number of the format. */
+  generator: z.int().positive().optional(),
   index: z.int(),
   oracle: z.string(),
   expected: z.string(),
   actual: z.string(),
-  ...recordingSchema.shape,
-});
+};
+
+const replaySchema = z.object({ schema: z.literal(REPLAY_SCHEMA), ...failureShape, ...recordingSchema.shape });
+const format1Schema = z.object({ schema: z.literal(FORMAT_1), ...failureShape, ...integersSchema.shape });
 
 /** The content of a counterexample file. It has everything that a replay needs. */
 export type ReplayFile = z.infer<typeof replaySchema>;
 export type ReplayContent = Omit<ReplayFile, "schema">;
+
+/** A counterexample of the first format. A replay migrates it. */
+export type Format1File = z.infer<typeof format1Schema>;
+export type AnyContent = ReplayContent | Format1File;
+
+export const generatorOf = (content: AnyContent): number => content.generator ?? ("schedule" in content ? 1 : 2);
 
 /** A counterexample that this process found stays an object until it is written. A text comes from a stored file or from an agent. */
 export type CounterexampleFile = ReplayContent | string;
@@ -37,7 +48,7 @@ export const counterexampleText = (file: CounterexampleFile): string =>
   typeof file === "string" ? file : formatReplayFile(file);
 
 /** @param where the path of the file, for messages */
-export const contentOf = (file: CounterexampleFile, where: string): ReplayContent =>
+export const contentOf = (file: CounterexampleFile, where: string): AnyContent =>
   typeof file === "string" ? parseReplayFile(file, where) : file;
 
 /**
@@ -45,7 +56,7 @@ export const contentOf = (file: CounterexampleFile, where: string): ReplayConten
  * @param where its path, for messages
  * @throws UsageError when it is torn, of another kind, or of another version
  */
-export function parseReplayFile(text: string, where: string): ReplayFile {
+export function parseReplayFile(text: string, where: string): ReplayFile | Format1File {
   let json: unknown;
   try {
     json = JSON.parse(text);
@@ -55,17 +66,18 @@ export function parseReplayFile(text: string, where: string): ReplayFile {
     });
   }
   const found = typeof json === "object" && json !== null ? (json as { schema?: unknown }).schema : undefined;
-  if (found !== REPLAY_SCHEMA) {
+  if (found !== REPLAY_SCHEMA && found !== FORMAT_1) {
     const isOther = typeof found === "string" && found.startsWith("harness.counterexample/");
     throw new UsageError(
       isOther
-        ? `${where} is a counterexample of another version (${found}); this version of holdfast reads ${REPLAY_SCHEMA}.`
+        ? `${where} is a counterexample of another version (${found}); this version of holdfast reads up to ${REPLAY_SCHEMA}. Use the version that wrote it, or a newer one.`
         : `${where} is no counterexample of holdfast: its "schema" is ${JSON.stringify(found)}, not "${REPLAY_SCHEMA}".`,
       { code: "BAD_REPLAY" },
     );
   }
-  const parsed = replaySchema.safeParse(json);
+  const parsed = (found === FORMAT_1 ? format1Schema : replaySchema).safeParse(json);
   if (parsed.success) {
+    if (parsed.data.schema === FORMAT_1) return parsed.data;
     const missing = unsentMessage(parsed.data);
     const problem =
       missing === undefined
@@ -104,7 +116,8 @@ function impossibleIndex({ steps }: ReplayFile): string | undefined {
 }
 
 /** The text of a replay file. The same counterexample always gives the same bytes. */
-export function formatReplayFile(replay: ReplayContent): string {
+export function formatReplayFile(replay: AnyContent): string {
+  if ("schedule" in replay) return `${JSON.stringify(replay, undefined, 2)}\n`;
   const { crdt, steps, cells, ...rest } = replay;
   // One step a line, so that two counterexamples can be compared by eye.
   const lines = (items: readonly unknown[]) =>
@@ -117,7 +130,7 @@ export function formatReplayFile(replay: ReplayContent): string {
  * The text of a replay file for a user's module. It has the path of the module, relative to the file.
  * @param path the absolute path of the file
  */
-export function placeReplayFile(replay: ReplayContent, path: string, module: string): string {
+export function placeReplayFile(replay: AnyContent, path: string, module: string): string {
   const way = relative(dirname(path), module).replaceAll(sep, "/");
   return formatReplayFile({ ...replay, crdt: { ...replay.crdt, module: way } });
 }
@@ -128,7 +141,7 @@ export function crdtOf({ name, argument, options }: CrdtRef): ReplayFile["crdt"]
 }
 
 export interface EmittedTest {
-  counterexample: ReplayContent;
+  counterexample: AnyContent;
   /** The steps, in words. */
   steps: readonly string[];
   /** The path of a user's module, relative to the test file: `../my-crdt.ts`. Absent for a built-in type. */
@@ -190,7 +203,7 @@ function testOf({ counterexample, steps, module }: EmittedTest): string[] {
 
 const MODULE_PLACE = "the module under test";
 
-function literalOf(counterexample: ReplayContent, module: string | undefined): string {
+function literalOf(counterexample: AnyContent, module: string | undefined): string {
   if (module === undefined) return formatReplayFile(counterexample).trimEnd();
   const crdt = { ...counterexample.crdt, argument: MODULE_PLACE };
   const place = `fileURLToPath(new URL(${JSON.stringify(module)}, import.meta.url))`;

@@ -1,10 +1,11 @@
 import { builtFile } from "../core/folders.ts";
 import { installVersions } from "./adapter/load-adapter.ts";
 import type { ConvergeProgress, ConvergeRun, CrdtRun, RunContext } from "./crdt-run.ts";
+import { eventsIn } from "./format-1.ts";
 import { share } from "./merge-shards.ts";
 import { convergeDefaults } from "./options.ts";
 import { type CrdtRef, type DecidedPlan, decidePlan, type OpenPlan } from "./plan.ts";
-import type { ReplayContent } from "./replay-file.ts";
+import type { AnyContent } from "./replay-file.ts";
 import { runExhaustive } from "./run-exhaustive.ts";
 import type { Counterexample } from "./search/counterexample.ts";
 import { Campaign, type CampaignReport } from "./threads/campaign.ts";
@@ -279,17 +280,18 @@ export interface RunReplayOptions {
  */
 export async function runReplay(
   ref: CrdtRef,
-  counterexample: ReplayContent,
+  counterexample: AnyContent,
   { threads = 1, stepDeadlineMs = convergeDefaults.stepDeadlineMs }: RunReplayOptions = {},
 ): Promise<Counterexample> {
   await installVersions([ref]);
   const thread = threads === 0 ? await startInCallersThread() : await startWorkerThread(stepDeadlineMs);
-  const { seed, regions, all, steps } = counterexample;
-  const events = steps.length;
+  const { seed, regions, all } = counterexample;
+  const events = "steps" in counterexample ? counterexample.steps.length : eventsIn(counterexample);
   try {
     const oracles = all ? "all" : "tiers";
     await thread.call("open", ref, decidePlan({ crdts: [ref], seed, regions, oracles }));
-    return await thread.call("replayRecording", counterexample);
+    const recording = "steps" in counterexample ? counterexample : await thread.call("recordIntegers", counterexample);
+    return await thread.call("replayRecording", recording);
   } catch (error) {
     if (!(error instanceof BrokenThread)) throw error;
     return {

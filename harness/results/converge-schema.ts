@@ -121,6 +121,8 @@ export const convergeResultSchema = z.object({
   kind: z.literal("converge"),
   /** `fuzz`, `zoo` or `exhaustive`. */
   mode: z.string(),
+  /** The version of the generator that made schedules of the seed. */
+  generator: z.int().optional(),
   threads: z.int(),
   /** The names of the oracles that ran. */
   oracles: z.array(z.string()),
@@ -134,6 +136,19 @@ export type ConvergeStep = z.infer<typeof convergeStepSchema>;
 export type ConvergeFailure = z.infer<typeof convergeFailureSchema>;
 export type ConvergeCrdt = z.infer<typeof convergeCrdtSchema>;
 export type ConvergeResult = z.infer<typeof convergeResultSchema>;
+
+/**
+ * Migrates a result that does not name its generator. Generator 2 came with the oracle NOT-REPEATABLE. The commands of
+ * generator 1 get its name, because their bare seed means other schedules now.
+ */
+export function withGenerator(result: ConvergeResult): ConvergeResult {
+  if (result.generator !== undefined) return result;
+  if (result.oracles.includes("NOT-REPEATABLE")) return { ...result, generator: 2 };
+  const named = <Part extends { replay: string }>(part: Part): Part =>
+    part.replay.includes("harness converge ") ? { ...part, replay: `${part.replay} --generator 1` } : part;
+  const crdts = result.crdts.map((crdt) => ({ ...crdt, failures: crdt.failures.map(named) }));
+  return { ...named(result), generator: 1, crdts };
+}
 
 /** The cause of a failure, as far as it is known: its oracle, together with the wrong field or the exception. */
 export const causeOf = ({ oracle, about = "" }: Pick<ConvergeFailure, "oracle" | "about">): string =>

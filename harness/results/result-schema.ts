@@ -3,7 +3,7 @@ import { describeIssues, UsageError } from "../core/errors.ts";
 import { appResultSchema } from "./app-schema.ts";
 import { benchResultSchema } from "./bench-schema.ts";
 import { compareResultSchema } from "./compare-schema.ts";
-import { convergeResultSchema } from "./converge-schema.ts";
+import { convergeResultSchema, withGenerator } from "./converge-schema.ts";
 import { exploreResultSchema } from "./explore-schema.ts";
 import { lockResultSchema } from "./lock-schema.ts";
 import { matrixResultSchema } from "./matrix-schema.ts";
@@ -40,7 +40,7 @@ export function parseResult(text: string, source: string): Result {
     throw broken(source, unreadable(text, error));
   }
   const parsed = resultSchema.safeParse(upgrade(value, source));
-  if (parsed.success) return parsed.data;
+  if (parsed.success) return parsed.data.kind === "converge" ? withGenerator(parsed.data) : parsed.data;
   throw broken(source, `${describeIssues(parsed.error)}. Perhaps a newer version of Holdfast wrote it`);
 }
 

@@ -146,7 +146,7 @@ function byWeight(a: ComparedMetric, b: ComparedMetric): number {
  * faults, which are compared as they were in the run.
  */
 const notCompared = new Set(
-  "out json reporter quiet color noColor printConfig dryRun config label preset seed faults".split(" "),
+  "out json reporter quiet color noColor printConfig dryRun config label preset seed generator faults".split(" "),
 );
 
 /** Options that may differ: what is under test, and how long. */
@@ -171,14 +171,18 @@ export function differencesOf(base: RunResult, head: RunResult, sameOption: Same
     if (notCompared.has(key) || sameOption(base.kind, key, ours, theirs)) continue;
     // Another part of a campaign has other schedules, just as another seed has.
     const isOfSchedules = key === "shard" && base.kind === "converge";
-    note(key, ours, theirs, isOfSchedules || !mayDiffer.has(key));
+    const isOldDefault = key === "regions" && [base, head].every(hasDefaultRegions);
+    note(key, ours, theirs, isOfSchedules || !(mayDiffer.has(key) || isOldDefault));
   }
   if (base.kind === "lock" && head.kind === "lock") {
     note("length of a round, ms", base.plan.roundMs, head.plan.roundMs, true);
     note("faults as planned", base.plan.faultsText, head.plan.faultsText, true);
     note("topology of the run", base.topology, head.topology, true);
   }
-  if (base.kind === "converge" && head.kind === "converge") note("threads used", base.threads, head.threads, true);
+  if (base.kind === "converge" && head.kind === "converge") {
+    note("threads used", base.threads, head.threads, true);
+    note("schedule generator", base.generator, head.generator, false);
+  }
   note("Node, major version", major(base.environment.node), major(head.environment.node), true);
   note("Redis, major version", major(base.environment.redis?.version), major(head.environment.redis?.version), true);
   note("CPU", base.environment.cpu, head.environment.cpu, false);
@@ -190,6 +194,12 @@ export function differencesOf(base: RunResult, head: RunResult, sameOption: Same
     false,
   );
   return list;
+}
+
+/** With generator 1, the default was 3 regions, and results list it like an option of the user. */
+function hasDefaultRegions(result: RunResult): boolean {
+  if (result.kind !== "converge") return false;
+  return result.config.regions === undefined || (result.generator === 1 && !result.replay.includes("--regions"));
 }
 
 /** The message that says why two results are not comparable. Undefined: they are comparable. */

@@ -1,5 +1,6 @@
 import { randomInt } from "node:crypto";
 import { crdtRegistry } from "../../../workloads/crdts/registry.ts";
+import { GENERATOR, refuseOtherGenerator } from "../../converge/generator.ts";
 import { convergeDefaults, convergeOptions } from "../../converge/options.ts";
 import type { ConvergePlan, CrdtRef } from "../../converge/plan.ts";
 import { checkTestFile } from "../../converge/replay-file.ts";
@@ -28,6 +29,7 @@ export async function makeConvergeRequest(asked: ConvergeFlags, context: Request
   const { origins } = options;
   const values = { ...options.values, crdt: options.values.crdt.flatMap(splitCrdts) };
   refuseImpossible(values, origins);
+  refuseOtherGenerator(values.generator);
   const crdtFolder = baseFolder(origins.crdt, context);
   for (const text of values.crdt) await refuseUnloadable("crdt", findWorkload("crdt", text, crdtFolder));
   const { regions, ops, schedules, shard, oracles, index, depth, alphabet, symmetry } = values;
@@ -45,12 +47,13 @@ export async function makeConvergeRequest(asked: ConvergeFlags, context: Request
     index,
     stepDeadlineMs: values.stepDeadline,
     seed,
+    generator: GENERATOR,
     threads: values.threads ?? convergeDefaults.threads,
     exhaustive: values.exhaustive ? { depth: depth ?? convergeDefaults.depth, symmetry, alphabet } : undefined,
     zoo: values.zoo || undefined,
     journal: pathOf(values.journal, origins.journal, context),
   };
-  const request = await resolveRequest("converge", convergeTable, options, context, { seed });
+  const request = await resolveRequest("converge", convergeTable, options, context, { seed, generator: GENERATOR });
   const { agents: address, shards = convergeDefaults.shards, agentQueue: queue } = values;
   const emitTest = pathOf(values.emitTest, origins.emitTest, context);
   checkTestFile(emitTest);

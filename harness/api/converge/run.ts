@@ -2,6 +2,7 @@ import { mkdirSync } from "node:fs";
 import { dirname, join, relative, sep } from "node:path";
 import { type AnsweredShard, runOnAgents } from "../../converge/agents/campaign.ts";
 import type { ConvergeProgress, ConvergeRun, CrdtRun } from "../../converge/crdt-run.ts";
+import { GENERATOR } from "../../converge/generator.ts";
 import { mergeRuns } from "../../converge/merge-shards.ts";
 import { ORACLES } from "../../converge/oracles/registry.ts";
 import { type ConvergePlan, type CrdtRef, decidePlan } from "../../converge/plan.ts";
@@ -133,6 +134,7 @@ function resultOf(request: ConvergeRequest, found: ConvergeRun, run: Run<"conver
     status,
     statusReason,
     seed: plan.seed,
+    generator: plan.generator ?? GENERATOR,
     config,
     replay,
     findings: findingsOf(found),

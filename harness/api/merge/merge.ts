@@ -180,7 +180,8 @@ interface ConvergePart extends ShardRun, Part {
 
 function readConvergePart({ source, folder, result }: MergeInput<"converge">): ConvergePart {
   const file = join(folder, PLAN_FILE);
-  const plan = parsePlan(readText(file), { file, kind: "converge", parse: parseConvergePlan });
+  const stored = parsePlan(readText(file), { file, kind: "converge", parse: parseConvergePlan });
+  const plan = { ...stored, generator: result.generator };
   if (plan.shard === undefined) throw isWhole(source, "campaign");
   return {
     source,

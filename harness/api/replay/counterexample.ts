@@ -2,7 +2,7 @@ import { readFileSync, statSync } from "node:fs";
 import { basename, resolve } from "node:path";
 import type { ConvergeRun } from "../../converge/crdt-run.ts";
 import type { ConvergePlan } from "../../converge/plan.ts";
-import { parseReplayFile, type ReplayFile } from "../../converge/replay-file.ts";
+import { type AnyContent, generatorOf, parseReplayFile } from "../../converge/replay-file.ts";
 import { runReplay } from "../../converge/run-converge.ts";
 import type { Counterexample } from "../../converge/search/counterexample.ts";
 import { REGION_IDS } from "../../converge/world/region.ts";
@@ -43,6 +43,7 @@ export function counterexampleReplay(
     schema: "harness.plan/1",
     kind: "converge",
     seed,
+    generator: generatorOf(stored),
     regions,
     index,
     crdts: [crdt],
@@ -72,7 +73,7 @@ function replayedRun({
   replay,
   named,
 }: {
-  stored: ReplayFile;
+  stored: AnyContent;
   outcome: Counterexample;
   text: string;
   elapsedMs: number;
@@ -80,17 +81,22 @@ function replayedRun({
   named: string;
 }): ConvergeRun {
   const { regions, seed, index, crdt } = stored;
-  const { recording: _, ...shown } = outcome;
+  const { recording, ...shown } = outcome;
   const { oracle } = outcome;
   const fails = oracle !== "";
   const file = `counterexamples/${basename(named)}`;
+  const { expected, actual } = stored;
+  const migrated =
+    "schedule" in stored && recording
+      ? { crdt, seed, generator: generatorOf(stored), index, oracle: stored.oracle, expected, actual, ...recording }
+      : undefined;
   return {
     mode: "fuzz",
     seed,
     threads: 1,
     durationMs: elapsedMs,
     warnings: [],
-    ...judgeReplay(stored, oracle),
+    ...judgeReplay(stored, outcome),
     crdts: [
       {
         name: crdt.name,
@@ -106,19 +112,19 @@ function replayedRun({
         failures: fails ? [{ ...shown, seed, index, file, replay }] : [],
       },
     ],
-    files: fails ? { [file]: text } : {},
+    files: fails ? { [file]: migrated ?? text } : {},
   };
 }
 
 export function judgeReplay(
-  { oracle: before, steps }: ReplayFile,
-  oracle: string,
+  { oracle: before }: AnyContent,
+  { oracle, eventsAfter }: Counterexample,
 ): Pick<ConvergeRun, "status" | "statusReason"> {
   if (oracle !== "") {
     const other = oracle === before ? "" : `. Before, it failed by ${before}`;
     return { status: "failed", statusReason: `The schedule still fails by ${oracle}${other}.` };
   }
-  if (steps.length === 0)
+  if (eventsAfter === 0)
     return { status: "unknown", statusReason: "The counterexample has no steps: nothing was tried." };
   return { status: "passed", statusReason: `The schedule no longer fails by ${before}.` };
 }

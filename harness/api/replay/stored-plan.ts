@@ -1,8 +1,9 @@
 import { existsSync, readFileSync } from "node:fs";
-import { join, resolve } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { awaitsCommand, type PlannedFault, parseTargets } from "../../contracts/fault.ts";
 import { type LockPlan, parseLockPlan } from "../../contracts/lock-plan.ts";
 import type { ModuleRef } from "../../contracts/module-ref.ts";
+import { GENERATOR, refuseOtherGenerator } from "../../converge/generator.ts";
 import { type ConvergePlan, parseConvergePlan } from "../../converge/plan.ts";
 import type { OptionValues } from "../../core/config/option.ts";
 import { impossible, UsageError } from "../../core/errors.ts";
@@ -11,7 +12,7 @@ import { faultNamed } from "../../faults/registry.ts";
 import type { lockOptions } from "../../lock/options.ts";
 import { completeFault, mistakesOfFault } from "../../lock/plan/stored-fault.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
-import { defectFile, PLAN_FILE } from "../../results/store.ts";
+import { defectFile, PLAN_FILE, RESULT_FILE, readResult } from "../../results/store.ts";
 import { kindOfPlan, readStoredPlan } from "../../results/stored-document.ts";
 import { refuseNotSimulated } from "../lock/request.ts";
 import { findRunFolder, lastingPath, namesFile } from "../stored-run.ts";
@@ -114,5 +115,9 @@ export function isConvergePlan(path: string): boolean {
 
 export function readConvergePlan(path: string): ConvergePlan {
   const stored = readStoredPlan(path, "converge", parseConvergePlan);
-  return { ...stored, crdts: stored.crdts.map((crdt) => ({ ...crdt, ...rebound("crdt", crdt) })) };
+  // Older plans do not name their generator, but the result beside them shows it.
+  const result = existsSync(join(dirname(path), RESULT_FILE)) ? readResult(dirname(path)) : undefined;
+  const generator = stored.generator ?? (result?.kind === "converge" ? result.generator : undefined) ?? GENERATOR;
+  refuseOtherGenerator(generator);
+  return { ...stored, generator, crdts: stored.crdts.map((crdt) => ({ ...crdt, ...rebound("crdt", crdt) })) };
 }

@@ -2,6 +2,7 @@ import { availableParallelism, cpus, hostname } from "node:os";
 import { z } from "zod";
 import { messageOf } from "../../core/errors.ts";
 import type { ConvergeProgress, ConvergeRun } from "../crdt-run.ts";
+import { refuseOtherGenerator } from "../generator.ts";
 import type { CrdtRef } from "../plan.ts";
 import { counterexampleText } from "../replay-file.ts";
 import type { ConvergeOptions } from "../run-converge.ts";
@@ -156,6 +157,7 @@ function optionsOf(
   signal: AbortSignal,
   { threads, find, name }: AgentOptions,
 ): ConvergeOptions {
+  refuseOtherGenerator(plan.generator);
   const { seed, regions, ops, schedules, timeMs, oracles, shard, stepDeadlineMs } = plan;
   return {
     crdts: plan.crdts.map((crdt) => find(crdt, modules[crdt.argument ?? crdt.name])),

@@ -1,5 +1,6 @@
 import { shellQuote } from "../../core/config/option.ts";
 import { type ConvergeCrdt, type ConvergeFailure, causeOf } from "../../results/converge-schema.ts";
+import { GENERATOR } from "../generator.ts";
 import { convergeDefaults } from "../options.ts";
 import { NOT_REPEATABLE } from "../oracles/registry.ts";
 import type { CrdtRef, DecidedPlan } from "../plan.ts";
@@ -216,6 +217,7 @@ export function describeFailures(
     files[file] = {
       crdt: crdtOf(ref),
       seed,
+      generator: GENERATOR,
       index,
       oracle: rest.oracle,
       expected: rest.expected,
@@ -275,7 +277,7 @@ function replayCommand(ref: CrdtRef, plan: DecidedPlan, index: number | undefine
   if (index !== undefined) words.push(`--index ${index}`);
   if (ops !== convergeDefaults.ops) words.push(`--ops ${ops}`);
   if (oracles === "all") words.push("--oracles all");
-  return words.join(" ");
+  return [...words, `--generator ${GENERATOR}`].join(" ");
 }
 
 const fileName = (text: string): string => text.replaceAll(/[^\w.-]+/g, "-");

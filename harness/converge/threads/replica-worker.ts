@@ -4,6 +4,7 @@ import { messageOf, UsageError } from "../../core/errors.ts";
 import { unhinderedNowMs } from "../../core/process-state.ts";
 import { writeWhole, writing } from "../../core/storage-error.ts";
 import { loadAdapter } from "../adapter/load-adapter.ts";
+import { type Integers, recordIntegers } from "../format-1.ts";
 import type { CrdtRef, DecidedPlan } from "../plan.ts";
 import { POOLS } from "../schedule/pool.ts";
 import { EVENT_KINDS, eventCount, Generator, HEAD, HEADER, STRIDE } from "../schedule/schedule.ts";
@@ -113,6 +114,10 @@ export class ReplicaWorker {
     if (!goesOn || this.search === undefined) this.search = new Search(this.adapter!, part, this.heartbeat);
     const isDone = this.search.advance(() => this.isOver(untilMs));
     return { ...this.search.report(), isDone };
+  }
+
+  recordIntegers(file: Integers): Recording {
+    return recordIntegers(this.adapter!, file, this.heartbeat);
   }
 
   replayRecording(recording: Recording): Counterexample {
