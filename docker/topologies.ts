@@ -2,6 +2,7 @@
 // directives. `npx jiti docker/write.ts` writes them; a test holds the stored files against what comes out here.
 import { stringify } from "yaml";
 import { serverConfig } from "../harness/redis/server-process.ts";
+import { CLUSTER_CONFIG } from "../harness/redis/topologies/cluster.ts";
 import { PRIMARY_NAME, QUORUM, SETTINGS } from "../harness/redis/topologies/sentinel.ts";
 import { type TopologyShape, topologies } from "../harness/redis/topologies/shapes.ts";
 
@@ -26,7 +27,12 @@ type Service = Readonly<Record<string, unknown>>;
 
 /** The text of `compose/<topology>.yaml`. */
 function composeFile(shape: TopologyShape): string {
-  const services: Record<string, Service> = { ...nodes(shape), ...sentinels(shape), harness: harness(shape) };
+  const services: Record<string, Service> = {
+    ...nodes(shape),
+    ...sentinels(shape),
+    ...clusterCreation(shape),
+    harness: harness(shape),
+  };
   return `${head(shape)}${stringify({ name: `holdfast-${shape.name}`, services, networks: { default: {} } }, { lineWidth: 0 })}`;
 }
 
@@ -48,12 +54,42 @@ function nodes({ name, nodes: count }: TopologyShape): Record<string, Service> {
       server({
         sentinel: false,
         published: FIRST_PUBLISHED + number - 1,
-        extra: replicated && number > 1 ? { replicaof: `node-1 ${PORT}` } : {},
+        extra:
+          name === "cluster" ? clusterNode(number) : replicated && number > 1 ? { replicaof: `node-1 ${PORT}` } : {},
         ...(replicated && number > 1 ? { after: ["node-1"] } : {}),
         ...(name === "sentinel" ? { announced: `node-${number}` } : {}),
       }),
     ]),
   );
+}
+
+/** Redirections name the services. Unlike in a run, a replica takes over by itself. */
+const clusterNode = (number: number) => ({
+  ...CLUSTER_CONFIG,
+  "cluster-replica-no-failover": "no",
+  "cluster-announce-hostname": `node-${number}`,
+  "cluster-preferred-endpoint-type": "hostname",
+});
+
+/** Joins the nodes, and then stays, because `up --wait` fails if a service ends. It is healthy when the cluster serves. */
+function clusterCreation({ name, nodes: count }: TopologyShape): Record<string, Service> {
+  if (name !== "cluster") return {};
+  const names = range(count).map((number) => `node-${number}`);
+  const create = `redis-cli --cluster create ${names.map((node) => `${node}:${PORT}`).join(" ")} --cluster-replicas 1 --cluster-yes`;
+  const serves = "redis-cli -h node-1 cluster info | grep -q cluster_state:ok";
+  const {
+    environment: _,
+    ports: __,
+    healthcheck,
+    ...common
+  } = server({ sentinel: false, published: 0, extra: {}, after: names });
+  return {
+    cluster: {
+      ...common,
+      entrypoint: ["sh", "-c", `${create}; exec sleep infinity`],
+      healthcheck: { ...(healthcheck as object), test: ["CMD", "sh", "-c", serves] },
+    },
+  };
 }
 
 function sentinels({ sentinels: count, nodes: nodeCount }: TopologyShape): Record<string, Service> {
@@ -120,8 +156,12 @@ function server({ sentinel, published, extra, after = [], announced }: ServerFac
   };
 }
 
-function harness({ clientNodes, nodes: count, sentinels: watchers }: TopologyShape): Service {
-  const urls = range(clientNodes).flatMap((node) => ["--redis", `redis://node-${node}:${PORT}`]);
+function harness({ name, clientNodes, nodes: count, sentinels: watchers }: TopologyShape): Service {
+  // The proxy cannot stand before a cluster that announces other addresses. So the harness starts one of its own.
+  const urls =
+    name === "cluster"
+      ? ["--topology", name]
+      : range(clientNodes).flatMap((node) => ["--redis", `redis://node-${node}:${PORT}`]);
   const lock = clientNodes > 1 ? ["--lock", "redlock"] : [];
   const all = [...range(count).map((node) => `node-${node}`), ...range(watchers).map((node) => `sentinel-${node}`)];
   return {

@@ -193,7 +193,7 @@ export function parseTargets(list: string): { targets: Target[]; workers: number
 }
 
 /** Which Redis servers a run has, and how they are connected. `external`: servers that the run did not start. */
-export type TopologyName = "single" | "replicated" | "sentinel" | "redlock" | "external";
+export type TopologyName = "single" | "replicated" | "sentinel" | "redlock" | "cluster" | "external";
 
 /** What every fault has. */
 export interface FaultWithEffects extends FaultDescription {

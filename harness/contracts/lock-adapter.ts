@@ -22,6 +22,8 @@ export interface LockNode {
    * `port` are the address of the primary at the start.
    */
   sentinel?: SentinelAddress;
+  /** Present if this is a Redis Cluster, which counts as one node. It needs a cluster client: `new Cluster(node.cluster.nodes)`. */
+  cluster?: { nodes: { host: string; port: number }[] };
 }
 
 /** The sentinels that know the address of the primary. */
@@ -85,6 +87,8 @@ export interface LockCapabilities {
   commandTimeout?: "full" | "unsent" | "none";
   /** False: the lock cannot ask sentinels for the primary. It is then refused with the topology `sentinel`. */
   sentinel?: boolean;
+  /** False: the lock has no cluster client. It is then refused with the topology `cluster`. */
+  cluster?: boolean;
   /**
    * The longest time for one acquire, extend or release, in ms, with all retries, as the library documents it. Absent: an operation counts
    * as hanging after TTL + 5 s.

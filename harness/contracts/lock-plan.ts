@@ -79,7 +79,7 @@ const planWithoutTrials = z.object({
   schema: z.literal("harness.plan/1"),
   kind: z.literal("lock"),
   seed: z.int(),
-  topology: z.enum(["single", "replicated", "sentinel", "redlock", "external"]),
+  topology: z.enum(["single", "replicated", "sentinel", "redlock", "cluster", "external"]),
   workers: z.int().positive(),
   concurrency: z.int().positive(),
   ttlMs: z.number().positive(),

@@ -4,9 +4,9 @@ import type { FaultDetail } from "../contracts/history.ts";
 import { messageOf } from "../core/errors.ts";
 import { sleepUnlessAborted } from "../core/waiting.ts";
 import type { FaultDefinition, Injection, SystemUnderTest } from "../faults/fault.ts";
-import { withDefaults } from "../faults/plan-language/parse.ts";
 import { definitionOf as registered } from "../faults/registry.ts";
 import type { Journal } from "../history/journal.ts";
+import { injectFault } from "./inject.ts";
 import type { ArmedTrigger, TriggerEvent, TriggerLine } from "./triggers.ts";
 
 /** Injects and heals the faults of one round of one arm, and records the real times of both. */
@@ -92,6 +92,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
       action,
       plannedAtMs: fault.trigger.kind === "at" ? fault.trigger.atMs : null,
       doneAtNs,
+      ...(system.topology.cluster && { inCluster: true }),
     };
     journal.record({
       op: "fault",
@@ -111,9 +112,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
       if (definition.group === "redis" && definition.lasts && [...begun].some((other) => mayClash(other, fault)))
         throw new Error(`the server has another ${fault.name} already`);
       begun.add(fault);
-      const injection = await ("inject" in definition
-        ? definition.inject(system, { ...fault, parameters: withDefaults(definition, fault.parameters) })
-        : setOnNetwork(system, fault, definition));
+      const injection = await injectFault(definition, system, fault);
       inForce.set(fault, injection);
       const returnedNs = journal.now();
       const { injectedAtNs } = injection;
@@ -221,17 +220,6 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     },
     active: () => [...inForce.keys()].map(({ name }) => name),
   };
-}
-
-async function setOnNetwork(
-  { network }: SystemUnderTest,
-  fault: PlannedFault,
-  { lasts }: FaultDefinition,
-): Promise<Injection> {
-  if (!network) throw new Error(`${fault.name} needs the fault proxy, and this run has none`);
-  const { atNs: injectedAtNs } = await network.setFault(fault.id, fault);
-  if (!lasts) return { injectedAtNs };
-  return { injectedAtNs, heal: async () => (await network.clearFault(fault.id)).atNs };
 }
 
 function waitingFor(fault: PlannedFault, { workers }: SystemUnderTest): Waiting {

@@ -126,7 +126,8 @@ function openWindow(event: HistoryEvent, unhealedEndNs: number | undefined): Fau
     name,
     target,
     workers,
-    nodes,
+    // The history does not say which node of a cluster has which key.
+    nodes: event.detail?.inCluster ? [] : nodes,
     isAimedAtNode: targets.some(([{ kind }]) => kind === "node"),
     params,
     effects,

@@ -21,6 +21,7 @@ import {
   showHarm,
 } from "./checks/registry.ts";
 import { MAX_LATE_NS, traceLateness } from "./checks/trace-times.ts";
+import { crossSlotWarnings } from "./cluster-warnings.ts";
 import { excused, isLimit, nobodyRenews, unreached, whyTooLate } from "./matrix/judge-cell.ts";
 import { adviceOf } from "./result/advice.ts";
 import { armResultOf } from "./result/arm-figures.ts";
@@ -319,6 +320,7 @@ export function traceWarnings({ plan, armRounds }: CheckedRun): string[] {
     ...(plan.trace ? locks.flatMap(missingTrace) : []),
     ...locks.flatMap(traceGaps),
     ...locks.flatMap(traceDelays),
+    ...locks.flatMap(({ name, rounds }) => crossSlotWarnings(name, rounds[0]?.trace ?? [])),
   ];
 }
 

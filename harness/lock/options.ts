@@ -371,8 +371,12 @@ const rules: readonly Rule[] = [
       ? `--lock ${lock.find((name) => name === "none" || name === "none-literal")} is a control, which every run has beside the locks: name a lock, such as set-nx.`
       : undefined,
   ({ queueOn, topology }) =>
-    queueOn === "lock" && topology === "redlock"
-      ? "--queue-on lock is for one server; with --topology redlock the queue has a server of its own: leave out --queue-on."
+    queueOn === "lock" && (topology === "redlock" || topology === "cluster")
+      ? `--queue-on lock is for one server; with --topology ${topology} the queue has a server of its own: leave out --queue-on.`
+      : undefined,
+  ({ remoteWorkers, topology }) =>
+    remoteWorkers > 0 && topology === "cluster"
+      ? "A cluster redirects to addresses of this machine, which --remote-workers cannot reach: give one of the two."
       : undefined,
   ({ virtual }, given) => {
     const real = onlyReal.find(given);

@@ -38,17 +38,11 @@ export interface FindRedisOptions {
 export async function findRedis(options: FindRedisOptions = {}): Promise<RedisInstallation> {
   const { onProgress, supervisor, system = thisMachine(supervisor) } = options;
   if (options.runtime === "docker") return await findEngine(options, system);
-  const named = options.redisBin || system.env.HARNESS_REDIS_BIN;
-  if (named) return findNamed(system, named);
-
   const tried: string[] = [];
-  const onPathFound = await findOnPath(system, tried);
-  if (onPathFound) return onPathFound;
+  const installed = await findInstalledRedis(options, tried);
+  if (installed) return installed;
 
   const copy: PrivateCopyOptions = { system, cache: options.cache ?? cacheFolder(system.env), onProgress, supervisor };
-  const earlier = await findPrivateCopy(copy);
-  if (earlier) return earlier;
-
   if (hasApt(system)) {
     onProgress?.(`No Redis on PATH: fetching a private copy from this system's packages, once, into ${copy.cache}`);
     try {
@@ -64,6 +58,21 @@ export async function findRedis(options: FindRedisOptions = {}): Promise<RedisIn
   if (typeof container !== "string") return container;
   tried.push(`a container: ${container}`);
   throw new UnavailableError(notFoundMessage(tried), { code: "NO_REDIS" });
+}
+
+/**
+ * Like `findRedis`, but fetches nothing and starts no container. Undefined: this machine has no Redis.
+ * @param tried gets a line for each way that gave nothing
+ */
+export async function findInstalledRedis(
+  options: FindRedisOptions = {},
+  tried: string[] = [],
+): Promise<RedisInstallation | undefined> {
+  const { system = thisMachine(options.supervisor) } = options;
+  const named = options.redisBin || system.env.HARNESS_REDIS_BIN;
+  if (named) return findNamed(system, named);
+  const onPathFound = await findOnPath(system, tried);
+  return onPathFound ?? findPrivateCopy({ system, cache: options.cache ?? cacheFolder(system.env) });
 }
 
 async function findEngine(options: FindRedisOptions, system: FindSystem): Promise<RedisInstallation> {

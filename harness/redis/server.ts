@@ -1,7 +1,8 @@
 import { randomInt } from "node:crypto";
+import { once } from "node:events";
 import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
-import { createServer } from "node:net";
+import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Redis } from "ioredis";
@@ -129,6 +130,7 @@ function serverHandle(
       await sleep(delayMs);
       current = await startAgain(options, folder, port, admin, changes);
       watch(current);
+      await options.afterRestart?.(admin);
     },
     async flush() {
       await admin.flushall("SYNC");
@@ -179,6 +181,8 @@ export interface RedisServerOptions {
   config?: Directives;
   /** Further environment, such as LD_PRELOAD for a faked clock. */
   env?: Readonly<Record<string, string>>;
+  /** A restart is over only when this has resolved. */
+  afterRestart?(admin: Redis): Promise<void>;
 }
 
 /** What may change when a server is restarted. */
@@ -206,6 +210,7 @@ async function startOnFreePort(options: RedisServerOptions, folder: string): Pro
     writeConfig(options, folder, port);
     const process = launch(options, folder, port);
     const { password } = options;
+    await untilListening(process, port);
     const admin = adminClient({ host: HOST, port, password });
     try {
       await untilReady(process, admin, folder);
@@ -277,6 +282,17 @@ function launch(
 }
 
 const configFile = (folder: string) => join(folder, "redis.conf");
+
+/** A server listens within a few milliseconds. A client that came too early would wait longer than that for its next try. */
+async function untilListening(process: ServerProcess, port: number): Promise<void> {
+  for (let tries = 0; tries < 200 && process.alive; tries++) {
+    const socket = connect(port, HOST);
+    const isListening = await once(socket, "connect").then(Boolean, () => false);
+    socket.destroy();
+    if (isListening) return;
+    await sleep(1);
+  }
+}
 
 /**
  * Waits until the server answers and has loaded its data. Checks that it is the process that was started, since another

@@ -160,7 +160,7 @@ const injectionOf = ({ name }: FaultDefinition) =>
 export function notSimulated({ rounds, topology, load }: LockPlan): string | undefined {
   const fault = rounds.flatMap(({ faults }) => faults).find(({ name }) => !canSimulate(name));
   if (fault) return `The fault ${fault.name}`;
-  if (topology === "external") return `The topology ${topology}`;
+  if (topology === "external" || topology === "cluster") return `The topology ${topology}`;
   // Code takes no virtual time. So a loop of acquire and release has a meaning only if the plan says how often it runs.
   return load.kind === "max" && load.cycles === undefined ? "The speed that --rate max measures" : undefined;
 }

@@ -1,5 +1,5 @@
 import { randomUUID } from "node:crypto";
-import { Redis, type RedisOptions, ReplyError } from "ioredis";
+import { Cluster, Redis, type RedisOptions, ReplyError } from "ioredis";
 import { z } from "zod";
 import {
   ioredisOptions,
@@ -47,7 +47,14 @@ export function connectNode(
   { commandTimeoutMs, batchCommands = false }: Pick<LockContext, "commandTimeoutMs" | "batchCommands">,
   options: Omit<RedisOptions, "replyMapping"> = {},
 ): Redis {
-  const client = new Redis({ ...ioredisOptions(node, { commandTimeoutMs }), ...options });
+  const redisOptions = { ...ioredisOptions(node, { commandTimeoutMs }), ...options };
+  // A cluster client has the commands of a single one.
+  const client = node.cluster
+    ? (new Cluster(node.cluster.nodes, {
+        redisOptions,
+        scripts: options.scripts,
+      } as never) as unknown as Redis)
+    : new Redis(redisOptions);
   if (batchCommands) batchWrites(client);
   client.on("error", () => {});
   return client;

@@ -275,6 +275,9 @@ function refuseUnfit(
         "Use another lock, or --topology single or replicated.",
     );
   }
+  if (topology === "cluster" && capabilities.cluster === false) {
+    throw impossible(`The lock ${ref.name} has no cluster client. Use another lock, or another --topology.`);
+  }
   if (capabilities.nodes > nodes) {
     throw impossible(
       `The lock ${ref.name} needs ${capabilities.nodes} independent Redis nodes, and this run gives it ${nodes}. ` +
@@ -312,7 +315,7 @@ function refuseOnToxiproxy(
   plan: LockPlan,
   { nodes, externalServers }: { nodes: number; externalServers: readonly NodeAddress[] },
 ): void {
-  if (plan.topology === "replicated" || plan.topology === "sentinel") {
+  if (["replicated", "sentinel", "cluster"].includes(plan.topology)) {
     throw impossible(
       `--toxiproxy cannot tell replicas and sentinels from clients. So --topology ${plan.topology} needs the built-in proxy.`,
     );

@@ -7,9 +7,9 @@ import { type DelayErrors, DelayLine, PreciseTimer } from "./connection/delay-li
 import { watching } from "./network/command-faults.ts";
 import { toxiproxyTimeout } from "./network/connection-faults.ts";
 import { networkFaultNamed } from "./network/registry.ts";
-import { ActiveFault, type NetworkFault } from "./network-fault.ts";
-import { KnownScripts } from "./resp/command.ts";
-import { STRANGER, sourceAt, sourceOfProcess } from "./sources.ts";
+import { ActiveFault, type Link, type NetworkFault } from "./network-fault.ts";
+import { type Command, KnownScripts } from "./resp/command.ts";
+import { STRANGER, sourceAt, sourceOfProcess, UNNAMED } from "./sources.ts";
 
 export interface NodeOptions {
   /** `node:1`. */
@@ -22,6 +22,8 @@ export interface NodeOptions {
    * their own. A node can have several listeners.
    */
   source?: string;
+  /** The source of connections from an address that has no name. */
+  defaultSource?: string;
   /**
    * The run whose programs share this listener. Each has its source in its environment. If the system does not show
    * which process owns a connection, `source` is used. Other programs are refused.
@@ -63,6 +65,7 @@ interface ProxiedNode {
   /** Where new connections go: to the node's own server or, after a redirection, to another node's. */
   target: Upstream;
   source: string | undefined;
+  defaultSource: string | undefined;
   sharedIn: string | undefined;
   reportsCommands: boolean | undefined;
   listener: NodeListener;
@@ -71,7 +74,7 @@ interface ProxiedNode {
 /** How the proxy waits for bytes and for the end of a delay. */
 type ProxyTiming = Pick<SharedState, "busyPoll" | "delayLine">;
 
-function realTiming(): ProxyTiming {
+export function realTiming(): ProxyTiming {
   const busyPoll = new BusyPoll();
   return { busyPoll, delayLine: new DelayLine((onTime) => new PreciseTimer(onTime, () => busyPoll.awaitsReply)) };
 }
@@ -109,7 +112,8 @@ export class ProxyCore {
   }
 
   /** Listens for a node. Resolves with the address that clients connect to. */
-  async addNode({ name, upstream, listen, source, sharedIn, reportsCommands }: NodeOptions): Promise<ListenAddress> {
+  async addNode(options: NodeOptions): Promise<ListenAddress> {
+    const { name, upstream, listen, source, defaultSource, sharedIn, reportsCommands } = options;
     const key = source === undefined ? name : `${name} for ${source}`;
     if (this.nodes.has(key)) throw new Error(`The proxy has a node named ${key} already`);
     const node: ProxiedNode = {
@@ -117,6 +121,7 @@ export class ProxyCore {
       upstream,
       target: upstream,
       source,
+      defaultSource,
       sharedIn,
       reportsCommands,
       listener: new NodeListener(listen ?? { host: "127.0.0.1", port: 0 }, (client) => this.accept(node, client)),
@@ -158,6 +163,15 @@ export class ProxyCore {
   /** Reports `watchedCommand` when the command has come. `clearFault` ends the watch. */
   async setWatch(id: string, watch: CommandWatch): Promise<Applied> {
     return this.putOn(new ActiveFault(id, watching(watch), { targets: watch.targets, parameters: {} }));
+  }
+
+  /** Hands each request to the function that `recorderFor` gives for its connection, before any fault acts on it. */
+  observe(id: string, recorderFor: (link: Link) => ((words: string[]) => void) | undefined): void {
+    const prepare = () => (link: Link) => {
+      const record = recorderFor(link);
+      return record ? { command: ({ words }: Command) => void record(words.map(String)) } : {};
+    };
+    void this.putOn(new ActiveFault(id, { prepare }, { targets: [], parameters: {} }));
   }
 
   /** Ends a fault. Bytes that it held back are passed on in order. Connections that lost bytes are reset. */
@@ -227,7 +241,8 @@ export class ProxyCore {
   private accept(node: ProxiedNode, client: Socket): void {
     const ports = { from: client.remotePort ?? 0, to: client.localPort ?? 0 };
     const ofProcess = node.sharedIn === undefined ? undefined : sourceOfProcess(ports, node.sharedIn);
-    const source = ofProcess ?? node.source ?? sourceAt(client.remoteAddress);
+    const ofAddress = sourceAt(client.remoteAddress);
+    const source = ofProcess ?? node.source ?? (ofAddress === UNNAMED ? node.defaultSource : undefined) ?? ofAddress;
     const link = { source, node: node.name };
     const faults = [...this.faults.values()].filter((fault) => fault.appliesTo(link));
     if (source === STRANGER || faults.some(({ behaviour }) => behaviour.refusesConnections)) {

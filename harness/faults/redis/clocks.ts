@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { CLOCK_FILE } from "../../redis/faketime.ts";
 import type { RedisServer } from "../../redis/server.ts";
 import { nowNs } from "../fault.ts";
-import { adminsOf, ownServers, redisFault, whileWritable } from "./servers.ts";
+import { adminsOf, ownServers, redisFault, WITHOUT_CLUSTER, whileWritable } from "./servers.ts";
 
 /**
  * Redis stores the end of a key's TTL as a time of its wall clock. If the clock steps forward, every key expires earlier.
@@ -32,6 +32,7 @@ return {moved, deleted}`;
 export const redisClock = redisFault({
   name: "redis-clock",
   aliases: ["clock-jump"],
+  topologies: WITHOUT_CLUSTER,
   summary: "The server's wall clock steps: every existing key expires earlier, or later, by as much",
   parameters: {
     step: { type: "signed-duration", summary: "How far: +10s ends every lease of up to 10 s", required: true },

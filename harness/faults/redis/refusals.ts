@@ -14,6 +14,7 @@ import {
   replicasIgnoreDiskErrors,
   startPersistence,
   stopPersistence,
+  WITHOUT_CLUSTER,
   whileWritable,
 } from "./servers.ts";
 
@@ -99,6 +100,7 @@ async function untilSnapshotFails(admin: Redis): Promise<void> {
 export const redisDiskFull = redisFault({
   name: "redis-disk-full",
   aliases: ["disk-full"],
+  topologies: WITHOUT_CLUSTER,
   summary: "The server's disk is full: it cannot write its append-only file, and refuses writes with -MISCONF",
   lasts: true,
   needsOwnServer: "always",
@@ -163,6 +165,7 @@ const NO_PRIMARY = ["127.0.0.1", "9"] as const;
 export const redisReadOnly = redisFault({
   name: "redis-read-only",
   aliases: ["read-only"],
+  topologies: WITHOUT_CLUSTER,
   summary: "The server becomes a replica: it answers reads and refuses writes with -READONLY",
   lasts: true,
   needsOwnServer: "unless allowed",

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
 import type { FaultEffects, FaultParameter, FaultParameters, PlannedFault } from "../../contracts/fault.ts";
+import { roleOf } from "../../redis/admin-client.ts";
 import type { RedisServer } from "../../redis/server.ts";
 import { nowNs, type SystemUnderTest } from "../fault.ts";
 import {
@@ -13,6 +14,7 @@ import {
   restartFromDisk,
   startPersistence,
   stopPersistence,
+  WITHOUT_CLUSTER,
   whileWritable,
 } from "./servers.ts";
 
@@ -140,6 +142,7 @@ const LOADING_LIMIT_MS = 10_000;
 export const redisLoading = redisFault({
   name: "redis-loading",
   aliases: ["loading"],
+  topologies: WITHOUT_CLUSTER,
   summary: "The server restarts and takes long to load its data: it answers -LOADING, and no key is lost",
   lasts: true,
   needsOwnServer: "always",
@@ -214,7 +217,7 @@ async function untilLoading({ name, host, port }: RedisServer): Promise<Redis> {
 /**
  * A failover that loses writes. The fault cuts the replication link, in a way that neither end notices, and kills the
  * primary a moment later. Then a replica without the last writes is promoted: by the sentinels if there are any, else by the
- * fault, which also leads new connections to it. To stop the replica instead of the link would lose nothing, since the
+ * fault, which also leads clients to it. To stop the replica instead of the link would lose nothing, since the
  * writes would wait in its socket.
  */
 export const redisFailover = redisFault({
@@ -230,7 +233,7 @@ export const redisFailover = redisFault({
     },
   },
   defaultTarget: "node:1",
-  topologies: ["replicated", "sentinel"],
+  topologies: ["replicated", "sentinel", "cluster"],
   lasts: true,
   needsOwnServer: "always",
   harmsQueue: true,
@@ -240,11 +243,12 @@ export const redisFailover = redisFault({
     const [primary] = ownServers(system, fault);
     const { network, nodes, topology } = system;
     if (!network) throw new Error("redis-failover cuts the replication link, and needs the fault proxy for it");
-    const replicas = nodes.filter(({ name, server }) => server && name !== primary?.name);
+    const { cluster, sentinelGroup: sentinels } = topology;
+    const shard = cluster && primary ? [cluster.partnerOf(primary.name)] : nodes;
+    const replicas = shard.filter(({ name, server }) => server && name !== primary?.name);
     const [successor] = replicas;
     if (!primary || !successor) throw new Error("redis-failover needs a primary and a replica: --topology replicated");
-    const sentinels = topology.sentinelGroup;
-    await refuseUnlessPrimary(system, primary.name);
+    await refuseUnlessPrimary(system, primary);
     const injectedAtNs = nowNs();
     const cut = `${fault.id}-cut`;
     await network.setFault(cut, {
@@ -255,7 +259,8 @@ export const redisFailover = redisFault({
     });
     await sleep(Number(fault.parameters.lag));
     await primary.kill();
-    if (!sentinels) {
+    if (cluster) await cluster.promote(successor.name);
+    else if (!sentinels) {
       await successor.admin.call("REPLICAOF", "NO", "ONE");
       await network.redirect?.(primary.name, successor.name);
     }
@@ -264,7 +269,8 @@ export const redisFailover = redisFault({
 });
 
 /** Sentinels may have made another server the primary since. Only a primary can fail over. */
-async function refuseUnlessPrimary({ nodes, topology }: SystemUnderTest, name: string): Promise<void> {
+async function refuseUnlessPrimary({ nodes, topology }: SystemUnderTest, { name, admin }: RedisServer): Promise<void> {
+  if (topology.cluster && (await roleOf(admin)) !== "master") throw new Error(`${name} is not a primary`);
   const index = await topology.sentinelGroup?.primary();
   const now = index === undefined ? name : nodes[index]?.name;
   if (now !== name) throw new Error(`${name} is not the primary any more; ${now} is`);

@@ -1,10 +1,13 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Redis } from "ioredis";
-import type { PlannedFault } from "../../contracts/fault.ts";
+import type { PlannedFault, TopologyName } from "../../contracts/fault.ts";
 import { field } from "../../redis/admin-client.ts";
 import { atLeast } from "../../redis/find-system.ts";
 import type { RedisServer } from "../../redis/server.ts";
 import { type ProcessFaultDefinition, type SystemUnderTest, targetsIn } from "../fault.ts";
+
+/** For faults that a cluster does not allow: they write keys of any slot, or change a node's role. */
+export const WITHOUT_CLUSTER: readonly TopologyName[] = ["single", "replicated", "sentinel", "redlock", "external"];
 
 /** Completes the definition of a fault of a Redis server with what all of them have in common. */
 export function redisFault(

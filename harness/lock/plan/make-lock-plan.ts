@@ -86,7 +86,7 @@ function isTraced({ values: { trace, rate }, faultContext }: LockExperiment, fau
  * stopped the queue too, no job would ask for a lock during a fault.
  */
 function queuePlace({ faultContext, lockInQueue }: LockExperiment, faults: readonly PlannedFault[]): "lock" | "own" {
-  if (["redlock", "sentinel", "replicated"].includes(faultContext.topology)) return "own";
+  if (["redlock", "sentinel", "replicated", "cluster"].includes(faultContext.topology)) return "own";
   if (!lockInQueue) return faults.length > 0 ? "own" : "lock";
   const descriptions = new Map<string, FaultDescription>(faultContext.faults.map((fault) => [fault.name, fault]));
   return faults.some(({ name }) => descriptions.get(name)?.harmsQueue) ? "own" : "lock";

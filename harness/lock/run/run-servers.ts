@@ -86,8 +86,12 @@ export async function startRunServers(options: RunServersOptions): Promise<RunSe
   ]);
   const { nodes, clientNodes } = topology;
   const [first] = clientNodes as [RedisNodeHandle];
-  const { sentinelGroup } = topology;
-  const lockNodes = clientNodes.map(({ address }) => ({ ...lockNode(address), ...sentinelAddress(sentinelGroup) }));
+  const { sentinelGroup, cluster } = topology;
+  const lockNodes = clientNodes.map(({ address }) => ({
+    ...lockNode(address),
+    ...sentinelAddress(sentinelGroup),
+    ...(cluster && { cluster: { nodes: nodes.map(({ address: { host, port } }) => ({ host, port })) } }),
+  }));
   return {
     topology,
     lockNodes,
@@ -104,7 +108,9 @@ export async function startRunServers(options: RunServersOptions): Promise<RunSe
     },
     async answers() {
       const primary = sentinelGroup && (await agreedPrimary(nodes, sentinelGroup));
-      await Promise.all((primary ? [primary] : clientNodes).map(answersAt));
+      // After a failover in a cluster, the former primary stays dead.
+      const serving = cluster ? nodes.filter(({ server }) => server?.alive) : clientNodes;
+      await Promise.all((primary ? [primary] : serving).map(answersAt));
     },
     async empty() {
       await Promise.all(nodes.map(({ name }) => network?.faults.redirect?.(name, name)));

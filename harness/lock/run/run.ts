@@ -13,7 +13,7 @@ import { unlessAborted } from "../../core/waiting.ts";
 import { JOURNALS_FOLDER, journalPath, openJournal } from "../../history/journal.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
-import type { RedisNodeHandle } from "../../redis/node-handle.ts";
+import type { RunningTopology } from "../../redis/topologies/topology.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import type { RemoteHosts } from "../remote/hosts.ts";
 import { startTrace, type TraceRecorder } from "../trace/node-trace.ts";
@@ -319,7 +319,7 @@ async function runTurn(turn: Turn, options: TurnOptions, onPhase: (phase: ArmRou
         writeAfterMs: JOURNAL_AFTER_MS,
         onFailure: breakOff,
       }),
-      trace: plan.trace ? armRoundTrace(servers.topology.clientNodes, BigInt(startedAtMonotonicNs)) : undefined,
+      trace: plan.trace ? armRoundTrace(servers.topology, BigInt(startedAtMonotonicNs)) : undefined,
       system: { nodes: servers.topology.nodes, topology: servers.topology, network: servers.network },
       answers: servers.answers,
     });
@@ -332,11 +332,17 @@ async function runTurn(turn: Turn, options: TurnOptions, onPhase: (phase: ArmRou
 /** How long the end of a trace may wait for commands that are still being read, ms. */
 const TRACE_END_MS = 2_000;
 
-function armRoundTrace(nodes: readonly RedisNodeHandle[], startNs: bigint): ArmRoundTrace {
+function armRoundTrace({ clientNodes, cluster }: RunningTopology, startNs: bigint): ArmRoundTrace {
   let recorder: Promise<TraceRecorder> | undefined;
   return {
     async start(templates, journal) {
-      recorder = startTrace({ nodes, templates, journal, startNs });
+      recorder = startTrace({
+        nodes: cluster?.primaries ?? clientNodes,
+        isCluster: cluster !== undefined,
+        templates,
+        journal,
+        startNs,
+      });
       await recorder;
     },
     async stop() {

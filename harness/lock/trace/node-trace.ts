@@ -21,6 +21,7 @@ interface NodeTraceOptions {
   handle: RedisNodeHandle;
   /** From 1. */
   node: number;
+  isCluster: boolean;
   templates: readonly KeyTemplate[];
   /**
    * Gives the time for the next event, ns since the start of the run. No two events have the same, so that their order is
@@ -39,7 +40,7 @@ const NEEDED_EVENTS = "Exe";
  * that are there.
  * @throws Error when the server does not allow it
  */
-async function traceNode({ handle, node, templates, stamp, record }: NodeTraceOptions): Promise<NodeTrace> {
+async function traceNode({ handle, node, isCluster, templates, stamp, record }: NodeTraceOptions): Promise<NodeTrace> {
   const readKey = keyReader(templates, node);
   const client = watchingClient(handle);
   const events = watchingClient(handle);
@@ -54,7 +55,7 @@ async function traceNode({ handle, node, templates, stamp, record }: NodeTraceOp
     },
   });
   const databases = [...new Set(templates.filter((template) => template.node === node).map(({ db }) => db))];
-  const poller = createPoller({ client, node, record });
+  const poller = createPoller({ client, node, isCluster, record });
   const markers = new Map<string, () => void>();
   let lastLineNs = process.hrtime.bigint();
 
@@ -230,6 +231,7 @@ interface Place {
 interface PollerOptions {
   client: Redis;
   node: number;
+  isCluster: boolean;
   record(atNs: number, entry: { key: string; detail: TraceDetail }): void;
 }
 
@@ -244,7 +246,7 @@ const EVERY_MS = 200;
 const AT_ONCE = 500;
 const WRITES = new Set(["SET", "SETNX", "GETSET", "PSETEX", "SETEX", "MSET", "MSETNX"]);
 
-function createPoller({ client, node, record }: PollerOptions): Poller {
+function createPoller({ client, node, isCluster, record }: PollerOptions): Poller {
   /** By `keyIdOf`. Keys that were read longest ago come first. */
   const polled = new Map<string, PolledKey>();
   /** Readings of which MONITOR has not shown the marker yet. */
@@ -260,6 +262,8 @@ function createPoller({ client, node, record }: PollerOptions): Poller {
       polled.delete(keyIdOf(each));
       polled.set(keyIdOf(each), each);
     }
+    // A cluster refuses a transaction with keys of several slots.
+    if (isCluster) return void (await Promise.all(keys.map((key) => pollDatabase(key.db, [key]))));
     for (const db of new Set(keys.map((key) => key.db))) {
       await pollDatabase(
         db,
@@ -344,6 +348,8 @@ export interface TraceRecorder {
 interface TraceOptions {
   /** The lock's nodes, in the order `node:1`, `node:2`, ... */
   nodes: readonly RedisNodeHandle[];
+  /** True: the nodes are the primaries of a cluster. Each key is on one of them, so that all are recorded as node 1. */
+  isCluster?: boolean;
   /**
    * How the lock makes its Redis keys. If it is empty, the nodes are traced anyway, so that every arm has the same load.
    */
@@ -357,7 +363,8 @@ interface TraceOptions {
  * Watches every node and writes `trace` events.
  * @throws Error when a node does not allow it
  */
-export async function startTrace({ nodes, templates, journal, startNs }: TraceOptions): Promise<TraceRecorder> {
+export async function startTrace(options: TraceOptions): Promise<TraceRecorder> {
+  const { nodes, isCluster = false, templates, journal, startNs } = options;
   let lastNs = 0;
   // No two events have the same time. So the order of the server stays the same when events are sorted.
   const stamp = (atNs: bigint) => {
@@ -369,7 +376,8 @@ export async function startTrace({ nodes, templates, journal, startNs }: TraceOp
       traceNode({
         handle,
         templates,
-        node: index + 1,
+        node: isCluster ? 1 : index + 1,
+        isCluster,
         stamp,
         record(atNs, { detail, ...entry }) {
           journal.record({ op: "trace", phase: "info", atNs, ...entry, detail: { ...detail } });

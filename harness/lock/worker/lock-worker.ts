@@ -28,6 +28,7 @@ import { type ClientMark, endWithoutJournal, type OrchestratorFunctions, type Wo
 import { connectWitness } from "../run/witness.ts";
 import { keysOf } from "../trace/interpreter.ts";
 import { type KeyTemplate, namesOfOneKey, templatesOf } from "../trace/key-templates.ts";
+import { refuseSingleNodeClient } from "./cluster-client.ts";
 import {
   type ConnectedWorker,
   connectWorker,
@@ -218,6 +219,7 @@ export async function tryLock(lock: Lock, { arm, plan, lockNodes }: WorkerAssign
         `client that connects to another address: pass on \`host\`, \`port\` and \`tls\` of the node, ${AS_IOREDIS_DOES}.`,
     );
   }
+  if (lockNodes[0]?.cluster) await withinWait(TRY_LIMIT_MS, refuseSingleNodeClient(lock, path, plan.ttlMs));
   if (outcome.outcome === "granted") {
     const released = await withinWait(
       TRY_LIMIT_MS,
@@ -409,12 +411,15 @@ export async function findKeyTemplates(lock: Lock, assignment: WorkerAssignment)
 
 async function searchKeys(lock: Lock, { plan, lockNodes, round }: WorkerAssignment): Promise<KeyTemplate[]> {
   const name = `holdfast-search-${round}`;
-  const watches = await Promise.all(lockNodes.map((node) => watchCommands(node)));
+  const cluster = lockNodes[0]?.cluster;
+  const servers = cluster?.nodes.map((address) => ({ ...address, db: 0 })) ?? lockNodes;
+  const watches = await Promise.all(servers.map((node) => watchCommands(node)));
   try {
     const outcome = await lock.acquire(name, plan.ttlMs, { signal: new AbortController().signal });
     if (outcome.outcome !== "granted") return [];
     await lock.release(name, outcome.token);
-    const onNodes = await Promise.all(watches.map((watch) => watch.seen()));
+    const seen = await Promise.all(watches.map((watch) => watch.seen()));
+    const onNodes = cluster ? [seen.flat()] : seen;
     return onNodes.flatMap((commands, index) =>
       lockKeysIn(commands, name).map((key): KeyTemplate => {
         const [before = "", after = ""] = key.split(name);

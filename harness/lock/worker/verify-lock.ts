@@ -75,7 +75,7 @@ const CHOICES: Readonly<Record<string, readonly string[]>> = {
   fencing: ["atomic", "non-atomic", "none"],
   commandTimeout: ["full", "unsent", "none"],
 };
-const FLAGS = ["decides", "tellsLoss", "usesRedis", "oncePerKey", "sentinel"];
+const FLAGS = ["decides", "tellsLoss", "usesRedis", "oncePerKey", "sentinel", "cluster"];
 
 /** Says what is wrong with capabilities: `renewal: "sometimes", and it must be ...`. Undefined if nothing is wrong. */
 export function flawOfCapabilities(capabilities: object): string | undefined {

@@ -1,5 +1,6 @@
 import type { TopologyName } from "../../contracts/fault.ts";
 import { arrangeReplication, untilInStep } from "../node-handle.ts";
+import { startCluster } from "./cluster.ts";
 import { startSentinel } from "./sentinel.ts";
 import {
   firstUnplannedExit,
@@ -51,6 +52,7 @@ export const startTopology: Readonly<Record<Exclude<TopologyName, "external">, S
   replicated: startReplicated,
   sentinel: startSentinel,
   redlock: startRedlock,
+  cluster: startCluster,
 };
 
 /** Servers that know nothing of each other. */

@@ -16,9 +16,16 @@ export const topologies: readonly TopologyShape[] = [
   { name: "replicated", summary: "A primary (node:1) and a replica", nodes: 2, sentinels: 0, clientNodes: 1 },
   { name: "sentinel", summary: "A primary, two replicas and three sentinels", nodes: 3, sentinels: 3, clientNodes: 1 },
   { name: "redlock", summary: "Five independent servers", nodes: 5, sentinels: 0, clientNodes: 5 },
+  {
+    name: "cluster",
+    summary: "A Redis Cluster of three primaries and three replicas",
+    nodes: 6,
+    sentinels: 0,
+    clientNodes: 1,
+  },
 ];
 
-export const topologyNames = ["single", "replicated", "sentinel", "redlock"] as const;
+export const topologyNames = ["single", "replicated", "sentinel", "redlock", "cluster"] as const;
 
 export const topologyNamed = (name: string): TopologyShape | undefined =>
   topologies.find((topology) => topology.name === name);

@@ -42,6 +42,16 @@ export interface Failover {
   former: string;
 }
 
+/** The nodes of a Redis Cluster, in shards of two. */
+export interface ClusterGroup {
+  /** The nodes that have the slots at the start. */
+  primaries: readonly RedisNodeHandle[];
+  /** The other node of the same shard. */
+  partnerOf(name: string): RedisNodeHandle;
+  /** Makes this replica the primary of its shard. Resolves when all living nodes redirect clients to it. */
+  promote(name: string): Promise<void>;
+}
+
 /** The running servers of a topology. */
 export interface RunningTopology {
   readonly nodes: readonly RedisNodeHandle[];
@@ -49,6 +59,8 @@ export interface RunningTopology {
   readonly clientNodes: readonly RedisNodeHandle[];
   /** Present where sentinels say who the primary is. */
   readonly sentinelGroup?: SentinelGroup;
+  /** Present in a Redis Cluster. A lock takes it for one server, so that `clientNodes` has only the first node. */
+  readonly cluster?: ClusterGroup;
   /**
    * Deletes all keys and scripts, restarts servers that are down, and gives every server the role that it had at the start.
    */

@@ -110,7 +110,10 @@ describe.each(topologies)("$name", ({ name, nodes, sentinels, clientNodes }) => 
   test("gives the harness the nodes that a client of the local one is given", () => {
     const command = services.harness?.command ?? [];
     const urls = command.filter((_, index) => command[index - 1] === "--redis");
-    expect(urls).toEqual(Array.from({ length: clientNodes }, (_, index) => `redis://node-${index + 1}:6379`));
+    expect(command.includes("--topology")).toBe(name === "cluster");
+    expect(urls).toEqual(
+      Array.from({ length: name === "cluster" ? 0 : clientNodes }, (_, index) => `redis://node-${index + 1}:6379`),
+    );
   });
 
   test("keeps nothing on disk, and replicas follow node 1", () => {

@@ -74,6 +74,7 @@ const redislockCapabilities: LockCapabilities = {
   nodes: 1,
   client: "redis 3",
   sentinel: false,
+  cluster: false,
   commandTimeout: "none",
 };
 

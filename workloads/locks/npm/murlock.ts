@@ -28,6 +28,7 @@ const capabilities: LockCapabilities = {
   nodes: 1,
   client: "redis 4",
   sentinel: false,
+  cluster: false,
   commandTimeout: "none",
 };
 

@@ -43,7 +43,15 @@ const redisKitAutoChanges: readonly ChangedDefault[] = [
 ];
 
 function redisKitCapabilities(renewal: "auto" | "manual"): LockCapabilities {
-  return { renewal, fencing: "none", nodes: 5, client: "redis 5", sentinel: false, commandTimeout: "unsent" };
+  return {
+    renewal,
+    fencing: "none",
+    nodes: 5,
+    client: "redis 5",
+    sentinel: false,
+    cluster: false,
+    commandTimeout: "unsent",
+  };
 }
 
 export default {

@@ -20,6 +20,7 @@ const capabilities: LockCapabilities = {
   nodes: 1,
   client: "redis 5",
   sentinel: false,
+  cluster: false,
   commandTimeout: "unsent",
 };
 

@@ -1,0 +1,332 @@
+# A Redis Cluster of three primaries and three replicas, and the harness beside them. Made by docker/write.ts; change that instead.
+#   mkdir -p harness-results && export HOLDFAST_USER="$(id -u):$(id -g)"
+#   docker compose -f docker/compose/cluster.yaml up --detach --wait && sleep 1
+#   docker compose -f docker/compose/cluster.yaml run --rm harness
+name: holdfast-cluster
+services:
+  node-1:
+    image: docker.io/library/redis:7.2
+    environment:
+      REDIS_CONF: |
+        port 6379
+        protected-mode no
+        bind 0.0.0.0
+        daemonize no
+        dir "/data"
+        logfile ""
+        set-proc-title no
+        save ""
+        appendonly no
+        appendfsync everysec
+        enable-debug-command local
+        repl-diskless-sync-delay 0
+        cluster-enabled yes
+        cluster-replica-no-failover no
+        cluster-allow-replica-migration no
+        cluster-require-full-coverage no
+        cluster-announce-hostname node-1
+        cluster-preferred-endpoint-type hostname
+    entrypoint:
+      - sh
+      - -c
+      - printf '%s' "$$REDIS_CONF" > /data/redis.conf && exec redis-server /data/redis.conf
+    init: true
+    user: redis
+    tmpfs:
+      - /data:mode=0777
+    read_only: true
+    ports:
+      - 127.0.0.1:7001:6379
+    healthcheck:
+      test:
+        - CMD
+        - redis-cli
+        - -p
+        - "6379"
+        - ping
+      interval: 1s
+      timeout: 2s
+      retries: 30
+  node-2:
+    image: docker.io/library/redis:7.2
+    environment:
+      REDIS_CONF: |
+        port 6379
+        protected-mode no
+        bind 0.0.0.0
+        daemonize no
+        dir "/data"
+        logfile ""
+        set-proc-title no
+        save ""
+        appendonly no
+        appendfsync everysec
+        enable-debug-command local
+        repl-diskless-sync-delay 0
+        cluster-enabled yes
+        cluster-replica-no-failover no
+        cluster-allow-replica-migration no
+        cluster-require-full-coverage no
+        cluster-announce-hostname node-2
+        cluster-preferred-endpoint-type hostname
+    entrypoint:
+      - sh
+      - -c
+      - printf '%s' "$$REDIS_CONF" > /data/redis.conf && exec redis-server /data/redis.conf
+    init: true
+    user: redis
+    tmpfs:
+      - /data:mode=0777
+    read_only: true
+    ports:
+      - 127.0.0.1:7002:6379
+    healthcheck:
+      test:
+        - CMD
+        - redis-cli
+        - -p
+        - "6379"
+        - ping
+      interval: 1s
+      timeout: 2s
+      retries: 30
+  node-3:
+    image: docker.io/library/redis:7.2
+    environment:
+      REDIS_CONF: |
+        port 6379
+        protected-mode no
+        bind 0.0.0.0
+        daemonize no
+        dir "/data"
+        logfile ""
+        set-proc-title no
+        save ""
+        appendonly no
+        appendfsync everysec
+        enable-debug-command local
+        repl-diskless-sync-delay 0
+        cluster-enabled yes
+        cluster-replica-no-failover no
+        cluster-allow-replica-migration no
+        cluster-require-full-coverage no
+        cluster-announce-hostname node-3
+        cluster-preferred-endpoint-type hostname
+    entrypoint:
+      - sh
+      - -c
+      - printf '%s' "$$REDIS_CONF" > /data/redis.conf && exec redis-server /data/redis.conf
+    init: true
+    user: redis
+    tmpfs:
+      - /data:mode=0777
+    read_only: true
+    ports:
+      - 127.0.0.1:7003:6379
+    healthcheck:
+      test:
+        - CMD
+        - redis-cli
+        - -p
+        - "6379"
+        - ping
+      interval: 1s
+      timeout: 2s
+      retries: 30
+  node-4:
+    image: docker.io/library/redis:7.2
+    environment:
+      REDIS_CONF: |
+        port 6379
+        protected-mode no
+        bind 0.0.0.0
+        daemonize no
+        dir "/data"
+        logfile ""
+        set-proc-title no
+        save ""
+        appendonly no
+        appendfsync everysec
+        enable-debug-command local
+        repl-diskless-sync-delay 0
+        cluster-enabled yes
+        cluster-replica-no-failover no
+        cluster-allow-replica-migration no
+        cluster-require-full-coverage no
+        cluster-announce-hostname node-4
+        cluster-preferred-endpoint-type hostname
+    entrypoint:
+      - sh
+      - -c
+      - printf '%s' "$$REDIS_CONF" > /data/redis.conf && exec redis-server /data/redis.conf
+    init: true
+    user: redis
+    tmpfs:
+      - /data:mode=0777
+    read_only: true
+    ports:
+      - 127.0.0.1:7004:6379
+    healthcheck:
+      test:
+        - CMD
+        - redis-cli
+        - -p
+        - "6379"
+        - ping
+      interval: 1s
+      timeout: 2s
+      retries: 30
+  node-5:
+    image: docker.io/library/redis:7.2
+    environment:
+      REDIS_CONF: |
+        port 6379
+        protected-mode no
+        bind 0.0.0.0
+        daemonize no
+        dir "/data"
+        logfile ""
+        set-proc-title no
+        save ""
+        appendonly no
+        appendfsync everysec
+        enable-debug-command local
+        repl-diskless-sync-delay 0
+        cluster-enabled yes
+        cluster-replica-no-failover no
+        cluster-allow-replica-migration no
+        cluster-require-full-coverage no
+        cluster-announce-hostname node-5
+        cluster-preferred-endpoint-type hostname
+    entrypoint:
+      - sh
+      - -c
+      - printf '%s' "$$REDIS_CONF" > /data/redis.conf && exec redis-server /data/redis.conf
+    init: true
+    user: redis
+    tmpfs:
+      - /data:mode=0777
+    read_only: true
+    ports:
+      - 127.0.0.1:7005:6379
+    healthcheck:
+      test:
+        - CMD
+        - redis-cli
+        - -p
+        - "6379"
+        - ping
+      interval: 1s
+      timeout: 2s
+      retries: 30
+  node-6:
+    image: docker.io/library/redis:7.2
+    environment:
+      REDIS_CONF: |
+        port 6379
+        protected-mode no
+        bind 0.0.0.0
+        daemonize no
+        dir "/data"
+        logfile ""
+        set-proc-title no
+        save ""
+        appendonly no
+        appendfsync everysec
+        enable-debug-command local
+        repl-diskless-sync-delay 0
+        cluster-enabled yes
+        cluster-replica-no-failover no
+        cluster-allow-replica-migration no
+        cluster-require-full-coverage no
+        cluster-announce-hostname node-6
+        cluster-preferred-endpoint-type hostname
+    entrypoint:
+      - sh
+      - -c
+      - printf '%s' "$$REDIS_CONF" > /data/redis.conf && exec redis-server /data/redis.conf
+    init: true
+    user: redis
+    tmpfs:
+      - /data:mode=0777
+    read_only: true
+    ports:
+      - 127.0.0.1:7006:6379
+    healthcheck:
+      test:
+        - CMD
+        - redis-cli
+        - -p
+        - "6379"
+        - ping
+      interval: 1s
+      timeout: 2s
+      retries: 30
+  cluster:
+    image: docker.io/library/redis:7.2
+    entrypoint:
+      - sh
+      - -c
+      - redis-cli --cluster create node-1:6379 node-2:6379 node-3:6379 node-4:6379 node-5:6379 node-6:6379 --cluster-replicas 1 --cluster-yes; exec sleep infinity
+    init: true
+    user: redis
+    tmpfs:
+      - /data:mode=0777
+    read_only: true
+    depends_on:
+      node-1:
+        condition: service_healthy
+      node-2:
+        condition: service_healthy
+      node-3:
+        condition: service_healthy
+      node-4:
+        condition: service_healthy
+      node-5:
+        condition: service_healthy
+      node-6:
+        condition: service_healthy
+    healthcheck:
+      test:
+        - CMD
+        - sh
+        - -c
+        - redis-cli -h node-1 cluster info | grep -q cluster_state:ok
+      interval: 1s
+      timeout: 2s
+      retries: 30
+  harness:
+    image: holdfast
+    build:
+      context: ../..
+      dockerfile: docker/Dockerfile
+    command:
+      - lock
+      - --topology
+      - cluster
+      - --faults
+      - jitter(base=0.2ms, p99=1.5ms), worker-stop(at=2s, for=3s)
+    user: ${HOLDFAST_USER:-1000:1000}
+    volumes:
+      - type: bind
+        source: ../../harness-results
+        target: /work/harness-results
+        bind:
+          create_host_path: false
+    profiles:
+      - run
+    depends_on:
+      node-1:
+        condition: service_healthy
+      node-2:
+        condition: service_healthy
+      node-3:
+        condition: service_healthy
+      node-4:
+        condition: service_healthy
+      node-5:
+        condition: service_healthy
+      node-6:
+        condition: service_healthy
+networks:
+  default: {}

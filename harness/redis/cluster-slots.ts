@@ -1,0 +1,55 @@
+import { exists, getKeyIndexes } from "@ioredis/commands";
+
+export const SLOTS = 16_384;
+
+/** The hash slot of a key. If it has a hash tag, as in `{user:1}:cart`, only the tag counts. Source: Redis cluster specification. */
+export function keySlot(key: string): number {
+  const tag = /^[^{]*\{([^}]+)\}/.exec(key)?.[1];
+  let crc = 0;
+  // CRC16, XMODEM.
+  for (const byte of Buffer.from(tag ?? key)) {
+    crc ^= byte << 8;
+    for (let bit = 0; bit < 8; bit++) crc = ((crc << 1) ^ (crc & 0x8000 ? 0x1021 : 0)) & 0xffff;
+  }
+  return crc % SLOTS;
+}
+
+/** A command that Redis Cluster would refuse, with two of its keys that are in different slots. */
+export interface CrossSlot {
+  /** Upper case. `MULTI` for a transaction. */
+  command: string;
+  keys: [string, string];
+}
+
+/**
+ * Whether a cluster would answer CROSSSLOT. Keys that a script uses without declaring them are not seen.
+ * @param requests one request, or all requests of a transaction; each is a name and its arguments
+ */
+export function crossSlot(requests: readonly (readonly string[])[]): CrossSlot | undefined {
+  const [first, ...others] = requests.flatMap(keysOf);
+  if (first === undefined || others.length === 0) return undefined;
+  const slot = keySlot(first);
+  const other = others.find((key) => keySlot(key) !== slot);
+  if (other === undefined) return undefined;
+  return { command: requests.length > 1 ? "MULTI" : (requests[0]?.[0] ?? "").toUpperCase(), keys: [first, other] };
+}
+
+/** The keys among the arguments of a request. None for a command that Redis does not have, or with wrong arguments. */
+export function keysOf([name = "", ...args]: readonly string[]): string[] {
+  const lower = name.toLowerCase();
+  if (!exists(lower)) return [];
+  try {
+    return getKeyIndexes(lower, args).flatMap((index) => args[index] ?? []);
+  } catch {
+    return [];
+  }
+}
+
+/** The warning for a user. */
+export function crossSlotWarning({ command, keys }: CrossSlot): string {
+  const [one, other] = keys.map((key) => JSON.stringify(key.length > 80 ? `${key.slice(0, 80)}...` : key));
+  return (
+    `Redis Cluster would refuse ${command} with CROSSSLOT: the keys ${one} and ${other} are in different hash slots. ` +
+    "If you run a cluster, give them one hash tag, as in {name}:a and {name}:b."
+  );
+}

@@ -1,0 +1,170 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Redis } from "ioredis";
+import { numbered } from "../../contracts/fault.ts";
+import { UnavailableError } from "../../core/errors.ts";
+import { field } from "../admin-client.ts";
+import { SLOTS } from "../cluster-slots.ts";
+import { atLeast } from "../find-system.ts";
+import { ownedNode, type RedisNodeHandle, untilInStep } from "../node-handle.ts";
+import { freePort, startRedisServer } from "../server.ts";
+import {
+  firstUnplannedExit,
+  type RunningTopology,
+  revive,
+  serversOf,
+  startTogether,
+  stopAll,
+  type TopologyContext,
+} from "./topology.ts";
+
+export const SHARDS = 3;
+
+/**
+ * Only `redis-failover` promotes a replica, so that a run has no failover that its plan lacks. And a node that is away takes only its
+ * own slots with it.
+ */
+export const CLUSTER_CONFIG = {
+  "cluster-enabled": "yes",
+  "cluster-replica-no-failover": "yes",
+  "cluster-allow-replica-migration": "no",
+  "cluster-require-full-coverage": "no",
+} as const;
+
+const AGREE_TIMEOUT_MS = 30_000;
+/** Before Redis 7.0, the port of the cluster bus is always this far above that of the server. */
+const BUS_PORT_OFFSET = 10_000;
+
+interface Member extends RedisNodeHandle {
+  id: string;
+  busPort: number;
+}
+
+/**
+ * A Redis Cluster: `node:1` to `node:3` are primaries, and `node:4` to `node:6` their replicas. Each node announces its address at
+ * the proxy, so that redirections and replication pass the proxy. The cluster bus does not.
+ */
+export async function startCluster(context: TopologyContext): Promise<RunningTopology> {
+  const members = await startMembers(context);
+  const servers = serversOf(members);
+  const shards = members.slice(0, SHARDS).map((primary, index) => ({ primary, replica: members[SHARDS + index]! }));
+  try {
+    await Promise.all(shards.map(({ primary }, index) => primary.admin.call("CLUSTER", "ADDSLOTS", ...slotsOf(index))));
+    await introduce(members);
+    await Promise.all(shards.map(({ primary, replica }) => replica.admin.call("CLUSTER", "REPLICATE", primary.id)));
+    await Promise.all(shards.map(({ primary, replica }) => untilInStep(primary, [replica])));
+    await Promise.all(members.map(({ admin }) => untilServing(admin)));
+  } catch (error) {
+    await stopAll(servers);
+    throw error;
+  }
+  return {
+    nodes: members,
+    clientNodes: members.slice(0, 1),
+    cluster: {
+      primaries: shards.map(({ primary }) => primary),
+      partnerOf: (name) => members[(members.findIndex((one) => one.name === name) + SHARDS) % members.length]!,
+      promote: (name) => promote(members.find((one) => one.name === name)!, members),
+    },
+    async reset() {
+      await Promise.all(servers.map(revive));
+      for (const { primary, replica } of shards) {
+        if (!(await isOwner(primary, replica))) {
+          await untilInStep(replica, [primary]);
+          await promote(primary, members);
+        }
+        await primary.server?.flush();
+        await untilInStep(primary, [replica]);
+      }
+    },
+    unplannedExit: firstUnplannedExit(servers),
+    stop: () => stopAll(servers),
+  };
+}
+
+function slotsOf(shard: number): number[] {
+  const [from, to] = [Math.round((shard * SLOTS) / SHARDS), Math.round(((shard + 1) * SLOTS) / SHARDS)];
+  return Array.from({ length: to - from }, (_, index) => from + index);
+}
+
+async function startMembers(context: TopologyContext): Promise<Member[]> {
+  const { redis, network } = context;
+  if (redis.container?.network === "published") {
+    throw new UnavailableError(
+      "The nodes of a cluster cannot reach each other in containers on this system. Install Redis, or name one with --redis-bin.",
+      { code: "NO_CLUSTER" },
+    );
+  }
+  const names = numbered("node", 2 * SHARDS);
+  const busPorts = atLeast(redis.version, "7.0.0") ? await Promise.all(names.map(() => freePort())) : [];
+  const servers = await startTogether(
+    names.map((name, index) =>
+      startRedisServer({
+        ...context,
+        name,
+        sourceAddress: network?.sourceAddress?.(name),
+        config: { ...CLUSTER_CONFIG, "cluster-port": busPorts[index]?.toString() ?? [], ...context.config },
+        afterRestart: untilServing,
+      }),
+    ),
+  );
+  return Promise.all(
+    servers.map(async (server, index) => {
+      const node = await ownedNode(server, network);
+      const { admin, address } = node;
+      const busPort = busPorts[index] ?? server.port + BUS_PORT_OFFSET;
+      await admin.config("SET", "cluster-announce-ip", address.host);
+      await admin.config("SET", "cluster-announce-port", address.port);
+      await admin.config("SET", "cluster-announce-bus-port", busPort);
+      await admin.config("REWRITE");
+      await admin.call("CLUSTER", "SET-CONFIG-EPOCH", index + 1);
+      return { ...node, busPort, id: String(await admin.call("CLUSTER", "MYID")) };
+    }),
+  );
+}
+
+/** Every node meets every other, which is quicker than waiting for gossip. */
+async function introduce(members: readonly Member[]): Promise<void> {
+  for (const [index, { admin }] of members.entries()) {
+    for (const { address, busPort } of members.slice(index + 1)) {
+      await admin.call("CLUSTER", "MEET", address.host, address.port, busPort);
+    }
+  }
+  for (const member of members) {
+    await until(`${member.name} does not know all nodes`, async () => {
+      const view = await viewOf(member);
+      return members.every(({ id }) => view.has(id));
+    });
+  }
+}
+
+/** Makes a replica the primary of its slots, and waits until all living nodes redirect clients to it. */
+async function promote(replica: Member, members: readonly Member[]): Promise<void> {
+  await replica.admin.call("CLUSTER", "FAILOVER", "TAKEOVER");
+  for (const member of members.filter(({ server }) => server?.alive)) {
+    await until(`${member.name} does not know that ${replica.name} is a primary`, () => isOwner(replica, member));
+  }
+}
+
+/** Whether a node has slots, as another one sees it. */
+const isOwner = async ({ id }: Member, witness: Member): Promise<boolean> => (await viewOf(witness)).get(id) === true;
+
+/** The nodes that this one knows, by id, and whether they have slots. Their slots follow the eighth field of CLUSTER NODES. */
+async function viewOf({ admin }: Member): Promise<Map<string, boolean>> {
+  const lines = String(await admin.call("CLUSTER", "NODES")).split("\n");
+  return new Map(lines.map((line) => line.trim().split(" ")).map((fields) => [fields[0]!, fields.length > 8]));
+}
+
+/** A primary refuses commands for two seconds after its start. */
+const untilServing = (admin: Redis): Promise<void> =>
+  until(
+    "The cluster is down",
+    async () => field(String(await admin.call("CLUSTER", "INFO")), "cluster_state") === "ok",
+  );
+
+async function until(failure: string, holds: () => Promise<boolean>): Promise<void> {
+  const deadline = performance.now() + AGREE_TIMEOUT_MS;
+  while (!(await holds())) {
+    if (performance.now() > deadline) throw new Error(`${failure} after ${AGREE_TIMEOUT_MS / 1000} s`);
+    await sleep(20);
+  }
+}
