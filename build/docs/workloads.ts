@@ -19,7 +19,7 @@ export function locksPage(): string {
       .filter((lock) => lock.family === family)
       .map(({ name, summary, needsPackage }) => [code(name), summary, needsPackage ? code(needsPackage) : ""]);
   const broken = lockRegistry.filter(({ family }) => family === "broken");
-  return page("Locks", "Names for `--lock`. [Locks](../locks.md) says more, also about locks of your own.", [
+  return page("Locks", "Names for `--lock`. [Choosing a lock](../locks.md) compares their kinds.", [
     `## Controls\n\n${table(
       ["name", "what it is"],
       rows("control").map(([name = "", summary = ""]) => [name, summary]),

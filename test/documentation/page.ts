@@ -1,3 +1,5 @@
+import { stripVTControlCharacters } from "node:util";
+
 /** A page of the documentation as a test sees it: files to write down, and commands to run, in the order of the page. */
 export interface Page {
   /** Blocks of code whose first line is a comment with a file name. */
@@ -11,6 +13,8 @@ export interface DocumentedCommand {
   written: string;
   line: number;
   directives: Directives;
+  /** The `console` block that follows its `sh` block, if it is the last command there. */
+  sample?: string;
 }
 
 /**
@@ -43,6 +47,11 @@ export function readPage(markdown: string): Page {
     const { directives, language = "", body = "" } = match.groups as Record<string, string | undefined>;
     const name = fileName.exec(body.split("\n", 1)[0] ?? "")?.groups?.name;
     if (language !== "sh" && name !== undefined) files.push({ name, contents: body });
+    if (language === "console") {
+      const last = commands.at(-1);
+      if (!last || last.sample !== undefined) throw new Error(`this sample output follows no command:\n${body}`);
+      last.sample = body;
+    }
     if (language !== "sh") continue;
     const parsed = parseDirectives([ofPage, directives].filter((text) => text !== undefined).join("; "));
     const line = markdown.slice(0, match.index).split("\n").length;
@@ -66,6 +75,30 @@ export function unmarkedCommands(markdown: string): string[] {
 export function shortened({ written, directives: { replace } }: DocumentedCommand): string {
   return replace.reduce((text, [from, to]) => text.replaceAll(from, to), written);
 }
+
+/**
+ * The lines of a sample that the real output does not have in this order. Figures, ids and line breaks differ from run to run, and
+ * do not count. `...` stands for anything.
+ */
+export function missingFrom(output: string, sample: string): string[] {
+  const real = shapeOf(output);
+  let from = 0;
+  return sample
+    .split(/\n|\.\.\./)
+    .filter((line) => shapeOf(line) !== "")
+    .filter((line) => {
+      const at = real.indexOf(shapeOf(line), from);
+      if (at >= 0) from = at + shapeOf(line).length;
+      return at < 0;
+    });
+}
+
+const shapeOf = (text: string): string =>
+  stripVTControlCharacters(text)
+    .replace(/\d{8}T\d{6}Z-\w+/g, "0")
+    .replace(/\d[\d,.]*( (µs|ms|s|min)\b)?/g, "0")
+    .replace(/[\s─]+/g, " ")
+    .trim();
 
 function linesOf(body: string): string[] {
   return body

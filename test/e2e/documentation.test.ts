@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { readPage, unmarkedCommands } from "../documentation/page.ts";
+import { missingFrom, readPage, unmarkedCommands } from "../documentation/page.ts";
 import { pagePaths, readersFolder, removeFolder, runPage } from "../documentation/run-page.ts";
 
 /** `npm run soak:docs` runs every command as it is written; otherwise the long ones are shortened as the pages say. */
@@ -17,6 +17,10 @@ describe.concurrent("the commands of the documentation work as pasted", () => {
       const { exit: usual, soakExit } = expected[index]!.directives;
       const exit = full ? (soakExit ?? usual) : usual;
       expect(exit, `${path}: ${command}\nended with ${exitCode}:\n${output}`).toContain(exitCode);
+      // A busy machine may end a run with another of its exit codes, and then with other words.
+      const { sample } = expected[index]!;
+      if (sample === undefined || exitCode !== usual[0]) return;
+      expect(missingFrom(output, sample), `${path}: the sample output of ${command}\n${output}`).toEqual([]);
     });
   });
 });

@@ -5,7 +5,7 @@ import { lockResultSchema } from "../../harness/results/lock-schema.ts";
 import { matrixResultSchema } from "../../harness/results/matrix-schema.ts";
 import { folderForTest, latestRun, startHarness } from "./run-harness.ts";
 
-/** One row of "Public bug reports" in docs/explore.md. */
+/** A public bug report. */
 interface Bug {
   what: string;
   reports: readonly string[];

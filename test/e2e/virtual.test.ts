@@ -27,7 +27,7 @@ test("harness lock --virtual: the usual result, which says that it is simulated,
   expect(second.events).toEqual(first.events);
 });
 
-/** What these cells come to on real processes: docs/matrix.md and the tests of `harness matrix`. */
+/** What these cells come to on real processes. */
 const ON_REAL_PROCESSES = {
   "set-nx slow-job": "broke",
   "set-nx delayed-delete": "held",

@@ -8,7 +8,7 @@ import { lockRegistry } from "../../workloads/locks/registry.ts";
 const bin = resolve("dist/harness/cli/bin.js");
 const folder = resolve("harness-results/defects");
 
-/** The mistakes in "What to know about single libraries" of docs/matrix.md, as the start of the tag of their finding. */
+/** The defects of docs/defects.md, as the start of the tag of their finding. */
 const KNOWN: Readonly<Record<string, readonly string[]>> = {
   "redlock-5": ["validity: dead grant", "hang: acquire"],
   "redlock-5-using": ["hygiene: lost after release"],

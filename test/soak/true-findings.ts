@@ -1,4 +1,4 @@
-/** What is true of a sound lock in a scenario, also on a quiet machine: docs/matrix.md shows it measured. */
+/** What is true of a sound lock in a scenario, also on a quiet machine. */
 interface TrueFindings {
   scenarios: readonly string[];
   locks: readonly string[];

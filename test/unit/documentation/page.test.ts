@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { readPage, shortened } from "../../documentation/page.ts";
+import { missingFrom, readPage, shortened } from "../../documentation/page.ts";
 
 const page = `
 <!-- test page: env HARNESS_QUIET=true -->
@@ -45,4 +45,17 @@ test("a directive with a mistake in it, or a skip without a reason, is refused",
   for (const wrong of ["exit one", "skip", "skip because no", "replace a with b"]) {
     expect(() => readPage(`<!-- test: ${wrong} -->\n\`\`\`sh\nls\n\`\`\`\n`)).toThrow("not understood");
   }
+});
+
+test("sample output belongs to the last command before it", () => {
+  const { commands } = readPage("```sh\nls\npwd\n```\n\nYou see:\n\n```console\n/home\n```\n");
+  expect(commands.map(({ sample }) => sample)).toEqual([undefined, "/home\n"]);
+  expect(() => readPage("```console\n/home\n```\n")).toThrow("follows no command");
+});
+
+test("a sample may differ in figures and line breaks, but not in words or order", () => {
+  const output = "Jobs   1,301\nP99  4.8 ms\nPASSED  No job\n        ran twice.\n";
+  expect(missingFrom(output, "Jobs 29\nP99 1.2 s\nPASSED  No job ran ...\n")).toEqual([]);
+  expect(missingFrom(output, "Jobs 29\nLost 0\n")).toEqual(["Lost 0"]);
+  expect(missingFrom(output, "PASSED\nJobs 29\n")).toEqual(["Jobs 29"]);
 });
