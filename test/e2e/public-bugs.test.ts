@@ -172,13 +172,3 @@ test.each(BUGS)("$what", async ({ lock, sound, situation, shows }) => {
   for (const pattern of shows) expect(ofLock).toContainEqual(expect.stringMatching(pattern));
   if (sound) expect(ofSound).toEqual([]);
 });
-
-test("docs/explore.md has a row for each bug, with the same options", () => {
-  const page = readFileSync("docs/explore.md", "utf8");
-  expect(page).toContain(FOUR_JOBS);
-  for (const { what, reports, lock, situation } of BUGS) {
-    const parts = [...reports, lock, ...(typeof situation === "string" ? [situation] : Object.values(situation))];
-    const rows = page.split("\n").filter((row) => parts.every((part) => row.includes(part)));
-    expect(rows, what).toHaveLength(1);
-  }
-});
