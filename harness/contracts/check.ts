@@ -23,6 +23,36 @@ export interface Finding {
   /** True: no lock can prevent it. It is shown, but does not fail the run. */
   inherent?: boolean | undefined;
   evidence: readonly Evidence[];
+  /** The judge adds this field and the following ones. Results of older versions have none of them. */
+  kind?: "violation" | "warning" | "limit" | undefined;
+  /** The property that it belongs to: `mutual exclusion`. */
+  property?: string | undefined;
+  /** For a limit: what no lock can prevent. */
+  limit?: Limit | undefined;
+  /** The finding that it follows from, as `check: class`. */
+  causedBy?: string | undefined;
+  /** Absent: the events show no cause. */
+  diagnosis?: Diagnosis | undefined;
+  /** The title of its class, for a check that reports do not know. */
+  title?: string | undefined;
+}
+
+/**
+ * - `outlived lease`: a job, a pause or an outage lasted longer than the lease.
+ * - `lost writes`: Redis lost writes that it had acknowledged, or its clock moved.
+ * - `late grant`: the reply to an acquire came after the lease had ended.
+ * - `redelivery`: a job came again, because its worker died or its acknowledgement was lost.
+ */
+export const LIMITS = ["outlived lease", "lost writes", "late grant", "redelivery"] as const;
+export type Limit = (typeof LIMITS)[number];
+
+/** Why something happened. */
+export interface Diagnosis {
+  /** One or more sentences. */
+  cause: string;
+  /** `proven`: the events of the evidence prove it. */
+  certainty: "proven" | "likely";
+  fix?: string | undefined;
 }
 
 /** The events of one arm in one round, in the order of time. */

@@ -125,6 +125,10 @@ const planWithoutTrials = z.object({
   slowsFloods: z.boolean().optional(),
   /** True: the run records all commands of the lock's servers. This costs throughput. */
   trace: z.boolean().optional(),
+  /** True: Holdfast chose this situation, as in a search. What no lock can prevent in it is a limit, and no violation. */
+  excusesLimits: z.boolean().optional(),
+  /** The modules with the user's own checks. */
+  checks: z.array(z.string()).readonly().optional(),
   /** The name of the fault profile. Absent: the faults were given one by one. */
   profile: z.string().optional(),
 });

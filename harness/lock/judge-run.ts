@@ -8,6 +8,8 @@ import { indexRound, type RoundIndex } from "../history/round-index.ts";
 import { groupByCause, tagOf, uniteFindings } from "../results/causes.ts";
 import type { ArmResult, ExploredLock, FaultRecord, LockResult, TrialResult } from "../results/lock-schema.ts";
 import { sum } from "../statistics/sums.ts";
+import type { Property } from "../verdict/property.ts";
+import { mergeProperties } from "../verdict/verdict.ts";
 import { chosenTtlMs, renewalOf } from "./checks/hold-commands.ts";
 import { holdsOf } from "./checks/holds.ts";
 import {
@@ -22,6 +24,7 @@ import {
 } from "./checks/registry.ts";
 import { MAX_LATE_NS, traceLateness } from "./checks/trace-times.ts";
 import { crossSlotWarnings } from "./cluster-warnings.ts";
+import { judgeLock } from "./judge.ts";
 import { excused, isLimit, nobodyRenews, unreached, whyTooLate } from "./matrix/judge-cell.ts";
 import { adviceOf } from "./result/advice.ts";
 import { armResultOf } from "./result/arm-figures.ts";
@@ -45,6 +48,7 @@ export interface LockRunMeta
 
 interface JudgedRun extends CheckOutcome {
   trials: TrialResult[];
+  properties: Property[];
 }
 
 interface JudgeOptions {
@@ -75,6 +79,14 @@ export function judgeRun({ plan, armRounds }: CheckedRun, { scenarios, explored 
   });
   return {
     findings: gravestFirst(uniteFindings([findings, ...trials.map((trial) => trial.findings)])),
+    properties: mergeProperties([
+      ...judgeLock({ plan, armRounds: compared }).properties,
+      ...(plan.trials ?? []).flatMap((trial) => {
+        const run = { plan: { ...trial.plan, excusesLimits: true }, armRounds: roundsOfPlan(armRounds, trial.plan) };
+        return judgeLock(run).properties;
+      }),
+      ...explored.flatMap(({ properties = [] }) => properties),
+    ]),
     judged: comparison.judged,
     doubts: [...comparison.doubts, ...doubtsAbout(suspicions, explored)],
     notJudged: [comparison, ...trials].flatMap(({ notJudged }) => notJudged),
@@ -264,6 +276,7 @@ export function assembleLockResult(
       ttlMs: plan.ttlMs,
     },
     checks: judged,
+    properties: outcome.properties,
     findings: findings.map((finding) => ({ ...finding, evidence: finding.evidence.map((event) => ({ ...event })) })),
     faults,
     arms,

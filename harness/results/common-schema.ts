@@ -1,4 +1,5 @@
 import { z } from "zod";
+import { LIMITS } from "../contracts/check.ts";
 import { historyEventSchema } from "../contracts/history-schema.ts";
 import { verdictShape } from "../verdict/property.ts";
 
@@ -13,6 +14,14 @@ export const findingSchema = z.object({
   count: z.int(),
   message: z.string(),
   inherent: z.boolean().optional(),
+  kind: z.enum(["violation", "warning", "limit"]).optional(),
+  property: z.string().optional(),
+  limit: z.enum(LIMITS).optional(),
+  causedBy: z.string().optional(),
+  diagnosis: z
+    .object({ cause: z.string(), certainty: z.enum(["proven", "likely"]), fix: z.string().optional() })
+    .optional(),
+  title: z.string().optional(),
   evidence: z.array(
     historyEventSchema.extend({
       note: z.string().optional(),

@@ -1,6 +1,7 @@
 import { z } from "zod";
 import { changedDefaultSchema } from "../contracts/lock-plan.ts";
-import { envelopeShape } from "./common-schema.ts";
+import { propertySchema } from "../verdict/property.ts";
+import { envelopeShape, findingSchema } from "./common-schema.ts";
 
 /** A latency distribution. `hdr` is the HdrHistogram V2 compressed base64 of the values in ns, so that results merge exactly. */
 export const latencySchema = z.object({
@@ -227,6 +228,8 @@ const exploredLockSchema = z.object({
   schedules: z.int(),
   /** The mistakes of the lock, the worst first. Limits that every lock has are left out. */
   mistakes: z.array(z.string()),
+  /** What the search says of each property. It is part of the result's table. */
+  properties: z.array(propertySchema).optional(),
   /** The command that searches for longer. */
   command: z.string(),
 });
@@ -264,6 +267,8 @@ export const lockResultSchema = z.object({
   /** Absent: the run had no trials, for example because the user chose the faults. */
   trials: z.array(trialSchema).optional(),
   explored: z.array(exploredLockSchema).optional(),
+  /** What looks wrong, and did no harm. */
+  suspicions: z.array(findingSchema).optional(),
   warnings: z.array(z.string()),
   /** Reasons to doubt the run, as sentences. If there is one, the run cannot pass. */
   doubts: z.array(z.string()).optional(),

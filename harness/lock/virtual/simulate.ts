@@ -42,7 +42,13 @@ export interface Simulated extends CheckOutcome {
  * Carries out a lock plan in virtual time, and judges it. The same input gives the same output, to the byte. This thread must
  * have been made ready for it by `prepareThread`.
  */
-export async function simulate({ plan, seed = plan.seed, checks, ...rest }: ToSimulate): Promise<Simulated> {
+export async function simulate({ checks, ...options }: ToSimulate): Promise<Simulated> {
+  const armRounds = await simulateRounds(options);
+  return { armRounds, ...runChecks({ plan: options.plan, armRounds }, checks) };
+}
+
+/** Carries out a lock plan in virtual time. */
+export async function simulateRounds({ plan, seed = plan.seed, ...rest }: ToSimulate): Promise<ArmRound[]> {
   const armRounds: ArmRound[] = [];
   for (const turn of turnsOf(plan)) {
     const events: HistoryEvent[] = [];
@@ -50,7 +56,7 @@ export async function simulate({ plan, seed = plan.seed, checks, ...rest }: ToSi
     events.sort((a, b) => a.atNs - b.atNs);
     armRounds.push({ arm: turn.arm.name, round: turn.round.round, events });
   }
-  return { armRounds, ...runChecks({ plan, armRounds }, checks) };
+  return armRounds;
 }
 
 export interface RoundToSimulate {
