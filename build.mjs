@@ -21,10 +21,13 @@ import { basename, dirname, join, relative } from "node:path";
 import { fileURLToPath } from "node:url";
 import { writeCommonJs } from "./build/commonjs.mjs";
 import { pruneTypes } from "./build/prune-types.mjs";
+import { sourceCommit } from "./build/source-commit.mjs";
 import { thirdPartyLicences } from "./build/third-party-licences.mjs";
 
 const root = dirname(fileURLToPath(import.meta.url));
 const flags = new Set(process.argv.slice(2));
+// For an installation from a git URL, npm prepares a clone and packs it without `prepack`.
+if (flags.has("--prepare") && process.env._PACOTE_NO_PREPARE_ && !existsSync(join(root, "dist"))) flags.add("--types");
 
 // Small packages that every start needs, or that only a report needs: bundled, since loading them one file at a time
 // more than doubles the start-up time. All else stays an import, resolved where the package is installed.
@@ -177,6 +180,7 @@ try {
     pruneTypes(join(fresh, "types"), kept);
   }
   writeFileSync(join(fresh, "built-from"), stamp);
+  writeFileSync(join(fresh, "commit.json"), JSON.stringify(sourceCommit(root)));
   const old = `${fresh}.old`;
   if (existsSync(join(root, "dist"))) renameSync(join(root, "dist"), old);
   renameSync(fresh, join(root, "dist"));

@@ -1,6 +1,6 @@
 # The harness with a Redis inside: `docker run --rm holdfast lock` needs nothing else.
 #   docker build -f docker/Dockerfile -t holdfast .
-ARG NODE_IMAGE=docker.io/library/node:20-slim
+ARG NODE_IMAGE=docker.io/library/node:24-slim
 
 FROM ${NODE_IMAGE} AS build
 WORKDIR /source

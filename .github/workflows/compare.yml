@@ -21,12 +21,12 @@ jobs:
       BASE_BRANCH: ${{ github.base_ref || github.ref_name }}
       BASE_COMMIT: ${{ github.event.pull_request.base.sha || github.event.before }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           fetch-depth: 0
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 24
           cache: npm
       - name: Build the head
         run: npm ci
@@ -45,14 +45,14 @@ jobs:
         run: npm run ci:compare -- --base "$RUNNER_TEMP/base" --baseline baseline --out ci-results
       - name: The report, one HTML file
         if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: report
           path: ci-results/report.html
           if-no-files-found: ignore
       - name: The results that later changes are held against
         if: success()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: baseline
           path: ci-results/baseline

@@ -10,14 +10,14 @@ jobs:
       matrix:
         shard: [1, 2, 3, 4, 5]
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
-        with: { node-version: 22, cache: npm }
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with: { node-version: 24, cache: npm }
       - run: npm ci
-      - run: npx harness converge --crdt document --schedules 5000000 --seed 7 --shard ${{ matrix.shard }}/5
+      - run: npx --no-install harness converge --crdt document --schedules 5000000 --seed 7 --shard ${{ matrix.shard }}/5
         # A finding is the whole's to tell.
         continue-on-error: true
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: part-${{ matrix.shard }}
           path: harness-results
@@ -25,13 +25,13 @@ jobs:
     needs: part
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
-        with: { node-version: 22, cache: npm }
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with: { node-version: 24, cache: npm }
       - run: npm ci
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v7
         with: { path: parts, pattern: part-* }
-      - run: npx harness merge parts --reporter terminal,html,markdown,github
-      - uses: actions/upload-artifact@v4
+      - run: npx --no-install harness merge parts --reporter terminal,html,markdown,github
+      - uses: actions/upload-artifact@v6
         if: always()
         with: { name: converge, path: harness-results }

@@ -1,10 +1,10 @@
 import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { packageRoot } from "../core/folders.ts";
+import { builtFile, packageRoot } from "../core/folders.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 
-/** The version of Holdfast. `commit` and `dirty` are null outside of a checkout. */
+/** The version of Holdfast. `commit` and `dirty` are null if the build did not know them. */
 export interface ToolFacts {
   version: string;
   commit: string | null;
@@ -29,9 +29,14 @@ export function toolFacts(): ToolFacts {
   const root = packageRoot();
   // If the package is installed in the repository of a user, the commit of that repository must not be used.
   const commit = existsSync(join(root, ".git")) ? git(root, "rev-parse", "HEAD") : undefined;
-  if (commit === undefined) return { version: version(), commit: null, dirty: null };
+  if (commit === undefined) return { version: version(), ...builtFrom() };
   const status = git(root, "status", "--porcelain", "--untracked-files=no");
   return { version: version(), commit, dirty: status === undefined ? null : status !== "" };
+}
+
+function builtFrom(): Omit<ToolFacts, "version"> {
+  const file = builtFile("commit.json");
+  return existsSync(file) ? JSON.parse(readFileSync(file, "utf8")) : { commit: null, dirty: null };
 }
 
 /**

@@ -1,10 +1,16 @@
-import { readdirSync, readFileSync } from "node:fs";
 import type { Readable } from "node:stream";
 import { StringDecoder } from "node:string_decoder";
 import { setTimeout as sleep } from "node:timers/promises";
+import { requireSignals } from "../core/platform.ts";
 import { untilProcess } from "../core/process-state.ts";
 import { type Supervisor, spawnForeign } from "../core/supervisor/parent.ts";
-import { identify, isAlive, type ProcessIdentity, signalProcess } from "../core/supervisor/process-identity.ts";
+import {
+  descendantsOf,
+  identify,
+  isAlive,
+  type ProcessIdentity,
+  signalProcess,
+} from "../core/supervisor/process-identity.ts";
 
 export interface ProgramOptions {
   supervisor: Supervisor;
@@ -43,6 +49,7 @@ const LOOK_EVERY_MS = 20;
 
 /** Starts a program in a new process group. */
 export function startProgram({ supervisor, command, cwd, env, onLine }: ProgramOptions): Program {
+  requireSignals();
   const [file = "", ...args] = command;
   const child = spawnForeign(supervisor, file, args, {
     cwd,
@@ -64,7 +71,7 @@ export function startProgram({ supervisor, command, cwd, env, onLine }: ProgramO
   let family: readonly ProcessIdentity[] = first ? [first] : [];
   /** The first process and all processes that it started, if they still run. */
   const living = () => {
-    const started = family.flatMap((one) => descendantsOf(one.pid)).flatMap((each) => identify(each) ?? []);
+    const started = descendantsOf(family);
     const all = new Map([...family, ...started].map((one) => [one.pid, one]));
     family = [...all.values()].filter((one) => isAlive(one));
     return family;
@@ -122,24 +129,4 @@ export function readLines(output: Readable, onLine: (line: string) => void): Pro
       resolve();
     }),
   );
-}
-
-/** All processes that a process started, directly or not. Only Linux can list them. On other systems, only the process group is known. */
-function descendantsOf(pid: number): number[] {
-  const children = readThreads(pid).flatMap((thread) => {
-    try {
-      return readFileSync(`/proc/${pid}/task/${thread}/children`, "utf8").trim().split(" ").filter(Boolean).map(Number);
-    } catch {
-      return [];
-    }
-  });
-  return children.flatMap((child) => [child, ...descendantsOf(child)]);
-}
-
-function readThreads(pid: number): string[] {
-  try {
-    return readdirSync(`/proc/${pid}/task`);
-  } catch {
-    return [];
-  }
 }

@@ -1,6 +1,7 @@
 import { join } from "node:path";
 import { messageOf, UnavailableError, UsageError } from "../core/errors.ts";
 import { cacheFolder } from "../core/folders.ts";
+import { requireSignals } from "../core/platform.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
 import { findContainer } from "./container.ts";
 import {
@@ -36,6 +37,7 @@ export interface FindRedisOptions {
  * @throws UnavailableError when no Redis is found, or the named binary is too old. The message says what to do
  */
 export async function findRedis(options: FindRedisOptions = {}): Promise<RedisInstallation> {
+  requireSignals();
   const { onProgress, supervisor, system = thisMachine(supervisor) } = options;
   if (options.runtime === "docker") return await findEngine(options, system);
   const tried: string[] = [];
@@ -129,7 +131,6 @@ const WAYS_TO_GET_REDIS = [
   "macOS:           brew install redis",
   "Without root:    conda create --prefix ./redis --channel conda-forge redis-server    then add --redis-bin ./redis/bin",
   "Docker:          docker run --rm --detach --publish 127.0.0.1:6379:6379 redis:7.2    then add --redis redis://127.0.0.1:6379",
-  "Windows:         wsl --install, then in its Ubuntu: sudo apt-get install redis-server",
 ] as const;
 
 /** @param tried one line for each way that was tried, and why it gave nothing */

@@ -57,7 +57,7 @@ describe("what is packed", () => {
   test("is the built command, the types of the public interface, and the notices; no sources, no tests, no maps", () => {
     const paths = packed.files.map(({ path }) => path);
     expect(
-      paths.filter((path) => !/^(dist|docs)\/|^(README|CHANGELOG)\.md$|^LICENSE$|^package\.json$/.test(path)),
+      paths.filter((path) => !/^(bin|dist|docs)\/|^(README|CHANGELOG)\.md$|^LICENSE$|^package\.json$/.test(path)),
     ).toEqual([]);
     expect(paths.filter((path) => /\.map$|(?<!\.d)\.ts$|\.test\./.test(path))).toEqual([]);
     expect(paths).toContain("dist/types/harness/api/library.d.cts");

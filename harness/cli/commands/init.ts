@@ -29,11 +29,14 @@ export const command = defineCommand({
       write(file, contents);
       io.stdout(`wrote  ${path}: ${does}\n`);
     }
-    const missing = ["holdfast", "ioredis"].filter((name) => !canResolve(name, folder) || !isNamed(name, folder));
-    if (missing.length > 0)
-      io.stdout(
-        `\nThe examples import ${missing.join(" and ")}, which this package does not name: npm i -D ${missing.join(" ")}\n`,
-      );
+    // The registry does not have Holdfast, so its name alone must never be installed.
+    for (const [name, source] of Object.entries({
+      holdfast: "git+URL (the URL of its repository)",
+      ioredis: "ioredis",
+    })) {
+      if (canResolve(name, folder) && isNamed(name, folder)) continue;
+      io.stdout(`\nThe examples import ${name}, which this package does not name: npm i -D ${source}\n`);
+    }
     io.stdout("\nNext: npx harness lock, and npx harness converge\n");
     if (application !== undefined) {
       io.stdout(`Your package has workers of a queue. Can they do a job twice? ${application}\n`);
@@ -73,7 +76,7 @@ export function filesFor(application: string | undefined): readonly Template[] {
       # (https://www.npmjs.com/package/holdfast, "Your application"). Then remove the #.
       # - run: ${application}
       #   if: always()`;
-  const before = "\n      - uses: actions/upload-artifact@v4";
+  const before = "\n      - uses: actions/upload-artifact@v6";
   return templates.map((file) => ({ ...file, contents: file.contents.replace(before, `${step}${before}`) }));
 }
 
@@ -261,20 +264,21 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 15
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 24
           cache: npm
       - run: npm ci
+      # --no-install: if holdfast is missing in package.json, npx must not fetch another package named "harness".
       # Exit code 1: a lock failed, or replicas did not converge.
       # Exit code 2: too few jobs ran twice without the lock, so the run could not test it. Use a longer --duration or
       # longer jobs.
       # A fixed seed gives the same jobs and faults in every build. For new ones each day: --seed $(date +%Y%m%d).
-      - run: npx harness lock --seed 7 --reporter terminal,html,markdown,github
-      - run: npx harness converge --seed 7 --reporter terminal,html,markdown,github
+      - run: npx --no-install harness lock --seed 7 --reporter terminal,html,markdown,github
+      - run: npx --no-install harness converge --seed 7 --reporter terminal,html,markdown,github
         if: always()
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         if: always()
         with:
           name: harness-results

@@ -48,12 +48,39 @@ function stateFromProc(pid: number): ProcessState | undefined {
   }
 }
 
-function stateFromPs(pid: number): ProcessState | undefined {
-  const { stdout } = spawnSync("ps", ["-o", "stat=,lstart=", "-p", String(pid)], {
-    encoding: "utf8",
-    env: { ...process.env, LC_ALL: "C" },
-  });
-  return parsePs(stdout ?? "");
+const ps = (...args: string[]): string =>
+  spawnSync("ps", args, { encoding: "utf8", env: { ...process.env, LC_ALL: "C" } }).stdout ?? "";
+
+const stateFromPs = (pid: number): ProcessState | undefined => parsePs(ps("-o", "stat=,lstart=", "-p", String(pid)));
+
+/** All running processes that these processes started, directly or not. */
+export function descendantsOf(parents: readonly ProcessIdentity[]): ProcessIdentity[] {
+  const childrenOf = process.platform === "linux" ? childrenFromProc : childrenFromPs();
+  const below = ({ pid }: ProcessIdentity): ProcessIdentity[] => childrenOf(pid).flatMap((one) => [one, ...below(one)]);
+  return parents.flatMap(below);
+}
+
+function childrenFromProc(pid: number): ProcessIdentity[] {
+  const unlessGone = (read: () => string[]) => {
+    try {
+      return read();
+    } catch {
+      return [];
+    }
+  };
+  return unlessGone(() => readdirSync(`/proc/${pid}/task`))
+    .flatMap((thread) => unlessGone(() => readFileSync(`/proc/${pid}/task/${thread}/children`, "utf8").split(" ")))
+    .flatMap((child) => (child.trim() && identify(Number(child))) || []);
+}
+
+/** Asks `ps` once for all processes. */
+function childrenFromPs(): (pid: number) => ProcessIdentity[] {
+  const table = [...ps("-A", "-o", "pid=,ppid=,stat=,lstart=").matchAll(/^ *(\d+) +(\d+) (.*)$/gm)];
+  return (parent) =>
+    table.flatMap(([, pid, ppid, rest = ""]) => {
+      const state = Number(ppid) === parent ? parsePs(rest) : undefined;
+      return state === undefined || state.zombie ? [] : { pid: Number(pid), startTime: state.startTime };
+    });
 }
 
 /** Every process of a run has this variable, so that processes that were never registered are found too. */

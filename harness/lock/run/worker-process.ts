@@ -1,6 +1,7 @@
 import { Channel, childProcessPort, type Port } from "../../core/channel.ts";
 import { HarnessError, lastErrorLine, messageOf, UsageError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
+import { requireSignals } from "../../core/platform.ts";
 import { untilProcess } from "../../core/process-state.ts";
 import { blankSecrets } from "../../core/secrets.ts";
 import { StorageError } from "../../core/storage-error.ts";
@@ -180,6 +181,7 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
 
 /** Starts a process of this machine in which a `LockWorker` runs. */
 export function startLocalProcess(supervisor: Supervisor): ProcessHandle {
+  requireSignals();
   const args = ["--enable-source-maps", builtFile("harness/lock/worker/entry.js")];
   const child = spawnOwned(supervisor, process.execPath, args, {
     serialization: "advanced",

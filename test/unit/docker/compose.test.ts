@@ -137,7 +137,7 @@ describe("the image", () => {
     expect(instructions.filter((line) => line.startsWith("FROM "))).toHaveLength(2);
     expect(last("USER")).toBe("USER node");
     expect(instructions.indexOf(last("USER")!)).toBeLessThan(instructions.indexOf(last("ENTRYPOINT")!));
-    expect(dockerfile).toContain("node:20-slim");
+    expect(dockerfile).toContain("node:24-slim");
     expect(dockerfile).not.toMatch(/:latest|^ADD /m);
   });
 

@@ -137,7 +137,6 @@ describe("a Redis that was not named", () => {
       "brew install redis",
       "conda-forge redis-server",
       "docker run",
-      "wsl --install",
       "--redis-bin",
     ]) {
       expect(error.message).toContain(part);

@@ -1,0 +1,10 @@
+import { UnavailableError } from "./errors.ts";
+
+/** @throws UnavailableError on Windows, which has no signals to pause a process */
+export function requireSignals(): void {
+  if (process.platform !== "win32") return;
+  throw new UnavailableError(
+    "This run pauses and ends processes with signals, which Windows does not have. Run it in WSL: `wsl --install`, then install Node and Holdfast there.",
+    { code: "NEEDS_WSL" },
+  );
+}

@@ -1,0 +1,38 @@
+import { afterEach, expect, test } from "vitest";
+import { startProgram } from "../../../../harness/app/program.ts";
+import { startSupervisor } from "../../../../harness/core/supervisor/parent.ts";
+import { descendantsOf, identify, isAlive } from "../../../../harness/core/supervisor/process-identity.ts";
+import { startLocalProcess } from "../../../../harness/lock/run/worker-process.ts";
+import { findRedis } from "../../../../harness/redis/find.ts";
+
+const actual = process.platform;
+const pretend = (value) => Object.defineProperty(process, "platform", { value });
+afterEach(() => pretend(actual));
+
+test("on Windows, whatever needs signals says to use WSL before it starts anything", async () => {
+  pretend("win32");
+  const refusal = expect.objectContaining({ exitCode: 69, message: expect.stringContaining("WSL") });
+  await expect(findRedis()).rejects.toEqual(refusal);
+  expect(() => startLocalProcess(undefined)).toThrow(refusal);
+  expect(() => startProgram({})).toThrow(refusal);
+});
+
+test("without /proc, a program ends with the workers that its launcher started", async () => {
+  const supervisor = await startSupervisor({ runId: `platform-${process.pid}` });
+  pretend("darwin");
+  try {
+    const lines = [];
+    const onLine = (line) => lines.push(line);
+    // Like npm, this launcher ends at SIGTERM and leaves its worker.
+    const command = ["sleep 60 & echo $!; wait"];
+    const program = startProgram({ supervisor, command, cwd: ".", env: process.env, onLine });
+    await expect.poll(() => lines, { timeout: 30_000 }).toHaveLength(1);
+    const worker = identify(Number(lines[0]));
+    expect(descendantsOf([identify(program.pid)])).toEqual([worker]);
+    expect(await program.end(30_000)).toBe(true);
+    expect(isAlive(worker)).toBe(false);
+  } finally {
+    pretend(actual);
+    await supervisor.close();
+  }
+});
