@@ -1,4 +1,4 @@
-import Module, { register } from "node:module";
+import Module, { type ResolveFnOutput, type ResolveHookContext, register } from "node:module";
 import { sep } from "node:path";
 import { pathToFileURL } from "node:url";
 import { builtFile } from "../core/folders.ts";
@@ -45,9 +45,7 @@ export function enterScope(scope: ModuleScope = HARNESS): void {
 export function installScopes(): void {
   replaceRequireCache();
   loadReExports();
-  register(`data:text/javascript,${encodeURIComponent(RESOLVE_HOOK)}`, {
-    data: { sharedNumbers, built: pathToFileURL(builtFile("") + sep).href },
-  });
+  installResolveHook({ sharedNumbers, built: pathToFileURL(builtFile("") + sep).href });
 }
 
 /** Node does not document these members, but many tools replace them. */
@@ -92,32 +90,57 @@ function loadReExports(): void {
   };
 }
 
-/**
- * Node calls this module for each import, in another thread. It gives the imported module the query of the importing one.
- * For `lock.js?copy=3&start=12`, these are `helper.js?copy=3&start=12` and `node_modules/a/index.js?copy=3`.
- * CommonJS and TypeScript have no query, so they get that of the current scope. Virtual time stands still until the import is done.
- */
-const RESOLVE_HOOK = `
-const LIBRARY = "harness/api/library.js";
-// A project can have another installation than the one that runs.
-const installations = new Set();
-const isHoldfast = (url) => [...installations].some((folder) => url.startsWith(folder));
-const isJiti = (url) => url.includes("/node_modules/jiti/");
-const needsQuery = (url) => url.startsWith("file:") && !url.includes("copy=") && !isHoldfast(url) && !isJiti(url);
-
-let ofCurrentScope;
-
-export function initialize({ sharedNumbers, built }) {
-  ofCurrentScope = sharedNumbers;
-  installations.add(built);
+interface HookData {
+  sharedNumbers: Int32Array;
+  /** The URL of the folder of this build. */
+  built: string;
 }
 
+/**
+ * Gives an imported module the query of the importing one.
+ * For `lock.js?copy=3&start=12`, these are `helper.js?copy=3&start=12` and `node_modules/a/index.js?copy=3`.
+ * CommonJS and TypeScript have no query, so they get that of the current scope. Virtual time stands still until the import is done.
+ * Before Node 26, this function runs in another thread, from its text. So it may use nothing around it.
+ */
+function scopedUrls({ sharedNumbers, built }: HookData): (url: string, parentUrl?: string) => string {
+  const library = "harness/api/library.js";
+  // A project can have another installation than the one that runs.
+  const installations = new Set([built]);
+  const isHoldfast = (url: string) => [...installations].some((folder) => url.startsWith(folder));
+  const needsQuery = (url: string) =>
+    url.startsWith("file:") && !url.includes("copy=") && !isHoldfast(url) && !url.includes("/node_modules/jiti/");
+  return (url, parentUrl = "") => {
+    const [copy, start = sharedNumbers[1]] =
+      /[?&]copy=(\d+)(?:&start=(\d+))?/.exec(parentUrl)?.slice(1) ?? sharedNumbers;
+    if (url.endsWith(`/${library}`)) installations.add(url.slice(0, -library.length));
+    if (copy === 0 || isHoldfast(parentUrl) || !needsQuery(url)) return url;
+    return `${url}?copy=${copy}${url.includes("/node_modules/") ? "" : `&start=${start}`}`;
+  };
+}
+
+const HOOK_IN_THREAD = `
+let scoped;
+export const initialize = (data) => void (scoped = (${scopedUrls})(data));
 export async function resolve(specifier, context, next) {
-  const { parentURL = "" } = context;
-  const [copy, start = ofCurrentScope[1]] = /[?&]copy=(\\d+)(?:&start=(\\d+))?/.exec(parentURL)?.slice(1) ?? ofCurrentScope;
   const resolved = await next(specifier, context);
-  const { url } = resolved;
-  if (url.endsWith("/" + LIBRARY)) installations.add(url.slice(0, -LIBRARY.length));
-  if (copy === 0 || isHoldfast(parentURL) || !needsQuery(url)) return resolved;
-  return { ...resolved, url: url + "?copy=" + copy + (url.includes("/node_modules/") ? "" : "&start=" + start) };
+  return { ...resolved, url: scoped(resolved.url, context.parentURL) };
 }`;
+
+type Resolve = (specifier: string, context: ResolveHookContext) => ResolveFnOutput;
+
+/** Node 26 deprecates hooks in another thread, and Node 20 has no others. */
+function installResolveHook(data: HookData): void {
+  if (Number.parseInt(process.versions.node, 10) < 26) {
+    register(`data:text/javascript,${encodeURIComponent(HOOK_IN_THREAD)}`, { data });
+    return;
+  }
+  const scoped = scopedUrls(data);
+  (Module as unknown as { registerHooks(hooks: object): void }).registerHooks({
+    resolve(specifier: string, context: ResolveHookContext, next: Resolve): ResolveFnOutput {
+      const resolved = next(specifier, context);
+      // These hooks also see `require`, whose modules have their scope from its cache.
+      if ([...context.conditions].includes("require")) return resolved;
+      return { ...resolved, url: scoped(resolved.url, context.parentURL) };
+    },
+  });
+}
