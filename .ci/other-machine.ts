@@ -54,7 +54,7 @@ try {
   run([
     "test/unit/harness/results/store.test.ts",
     "test/unit/harness/core/folders.test.ts",
-    "test/e2e/redis-find.test.ts",
+    "test/e2e/redis-find.long.test.ts",
   ]);
   run(["test/e2e/cli.test.ts"], "-t", "nothing can be made|could not be written");
 } finally {

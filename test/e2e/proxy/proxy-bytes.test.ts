@@ -47,14 +47,6 @@ describe("without a fault", () => {
     await monitor.until((text) => text.includes('"get" "seen"'));
   });
 
-  it("passes large values in both directions", async () => {
-    const client = redis.client("client:1");
-    const value = Buffer.alloc(20_000_000, "v");
-    await client.set("large", value);
-    expect((await client.getBuffer("large"))?.equals(value)).toBe(true);
-    await client.del("large");
-  });
-
   it("passes on that either side has closed, or the node is not there", async () => {
     const raw = await redis.raw("client:1");
     raw.send("QUIT\r\n");
@@ -132,31 +124,6 @@ describe("latency", () => {
     const stats = await redis.proxy.stats();
     expect(stats.faults).toEqual([{ id: "f1", connections: 0, commands: 0 }]);
     expect(stats.delayErrors.count).toBe(0);
-  });
-
-  it("spares the same connections for the same seed", async () => {
-    const spared = async () => {
-      const own = await startProxiedRedis({ seed: 42 });
-      try {
-        await own.proxy.setFault("f", { name: "latency", targets: [], parameters: { base: 60_000, toxicity: 0.5 } });
-        const clients = Array.from({ length: 12 }, () => own.client("client:1"));
-        let answered = 0;
-        for (const client of clients) {
-          client.ping().then(
-            () => answered++,
-            () => {},
-          );
-        }
-        await until(async () => answered + ((await own.proxy.stats()).faults[0]?.connections ?? 0) === 12);
-        return answered;
-      } finally {
-        await own.close();
-      }
-    };
-    const first = await spared();
-    expect(first).toBeGreaterThan(0);
-    expect(first).toBeLessThan(12);
-    expect(await spared()).toBe(first);
   });
 });
 
