@@ -9,7 +9,7 @@ import { type AnyContent, type Format1File, parseReplayFile, type ReplayFile } f
 import { type RunReplayOptions, runReplay } from "../converge/run-converge.ts";
 import type { Counterexample } from "../converge/search/counterexample.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
-import type { KnownDefect, Schedule } from "../lock/explore/schedule.ts";
+import type { KnownDefect, WrittenSchedule } from "../lock/explore/schedule.ts";
 import type { lockOptions } from "../lock/options.ts";
 import type { AppResult } from "../results/app-schema.ts";
 import type { CompareResult } from "../results/compare-schema.ts";
@@ -71,7 +71,7 @@ export async function converge(given: ConvergeRunOptions = {}): Promise<Converge
 /** The options of `harness explore`. */
 export interface ExploreRunOptions extends RunOptions, CodeSection<typeof exploreOptions> {
   /** The schedule of a known defect, from the test that `harness explore` wrote. It needs `defect`. */
-  readonly schedule?: Schedule | undefined;
+  readonly schedule?: WrittenSchedule | undefined;
   /** The defect that `schedule` once showed. If the lock passes the schedule, a short search looks for this defect. */
   readonly defect?: KnownDefect | undefined;
 }

@@ -15,6 +15,7 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
   return {
     kind: "search for defects",
     setting: `${visible(lock, 60)} in virtual time, with a lease of ${formatDuration(ttlMs)} and a simulated Redis. ${formatDuration(durationMs)} in all.`,
+    causes: causesOfSearch(result),
     evidence: worst ? [{ causes: [causeOfDefect(result, worst)] }] : [],
     sections: [
       {
@@ -44,10 +45,17 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
       {
         id: "tried",
         title: "What was tried",
-        blocks: [result.status === "interrupted" ? result.statusReason : triedSentence(result), NOT_TRIED],
+        blocks: [result.status === "interrupted" ? result.statusReason : triedSentence(result)],
       },
     ],
   };
+}
+
+/** The causes of the defects, and of the findings that belong to no defect. */
+function causesOfSearch(result: ExploreResult): ShownCause[] {
+  const { defects, findings } = result;
+  const further = findings.filter((_, place) => !defects.some((defect) => defect.findings.includes(place)));
+  return [...defects.map((defect) => causeOfDefect(result, defect)), ...causesOf(further)];
 }
 
 export function exploreHeadline(result: ExploreResult): string {
@@ -73,8 +81,6 @@ function triedSentence({ tried }: ExploreResult): string {
     `the last new one came with schedule ${formatNumber(lastNewOrder)}.`
   );
 }
-
-const NOT_TRIED = "Not tried: restarts, failovers and broken connections. `harness matrix` has scenarios for them.";
 
 /** Replaces the usual advice to renew the lock, because renewals do not help while a fault lasts longer than the lease. */
 const FIX_OF_LIMIT =

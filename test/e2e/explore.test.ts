@@ -79,7 +79,7 @@ test("a defect is told while the search goes on, and an interrupted search keeps
   });
   const { status, defects } = exploreResultSchema.parse(JSON.parse((await run).stdout));
   expect(status).toBe("interrupted");
-  expect(defects[0]?.steps).toEqual(["Between its first GET and the next DEL, worker 1 stood still for 1.3 s."]);
+  expect(defects[0]?.steps).toEqual(["Between its first GET and the next DEL, worker 1 paused for 1.3 s."]);
 });
 
 /** Searches a lock of the fixtures, and ends the search when it has printed this text. */

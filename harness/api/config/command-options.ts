@@ -112,7 +112,19 @@ export const exploreOptions = {
     group: "Search",
     type: duration(),
     default: "10s",
-    summary: "Processor time for the search. On a busy machine, it takes longer by the clock",
+    summary: "Processor time for the search, of all cores together. The aimed schedules run in full in any case",
+  }),
+  schedules: option({
+    group: "Search",
+    type: whole({ max: 100_000_000 }),
+    whenAbsent: "as many as fit into --time",
+    summary: "Number of schedules. With the same seed, the findings are the same on any machine",
+  }),
+  cores: option({
+    group: "Search",
+    type: whole({ max: 256 }),
+    whenAbsent: "all, if the search is long enough",
+    summary: "Number of processes that run schedules",
   }),
   seed: option({ group: "Search", type: seed, whenAbsent: "random", summary: "Seed of everything random" }),
 } as const;

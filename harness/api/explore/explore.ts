@@ -3,13 +3,15 @@ import { createRequire } from "node:module";
 import { join, relative, sep } from "node:path";
 import { causeInSchedule } from "../../../reports/documents/explore.ts";
 import { plural } from "../../../reports/format.ts";
+import { namesIn } from "../../../reports/summary/properties.ts";
+import type { Finding } from "../../contracts/check.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { type Resolved, shellQuote } from "../../core/config/option.ts";
+import { isGiven, type Resolved, shellQuote } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
 import { gravestFirst } from "../../lock/checks/registry.ts";
-import type { Explored } from "../../lock/explore/explorer.ts";
+import type { Defect } from "../../lock/explore/defects.ts";
+import { type Explored, explore } from "../../lock/explore/explore.ts";
 import { planOf, type Subject } from "../../lock/explore/play.ts";
-import { type ConfirmedDefect, explore } from "../../lock/explore/process.ts";
 import {
   type KnownDefect,
   parseKnownDefect,
@@ -17,10 +19,13 @@ import {
   type Schedule,
   stepsOf,
   TTL_MS,
+  writtenSchedule,
 } from "../../lock/explore/schedule.ts";
+import type { Budget } from "../../lock/explore/search.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import type { ExploredDefect, ExploreResult } from "../../results/explore-schema.ts";
 import { defectFile, serializePlan } from "../../results/store.ts";
+import { verdictOf } from "../../verdict/verdict.ts";
 import { exploreOptions } from "../config/command-options.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { baseFolder } from "../config/config-file.ts";
@@ -34,7 +39,8 @@ export const exploreTable = { ...exploreOptions, ...commonOptions } as const;
 interface ExploreRequest extends ResolvedRequest {
   subject: Subject;
   seed: number;
-  timeMs: number;
+  budget: Budget;
+  cores: number | undefined;
   /** If this is set, this schedule is played in place of a search. */
   schedule: Schedule | undefined;
   /** The defect that `schedule` once showed. If it does not show it now, a short search looks for this defect. */
@@ -67,12 +73,15 @@ export async function makeExploreRequest(
   if (!defect !== !schedule)
     throw impossible("The options schedule and defect need each other. `harness explore` writes a test that has both.");
   if (schedule) planOf(schedule, subject);
+  if (values.schedules !== undefined && isGiven(origins.time))
+    throw impossible("--schedules and --time both say when the search ends: give one of the two.");
   const seed = values.seed ?? randomInt(2 ** 32);
   return {
     ...(await resolveRequest("explore", exploreTable, options, context, { seed })),
     subject,
     seed,
-    timeMs: values.time,
+    budget: values.schedules === undefined ? { timeMs: values.time } : { schedules: values.schedules },
+    cores: values.cores,
     schedule,
     defect,
     lockInTests: lockTextIn(lock!, context.cwd),
@@ -107,8 +116,8 @@ export async function recordExploreRun(request: ExploreRequest, io: CommandIo): 
 }
 
 async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io: CommandIo): Promise<ExploreResult> {
-  const { subject, seed, timeMs, schedule } = request;
-  let defects: readonly ConfirmedDefect[] = [];
+  const { subject, seed, budget, cores, schedule, defect: named } = request;
+  let defects: readonly Defect[] = [];
   let stored = storeDefects(defects, request, run, io.cwd);
   const unfinished = (statusReason: string): ExploreResult => ({
     schema: "harness.result/1",
@@ -128,11 +137,11 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     warnings: [],
   });
   run.begin(unfinished);
-  const { tried, suspicions, margins, warnings, doubt } = await explore(subject, {
+  const explored = await explore(subject, {
     seed,
-    timeMs,
-    schedule,
-    defect: request.defect,
+    budget,
+    cores,
+    known: schedule && named && { schedule, defect: named },
     signal: io.signal,
     supervisor: await run.supervisor(),
     onDefects(all) {
@@ -145,18 +154,22 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
         `Found: ${causeInSchedule(defect.findings).title}. ${stepsOf(defect.schedule).join(" ")}`.trim(),
       );
     },
-    onProgress: ({ played, elapsedMs }) =>
+    onProgress: ({ schedules, cpuMs }) =>
       run.showAndSave({
-        phase: `schedule ${played.toLocaleString("en-US")}`,
-        elapsedMs,
-        totalMs: timeMs,
+        phase: "searching",
+        done: plural(schedules, "schedule"),
+        elapsedMs: cpuMs,
+        totalMs: "timeMs" in budget ? Math.max(cpuMs, budget.timeMs) : undefined,
         violations: defects.filter(({ inherent }) => !inherent).length,
       }),
   });
-  const { status, statusReason } = statusOfSearch(stored.defects, { tried, doubt }, schedule);
+  const { tried, properties, further, suspicions, margins, warnings } = explored;
+  const { status, statusReason } = statusOfSearch(explored);
   return {
     ...unfinished(statusReason),
     status,
+    properties,
+    findings: [...stored.findings, ...further.map(storedFinding)],
     replay: (schedule && stored.defects[0]?.replay) ?? request.replay,
     tried,
     suspicions: suspicions.map(({ tag, findings, schedule }, index) => ({
@@ -166,60 +179,51 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
       replay: storePlan(`suspicion-${index + 1}.json`, planOf(schedule, subject), run, io.cwd),
     })),
     margins,
-    warnings: [...warnings, ...(doubt && status === "failed" ? [doubt] : [])],
+    warnings,
   };
 }
 
-/** With fewer schedules than this, the run has no verdict if nothing was found. */
-const ENOUGH_SCHEDULES = 100;
-
-export function statusOfSearch(
-  defects: readonly ExploredDefect[],
-  { tried: { schedules, takeOverOrders }, doubt }: Pick<Explored, "tried" | "doubt">,
-  given: Schedule | undefined,
-) {
-  const count = defects.filter(({ inherent }) => !inherent).length;
-  if (count > 0)
-    return { status: "failed", statusReason: `The lock broke a promise in ${plural(count, "way")}.` } as const;
-  if (doubt) return { status: "unknown", statusReason: doubt } as const;
-  if (takeOverOrders === 0)
-    return { status: "unknown", statusReason: "No worker got the lock in any schedule." } as const;
-  if (given) return { status: "passed", statusReason: "No schedule showed the known defect." } as const;
-  if (schedules < ENOUGH_SCHEDULES) {
-    return {
-      status: "unknown",
-      statusReason: `Only ${plural(schedules, "schedule")} ${schedules === 1 ? "was" : "were"} played, which is too few for a verdict. Give the search more --time.`,
-    } as const;
-  }
-  return { status: "passed", statusReason: "No schedule showed a defect of the lock." } as const;
+function statusOfSearch({ properties, tried }: Explored): Pick<ExploreResult, "status" | "statusReason"> {
+  const status = verdictOf(properties);
+  const reasons = properties.flatMap((row) => (row.state === "not tested" ? [row.message] : []));
+  const statusReason = {
+    passed: `No property was violated in ${plural(tried.schedules, "schedule")}.`,
+    failed: `The lock violated ${namesIn("violated", properties)}.`,
+    unknown: [...new Set(reasons)].join(" ") || "No worker got the lock in any schedule.",
+  }[status];
+  return { status, statusReason };
 }
 
-export function gravestDefectsFirst(defects: readonly ConfirmedDefect[]): ConfirmedDefect[] {
+export function gravestDefectsFirst(defects: readonly Defect[]): Defect[] {
   const ranked = gravestFirst(defects.map(({ findings }) => findings[0]!));
-  const rank = ({ inherent, findings }: ConfirmedDefect) =>
-    ranked.indexOf(findings[0]!) + (inherent ? ranked.length : 0);
+  const rank = ({ inherent, findings }: Defect) => ranked.indexOf(findings[0]!) + (inherent ? ranked.length : 0);
   return defects.toSorted((a, b) => rank(a) - rank(b));
 }
 
 /** Writes the files of all defects. The one that a test asks for has the number 1, or else the gravest one. */
 function storeDefects(
-  defects: readonly ConfirmedDefect[],
+  defects: readonly Defect[],
   request: ExploreRequest,
   run: Run<"explore">,
   cwd: string,
 ): Pick<ExploreResult, "defects" | "findings"> {
-  const isAsked = ({ tag, inherent }: ConfirmedDefect) => Number(!inherent && tag === request.defect?.tag);
+  const isAsked = ({ tag, inherent }: Defect) => Number(!inherent && tag === request.defect?.tag);
   const inOrder = gravestDefectsFirst(defects).toSorted((a, b) => isAsked(b) - isAsked(a));
   const findings = inOrder.flatMap((defect) => defect.findings);
   return {
     defects: inOrder.map((defect, index) => store(defect, { number: index + 1, findings, request, run, cwd })),
-    findings: findings.map((finding) => ({ ...finding, evidence: finding.evidence.map((event) => ({ ...event })) })),
+    findings: findings.map(storedFinding),
   };
 }
 
+export const storedFinding = (finding: Finding) => ({
+  ...finding,
+  evidence: finding.evidence.map((event) => ({ ...event })),
+});
+
 /** Writes the plan of the smallest schedule into the run's folder, and a test that plays it. */
 function store(
-  { findings, schedule, ...defect }: ConfirmedDefect,
+  { findings, schedule, ...defect }: Defect,
   {
     number,
     findings: all,
@@ -228,7 +232,7 @@ function store(
     cwd,
   }: {
     number: number;
-    findings: ConfirmedDefect["findings"];
+    findings: Defect["findings"];
     request: ExploreRequest;
     run: Run<"explore">;
     cwd: string;
@@ -273,7 +277,7 @@ interface RegressionTest {
 
 /** A test file that fails while the lock has a defect. The same defect gives the same bytes. */
 export function regressionTest({ runner, lock, title, schedule, defect }: RegressionTest): string {
-  const { jobs, faults, ...settings } = schedule;
+  const { jobs, faults, ...settings } = writtenSchedule(schedule);
   const given = Object.entries(settings).filter(([, value]) => value !== undefined);
   const [begin, judge] = runner === "vitest" ? VITEST : NODE_TEST;
   const call = `await explore({ lock: ${JSON.stringify(lock)}, schedule, defect })`;

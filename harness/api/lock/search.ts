@@ -2,9 +2,9 @@ import { causeInSchedule } from "../../../reports/documents/explore.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import { messageOf } from "../../core/errors.ts";
-import type { Explored } from "../../lock/explore/explorer.ts";
+import type { Explored } from "../../lock/explore/explore.ts";
+import { explore } from "../../lock/explore/explore.ts";
 import { planOf } from "../../lock/explore/play.ts";
-import { explore } from "../../lock/explore/process.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { turnsOf } from "../../lock/run/run.ts";
 import type { ExploredLock } from "../../results/lock-schema.ts";
@@ -100,6 +100,7 @@ const SEARCH_PART = 1 / 6;
 const LEAST_SEARCH_MS = 5_000;
 /** How many defects of a lock are then played on real processes. Each takes a few seconds. */
 const MAX_PLAYED = 3;
+const LONGEST_TRIAL_MS = 15_000;
 
 /**
  * A mistake that the result mentions, but that does not fail the run. The simplest locks do not check how long the
@@ -121,11 +122,12 @@ async function exploreShortly(
   const subject = await subjectOf(lock);
   const { tried, defects, doubt, warnings } = await explore(subject, {
     seed,
-    timeMs,
-    schedule: undefined,
+    budget: { timeMs },
+    // The workers need the other cores.
+    cores: 1,
     signal,
     supervisor: await run.supervisor(),
-    isPartOfRun: true,
+    isBrief: true,
   });
   const mistakes = new Map<string, PlannedTrial>();
   for (const { inherent, tag, findings, schedule } of gravestDefectsFirst(defects)) {
@@ -140,7 +142,9 @@ async function exploreShortly(
       mistakes: [...mistakes.keys()],
       command: `npx harness explore --lock ${shellQuote(lockTextIn(lock, cwd))} --seed ${seed}`,
     },
-    trials: [...mistakes.values()].filter(({ defect }) => defect?.tag !== ONLY_MENTIONED).slice(0, MAX_PLAYED),
+    trials: [...mistakes.values()]
+      .filter(({ defect, plan }) => defect?.tag !== ONLY_MENTIONED && plan.roundMs <= LONGEST_TRIAL_MS)
+      .slice(0, MAX_PLAYED),
     doubt,
     warnings,
   };

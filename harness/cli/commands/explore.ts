@@ -11,9 +11,9 @@ export const command = defineCommand({
   ],
   async run({ options, file }, io) {
     const request = await makeExploreRequest(options, { cwd: io.cwd, argv: io.argv, file });
-    const { subject, seed, timeMs } = request;
+    const { subject, seed, budget } = request;
     if (options.values.dryRun) {
-      io.stdout(`${JSON.stringify({ lock: subject.lock.name, seed, timeMs }, null, 2)}\n`);
+      io.stdout(`${JSON.stringify({ lock: subject.lock.name, seed, ...budget }, null, 2)}\n`);
       return 0;
     }
     return await reportRun(await recordExploreRun(request, io), request, io);

@@ -1,19 +1,13 @@
 import { prepareThread } from "../../simulation/replace-globals.ts";
-import type { ExplorerListener } from "./explorer.ts";
 
-// The clock and the exit of this process, before they are replaced.
-const trueNowMs = performance.now.bind(performance);
+// The exit of this process, before it is replaced.
 const trueExit = process.exit.bind(process);
 await prepareThread();
 limitErrorOutput();
 
 const { Channel, parentProcessPort } = await import("../../core/channel.ts");
-const { Explorer } = await import("./explorer.ts");
-const explorer = new Explorer(trueNowMs, {
-  progress: (progress) => channel.notify("progress", progress),
-  found: (defect) => channel.notify("found", defect),
-});
-const channel = new Channel<ExplorerListener, typeof explorer>(parentProcessPort(), explorer);
+const { ScheduleRunner } = await import("./runner.ts");
+new Channel(parentProcessPort(), new ScheduleRunner());
 process.on("disconnect", () => trueExit());
 
 /** A lock that logs its errors would repeat them in hundreds of schedules. Only the first messages are shown. */

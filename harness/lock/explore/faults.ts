@@ -1,214 +1,149 @@
-import type { ScenarioLock } from "../../contracts/scenario.ts";
-import type { RandomStream } from "../../core/random-stream.ts";
-import { type ScheduledFault, secondsOfMs } from "./schedule.ts";
+/** When a fault begins. */
+export type Moment =
+  | { atMs: number }
+  | { event: "grant" | "release" | "effect"; nth: number; afterMs: number }
+  /** Right after Redis has run the command. `next` is the command that the worker sends then, if it is known. */
+  | { command: string; nth: number; next?: string };
 
-// The faults of a search. Each is written twice: in the plan language, and as a sentence for the report.
-
-/** What the faults of one schedule are drawn with. */
-interface FaultDraw {
-  random: RandomStream;
-  worker: number;
-  /** How long the fault lasts, ms. Some lengths are shorter than the lease, and some are longer. */
-  forMs: number;
-  when: ScheduledFault;
-  /** One of the commands of a worker. */
-  command: ScheduledFault;
+/** The nth command of a worker with one of these names, such as `SET|EVAL`, counted from `fromMs`. */
+export interface AimedCommand {
+  names: string;
+  nth: number;
+  fromMs: number;
 }
-
-/** A moment, as the first part of a fault. */
-export const after = (atMs: number): ScheduledFault => ({
-  plan: `at=${atMs}ms`,
-  told: atMs === 0 ? "At the start" : `After ${secondsOfMs(atMs)}`,
-});
-
-/** The moment in the plan of a fault that waits for an event. */
-const EVENT = /on=[^,]+, nth=\d+(, after=\d+ms)?/;
-
-/** The same fault from the start, when it meets the same jobs in every run. Undefined: the fault waits for no event. */
-export function atTheStart({ plan, told }: ScheduledFault): ScheduledFault | undefined {
-  if (!EVENT.test(plan)) return undefined;
-  return { plan: plan.replace(EVENT, after(0).plan), told: told.replace(/^[^,]+/, after(0).told) };
-}
-
-type DrawFault = (draw: FaultDraw) => ScheduledFault;
-
-/** A worker that reaches only some of the servers: the first ones, or the last ones. */
-const cutOffFrom =
-  (nodes: number): DrawFault =>
-  ({ random, worker, forMs, when }) => {
-    const count = random.whole(1, nodes - 1);
-    const [from, to] = random.pick([
-      [1, count],
-      [nodes - count + 1, nodes],
-    ] as const);
-    return cutOff({ worker, from, to, forMs, when });
-  };
-
-export function cutOff({
-  worker,
-  from,
-  to,
-  forMs,
-  when,
-}: Pick<FaultDraw, "worker" | "forMs" | "when"> & Servers): ScheduledFault {
-  return {
-    plan: `partition(${when.plan}, a=client:${worker}, b=node:${from}..${to}, for=${forMs}ms)`,
-    told: `${when.told}, worker ${worker} did not reach ${namesOf({ from, to })} for ${secondsOfMs(forMs)}.`,
-  };
-}
-
-export const deathOf = ({ worker, when }: Pick<FaultDraw, "worker" | "when">): ScheduledFault => ({
-  plan: `worker-kill(${when.plan}, target=worker:${worker})`,
-  told: `${when.told}, worker ${worker} died.`,
-});
-
-/** One late reply does not delay a lock that needs only a majority of its servers. */
-export const slowReplies = ({ worker, forMs, when }: Pick<FaultDraw, "worker" | "forMs" | "when">): ScheduledFault => ({
-  plan: `latency(${when.plan}, target=client:${worker}, base=${forMs}ms, for=${forMs}ms)`,
-  told: `${when.told}, all replies to worker ${worker} began to come ${secondsOfMs(forMs)} late.`,
-});
-
-export const silentServers = ({ from, to }: Servers, forMs: number): ScheduledFault => ({
-  plan: `redis-pause(at=0ms, target=node:${from}..${to}, for=${forMs}ms)`,
-  told: `At the start, ${namesOf({ from, to })} stood still for ${secondsOfMs(forMs)}.`,
-});
 
 /** The numbers of the first and the last of some servers. */
-interface Servers {
+export interface Servers {
   from: number;
   to: number;
 }
 
-const namesOf = ({ from, to }: Servers) =>
-  from === to ? `server ${from}` : `servers ${from} ${to - from === 1 ? "and" : "to"} ${to}`;
-
-export const clockStep = (worker: number, step: string, when: ScheduledFault): ScheduledFault => ({
-  plan: `worker-clock(${when.plan}, target=worker:${worker}, step=${step})`,
-  told: `${when.told}, the clock of worker ${worker} stepped by ${step}.`,
-});
-
-export const stopOf = ({ worker, forMs, when }: Pick<FaultDraw, "worker" | "forMs" | "when">): ScheduledFault => ({
-  plan: `worker-stop(${when.plan}, target=worker:${worker}, for=${forMs}ms)`,
-  told: `${when.told}, worker ${worker} stood still for ${secondsOfMs(forMs)}.`,
-});
-
-const redis =
-  (name: string, told: string) =>
-  ({ forMs, when }: Pick<FaultDraw, "forMs" | "when">): ScheduledFault => ({
-    plan: `${name}(${when.plan}, for=${forMs}ms)`,
-    told: `${when.told}, Redis ${told} for ${secondsOfMs(forMs)}.`,
-  });
-
-export const redisPause = redis("redis-pause", "stood still");
-export const refusedWrites = redis("redis-oom", "refused to write");
-
-type DrawCommandFault = (draw: Pick<FaultDraw, "worker" | "forMs" | "command">) => ScheduledFault;
-
-const command =
-  (name: string, told: (forMs: number) => string, parameter: (forMs: number) => string): DrawCommandFault =>
-  ({ worker, forMs, command }) => ({
-    plan: `${name}(${command.plan}, target=client:${worker}${parameter(forMs)}, for=3s)`,
-    told: `Worker ${worker} sent ${command.told}, and ${told(forMs)}.`,
-  });
-
-export const lateReply = command(
+export const COMMAND_FAULTS = [
   "delay-reply",
-  (forMs) => `got the reply ${secondsOfMs(forMs)} late`,
-  (forMs) => `, base=${forMs}ms`,
-);
-
-export const lateRequest = command(
   "delay-request",
-  (forMs) => `it reached Redis ${secondsOfMs(forMs)} late`,
-  (forMs) => `, delay=${forMs}ms`,
-);
-
-export const errorReply = command(
   "error-reply",
-  () => "got an error in place of the reply",
-  () => "",
-);
+  "lose-reply",
+  "reset-after-apply",
+] as const;
 
-/** What can go wrong with one command. */
-export const commandFaults: readonly DrawCommandFault[] = [lateReply, lateRequest, errorReply];
-
-/**
- * Each schedule uses only some of these kinds. One kind of fault may hide a defect, and so some schedules run without
- * it.
- */
-const usualFaults: readonly DrawFault[] = [
-  stopOf,
-  deathOf,
-  ...commandFaults,
-  redisPause,
-  refusedWrites,
-  ({ when }) => ({ plan: `redis-script-flush(${when.plan})`, told: `${when.told}, Redis forgot its scripts.` }),
-  ({ random, worker, when }) => clockStep(worker, random.pick(["-60s", "-600ms", "+600ms", "+1500ms", "+60s"]), when),
-];
-
-export const faultKindsOf = ({ capabilities: { nodes } }: ScenarioLock): readonly DrawFault[] =>
-  nodes > 1 ? [...usualFaults, cutOffFrom(nodes), slowReplies] : usualFaults;
-
-/** Commands by which most locks acquire, look, release and renew. `EVAL` stands for scripts sent by their hash, too. */
-const USUAL_COMMANDS = ["SET|SETNX|EVAL", "GET|EVAL", "DEL|UNLINK|EVAL", "PEXPIRE|EXPIRE|SET|EVAL"];
-
-/** Leaves out the names that the lock never sent, because they would confuse the reader of a step. All stay if it sent none of them. */
-const onlySent = (names: string, sent: readonly string[]): string =>
-  names
-    .split("|")
-    .filter((name) => sent.includes(name))
-    .join("|") || names;
-
-export const ORDINALS = ["first", "second", "third", "fourth"];
-
-/** One command of a worker, as a part of a fault. @param names such as `SET|EVAL` */
-export const commandAfter = (atMs: number, nth: number, names: string): ScheduledFault => ({
-  plan: `at=${atMs}ms, nth=${nth}, command='${names}'`,
-  told: `its ${ORDINALS[nth - 1]} ${names.replace(/\|(\w+)$/, " or $1").replaceAll("|", ", ")}${atMs === 0 ? "" : ` after ${secondsOfMs(atMs)}`}`,
-});
-
-interface ToDraw {
-  workers: number;
-  kinds: readonly DrawFault[];
-  commands: readonly string[];
+/** A fault as text: in the plan language, and as a sentence. Emitted tests have their faults in this form. */
+export interface WrittenFault {
+  plan: string;
+  told: string;
 }
 
-export function drawFault(random: RandomStream, { workers, kinds, commands }: ToDraw): ScheduledFault {
-  const nth = random.whole(1, ORDINALS.length);
-  // Jobs come at multiples of 100 ms. If a fault began at the same moment, chance would decide on real processes which comes first.
-  const atMs = Math.max(0, random.whole(0, 15) * 100 - 30);
-  const isKnown = commands.length > 0 && random.float() < 0.5;
-  const names = isKnown ? random.pick(commands) : onlySent(random.pick(USUAL_COMMANDS), commands);
-  const ordinal = ORDINALS[nth - 1]!;
-  const kind = random.pick(kinds);
-  const isOfWorker = kind === stopOf || kind === deathOf;
-  return kind({
-    random,
-    worker: random.whole(1, workers),
-    forMs: random.pick([200, 700, 1_300, 1_700, 2_400]),
-    when: drawMoment(random, { nth, atMs, ordinal, isOfWorker, command: isKnown ? names : undefined }),
-    command: commandAfter(atMs, nth, names),
-  });
-}
+/** A fault of a schedule. The names are those of the plan language. */
+export type Fault =
+  | { name: "worker-stop" | "latency" | "reset"; worker: number; when: Moment; forMs: number }
+  | { name: "worker-kill"; worker: number; when: Moment }
+  | { name: "worker-clock"; worker: number; when: Moment; stepMs: number }
+  | { name: "partition"; worker: number; when: Moment; forMs: number; servers: Servers }
+  | { name: (typeof COMMAND_FAULTS)[number]; worker: number; command: AimedCommand; forMs: number }
+  | { name: "redis-pause" | "redis-oom"; when: Moment; forMs: number; servers?: Servers }
+  | { name: "redis-restart"; when: Moment; keepsKeys: boolean; servers?: Servers }
+  | { name: "redis-script-flush"; when: Moment }
+  /** The replica misses the writes of the first `lagMs`. Then it takes the place of the primary. */
+  | { name: "redis-failover"; when: Moment; lagMs: number }
+  | ({ name: "written" } & WrittenFault);
 
-interface Nth {
-  nth: number;
-  ordinal: string;
-  atMs: number;
-  /** True: the worker stops itself at an event, so the fault can come at that very moment. */
-  isOfWorker: boolean;
-  command: string | undefined;
-}
+export const at = (atMs: number): Moment => ({ atMs });
 
-function drawMoment(random: RandomStream, { nth, atMs, ordinal, isOfWorker, command }: Nth): ScheduledFault {
-  if (command !== undefined && random.float() < 0.5)
-    return { plan: `on=command(${command}), nth=${nth}`, told: `At the ${ordinal} ${command}` };
-  if (random.float() < 0.4) return after(atMs);
-  const event = random.pick(["grant", "release", "effect"]);
-  // Any other fault races with the next command of the worker. It wins in virtual time, and loses on real processes.
-  const afterMs = random.pick(isOfWorker ? [0, 0, 20, 150] : [10, 10, 30, 150]);
+export const nthCommand = (nth: number, names: string, fromMs = 0): AimedCommand => ({ names, nth, fromMs });
+
+export const secondsOfMs = (ms: number): string => `${ms / 1_000} s`;
+
+/** How long a fault waits for its command. A connection whose reply was lost is reset at the end of this time. */
+const WAITS_MS = 3_000;
+
+export function written(fault: Fault): WrittenFault {
+  if (fault.name === "written") return { plan: fault.plan, told: fault.told };
+  const [parameters, happened] = effectOf(fault);
+  const planOf = (start: string) => `${fault.name}(${[start, ...parameters].join(", ")})`;
+  if (!("command" in fault)) {
+    const { plan, told } = writtenMoment(fault.when);
+    return { plan: planOf(plan), told: `${told}, ${happened}.` };
+  }
+  const { names, nth, fromMs } = fault.command;
+  const command = `its ${ordinal(nth)} ${names.replace(/\|(\w+)$/, " or $1").replaceAll("|", ", ")}`;
   return {
-    plan: `on=${event}, nth=${nth}${afterMs === 0 ? "" : `, after=${afterMs}ms`}`,
-    told: `${afterMs === 0 ? "At" : `${afterMs} ms after`} the ${ordinal} ${event === "effect" ? "write of a job" : event}`,
+    plan: planOf(`at=${fromMs}ms, nth=${nth}, command='${names}', target=client:${fault.worker}, for=${WAITS_MS}ms`),
+    told: `Worker ${fault.worker} sent ${command}${fromMs === 0 ? "" : ` after ${secondsOfMs(fromMs)}`}, and ${happened}.`,
   };
 }
+
+function effectOf(fault: Exclude<Fault, { name: "written" }>): [parameters: string[], happened: string] {
+  const forMs = "forMs" in fault ? fault.forMs : 0;
+  const [lasts, seconds] = [`for=${forMs}ms`, secondsOfMs(forMs)];
+  const worker = "worker" in fault ? fault.worker : 0;
+  const servers = "servers" in fault ? fault.servers : undefined;
+  const nodes = servers ? `node:${servers.from}..${servers.to}` : "";
+  const [onServers, redis] = servers ? [[`target=${nodes}`], namesOf(servers)] : [[], "Redis"];
+  switch (fault.name) {
+    case "worker-stop":
+      return [[`target=worker:${worker}`, lasts], `worker ${worker} paused for ${seconds}`];
+    case "worker-kill":
+      return [[`target=worker:${worker}`], `worker ${worker} died`];
+    case "worker-clock": {
+      const [sign, way] = fault.stepMs > 0 ? ["+", "forward"] : ["-", "back"];
+      const sizeMs = Math.abs(fault.stepMs);
+      const happened = `the clock of worker ${worker} stepped ${way} by ${secondsOfMs(sizeMs)}`;
+      return [[`target=worker:${worker}`, `step=${sign}${sizeMs}ms`], happened];
+    }
+    case "latency":
+      return [
+        [`target=client:${worker}`, `base=${forMs}ms`, lasts],
+        `all replies to worker ${worker} began to come ${seconds} late`,
+      ];
+    case "reset":
+      return [[`target=client:${worker}`, lasts], `the connections of worker ${worker} were reset for ${seconds}`];
+    case "partition":
+      return [[`a=client:${worker}`, `b=${nodes}`, lasts], `worker ${worker} did not reach ${redis} for ${seconds}`];
+    case "delay-reply":
+      return [[`base=${forMs}ms`], `got the reply ${seconds} late`];
+    case "delay-request":
+      return [[`delay=${forMs}ms`], `it reached Redis ${seconds} late`];
+    case "error-reply":
+      return [[], "got an error in place of the reply"];
+    case "lose-reply":
+      return [[], "the reply was lost"];
+    case "reset-after-apply":
+      return [[], "its connection was reset before the reply came"];
+    case "redis-pause":
+      return [[...onServers, lasts], `${redis} paused for ${seconds}`];
+    case "redis-oom":
+      return [[...onServers, lasts], `${redis} refused to write for ${seconds}`];
+    case "redis-restart":
+      return [
+        [...onServers, `emptied=${fault.keepsKeys ? "no" : "yes"}`],
+        `${redis} restarted ${fault.keepsKeys ? "with" : "without"} its keys`,
+      ];
+    case "redis-script-flush":
+      return [[], "Redis forgot its scripts"];
+    case "redis-failover":
+      return [
+        [`lag=${fault.lagMs}ms`, `for=${fault.lagMs + 100}ms`],
+        `the replica fell behind, and it replaced the primary ${secondsOfMs(fault.lagMs)} later`,
+      ];
+  }
+}
+
+function writtenMoment(when: Moment): WrittenFault {
+  if ("atMs" in when)
+    return { plan: `at=${when.atMs}ms`, told: when.atMs === 0 ? "At the start" : `After ${secondsOfMs(when.atMs)}` };
+  const nth = ordinal(when.nth);
+  if ("command" in when) {
+    const { command, next } = when;
+    const told = next ? `Between its ${nth} ${command} and the next ${next}` : `At the ${nth} ${command}`;
+    return { plan: `on=command(${command}), nth=${when.nth}`, told };
+  }
+  const { event, afterMs } = when;
+  return {
+    plan: `on=${event}, nth=${when.nth}${afterMs === 0 ? "" : `, after=${afterMs}ms`}`,
+    told: `${afterMs === 0 ? "At" : `${afterMs} ms after`} the ${nth} ${event === "effect" ? "write of a job" : event}`,
+  };
+}
+
+const ordinal = (nth: number): string => ["first", "second", "third", "fourth"][nth - 1] ?? `${nth}th`;
+
+const namesOf = ({ from, to }: Servers) =>
+  from === to ? `server ${from}` : `servers ${from} ${to - from === 1 ? "and" : "to"} ${to}`;

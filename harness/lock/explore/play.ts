@@ -1,3 +1,4 @@
+import type { ArmRound, Finding } from "../../contracts/check.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import type { ModuleRef } from "../../contracts/module-ref.ts";
 import { UsageError } from "../../core/errors.ts";
@@ -11,8 +12,8 @@ import { judgeLock } from "../judge.ts";
 import { type LoadWorkloads, loadCopies } from "../virtual/load-copies.ts";
 import { simulateRounds } from "../virtual/simulate.ts";
 import type { StartProcess } from "../virtual/worker.ts";
+import { written } from "./faults.ts";
 import { MAX_WORKERS, type Schedule, scenarioOf } from "./schedule.ts";
-import type { Played } from "./search.ts";
 
 /** What a search must know of the lock and of what surrounds it. */
 export interface Subject {
@@ -28,7 +29,7 @@ export interface Subject {
  */
 export function planOf(schedule: Schedule, subject: Subject): LockPlan {
   // Without the proxy a schedule is played in half the time.
-  const proxied = schedule.faults.some(({ plan }) => plan.includes("client:") || plan.includes("on=command"));
+  const proxied = schedule.faults.some((fault) => /client:|on=command|failover/.test(written(fault).plan));
   return {
     ...planOfCell(cellOf(schedule, subject), workloadsOf(subject)),
     proxied,
@@ -61,7 +62,12 @@ const workloadsOf = ({ queue, jobs }: Subject): MatrixWorkloads => ({
 });
 
 /** What came of a schedule, and whether anything went wrong at all: also what no lock can prevent. */
-export interface Judged extends Played {
+export interface Judged {
+  round: ArmRound;
+  /** Violations with the warnings that explain them, and limits. */
+  findings: readonly Finding[];
+  /** What looks wrong, and did no harm. */
+  warnings: readonly Finding[];
   broke: boolean;
   /** Most schedules do not test all properties. `mergeProperties` joins the tables of a search. */
   properties: Property[];
@@ -90,7 +96,11 @@ export function createPlayer(subject: Subject, defect?: string): Player {
     const { areTimersExact } = schedule;
     const armRounds = await simulateRounds({ plan, startProcess, areTimersExact });
     const { properties, findings, warnings, limits, broke, checkErrors } = judgeLock({ plan, armRounds }, { defect });
-    const all = [...findings, ...warnings, ...limits];
-    return { round: armRounds[0]!, findings: all, properties, broke, checkError: checkErrors[0] };
+    // The checks cannot yet tell a limit from a mistake after a command was sent twice, or Redis lost its keys.
+    const isBeyondChecks = schedule.faults.some(({ name }) =>
+      /^(reset|lose-reply|redis-(restart|failover))/.test(name),
+    );
+    const all = isBeyondChecks ? [] : [...findings, ...limits];
+    return { round: armRounds[0]!, findings: all, warnings, properties, broke, checkError: checkErrors[0] };
   };
 }

@@ -1,9 +1,7 @@
-import type { ArmRound, Finding } from "../../contracts/check.ts";
-import { indexRound } from "../../history/round-index.ts";
-import { classOf } from "../../lock/checks/registry.ts";
-import { deadGrants } from "../../lock/checks/validity.ts";
+import type { Finding } from "../../contracts/check.ts";
 import { HARM, tagOf } from "../../results/causes.ts";
-import { outlivesLease, type Schedule, TTL_MS } from "./schedule.ts";
+import { classOf } from "../checks/registry.ts";
+import { outlivesLease, type Schedule } from "./schedule.ts";
 
 // One mistake of a lock can do several kinds of harm, and the checks do not always see the reason of a harm. A search tells the mistake once.
 
@@ -13,13 +11,12 @@ export interface Seen {
   tag: string;
   findings: readonly Finding[];
   schedule: Schedule;
-  round: ArmRound;
 }
 
 /** True if `seen` shows nothing but the mistake of a defect that is known. */
 export const isSameMistake = (seen: Seen, known: Seen): boolean =>
   isConsequence(seen, known) ||
-  [waitsForServers, grantsLate].some((shows) => shows(known) && shows(seen)) ||
+  (waitsForServers(known) && waitsForServers(seen)) ||
   MISTAKES.some(({ tags, explains }) => hasRoot(known, ...tags) && explains(seen, known));
 
 /** True if a job went on after its lease. This is one limit of all locks, whatever ended the lease and whatever harm came of it. */
@@ -80,10 +77,6 @@ const showsDeletion = (seen: Seen): boolean =>
 /** Calls that hang while servers do not answer have one reason: the commands of the lock have no time limit. */
 const waitsForServers = (seen: Seen): boolean => hasRoot(seen, "hang") && hasFault(seen, "redis-pause", "partition");
 
-/** The lock does not count the time that its acquire took. */
-const grantsLate = (seen: Seen): boolean =>
-  hasRoot(seen, "validity: dead grant") || (hasRoot(seen, "exclusion", "validity: long promise") && hasLateGrant(seen));
-
 const isNamed = (finding: Finding, names: readonly string[]): boolean =>
   names.includes(finding.check) || names.includes(tagOf(finding));
 
@@ -97,15 +90,7 @@ const hasFinding = ({ findings }: Seen, ...names: string[]): boolean =>
   findings.some((finding) => isNamed(finding, names));
 
 const hasFault = ({ schedule }: Seen, ...names: string[]): boolean =>
-  schedule.faults.some(({ plan }) => names.some((name) => plan.startsWith(`${name}(`)));
+  schedule.faults.some(({ name }) => names.includes(name));
 
 const hasErrors = (seen: Seen): boolean =>
-  hasFault(seen, "error-reply", "redis-oom") || seen.schedule.commandTimeoutMs !== undefined;
-
-/** A grant in the evidence came after its lease. No check reports this if the worker stood still during the acquire. */
-function hasLateGrant({ findings, round, schedule: { ttlMs = TTL_MS } }: Seen): boolean {
-  const evidence = findings.flatMap((finding) => finding.evidence);
-  return deadGrants(indexRound(round), { ttlMs }).some(({ hold: { acquire } }) =>
-    evidence.some(({ atNs, worker }) => atNs === acquire.end.atNs && worker === acquire.end.worker),
-  );
-}
+  hasFault(seen, "error-reply", "redis-oom", "reset", "redis-restart") || seen.schedule.commandTimeoutMs !== undefined;

@@ -1,14 +1,18 @@
 import { z } from "zod";
 import type { Scenario, ScenarioJob } from "../../contracts/scenario.ts";
 import { UsageError } from "../../core/errors.ts";
-import { classOf } from "../../lock/checks/registry.ts";
+import { classOf } from "../checks/registry.ts";
+import { type Fault, secondsOfMs, written } from "./faults.ts";
 
-/** One situation that a lock is put into: some jobs that want the same key, and what goes wrong meanwhile. */
-export type Schedule = Readonly<z.infer<typeof scheduleSchema>> & {
+/** A schedule as an emitted test has it: its faults are text. */
+export type WrittenSchedule = Readonly<z.infer<typeof scheduleSchema>>;
+
+/** Some jobs that want the same key, and what goes wrong meanwhile. */
+export type Schedule = Omit<WrittenSchedule, "faults"> & {
+  readonly faults: readonly Fault[];
   /** Only the test whether a schedule is reliable sets it. So no stored schedule has it. */
   readonly areTimersExact?: boolean;
 };
-export type ScheduledFault = Schedule["faults"][number];
 
 /** No whole number of seconds, so that a lock that rounds it is found. */
 export const TTL_MS = 1_200;
@@ -71,7 +75,15 @@ const knownDefectSchema = z.strictObject({
 export type KnownDefect = Readonly<z.infer<typeof knownDefectSchema>>;
 
 /** Reads a schedule that code gives. @throws UsageError if the value is not a schedule */
-export const parseSchedule = (given: unknown): Schedule => parse(scheduleSchema, given, "schedule");
+export function parseSchedule(given: unknown): Schedule {
+  const schedule = parse(scheduleSchema, given, "schedule");
+  return { ...schedule, faults: schedule.faults.map((fault) => ({ name: "written", ...fault })) };
+}
+
+export const writtenSchedule = (schedule: Schedule): WrittenSchedule => ({
+  ...schedule,
+  faults: schedule.faults.map(written),
+});
 
 /** Reads a defect that code gives. @throws UsageError if the value is not a defect */
 export const parseKnownDefect = (given: unknown): KnownDefect => parse(knownDefectSchema, given, "defect");
@@ -97,7 +109,9 @@ export const withOwnKeys = (schedule: Schedule): Schedule => ({
   jobs: schedule.jobs.map((job, index) => ({ ...job, key: `k${index + 1}` })),
 });
 
-export const secondsOfMs = (ms: number): string => `${ms / 1_000} s`;
+export const jobAt = (atMs: number, forMs: number, key = "k1"): ScenarioJob => ({ key, atMs, forMs });
+
+export const inOrder = (jobs: readonly ScenarioJob[]): ScenarioJob[] => jobs.toSorted((a, b) => a.atMs - b.atMs);
 
 export const outlivesLease = ({ forMs }: ScenarioJob): boolean => forMs >= TTL_MS;
 
@@ -107,38 +121,41 @@ export const stepsOf = ({ ttlMs, commandTimeoutMs, concurrency, jobsThrow, jobs,
   ...(commandTimeoutMs ? [`Each command had a time limit of ${secondsOfMs(commandTimeoutMs)}.`] : []),
   ...(concurrency ? [`Each worker did up to ${concurrency} jobs at the same time.`] : []),
   ...(concurrency && jobs.some(outlivesLease) ? ["A job lasted longer than the lease."] : []),
-  ...(jobs.some(({ atMs }) => atMs >= IDLE_MS) ? ["Nobody used the lock for a minute."] : []),
+  ...jobs
+    .filter(({ atMs }) => atMs >= IDLE_MS)
+    .slice(0, 1)
+    .map(({ atMs }) => `Nobody used the lock for ${roughly(atMs)}.`),
   ...(jobsThrow ? ["Each job threw an error at its first try."] : []),
-  ...faults.map(({ told }) => told),
+  ...faults.map((fault) => written(fault).told),
 ];
 
+function roughly(ms: number): string {
+  const minutes = Math.round(ms / 60_000);
+  return minutes < 120 ? `${minutes} min` : `${Math.round(minutes / 60)} h`;
+}
+
 /** The schedule as a scenario of the matrix, from which a plan is made. */
-export const scenarioOf = ({
-  jobs,
-  faults,
-  workers,
-  concurrency = 1,
-  ttlMs = TTL_MS,
-  renewEveryMs,
-  commandTimeoutMs,
-  jobsThrow,
-  roundMs = ROUND_MS,
-}: Schedule): Scenario => ({
-  name: "explored",
-  summary: "A situation that a search drew",
-  correctLock: "No promise is broken",
-  reach: [],
-  plan: () => ({
-    workers,
-    concurrency,
-    ttlMs,
-    visibilityMs: Math.max(VISIBILITY_MS, ...jobs.map(({ forMs }) => forMs + 50)),
-    claimIntervalMs: 50,
-    roundMs,
-    renewEveryMs,
-    commandTimeoutMs,
-    job: jobsThrow ? "fails-once" : undefined,
-    load: { jobs },
-    faults: faults.map(({ plan }) => plan).join(", "),
-  }),
-});
+export function scenarioOf(schedule: Schedule): Scenario {
+  const { jobs, workers, concurrency = 1, ttlMs = TTL_MS, roundMs = ROUND_MS } = schedule;
+  const faults = schedule.faults.map((fault) => written(fault).plan).join(", ");
+  return {
+    name: "explored",
+    summary: "A schedule of a search",
+    correctLock: "No property is violated",
+    reach: [],
+    plan: () => ({
+      ...(faults.includes("redis-failover(") && { topology: "replicated" }),
+      workers,
+      concurrency,
+      ttlMs,
+      visibilityMs: Math.max(VISIBILITY_MS, ...jobs.map(({ forMs }) => forMs + 50)),
+      claimIntervalMs: 50,
+      roundMs,
+      renewEveryMs: schedule.renewEveryMs,
+      commandTimeoutMs: schedule.commandTimeoutMs,
+      job: schedule.jobsThrow ? "fails-once" : undefined,
+      load: { jobs },
+      faults,
+    }),
+  };
+}

@@ -1,47 +1,19 @@
-import type { ArmRound, Finding } from "../../contracts/check.ts";
-import type { HistoryEvent } from "../../contracts/history.ts";
+import type { Finding } from "../../contracts/check.ts";
 import type { ScenarioLock } from "../../contracts/scenario.ts";
-import { type RandomStream, randomStream } from "../../core/random-stream.ts";
-import { loadStartNs } from "../../history/fault-windows.ts";
-import { indexRound } from "../../history/round-index.ts";
-import { classOf, showHarm } from "../../lock/checks/registry.ts";
-import { senderOfCommand } from "../../lock/checks/trace-senders.ts";
-import { type Cause, groupByCause, tagOf } from "../../results/causes.ts";
-import { isSameMistake, mayHaveReason, outlivedLease, type Seen } from "./same-mistake.ts";
-import { type KnownDefect, type Schedule, stepsOf, withOwnKeys } from "./schedule.ts";
-import { type FindAgain, hasFewSteps, isReliable, shrink, shrinkForReplay } from "./shrink.ts";
-import { aimedAt, contention, drawSchedule, type Holder, type Moment, provoke, varySchedule } from "./strategies.ts";
+import { randomStream } from "../../core/random-stream.ts";
+import { type Runner, runInOrder } from "../../simulation/search/pool.ts";
+import type { Property } from "../../verdict/property.ts";
+import { aimedAt, contention, type Holder } from "./aimed-schedules.ts";
+import { type Defect, Defects, type DefectsOptions, type Example } from "./defects.ts";
+import type { Outcome } from "./observe.ts";
+import { drawSchedule, varySchedule } from "./random-schedules.ts";
+import type { Ran } from "./runner.ts";
+import { type KnownDefect, type Schedule, withOwnKeys } from "./schedule.ts";
+import { SearchTable } from "./table.ts";
 
-/** What came of one schedule. */
-export interface Played {
-  /** What the checks found; `inherent`: it does not speak against the lock. */
-  findings: readonly Finding[];
-  round: ArmRound;
-}
+/** When a search ends: after this much processor time, or after so many schedules. The aimed schedules run in full in any case. */
+export type Budget = { timeMs: number } | { schedules: number };
 
-/** A way in which the lock breaks a promise, in the smallest schedule that shows it. */
-export interface Defect {
-  /** `exclusion: broken promise`: the finding that the other findings follow from. */
-  tag: string;
-  /** Every lock has this limit. */
-  inherent: boolean;
-  /** The findings of this defect in `schedule`. They have one cause. */
-  findings: readonly Finding[];
-  schedule: Schedule;
-  /** How many faults `schedule` had before it was shrunk. */
-  faultsBefore: number;
-  /** The number of the first schedule that showed the defect. */
-  foundAfter: number;
-  foundAfterMs: number;
-  shrunkInMs: number;
-  /** True: with slightly other timing, the schedule did not always show the defect. So a real run may miss it. */
-  needsExactTiming: boolean;
-}
-
-/** Findings of one cause, and a schedule that has them. */
-export type Example = Pick<Defect, "tag" | "schedule" | "findings">;
-
-/** How much was tried by now. */
 export interface Tried {
   schedules: number;
   /** Orders in which the key went from one worker to the next, and how each call ended. */
@@ -50,352 +22,175 @@ export interface Tried {
   lastNewOrder: number;
 }
 
-export interface SearchOptions {
+export interface SearchOptions extends Pick<DefectsOptions, "confirm" | "onDefects" | "isBrief"> {
   lock: ScenarioLock;
+  /** Undefined: nobody gets the lock, so that nothing can be aimed at. */
+  holder: Holder | undefined;
   seed: number;
-  /** Only this one is played, in place of those that are drawn. */
-  schedule?: Schedule | undefined;
-  /** Undefined: there can be no such schedule, since its faults get in each other's way. */
-  play(schedule: Schedule): Promise<Played | undefined>;
-  /** Called with the number of each schedule that counts as tried. Those that only shrink a defect do not count. */
-  onTried?(schedules: number): void;
-  /** Called for each new defect. A defect comes again if a better schedule is found for it. */
-  onDefect(defect: Defect): void;
-  /** Called at the end, for each kind of command that looked wrong, but did no harm in any schedule. */
-  onSuspicion?: ((suspicion: Example) => void) | undefined;
-  /** How long to search. What was found is still shrunk after this time. */
-  timeMs: number;
-  /** If this is set, the search ends after so many schedules, but not before the last aimed one. The time does not end it. */
-  schedules?: number | undefined;
-  elapsedMs(): number;
+  budget: Budget;
+  runners: readonly (Runner<Schedule, Ran> | Promise<Runner<Schedule, Ran>>)[];
+  /** Called after each schedule that counts as tried. Those that only shrink a defect do not count. */
+  onProgress?(progress: { schedules: number; cpuMs: number }): void;
+}
+
+export interface Searched {
+  tried: Tried;
+  defects: readonly Defect[];
+  properties: Property[];
+  /** Violations of properties that no defect shows. */
+  further: Finding[];
+  /** One example of each limit. */
+  limits: Finding[];
+  /** What looked wrong, and did no harm in any schedule. */
+  suspicions: Example[];
+  /** Why the lock cannot pass even if no defect was found, as a sentence. */
+  doubt: string | undefined;
 }
 
 /** How many schedules that showed a new order are kept, to vary them later. */
 const MAX_KEPT = 200;
-/** At most this many schedules test whether one suspicion leads to harm. */
-const MAX_PROVOCATIONS = 60;
-/** For a defect that needs exact timing or many steps, at most this many later schedules are tested as a replacement. A long schedule is tested only in the first quarter of these tries. */
-const MAX_CANDIDATES = 20;
-/** To shrink one defect takes far less than this, unless the lock floods Redis with commands, ms. */
-const MAX_SHRINK_MS = 3_000;
 
 /**
- * Plays one schedule after the other, and shrinks each that shows a defect of a new kind. The aimed schedules come first: each has
- * a fault at one step of the lock. Then random schedules take turns with provocations, which test whether a suspicion leads to harm.
+ * First runs the aimed schedules, and the provocations that test whether their warnings lead to harm. These depend on the lock alone.
+ * Then random schedules take turns with further provocations. A seed and a number of schedules give the same findings on any machine.
  */
-export async function search(options: SearchOptions): Promise<Tried> {
-  const { lock, seed, schedule: only, play, onTried, timeMs, schedules, elapsedMs } = options;
-  const found = new Findings(options);
-  const orders = new Set<string>();
-  const kept: Schedule[] = [];
-  const commands = new Set<string>();
-  const tried: Tried = { schedules: 0, takeOverOrders: 0, lastNewOrder: 0 };
-  const nextSchedule = (draws: number, random: RandomStream): Schedule => {
-    const variesKept = kept.length > 0 && draws % 3 === 2;
-    const names = [...commands];
-    return variesKept ? varySchedule(random.pick(kept), random, lock, names) : drawSchedule(random, lock, names);
+export async function search(options: SearchOptions, accepts?: DefectsOptions["accepts"]): Promise<Searched> {
+  const { lock, holder, seed, budget } = options;
+  const run = new Search(options, { accepts });
+  const { tried, defects, kept, commands } = run;
+  const calm = contention(lock);
+  const aimed = holder ? [calm, ...aimedAt(holder, calm, lock)] : [calm];
+  await run.all(() => (aimed.length > 0 ? { schedule: aimed.shift()!, role: "aimed" } : run.provocation("warnings")));
+  await defects.reportWaiting();
+
+  const isOver = () => ("timeMs" in budget ? run.cpuMs >= budget.timeMs : tried.schedules >= budget.schedules);
+  let draws = 0;
+  const next = (): Planned => {
+    const random = randomStream(seed, "schedule", ++draws);
+    const provocation = draws % 2 === 0 ? (run.provocation("warnings") ?? run.provocation("limits")) : undefined;
+    if (provocation) return provocation;
+    const known = { capabilities: lock.capabilities, commands: [...commands] };
+    const varies = kept.length > 0 && draws % 3 === 0;
+    const schedule = varies ? varySchedule(random.pick(kept), random, known) : drawSchedule(random, known);
+    return { schedule, role: "random" };
   };
-  const aimedLeft = only ? [only] : await aimedSchedules(options);
-  const goesOn = () =>
-    schedules === undefined ? elapsedMs() < timeMs : aimedLeft.length > 0 || tried.schedules < schedules;
-  for (let draws = 0; draws === 0 || (!only && goesOn()); draws++) {
-    const random = randomStream(seed, "schedule", draws);
-    const aimed = aimedLeft.shift();
-    if (!aimed) await found.reportWaiting();
-    const provocation = !aimed && draws % 2 === 1 ? found.provocations.pop() : undefined;
-    const next = aimed ?? provocation ?? nextSchedule(draws, random);
-    const schedule = lock.capabilities.oncePerKey ? withOwnKeys(next) : next;
-    const played = await play(schedule);
-    if (!played) continue;
-    tried.schedules += 1;
-    onTried?.(tried.schedules);
-    for (const event of played.round.events) if (isCommandOfLock(event)) commands.add(nameOfCommand(event));
-    await found.collect(schedule, played, tried.schedules);
-    // A provocation adds many jobs. If it were provoked or varied again, schedules would keep growing.
-    if (provocation) continue;
-    found.planProvocations(schedule, played, random);
-    const order = takeOverOrder(played.round);
-    if (orders.has(order) || !order.includes("granted")) continue;
-    orders.add(order);
-    tried.takeOverOrders = orders.size;
-    tried.lastNewOrder = tried.schedules;
-    // Aimed schedules take long to play, and so would their variants.
-    if (!aimed) kept.push(schedule);
-    if (kept.length > MAX_KEPT) kept.shift();
-  }
-  await found.reportWaiting();
-  await found.reportSuspicions();
-  return tried;
+  if (!isOver()) await run.all(next, isOver);
+  return await run.result();
 }
 
-/** A test plays at most this many schedules, so that it ends within a minute. */
+/** A test runs at most this many schedules beyond the aimed ones, so that it ends within a minute. */
 const MAX_SCHEDULES_AGAIN = 500;
 
 /**
- * Plays the schedule of a known defect. Its faults wait for the commands and times of the lock as it was then. So a changed lock can keep
+ * Runs the schedule of a known defect. Its faults wait for the commands and times of the lock as it was then. So a changed lock can keep
  * the mistake, and pass the schedule. Then the search that found the defect runs again, and only this defect counts.
  */
-export async function searchAgain({ tag, seed, foundAfter }: KnownDefect, options: SearchOptions): Promise<Tried> {
-  let isShown = false;
-  const first = await search({
-    ...options,
-    onDefect(defect) {
-      isShown ||= !defect.inherent;
-      options.onDefect(defect);
-    },
-  });
-  if (isShown) return first;
-  return await search({
-    ...options,
-    seed,
-    schedule: undefined,
-    // Other commands change the order of the schedules, so the defect may come later than before.
-    schedules: Math.min(2 * foundAfter, MAX_SCHEDULES_AGAIN),
-    onDefect(defect) {
-      if (mistakeOf(defect.tag) === mistakeOf(tag) && !defect.inherent) options.onDefect(defect);
-    },
-    onSuspicion: undefined,
-  });
+export async function searchAgain(
+  { schedule, defect }: { schedule: Schedule; defect: KnownDefect },
+  options: SearchOptions,
+): Promise<Searched> {
+  const once = new Search(options, { keepsSchedules: true });
+  const given: Planned[] = [{ schedule, role: "given" }];
+  await once.all(() => given.pop());
+  await once.defects.reportWaiting();
+  if (once.defects.all.some(({ inherent }) => !inherent)) return await once.result();
+  // Other commands change the order of the schedules, so the defect may come later than before.
+  const budget = { schedules: Math.min(2 * defect.foundAfter, MAX_SCHEDULES_AGAIN) };
+  const isAsked = (tag: string) => mistakeOf(tag) === mistakeOf(defect.tag);
+  return await search({ ...options, seed: defect.seed, budget, isBrief: true }, isAsked);
 }
 
 /** The classes of `ownership` differ only in the command that changed the key of another worker. */
 const mistakeOf = (tag: string): string => (tag.startsWith("ownership: ") ? "ownership" : tag);
 
-/** A proven cause, and when it was found. */
-interface Found extends Seen, Pick<Defect, "inherent" | "foundAfter" | "foundAfterMs"> {
-  kind: string;
+interface Planned {
+  schedule: Schedule;
+  role: "aimed" | "random" | "provocation" | "given";
 }
 
-/** A defect that was reported. */
-interface Reported {
-  defect: Defect;
-  seen: Seen;
-  /** How many later schedules were tested as a replacement. */
-  candidates: number;
-}
-
-/** What a search has found so far. */
-class Findings {
-  /** Schedules that are still to show whether a suspicion leads to harm, or whether a defect has a better schedule. */
-  readonly provocations: Schedule[] = [];
+/** The state of one search. */
+class Search {
+  readonly tried: Tried = { schedules: 0, takeOverOrders: 0, lastNewOrder: 0 };
+  readonly defects: Defects;
+  readonly kept: Schedule[] = [];
+  readonly commands = new Set<string>();
+  cpuMs = 0;
   private readonly options: SearchOptions;
-  /** By kind. */
-  private readonly reported = new Map<string, Reported>();
-  /** Harm without a known reason waits for the end of the aimed schedules, since one of them may show the reason. Undefined after the last one. */
-  private waiting: Found[] | undefined = [];
-  private readonly suspicions = new Map<string, Seen>();
-  /** How many provocations each kind has had. */
-  private readonly provoked = new Map<string, number>();
+  private readonly orders = new Set<string>();
+  private readonly table = new SearchTable();
+  private readonly accepts: DefectsOptions["accepts"];
+  private checkError: string | undefined;
 
-  constructor(options: SearchOptions) {
+  constructor(options: SearchOptions, rules: Pick<DefectsOptions, "accepts" | "keepsSchedules">) {
     this.options = options;
-  }
-
-  /** Reports the new defects of a schedule, and remembers its new suspicions. */
-  async collect(schedule: Schedule, played: Played, foundAfter: number): Promise<void> {
-    for (const cause of groupByCause(played.findings, classOf)) {
-      const seen = seenOf(cause, schedule, played);
-      if (!this.isProven(cause, played)) {
-        if (!showHarm(seen.findings) && !this.suspicions.has(seen.tag)) this.suspicions.set(seen.tag, seen);
-        continue;
-      }
-      const { inherent } = cause;
-      const found = { kind: kindOf(cause), inherent, foundAfter, foundAfterMs: this.options.elapsedMs(), ...seen };
-      if (this.waiting && !inherent && mayHaveReason(seen)) this.waiting.push(found);
-      else await this.report(found);
-    }
-  }
-
-  async reportWaiting(): Promise<void> {
-    const { waiting = [] } = this;
-    this.waiting = undefined;
-    for (const found of waiting.sort((a, b) => rankOf(a) - rankOf(b))) await this.report(found);
-  }
-
-  /** Reports a new defect, or a better schedule for a defect that needed exact timing or many steps. */
-  private async report({ kind, inherent, foundAfter, foundAfterMs, ...seen }: Found): Promise<void> {
-    const { schedule: given, elapsedMs, onDefect } = this.options;
-    const known = this.reported.get(kind);
-    const isAlreadyReported = (one: Seen) =>
-      inherent
-        ? outlivedLease(one) &&
-          [...this.reported.values()].some(({ defect, seen }) => defect.inherent && outlivedLease(seen))
-        : this.mistakes(kind).some((other) => isSameMistake(one, other));
-    if ((known && (inherent || !isWeak(known.defect))) || isAlreadyReported(seen)) return;
-    const findAgain = this.finderOf((cause, played) => kindOf(cause) === kind && this.isProven(cause, played));
-    if (known && known.candidates >= (hasFewSteps(seen) ? MAX_CANDIDATES : MAX_CANDIDATES / 4)) return;
-    if (known) known.candidates += 1;
-    if (known && !(await isReliable(seen, findAgain))) return;
-    const findSmaller: FindAgain<Seen> = async (schedule) => {
-      const again = await findAgain(schedule);
-      return again && showsAsMuch(again, seen) ? again : undefined;
+    this.accepts = rules.accepts;
+    const play = async (schedule: Schedule) => {
+      const { outcome, cpuMs } = await (await options.runners[0]!)(schedule);
+      this.cpuMs += cpuMs;
+      return outcome;
     };
-    const startedMs = elapsedMs();
-    const { round, ...small } = given
-      ? { ...seen, needsExactTiming: false }
-      : await shrinkForReplay(seen, findSmaller, () => elapsedMs() > startedMs + MAX_SHRINK_MS);
-    const shrunkInMs = elapsedMs() - startedMs;
-    const firstSeen = known?.defect ?? { inherent, foundAfter, foundAfterMs };
-    const defect = { ...firstSeen, ...small, faultsBefore: seen.schedule.faults.length, shrunkInMs };
-    const shrunk = { round, ...small };
-    if (known ? !isBetter(defect, known.defect) : isAlreadyReported(shrunk)) return;
-    this.reported.set(kind, { defect, seen: shrunk, candidates: known?.candidates ?? 0 });
-    onDefect(defect);
+    this.defects = new Defects({ ...options, ...rules, play, cpuMs: () => this.cpuMs });
   }
 
-  /** The defects so far that count against the lock, except one. */
-  private mistakes(exceptKind?: string): Seen[] {
-    return [...this.reported].flatMap(([kind, { defect, seen }]) =>
-      defect.inherent || kind === exceptKind ? [] : [seen],
-    );
+  provocation(of: keyof Defects["provocations"]): Planned | undefined {
+    const schedule = this.defects.provocations[of].pop();
+    return schedule && { schedule, role: "provocation" };
   }
 
-  /** A suspicion counts as a defect only if it led to harm. Harm that a known defect in the same schedule explains proves nothing. */
-  private isProven(cause: Cause, played: Played): boolean {
-    if (cause.inherent) return true;
-    const others = played.findings.filter((finding) => finding !== cause.root);
-    const explained = groupByCause(others, classOf)
-      .filter((other) => this.reported.has(kindOf(other)) && !cause.findings.includes(other.root))
-      .flatMap(({ findings }) => findings);
-    return showHarm(findingsOf(cause, played).filter((finding) => !explained.includes(finding)));
+  /** Runs schedules until there is none, or until `isOver`. */
+  async all(next: () => Planned | undefined, isOver = () => false): Promise<void> {
+    const { lock, runners } = this.options;
+    const ofPlanned = runners.map(async (runner) => {
+      const run = await runner;
+      return ({ schedule }: Planned) => run(schedule);
+    });
+    await runInOrder(ofPlanned, {
+      next() {
+        const planned = next();
+        return planned && lock.capabilities.oncePerKey
+          ? { ...planned, schedule: withOwnKeys(planned.schedule) }
+          : planned;
+      },
+      consume: async (planned, { outcome, cpuMs }) => {
+        this.cpuMs += cpuMs;
+        if (outcome) await this.learn(planned, outcome);
+        return isOver();
+      },
+    });
   }
 
-  /** Plans schedules in which another worker asks for the key at a suspicious moment. The lock might let it in. */
-  planProvocations(schedule: Schedule, played: Played, random: RandomStream): void {
-    for (const cause of groupByCause(played.findings, classOf)) {
-      const kind = kindOf(cause);
-      const count = this.provoked.get(kind) ?? 0;
-      const known = cause.inherent ? undefined : this.reported.get(kind);
-      const isSettled = known ? !isWeak(known.defect) : !cause.inherent && this.isProven(cause, played);
-      if (count >= MAX_PROVOCATIONS || isSettled) continue;
-      const moments = momentsOf(findingsOf(cause, played), played.round);
-      const provoking = moments.flatMap((moment) => provoke(schedule, moment, random));
-      this.provoked.set(kind, count + provoking.length);
-      // The last ones are played first, and a suspicion leads to a defect more often than a limit does.
-      if (cause.inherent) this.provocations.unshift(...provoking);
-      else this.provocations.push(...provoking);
-    }
+  private async learn({ schedule, role }: Planned, outcome: Outcome): Promise<void> {
+    const { tried, orders, kept, defects } = this;
+    const { order } = outcome;
+    tried.schedules += 1;
+    this.options.onProgress?.({ schedules: tried.schedules, cpuMs: this.cpuMs });
+    this.checkError ??= outcome.checkError;
+    this.table.add(schedule, outcome, this.accepts);
+    for (const command of outcome.commands) this.commands.add(command);
+    await defects.collect(schedule, outcome, tried.schedules);
+    // A provocation adds many jobs. If it were provoked or varied again, schedules would keep growing.
+    if (role === "provocation") return;
+    defects.planProvocations(schedule, outcome, randomStream(schedule.seed, "provocation", tried.schedules));
+    if (order === undefined || orders.has(order)) return;
+    orders.add(order);
+    tried.takeOverOrders = orders.size;
+    tried.lastNewOrder = tried.schedules;
+    // Aimed schedules take long to run, and so would their variants.
+    if (role === "random") kept.push(schedule);
+    if (kept.length > MAX_KEPT) kept.shift();
   }
 
-  async reportSuspicions(): Promise<void> {
-    const { schedule: given, timeMs, elapsedMs, onSuspicion } = this.options;
-    if (!onSuspicion) return;
-    const checks = this.mistakes().flatMap(({ findings }) => findings.map(({ check }) => check));
-    const endsMs = elapsedMs() + timeMs / 4;
-    for (const [tag, seen] of this.suspicions) {
-      // A defect says more than a suspicion of the same check.
-      if (seen.findings.some(({ check }) => checks.includes(check))) continue;
-      const findAgain = this.finderOf(({ root }) => tagOf(root) === tag);
-      const { schedule, findings } = await shrink(seen, async (smaller) =>
-        given || elapsedMs() > endsMs ? undefined : await findAgain(smaller),
-      );
-      onSuspicion({ tag, schedule, findings });
-    }
-  }
-
-  private finderOf(isSame: (cause: Cause, played: Played) => boolean): FindAgain<Seen> {
-    return async (schedule) => {
-      const played = await this.options.play(schedule);
-      const same = played && groupByCause(played.findings, classOf).find((cause) => isSame(cause, played));
-      return same && seenOf(same, schedule, played);
+  async result(): Promise<Searched> {
+    const { tried, defects, table } = this;
+    const suspicions = await defects.suspicions();
+    const doubt = defects.doubt() ?? this.checkError;
+    return {
+      tried,
+      defects: defects.all,
+      ...table.result(defects.all),
+      limits: [...table.limits.values()],
+      suspicions,
+      doubt,
     };
   }
 }
-
-const seenOf = (cause: Cause, schedule: Schedule, played: Played): Seen => ({
-  tag: tagOf(cause.root),
-  findings: findingsOf(cause, played),
-  schedule,
-  round: played.round,
-});
-
-/** Two holders of one key show a late grant better than a late write does. So such a schedule is kept, unless the smaller one has fewer steps. */
-function showsAsMuch(smaller: Seen, first: Seen): boolean {
-  const has = ({ findings }: Seen, name: string) => findings.some(({ check }) => check === name);
-  const hasOnlyLateWrite = has(first, "exclusion") && !has(smaller, "exclusion") && has(smaller, "late effects");
-  return !hasOnlyLateWrite || stepsOf(smaller.schedule).length < stepsOf(first.schedule).length;
-}
-
-const isWeak = (defect: Defect): boolean => defect.needsExactTiming || !hasFewSteps(defect);
-
-const isBetter = (one: Defect, other: Defect): boolean =>
-  !one.needsExactTiming && (other.needsExactTiming || stepsOf(one.schedule).length < stepsOf(other.schedule).length);
-
-/** The lowest rank is reported first. `worker-stop` ranks later, because a real run on a busy machine may excuse its findings. */
-const rankOf = ({ schedule }: Seen): number =>
-  stepsOf(schedule).length + (schedule.faults.some(({ plan }) => plan.startsWith("worker-stop")) ? 0.5 : 0);
-
-/** The same finding is a limit of all locks under some faults, and a defect under others. The limit must not hide the defect. */
-const kindOf = ({ root, inherent }: Cause): string => `${tagOf(root)} ${inherent}`;
-
-/** Plays the lock once without faults, and makes schedules with a fault at each of the commands that it sent. */
-async function aimedSchedules({ lock, play }: SearchOptions): Promise<Schedule[]> {
-  const schedule = contention(lock);
-  const played = await play(schedule);
-  const holder = played && holderIn(played.round);
-  return holder ? [...aimedAt(holder, schedule, lock)] : [schedule];
-}
-
-function holderIn(round: ArmRound): Holder | undefined {
-  const {
-    worker,
-    key,
-    execution = "",
-    atNs: grantedNs = 0,
-  } = round.events.find(({ op, phase }) => op === "acquire" && phase === "ok") ?? {};
-  if (worker === undefined) return undefined;
-  const index = indexRound(round);
-  const releasedNs = index.executions.get(execution)?.releases[0]?.end?.atNs ?? Number.POSITIVE_INFINITY;
-  const sent = index.trace.filter((event) => isCommandOfLock(event) && event.key === key && event.atNs <= releasedNs);
-  const known = sent.filter((event) => senderOfCommand(index, event) === worker);
-  // The checks know no senders if the key is a hash or a set. Then the connections that asked before the first grant count.
-  const connectionOf = ({ detail }: HistoryEvent) => `${detail?.node} ${detail?.client}`;
-  const ofAcquire = sent.filter(({ atNs }) => atNs <= grantedNs).map(connectionOf);
-  const own = known.length > 0 ? known : sent.filter((event) => ofAcquire.includes(connectionOf(event)));
-  const commands = own.map((event) => ({
-    name: nameOfCommand(event),
-    atMs: Math.floor((event.atNs - loadStartNs(index)) / 1e6),
-  }));
-  return { worker, commands };
-}
-
-/** The moments at which another worker should ask for the key: the end of the lease, or else the last two events of the evidence. */
-function momentsOf([finding]: readonly Finding[], { events }: ArmRound): Moment[] {
-  const startNs = events.find(({ op, outcome }) => op === "round" && outcome === "load-start")?.atNs ?? 0;
-  const evidence = finding?.evidence ?? [];
-  const lease = evidence.find(({ promiseEndsAtNs }) => promiseEndsAtNs !== undefined);
-  const moments = lease ? [{ atNs: lease.promiseEndsAtNs!, detail: undefined }] : evidence.slice(-2);
-  return moments.map(({ atNs, detail }) => {
-    const holders = new Set<string | undefined>();
-    for (const { op, phase, job, atNs: thenNs } of events) {
-      if (thenNs > atNs) break;
-      if (op === "acquire" && phase === "ok") holders.add(job);
-      if (op === "release" && phase === "invoke") holders.delete(job);
-    }
-    const { command, worker } = (detail ?? {}) as { command?: string; worker?: number };
-    const sent = command === undefined || worker === undefined ? undefined : { command, worker };
-    return { atMs: Math.max(0, Math.floor((atNs - startNs) / 1e6)), holders, sent };
-  });
-}
-
-const findingsOf = (cause: Cause, { findings }: Played) =>
-  findings.filter((finding) => cause.findings.some((other) => other === finding));
-
-/** True for a command that the lock sent for one of its keys. */
-export const isCommandOfLock = ({ op, key, detail }: HistoryEvent): boolean =>
-  op === "trace" &&
-  key !== undefined &&
-  detail?.kind === "command" &&
-  detail.client !== "lua" &&
-  detail.client !== "fault";
-
-/** `EVAL` stands for scripts sent by their hash, too. */
-const nameOfCommand = ({ detail }: HistoryEvent): string =>
-  detail?.command === "EVALSHA" ? "EVAL" : String(detail?.command);
-
-/** Who got the key after whom, and how each call ended, without the times. */
-const takeOverOrder = ({ events }: ArmRound): string =>
-  events
-    .filter(({ op, phase }) => phase !== "invoke" && ["acquire", "release", "lost", "extend"].includes(op))
-    .map(({ op, worker, outcome }) => `${op}${worker}${outcome}`)
-    .join(" ");

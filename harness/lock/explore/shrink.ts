@@ -1,13 +1,14 @@
 import { randomStream } from "../../core/random-stream.ts";
-import { atTheStart } from "./faults.ts";
-import { outlivesLease, type Schedule, type ScheduledFault, stepsOf } from "./schedule.ts";
+import { onceEach, shrink } from "../../simulation/search/shrink.ts";
+import { at, type Fault } from "./faults.ts";
+import { outlivesLease, type Schedule, stepsOf } from "./schedule.ts";
 
 /** A schedule, with what it showed. */
 interface Shown {
   schedule: Schedule;
 }
 
-/** Plays a schedule, and looks for one known cause in it. Undefined: the schedule does not show this cause, or the time is over. */
+/** Runs a schedule, and looks for one known cause in it. Undefined: the schedule does not show this cause. */
 export type FindAgain<Found> = (schedule: Schedule) => Promise<Found | undefined>;
 
 /** A reader can follow three steps. For a schedule with more, the search looks longer for a smaller one. */
@@ -16,19 +17,12 @@ export const hasFewSteps = ({ schedule }: Shown): boolean => stepsOf(schedule).l
 /** A schedule is reliable if it shows its defect with this many other timings, too. */
 const OTHER_TIMINGS = 6;
 
-/** Leaves out whatever the findings do not need. It ends when no single change keeps them. */
-export async function shrink<Found extends Shown>(found: Found, findAgain: FindAgain<Found>): Promise<Found> {
-  let smallest = found;
-  let candidates = [...smallerThan(found.schedule)];
-  // After a success it goes on at the same place, because the changes before that place will mostly fail again.
-  for (let at = 0, failed = 0; failed < candidates.length; ) {
-    at %= candidates.length;
-    const smaller = await findAgain(candidates[at]!);
-    if (smaller) [smallest, candidates, failed] = [smaller, [...smallerThan(smaller.schedule)], 0];
-    else [at, failed] = [at + 1, failed + 1];
-  }
-  return smallest;
-}
+/** To shrink one defect takes far fewer schedules. The bound is a count, so that the result is the same on any machine. */
+const MAX_SCHEDULES = 400;
+
+/** Leaves out whatever the findings do not need. */
+export const shrinkSchedule = <Found extends Shown>(found: Found, findAgain: FindAgain<Found>): Promise<Found> =>
+  shrink(found, smallerThan, findAgain);
 
 /**
  * The smallest schedule may show a defect only by luck. Then a larger one that shows it reliably is better for a real run. To test
@@ -37,30 +31,23 @@ export async function shrink<Found extends Shown>(found: Found, findAgain: FindA
 export async function shrinkForReplay<Found extends Shown>(
   found: Found,
   play: FindAgain<Found>,
-  isTimeOver: () => boolean,
 ): Promise<Found & { needsExactTiming: boolean }> {
-  const findAgain = remembering(play);
+  let left = MAX_SCHEDULES;
+  const findAgain = onceEach((schedule: Schedule) => {
+    left -= 1;
+    return play(schedule);
+  });
   let smallest: Found | undefined;
   for (const timings of [0, 2, OTHER_TIMINGS]) {
     if (!(await isReliable(found, findAgain, timings))) break;
-    const small = await shrink(found, async (schedule) => {
-      const smaller = isTimeOver() ? undefined : await findAgain(schedule);
+    const small = await shrinkSchedule(found, async (schedule) => {
+      const smaller = left < 0 ? undefined : await findAgain(schedule);
       return smaller && (await isReliable(smaller, findAgain, timings)) ? smaller : undefined;
     });
     if (await isReliable(small, findAgain)) return { ...small, needsExactTiming: false };
     smallest ??= small;
   }
   return { ...smallest!, needsExactTiming: true };
-}
-
-/** The same schedule always shows the same, so it is played only once. */
-function remembering<Found>(findAgain: FindAgain<Found>): FindAgain<Found> {
-  const known = new Map<string, Promise<Found | undefined>>();
-  return (schedule) => {
-    const text = JSON.stringify(schedule);
-    if (!known.has(text)) known.set(text, findAgain(schedule));
-    return known.get(text)!;
-  };
 }
 
 export async function isReliable<Found>(
@@ -98,9 +85,10 @@ function* smallerThan(schedule: Schedule): Generator<Schedule> {
   if (jobs.length > 3) yield { ...schedule, jobs: jobs.slice(0, Math.ceil(jobs.length / 2)) };
   if (jobs.length > 1) for (const index of jobs.keys()) yield { ...schedule, jobs: jobs.toSpliced(-1 - index, 1) };
   if (workers > 1) for (let worker = workers; worker >= 1; worker--) yield* withoutWorker(schedule, worker);
+  // A fault at the start meets the same jobs in every run.
   for (const [index, fault] of faults.entries()) {
-    const simpler = atTheStart(fault);
-    if (simpler) yield { ...schedule, faults: faults.with(index, simpler) };
+    if ("when" in fault && !("atMs" in fault.when))
+      yield { ...schedule, faults: faults.with(index, { ...fault, when: at(0) }) };
   }
   // A step may only give the right job to the right worker. Chance can do that, too.
   if (!hasFewSteps({ schedule }))
@@ -120,19 +108,15 @@ function* withFewerSteps(schedule: Schedule): Generator<Schedule> {
 
 const SHORT_JOB_MS = 300;
 
-/** The number of a worker in the plan of a fault, or in its sentence. */
-const WORKER_NUMBER = /(?<=\b(?:worker|client)[: ])\d+/gi;
+const workerOf = (fault: Fault): number | undefined => ("worker" in fault ? fault.worker : undefined);
 
 /** The schedule without one worker and its faults, unless no fault is left then. The workers after it move up. */
 function* withoutWorker(schedule: Schedule, worker: number): Generator<Schedule> {
-  const workersOf = ({ plan }: ScheduledFault) => (plan.match(WORKER_NUMBER) ?? []).map(Number);
   // Workers without faults are alike, so only the last of them is tried.
-  const hasFault = (one: number) => schedule.faults.some((fault) => workersOf(fault).includes(one));
+  const hasFault = (one: number) => schedule.faults.some((fault) => workerOf(fault) === one);
   if (worker < schedule.workers && !hasFault(worker) && !hasFault(worker + 1)) return;
-  const movedUp = (text: string) =>
-    text.replace(WORKER_NUMBER, (other) => String(Number(other) > worker ? Number(other) - 1 : other));
   const faults = schedule.faults
-    .filter((fault) => !workersOf(fault).includes(worker))
-    .map(({ plan, told }) => ({ plan: movedUp(plan), told: movedUp(told) }));
+    .filter((fault) => workerOf(fault) !== worker)
+    .map((fault) => ("worker" in fault && fault.worker > worker ? { ...fault, worker: fault.worker - 1 } : fault));
   if (faults.length > 0 || schedule.faults.length === 0) yield { ...schedule, workers: schedule.workers - 1, faults };
 }

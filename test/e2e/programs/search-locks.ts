@@ -1,26 +1,24 @@
 // Searches one lock after the other for mistakes, as `harness explore` does, but in one process: node search-locks.mjs SUBJECTS, as JSON. Prints a
 // line for each lock.
-import type { Defect } from "../../../harness/lock/explore/search.ts";
 import { prepareThread } from "../../../harness/simulation/replace-globals.ts";
 
-const trueNowMs = performance.now.bind(performance);
 const trueExit = process.exit.bind(process);
 await prepareThread();
-const { Explorer } = await import("../../../harness/lock/explore/explorer.ts");
+const { ScheduleRunner } = await import("../../../harness/lock/explore/runner.ts");
+const { withRenewal } = await import("../../../harness/lock/explore/observe.ts");
+const { search } = await import("../../../harness/lock/explore/search.ts");
 
 for (const subject of JSON.parse(process.argv[2]!)) {
-  const defects: Defect[] = [];
-  const explorer = new Explorer(trueNowMs, { progress() {}, found: (defect) => defects.push(defect) });
-  const { tried, warnings, doubt } = await explorer.explore(subject, {
-    seed: 1,
-    timeMs: 1_200,
-    schedule: undefined,
-    isPartOfRun: true,
+  const runner = new ScheduleRunner();
+  await runner.load(subject);
+  const { renewal, holder, warnings, doubt } = await runner.observe();
+  const searched = await search({
+    ...{ lock: withRenewal(subject.lock, renewal), holder, seed: 1, budget: { schedules: 1 }, isBrief: true },
+    runners: [(schedule) => runner.run(schedule)],
+    confirm: async (schedule) => (await runner.run(schedule)).outcome,
   });
-  const mistakes = defects.flatMap(({ inherent, findings }) =>
-    inherent ? [] : findings.map(({ message }) => message),
-  );
-  if (doubt) mistakes.push(doubt);
-  process.stdout.write(`${JSON.stringify({ mistakes, schedules: tried.schedules, warnings })}\n`);
+  const mistakes = searched.defects.flatMap(({ findings }) => findings.map(({ message }) => message));
+  mistakes.push(...[doubt, searched.doubt].filter(Boolean));
+  process.stdout.write(`${JSON.stringify({ mistakes, schedules: searched.tried.schedules, warnings })}\n`);
 }
 trueExit();

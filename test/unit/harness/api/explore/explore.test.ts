@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { regressionTest, statusOfSearch } from "../../../../../harness/api/explore/explore.ts";
+import { regressionTest } from "../../../../../harness/api/explore/explore.ts";
 import { explore } from "../../../../../harness/api/runs.ts";
 import { parseKnownDefect, parseSchedule } from "../../../../../harness/lock/explore/schedule.ts";
 
@@ -13,11 +13,11 @@ const schedule = {
 test.for(["vitest", "node:test"] as const)("a test for %s names the lock, the defect and the schedule", (runner) => {
   const title = "my-lock: Two workers held the same lock";
   const defect = { tag: "ownership: deleted", seed: 3, foundAfter: 12 };
-  const text = regressionTest({ runner, lock: "./my-lock.ts", title, schedule, defect });
+  const text = regressionTest({ runner, lock: "./my-lock.ts", title, schedule: parseSchedule(schedule), defect });
   expect(text).toContain(`from "${runner}"`);
   expect(text).toContain(`test("${title}"`);
   const [, literal] = /schedule = (\{[\s\S]*?\n {2}\});/.exec(text) ?? [];
-  expect(parseSchedule(new Function(`return ${literal}`)())).toEqual(schedule);
+  expect(new Function(`return ${literal}`)()).toEqual(schedule);
   expect(parseKnownDefect(new Function(`return ${/defect = (.*);/.exec(text)?.[1]}`)())).toEqual(defect);
   expect(text).toContain("schedule, defect }");
 });
@@ -29,16 +29,6 @@ test("a defect that no check can find is refused, because its test would always 
 test("what is no schedule is refused with the place of the mistake", () => {
   expect(() => parseSchedule({ ...schedule, workers: 0 })).toThrow("workers");
   expect(() => parseSchedule({ ...schedule, jobs: [{ key: "k1" }] })).toThrow("jobs.0.atMs");
-});
-
-test("a search with a doubt, such as an error in a check, cannot pass", () => {
-  const tried = { schedules: 1_000, takeOverOrders: 10, lastNewOrder: 10 };
-  expect(statusOfSearch([], { tried, doubt: undefined }, undefined).status).toBe("passed");
-  for (const given of [undefined, schedule]) {
-    const withoutGrant = { tried: { ...tried, takeOverOrders: 0 }, doubt: undefined };
-    expect(statusOfSearch([], withoutGrant, given).status).toBe("unknown");
-    expect(statusOfSearch([], { tried, doubt: "Why." }, given)).toEqual({ status: "unknown", statusReason: "Why." });
-  }
 });
 
 test("a schedule without its defect is refused, because a lock with other commands would pass it untried", async () => {

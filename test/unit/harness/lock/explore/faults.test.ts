@@ -1,10 +1,25 @@
 import { expect, test } from "vitest";
+import { subjectOf } from "../../../../../harness/api/explore/explore.ts";
+import { findMatrixLocks } from "../../../../../harness/api/workloads.ts";
 import { randomStream } from "../../../../../harness/core/random-stream.ts";
-import { drawFault, errorReply } from "../../../../../harness/lock/explore/faults.ts";
+import { aimedAt, contention } from "../../../../../harness/lock/explore/aimed-schedules.ts";
+import { written } from "../../../../../harness/lock/explore/faults.ts";
+import { planOf } from "../../../../../harness/lock/explore/play.ts";
+import { drawFault } from "../../../../../harness/lock/explore/random-schedules.ts";
 
 test("a step names no command that the lock never sent", () => {
   const random = randomStream(1, "faults");
-  const toDraw = { workers: 1, kinds: [errorReply], commands: ["SET", "EVAL"] };
-  const steps = Array.from({ length: 50 }, () => drawFault(random, toDraw).told).join(" ");
-  expect(new Set(steps.match(/[A-Z]{3,}/g))).toEqual(new Set(toDraw.commands));
+  const lock = { capabilities: { nodes: 1 }, commands: ["SET", "EVAL"] };
+  const steps = Array.from({ length: 50 }, () => written(drawFault(random, "error-reply", 1, lock)).told).join(" ");
+  expect(new Set(steps.match(/[A-Z]{3,}/g))).toEqual(new Set(lock.commands));
+});
+
+// A schedule without a plan would be skipped silently.
+test.each(["set-nx-renewing", "set-nx-fenced", "redlock"])("each aimed schedule of %s has a plan", async (name) => {
+  const subject = await subjectOf((await findMatrixLocks([name], "."))[0]);
+  const commands = [0, 1, 400, 2_520].map((atMs) => ({ name: atMs === 0 ? "SET" : "EVAL", atMs }));
+  const aimed = [...aimedAt({ worker: 1, commands, longestTtlMs: 0 }, contention(subject.lock), subject.lock)];
+  const planned = aimed.flatMap((schedule) => planOf(schedule, subject).rounds[0].faults.map((fault) => fault.name));
+  expect(planned).toEqual(expect.arrayContaining(["lose-reply", "reset-after-apply", "reset", "redis-restart"]));
+  expect(planned.includes("redis-failover")).toBe(name !== "redlock");
 });

@@ -3,7 +3,7 @@ import type { Finding } from "../../../../../harness/contracts/check.ts";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import { isSameMistake, type Seen } from "../../../../../harness/lock/explore/same-mistake.ts";
 import type { Schedule } from "../../../../../harness/lock/explore/schedule.ts";
-import { command, execution, keyspace, runOf } from "../../lock/checks/hand-written.ts";
+import { command, keyspace } from "../../lock/checks/hand-written.ts";
 
 /** @param tags of the findings, with the root first */
 function seen(tags: string[], faults: string[], settings: Partial<Schedule> = {}, events: HistoryEvent[] = []): Seen {
@@ -11,23 +11,12 @@ function seen(tags: string[], faults: string[], settings: Partial<Schedule> = {}
     const [check = "", kind = ""] = tag.split(": ");
     return { check, class: kind, arm: "set-nx", count: 1, message: "", evidence: events };
   });
-  const planned = faults.map((name) => ({ plan: `${name}(at=0ms)`, told: "" }));
+  const planned = faults.map((name) => ({ name }));
   const schedule = { workers: 2, jobs: [], faults: planned, seed: 0, ...settings };
-  return { tag: tags[0]!, findings, schedule, round: runOf(events).armRounds[0]! };
+  return { tag: tags[0]!, findings, schedule };
 }
 
 const TWO_HOLDERS = "exclusion: broken promise";
-
-test("a late grant explains two holders only if one of them got the lock late", () => {
-  const known = seen(["validity: dead grant", "exclusion: expired hold"], ["delay-reply"]);
-  const grantedAt = (atMs: number) =>
-    seen([TWO_HOLDERS], ["worker-stop"], {}, [
-      ...execution({ worker: 1, acquire: [0, atMs, { token: "token-one" }] }),
-      command(5, "SET k1 token-one NX PX 1200"),
-    ]);
-  expect(isSameMistake(grantedAt(1_300), known)).toBe(true);
-  expect(isSameMistake(grantedAt(10), known)).toBe(false);
-});
 
 test("a grant after an error is one mistake, and a renewal that stops after an error is another", () => {
   const known = seen(["validity: no key", TWO_HOLDERS], ["error-reply"]);

@@ -1,10 +1,10 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
 import type { Finding } from "../../../../../harness/contracts/check.ts";
-import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import type { ScenarioLock } from "../../../../../harness/contracts/scenario.ts";
-import { type Schedule, stepsOf } from "../../../../../harness/lock/explore/schedule.ts";
-import { type Defect, type Played, search, searchAgain } from "../../../../../harness/lock/explore/search.ts";
-import { command, execution } from "../../lock/checks/hand-written.ts";
+import { written } from "../../../../../harness/lock/explore/faults.ts";
+import { parseSchedule, type Schedule, stepsOf } from "../../../../../harness/lock/explore/schedule.ts";
+import { search, searchAgain } from "../../../../../harness/lock/explore/search.ts";
 
 const lock: ScenarioLock = {
   name: "my-lock",
@@ -16,29 +16,54 @@ const finding = (check: string, kind: string): Finding => ({
   ...{ check, class: kind, arm: "my-lock", count: 1, message: "", evidence: [] },
 });
 
-async function searched(findingsOf: (schedule: Schedule) => Finding[], timeMs = 300, events: HistoryEvent[] = []) {
-  const defects: Defect[] = [];
-  const suspicions: string[] = [];
-  const counts: number[] = [];
-  let played = 0;
-  const play = async (schedule: Schedule): Promise<Played> => {
-    played += 1;
-    return { findings: findingsOf(schedule), round: { arm: "my-lock", round: 1, events } };
+const holder = {
+  worker: 2,
+  commands: [
+    { name: "SET", atMs: 0 },
+    { name: "DEL", atMs: 300 },
+  ],
+  longestTtlMs: 0,
+};
+
+/** A search whose schedules take a millisecond each. A finding with `isWarning` is a warning at 300 ms. */
+function fakeSearch(findingsOf: (schedule: Schedule) => Finding[], more = {}) {
+  const seen = { defects: [], counts: [], played: [] };
+  const outcomeOf = (schedule: Schedule) => {
+    const all = findingsOf(schedule);
+    const moment = { atMs: 300, holders: [], sent: { command: "DEL", worker: 2 } };
+    const warnings = all.filter(({ isWarning }) => isWarning);
+    return {
+      findings: all.filter(({ isWarning }) => !isWarning),
+      warnings,
+      moments: Object.fromEntries(warnings.map((one) => [`${one.check}: ${one.class}`, [moment]])),
+      order: JSON.stringify(schedule.faults.map(({ name }) => name)),
+      commands: [],
+      properties: [],
+      faults: [],
+    };
   };
-  const tried = await search({
-    // Each schedule takes a millisecond here.
-    ...{ lock, seed: 1, play, elapsedMs: () => played, timeMs },
-    onSuspicion: ({ tag }) => suspicions.push(tag),
-    onTried: (count) => counts.push(count),
-    onDefect: (defect) => defects.push(defect),
-  });
-  return { tried, defects, suspicions, counts, played };
+  const run = async (schedule: Schedule) => {
+    seen.played.push(schedule);
+    return { outcome: outcomeOf(schedule), cpuMs: 1 };
+  };
+  const options = {
+    ...{ lock, holder: undefined, seed: 1, budget: { timeMs: 150 }, runners: [run] },
+    confirm: async (schedule: Schedule) => outcomeOf(schedule),
+    onProgress: ({ schedules }) => seen.counts.push(schedules),
+    onDefects: (all) => seen.defects.push(all.find((one) => !seen.defects.includes(one))),
+    ...more,
+  };
+  return { seen, options, run };
 }
 
-/** With a hold in the first schedule, the search has aimed schedules. */
-const HOLD = execution({ worker: 1, acquire: [0, 10], release: [300, 310] });
+/** `defects` has a defect again if it got a better schedule. */
+async function searched(findingsOf: (schedule: Schedule) => Finding[], more = {}) {
+  const { seen, options } = fakeSearch(findingsOf, more);
+  return { ...(await search(options)), ...seen };
+}
 
-const has = (name: string) => (schedule: Schedule) => schedule.faults.some(({ plan }) => plan.startsWith(`${name}(`));
+const has = (name: string) => (schedule: Schedule) =>
+  schedule.faults.some((fault) => written(fault).plan.startsWith(`${name}(`));
 
 test("a defect is told once, with nothing in its schedule that it does not need", async () => {
   const { defects } = await searched((schedule) =>
@@ -46,7 +71,7 @@ test("a defect is told once, with nothing in its schedule that it does not need"
   );
   expect(defects.map(({ tag }) => tag)).toEqual(["exclusion: broken promise"]);
   const [{ schedule } = { schedule: undefined }] = defects;
-  expect(schedule?.faults.map(({ plan }) => plan.split("(")[0])).toEqual(["worker-stop"]);
+  expect(schedule?.faults.map(({ name }) => name)).toEqual(["worker-stop"]);
   expect(schedule).toMatchObject({ workers: 1, jobs: [{ key: "k1" }, { key: "k1" }] });
   expect(schedule?.commandTimeoutMs).toBeUndefined();
 });
@@ -63,7 +88,7 @@ test("a defect that other timing does not show is marked", async () => {
 test("a defect that needs exact timing is reported again when a later schedule shows it reliably", async () => {
   let played = 0;
   const { defects } = await searched((schedule) =>
-    ++played > 20 || isOnTime(schedule) ? [finding("exclusion", "broken promise")] : [],
+    ++played > 70 || isOnTime(schedule) ? [finding("exclusion", "broken promise")] : [],
   );
   expect(defects.map(({ needsExactTiming }) => needsExactTiming)).toEqual([true, false]);
 });
@@ -78,23 +103,7 @@ test("shrinking keeps a job without which the defect would need exact timing", a
 test("the progress ends at the count of the result, which leaves out the shrinking", async () => {
   const { tried, counts, played } = await searched(() => [finding("exclusion", "broken promise")]);
   expect(counts.at(-1)).toBe(tried.schedules);
-  expect(played).toBeGreaterThan(tried.schedules);
-});
-
-test("a schedule that is given is played once, and judged as it is", async () => {
-  const schedule: Schedule = { workers: 3, jobs: [], faults: [], seed: 1 };
-  const played: Schedule[] = [];
-  const defects: Defect[] = [];
-  const { schedules } = await search({
-    ...{ lock, seed: 1, schedule, timeMs: 300, elapsedMs: () => 0 },
-    play: async (one) => {
-      played.push(one);
-      return { findings: [finding("exclusion", "broken promise")], round: { arm: "my-lock", round: 1, events: [] } };
-    },
-    onDefect: (defect) => defects.push(defect),
-  });
-  expect({ schedules, played }).toEqual({ schedules: 1, played: [schedule] });
-  expect(defects).toMatchObject([{ tag: "exclusion: broken promise", schedule }]);
+  expect(played.length).toBeGreaterThan(tried.schedules);
 });
 
 /** The defects that the test of a stolen key reports. Its fault waits for DEL. */
@@ -104,16 +113,10 @@ async function foundAgain(
   tag = "exclusion: broken promise",
 ) {
   const plan = "delay-request(at=0ms, nth=1, command='DEL', target=client:1, delay=1300ms, for=3s)";
-  const schedule: Schedule = { workers: 2, jobs: [], faults: [{ plan, told: "" }], seed: 1 };
-  const tags: string[] = [];
-  const { schedules } = await searchAgain(
-    { tag, seed: 1, foundAfter },
-    {
-      ...{ lock, seed: 2, schedule, timeMs: 0, elapsedMs: () => 0, onDefect: ({ tag }) => tags.push(tag) },
-      play: async (one) => ({ findings: findingsOf(one), round: { arm: "my-lock", round: 1, events: HOLD } }),
-    },
-  );
-  return { tags, schedules };
+  const schedule = parseSchedule({ workers: 2, jobs: [], faults: [{ plan, told: "" }], seed: 1 });
+  const { options } = fakeSearch(findingsOf, { holder });
+  const { defects, tried } = await searchAgain({ schedule, defect: { tag, seed: 1, foundAfter } }, options);
+  return { tags: defects.map(({ tag }) => tag), schedules: tried.schedules };
 }
 
 test("a lock that changes the key of another worker with another command keeps its defect", async () => {
@@ -130,13 +133,17 @@ test("a known defect is found again if its own schedule no longer shows it, and 
   // An aimed schedule shows it.
   expect(await foundAgain(under("redis-oom", "broken promise"))).toMatchObject({ tags });
   // Only a random one does.
-  expect(await foundAgain(under("redis-script-flush", "broken promise"), 50)).toEqual({ tags, schedules: 100 });
+  expect(
+    await foundAgain((schedule) => (schedule.jobsThrow ? [finding("exclusion", "broken promise")] : []), 50),
+  ).toEqual({ tags, schedules: 100 });
   expect(await foundAgain(under("redis-oom", "released early"), 1e6)).toEqual({ tags: [], schedules: 500 });
 });
 
 test("a defect that the last schedule shows is still shrunk to the end", async () => {
   let played = 0;
-  const { defects } = await searched(() => (++played < 5 ? [] : [finding("exclusion", "broken promise")]), 5);
+  const { defects } = await searched(() => (++played < 5 ? [] : [finding("exclusion", "broken promise")]), {
+    budget: { schedules: 5 },
+  });
   expect(defects).toMatchObject([
     { needsExactTiming: false, schedule: { workers: 1, jobs: { length: 1 }, faults: [] } },
   ]);
@@ -144,10 +151,13 @@ test("a defect that the last schedule shows is still shrunk to the end", async (
 
 test("a defect with many steps is reported again when a later schedule shows it with few", async () => {
   let played = 0;
-  const { defects } = await searched((schedule) => {
-    const isShown = ++played > 1_000 || stepsOf(schedule).length > 3;
-    return isShown && schedule.faults.length > 0 ? [finding("exclusion", "broken promise")] : [];
-  }, 1_200);
+  const { defects } = await searched(
+    (schedule) => {
+      const isShown = ++played > 1_000 || stepsOf(schedule).length > 3;
+      return isShown && schedule.faults.length > 0 ? [finding("exclusion", "broken promise")] : [];
+    },
+    { budget: { timeMs: 1_200 } },
+  );
   expect(defects.map(({ schedule }) => stepsOf(schedule).length)).toEqual([4, 1]);
 });
 
@@ -157,8 +167,7 @@ test("harm that an aimed schedule shows first is told by the reason that a later
       ...(workers > 1 ? [finding("hygiene", "token used again")] : []),
       ...(concurrency ? [finding("exclusion", "same holder")] : []),
     ],
-    300,
-    HOLD,
+    { holder },
   );
   expect(defects.map(({ tag }) => tag)).toEqual(["exclusion: same holder"]);
 });
@@ -175,16 +184,6 @@ test("a known mistake explains two holders only in a schedule that has its kind 
   expect(await tagsWith("worker-stop")).toEqual(["exclusion: broken promise", "exclusion: worker's clock"]);
 });
 
-test("harm that a known defect explains does not prove a suspicion of the same schedule", async () => {
-  let played = 0;
-  const { defects } = await searched(() => [
-    ...(++played > 100 ? [{ ...finding("ownership", "extended"), count: 2 }] : []),
-    finding("orphan lock", "no TTL"),
-    finding("liveness", "no grant"),
-  ]);
-  expect(defects.map(({ tag }) => tag)).toEqual(["orphan lock: no TTL"]);
-});
-
 test("what follows from a defect is no defect of its own", async () => {
   const { defects } = await searched((schedule) =>
     has("worker-kill")(schedule) ? [finding("exclusion", "broken promise"), finding("duplicates", "concurrent")] : [],
@@ -193,19 +192,21 @@ test("what follows from a defect is no defect of its own", async () => {
 });
 
 test("what follows from a known defect is no new defect, even if a schedule shows it alone", async () => {
-  let isFirst = true;
-  const { defects } = await searched(({ faults }) => {
-    if (faults.length === 0) return [];
-    const found = isFirst ? finding("liveness", "no grant") : finding("lost work", "never executed");
-    isFirst = false;
-    return [found];
-  });
+  const { defects, properties } = await searched(
+    (schedule) => [
+      ...(has("delay-reply")(schedule) ? [finding("liveness", "no grant")] : []),
+      ...(has("redis-oom")(schedule) ? [finding("lost work", "never executed")] : []),
+    ],
+    { holder },
+  );
   expect(defects.map(({ tag }) => tag)).toEqual(["liveness: no grant"]);
+  // The table has both violations.
+  expect(properties.map(({ name, state }) => `${name} ${state}`)).toEqual(["liveness violated", "lost work violated"]);
 });
 
 test("a limit of all locks does not hide a defect with the same finding", async () => {
   let played = 0;
-  const { defects } = await searched(() => [{ ...finding("exclusion", "expired hold"), inherent: ++played < 100 }]);
+  const { defects } = await searched(() => [{ ...finding("exclusion", "expired hold"), inherent: ++played < 60 }]);
   expect(defects.map(({ inherent }) => inherent)).toEqual([true, false]);
 });
 
@@ -220,119 +221,77 @@ test("the limit of leases is told once, whatever harm comes of it", async () => 
   expect(defects).toHaveLength(1);
 });
 
-test("what looks wrong and does no harm is told once, as a suspicion", async () => {
-  expect(await searched(() => [finding("hygiene", "too many commands")])).toMatchObject({
-    defects: [],
-    suspicions: ["hygiene: too many commands"],
-  });
-});
+const warning = (check: string, kind: string) => ({ ...finding(check, kind), isWarning: true });
 
-test("a command that looks wrong is no defect of its own: it counts once harm comes of it, which others provoke who want the key then", async () => {
-  const load = {
-    atNs: 5e6,
-    round: 1,
-    arm: "my-lock",
-    op: "round",
-    phase: "info",
-    outcome: "load-start",
-    worker: 0,
-  } as const;
-  const written = {
-    ...load,
-    atNs: 305e6,
-    op: "trace",
-    detail: { kind: "command", command: "DEL", worker: 2 },
-  } as const;
-  const suspicion = { ...finding("validity", "no key"), evidence: [written] };
-  const run = async (harm: (schedule: Schedule) => boolean) => {
-    const defects: Defect[] = [];
-    const played: Schedule[] = [];
-    await search({
-      ...{ lock, seed: 1, timeMs: 300, elapsedMs: () => played.length, onDefect: (defect) => defects.push(defect) },
-      play: async (schedule) => {
-        played.push(schedule);
-        const findings = harm(schedule) ? [suspicion, finding("exclusion", "broken promise")] : [suspicion];
-        return { findings, round: { arm: "my-lock", round: 1, events: [load, written] } };
-      },
-    });
-    return { defects, played };
-  };
-  const harmless = await run(() => false);
-  expect(harmless.defects).toEqual([]);
-  const provoked = harmless.played.filter(({ jobs }) => jobs.some(({ atMs }) => atMs === 305));
+test("what looks wrong and does no harm is reported once, and is not provoked for ever", async () => {
+  const { defects, suspicions, played } = await searched(() => [warning("validity", "no key")], {
+    budget: { schedules: 200 },
+  });
+  expect([defects, suspicions.map(({ tag }) => tag)]).toEqual([[], ["validity: no key"]]);
+  const provoked = played.filter(({ jobs }) => jobs.some(({ atMs }) => atMs === 305));
   expect(provoked.length).toBeGreaterThan(20);
-  // What was tried in vain so often is not tried for ever.
-  expect(provoked.length).toBeLessThan(harmless.played.length / 2);
-  const isLate = ({ faults }: Schedule) =>
-    faults.some(({ plan }) => /^delay-request\(at=299ms.*'DEL', target=client:2/.test(plan));
-  const { defects } = await run(isLate);
-  expect(defects.map(({ tag, schedule }) => [tag, schedule.faults.length])).toEqual([["validity: no key", 1]]);
+  expect(provoked.length).toBeLessThan(played.length / 2);
 });
 
-test("every kind of fault is tried, alone too", async () => {
-  const seen = new Set<string>();
-  await searched(({ faults }) => {
-    const names = new Set(faults.map(({ plan }) => plan.split("(")[0]!));
-    if (names.size === 1) seen.add([...names][0]!);
-    return [];
+test.each([1, 2, 3])(
+  "with seed %i and no time, a warning of an aimed schedule is provoked until it does harm",
+  async (seed) => {
+    const isLate = ({ faults }: Schedule) =>
+      faults.some(({ name, command }) => name === "delay-request" && command.fromMs === 299);
+    const { defects } = await searched(
+      (schedule) =>
+        isLate(schedule)
+          ? [finding("validity", "no key"), finding("exclusion", "broken promise")]
+          : [warning("validity", "no key")],
+      { holder, seed, budget: { timeMs: 0 } },
+    );
+    expect(defects.map(({ tag, schedule }) => [tag, schedule.faults.length])).toEqual([["validity: no key", 1]]);
+  },
+);
+
+test("a violation that a fresh process does not show is a doubt", async () => {
+  const { defects, doubt } = await searched(() => [finding("exclusion", "broken promise")], {
+    confirm: async () => undefined,
   });
-  expect([...seen].sort()).toEqual([
-    ...["delay-reply", "delay-request", "error-reply", "redis-oom", "redis-pause", "redis-script-flush"],
-    ...["worker-clock", "worker-kill", "worker-stop"],
+  expect([defects, doubt]).toEqual([[], expect.stringContaining("a fresh process did not")]);
+});
+
+test("a seed and a number of schedules give the same findings, however many runners there are, and however fast", async () => {
+  const findingsOf = (schedule: Schedule) =>
+    has("worker-kill")(schedule) && has("reset")(schedule) ? [finding("exclusion", "broken promise")] : [];
+  const { options, run } = fakeSearch(findingsOf, { holder, budget: { schedules: 300 } });
+  const alone = await search(options);
+  expect([alone.tried.schedules, alone.defects.length]).toEqual([300, 1]);
+  const slow = (schedule: Schedule) => sleep(1).then(() => run(schedule));
+  expect(await search({ ...options, runners: [run, slow, sleep(5, run)] })).toEqual(alone);
+});
+
+test("every kind of fault is drawn, alone too", async () => {
+  const { played } = await searched(() => [], { budget: { schedules: 400 } });
+  const alone = played.flatMap(({ faults }) => (faults.length === 1 ? [faults[0].name] : []));
+  expect([...new Set(alone)].sort()).toEqual([
+    ...["delay-reply", "delay-request", "error-reply", "lose-reply", "redis-failover", "redis-oom", "redis-pause"],
+    ...[
+      "redis-restart",
+      "redis-script-flush",
+      "reset",
+      "reset-after-apply",
+      "worker-clock",
+      "worker-kill",
+      "worker-stop",
+    ],
   ]);
 });
 
-test("the commands of a holder get their faults also if its key is a set, and the checks know no senders", async () => {
-  const events = [
-    ...HOLD,
-    command(5, "ZADD k1 1 a"),
-    command(100, "ZADD k1 2 b", { by: "b:1" }),
-    command(305, "ZREM k1 a"),
+test("before anything is left to chance, each command of a holder goes wrong in each way", async () => {
+  const { played } = await searched(() => [], { holder, budget: { schedules: 1 } });
+  const ways = [
+    ...["got the reply 1.3 s late.", "it reached Redis 1.3 s late.", "got an error in place of the reply."],
+    ...["the reply was lost.", "its connection was reset before the reply came."],
   ];
-  const aimedAt = new Set<string | undefined>();
-  await searched(
-    ({ faults }) => {
-      for (const { told } of faults) aimedAt.add(/sent its (\w+ \w+)/.exec(told)?.[1]);
-      return [];
-    },
-    9,
-    events.sort((a, b) => a.atNs - b.atNs),
-  );
-  expect([...aimedAt].filter(Boolean)).toEqual(["first ZREM", "first ZADD"]);
-});
-
-test("before anything is left to chance, each command of a holder goes wrong once while others want its key", async () => {
-  const event = { round: 1, arm: "my-lock", key: "k1", phase: "info", worker: 2 } as const;
-  const sent = (atMs: number, command: string, ...args: string[]) => ({
-    ...{ ...event, atNs: atMs * 1e6, op: "trace" as const, worker: 0 },
-    detail: {
-      kind: "command",
-      node: 1,
-      command,
-      args: ["k1", ...args],
-      physicalKey: "k1",
-      client: "a:1",
-      serverMs: atMs,
-    },
-  });
-  const events = [
-    { ...event, atNs: 0, op: "acquire", phase: "invoke", execution: "e1" },
-    sent(1, "SET", "0123456789abcdef", "PX", "1200", "NX"),
-    { ...event, atNs: 2e6, op: "acquire", phase: "ok", execution: "e1", token: "0123456789abcdef" },
-    sent(3, "DEL"),
-  ] as HistoryEvent[];
-  const played: string[] = [];
-  await search({
-    ...{ lock, seed: 1, timeMs: 10, elapsedMs: () => played.length, onDefect: () => {} },
-    play: async ({ faults }) => {
-      played.push(faults.map(({ told }) => told).join(" "));
-      return { findings: [], round: { arm: "my-lock", round: 1, events } };
-    },
-  });
-  const ways = ["got the reply 1.3 s late.", "it reached Redis 1.3 s late.", "got an error in place of the reply."];
-  const each = ["DEL", "SET"].flatMap((name) => ways.map((way) => `Worker 2 sent its first ${name}, and ${way}`));
-  const between = ["stood still for 1.3 s.", "died."].map(
+  const each = (name: string) => ways.map((way) => `Worker 2 sent its first ${name}, and ${way}`);
+  const between = ["paused for 1.3 s.", "died."].map(
     (way) => `Between its first SET and the next DEL, worker 2 ${way}`,
   );
-  expect(played.slice(0, 9)).toEqual(["", ...between, ...each]);
+  expect(played.slice(1, 13).flatMap(stepsOf)).toEqual([...each("DEL"), ...between, ...each("SET")]);
 });

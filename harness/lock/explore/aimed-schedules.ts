@@ -1,0 +1,222 @@
+import type { ScenarioLock } from "../../contracts/scenario.ts";
+import { type AimedCommand, at, COMMAND_FAULTS, type Fault, type Moment, nthCommand, type Servers } from "./faults.ts";
+import {
+  IDLE_MS,
+  inOrder,
+  jobAt,
+  MAX_WORKERS,
+  outlivesLease,
+  PAST_LEASE_MS,
+  RENEW_EVERY_MS,
+  type Schedule,
+  TTL_MS,
+} from "./schedule.ts";
+
+// Schedules in which one or two things go wrong at the worst moment. They depend on the lock alone, and not on the seed.
+
+type Lock = Pick<ScenarioLock, "capabilities">;
+
+/** One worker gets the key, and others ask for it again and again. */
+export function contention({ capabilities: { renewal } }: Lock): Schedule {
+  const holdMs = renewal === "none" ? 300 : 2.1 * TTL_MS;
+  // A rival has the key when a late acquire goes on, and when a late release does.
+  const takeOvers = [0, holdMs].map((atMs) => jobAt(atMs + PAST_LEASE_MS - 50, 500));
+  return {
+    workers: MAX_WORKERS,
+    renewEveryMs: renewal === "manual" ? RENEW_EVERY_MS : undefined,
+    jobs: inOrder([jobAt(0, holdMs), ...takeOvers, ...[100, 700, 1_700, 2_100, 2_400].map((atMs) => jobAt(atMs, 300))]),
+    faults: [],
+    seed: 0,
+  };
+}
+
+/** The worker that gets the key first in a `contention`, and the commands that it sends for this job. */
+export interface Holder {
+  worker: number;
+  commands: readonly { name: string; atMs: number }[];
+  /** The longest expiry that these commands gave to any key, such as a fencing counter. */
+  longestTtlMs: number;
+}
+
+/** Variants of a `contention`. */
+export function* aimedAt(holder: Holder, schedule: Schedule, lock: Lock): Generator<Schedule> {
+  const { nodes, renewal, fencing } = lock.capabilities;
+  const { worker } = holder;
+  const rival = (worker % schedule.workers) + 1;
+  const refusals: Fault = { name: "redis-oom", forMs: 2 * TTL_MS, when: at(0) };
+  const single = [
+    ...faultsAtCommands(holder),
+    ...[clockStep(rival, 60_000, SOON), clockStep(worker, -60_000, SOON), refusals],
+    ...serverLosses(worker, nodes),
+  ];
+  for (const fault of single) yield { ...schedule, faults: [fault] };
+  if (nodes > 1) yield* withFewerServers(holder, schedule, nodes);
+  if (schedule.jobs.some(outlivesLease)) yield* withRenewals(holder, schedule, nodes);
+  yield* atEndOfLease(holder, schedule);
+  // One worker gets all the errors, and no other one does its jobs if it gives up.
+  yield { ...schedule, workers: 1, jobs: [jobAt(0, 300), jobAt(100, 300)], faults: [refusals] };
+  // A lock that rounds down to whole seconds loses half of this lease.
+  yield { ...schedule, ttlMs: 1_900 };
+  // A command times out, but Redis runs it.
+  yield { ...schedule, commandTimeoutMs: 300, faults: [{ name: "redis-pause", forMs: 700, when: at(0) }] };
+  yield { ...schedule, workers: 1, concurrency: 3, jobs: schedule.jobs.slice(0, 2) };
+  yield {
+    ...schedule,
+    workers: 2,
+    concurrency: 3,
+    jobs: schedule.jobs.flatMap((job) => [job, jobAt(job.atMs + 10, 50, "k2"), jobAt(job.atMs + 20, 50, "k3")]),
+  };
+  yield* withMixedCommands(holder, schedule);
+  // A job outlives its lease, and another job of the same worker gets the key. The late release must not free the key for a third job.
+  const overdue = [jobAt(0, TTL_MS + 300), jobAt(PAST_LEASE_MS, 600), jobAt(TTL_MS + 400, 100)];
+  if (renewal !== "auto") yield { ...schedule, workers: 1, concurrency: 3, renewEveryMs: undefined, jobs: overdue };
+  if (fencing === "none") return;
+  // The counter of the fencing tokens must not expire while nobody uses the lock.
+  const idleMs = Math.min(Math.max(IDLE_MS, holder.longestTtlMs + 5_000), LONGEST_IDLE_MS);
+  yield { ...schedule, roundMs: idleMs + 1_000, jobs: [0, 200, idleMs].map((atMs) => jobAt(atMs, 50)) };
+}
+
+/** Node has no timer of more than 24 days. */
+const LONGEST_IDLE_MS = 21 * 24 * 3_600_000;
+/** Right after the grant. */
+const SOON = at(50);
+/** Of commands with the same name, only the first ones get a fault of their own. */
+const MAX_SAME_COMMANDS = 3;
+
+const clockStep = (worker: number, stepMs: number, when: Moment): Fault => ({
+  name: "worker-clock",
+  worker,
+  stepMs,
+  when,
+});
+const slowReplies = (worker: number, forMs: number, when: Moment): Fault => ({ name: "latency", worker, forMs, when });
+const errorAt = (worker: number, command: AimedCommand): Fault => ({ name: "error-reply", worker, forMs: 0, command });
+const cutOff = (worker: number, servers: Servers, when: Moment): Fault => ({
+  name: "partition",
+  worker,
+  servers,
+  forMs: 2 * TTL_MS,
+  when,
+});
+
+/** Each command of the holder, with its number among those of its name, and the name of the next one. */
+export const numbered = ({ commands }: Pick<Holder, "commands">) =>
+  commands
+    .map(({ name }, index) => ({
+      command: name,
+      nth: commands.slice(0, index + 1).filter((one) => one.name === name).length,
+      next: commands[index + 1]?.name,
+    }))
+    .filter(({ nth }) => nth <= MAX_SAME_COMMANDS);
+
+/** Each command goes wrong in each way. Between two commands, the holder pauses once, and dies once. */
+function* faultsAtCommands(holder: Holder): Generator<Fault> {
+  const { worker } = holder;
+  // The release comes first. A late acquire shows a limit of most locks, and that says less about this lock.
+  for (const { command, nth, next } of numbered(holder).reverse()) {
+    if (next !== undefined) {
+      yield { name: "worker-stop", worker, forMs: PAST_LEASE_MS, when: { command, nth, next } };
+      yield { name: "worker-kill", worker, when: { command, nth, next } };
+    }
+    for (const name of COMMAND_FAULTS) yield { name, worker, forMs: PAST_LEASE_MS, command: nthCommand(nth, command) };
+  }
+}
+
+/** The holder loses its connection, and Redis its scripts or keys. */
+function* serverLosses(worker: number, nodes: number): Generator<Fault> {
+  yield { name: "reset", worker, forMs: 20, when: SOON };
+  yield { name: "redis-script-flush", when: SOON };
+  const servers = nodes > 1 ? { servers: { from: 1, to: Math.floor(nodes / 2) + 1 } } : {};
+  for (const keepsKeys of [true, false]) yield { name: "redis-restart", keepsKeys, when: SOON, ...servers };
+  // The replica has the key in the first case, and not in the second.
+  if (nodes === 1) for (const when of [SOON, at(0)]) yield { name: "redis-failover", lagMs: 30, when };
+}
+
+/**
+ * The replies to an acquire come a moment after the lease has ended, and a rival has the key by then. A lock that counts
+ * the time, but allows for drift in the wrong direction, refuses only a later reply.
+ */
+function* atEndOfLease({ worker }: Holder, schedule: Schedule): Generator<Schedule> {
+  const jobs = [jobAt(0, 300), jobAt(TTL_MS + 3, 300)];
+  for (const lateMs of [1, 6]) yield { ...schedule, jobs, faults: [slowReplies(worker, TTL_MS + lateMs, at(0))] };
+}
+
+/**
+ * Two jobs of one worker have different keys, and may share a connection or a variable. If a call of the lock has several commands, a short
+ * pause of Redis makes both jobs send them in turns. Then the second job gets a reply late, and another worker takes its key.
+ */
+function* withMixedCommands({ worker, commands }: Holder, schedule: Schedule): Generator<Schedule> {
+  const holdMs = schedule.jobs[0]!.forMs;
+  const followed = commands.filter(({ name, atMs }, index) => {
+    const next = commands[index + 1];
+    return next !== undefined && next.name !== name && next.atMs - atMs < SAME_CALL_MS;
+  });
+  for (const { name, atMs } of followed.slice(-MAX_MIXED_COMMANDS)) {
+    // The two workers get the jobs in turns. So one of them gets the first job and the third.
+    const first = [jobAt(30, holdMs, "k2"), jobAt(40, 20, "k3"), jobAt(50, holdMs)];
+    const faults: Fault[] = [
+      { name: "redis-pause", forMs: 100, when: at(atMs) },
+      { name: "delay-reply", worker, forMs: PAST_LEASE_MS, command: nthCommand(2, name, atMs) },
+    ];
+    yield { ...schedule, workers: 2, concurrency: 3, jobs: [...first, jobAt(atMs + PAST_LEASE_MS + 20, 300)], faults };
+  }
+}
+
+/** Commands that are closer than this belong to one call of the lock. */
+const SAME_CALL_MS = 20;
+const MAX_MIXED_COMMANDS = 6;
+
+/** About twice as long as a call of a lock may take. */
+const SILENCE_MS = 12_000;
+
+/** A lock has several servers so that it works while some of them do not answer. Without a majority, it must give up in time. */
+function* withFewerServers({ worker }: Holder, schedule: Schedule, nodes: number): Generator<Schedule> {
+  const size = Math.floor(nodes / 2) + 1;
+  const first = { from: 1, to: size };
+  const last = { from: nodes - size + 1, to: nodes };
+  yield { ...schedule, faults: [slowReplies(worker, PAST_LEASE_MS, at(0))] };
+  for (const majority of [first, last]) yield { ...schedule, faults: [cutOff(worker, majority, SOON)] };
+  // A renewal may take the TTL away. This shows only if the holder dies after it.
+  yield { ...schedule, faults: [{ name: "worker-kill", worker, when: at(PAST_LEASE_MS) }] };
+  if (nodes < 3) return;
+  // The network splits. One worker reaches only a majority of the servers, and the other only the rest.
+  const split = [{ from: size + 1, to: nodes }, first].map((servers, index) => cutOff(index + 1, servers, at(0)));
+  yield { ...schedule, workers: 2, jobs: [jobAt(50, 600), jobAt(150, 600)], faults: split };
+  const silent = { ...schedule, roundMs: SILENCE_MS, jobs: [jobAt(0, 300), jobAt(100, 300)] };
+  for (const servers of [{ from: nodes, to: nodes }, last])
+    yield { ...silent, faults: [{ name: "redis-pause", servers, forMs: SILENCE_MS, when: at(0) }] };
+}
+
+/** Schedules for a lock that is renewed. */
+function* withRenewals({ worker, commands }: Holder, schedule: Schedule, nodes: number): Generator<Schedule> {
+  const renewalMs = commands.find(({ atMs }) => atMs > 100)?.atMs;
+  if (renewalMs === undefined) return;
+  const slow = (forMs: number) => slowReplies(worker, forMs, at(renewalMs - 20));
+  // The job ends while the reply to its first renewal is on its way.
+  const ending = { ...schedule, jobs: [jobAt(0, renewalMs + 30), jobAt(renewalMs + 400, 300)] };
+  yield { ...ending, faults: [slow(100)] };
+  // The same, but one server lacks the key. A renewal may write it there, and must not do so after the release.
+  const lacksKey = errorAt(worker, nthCommand(1, commands[0]!.name));
+  if (nodes > 1) yield { ...ending, faults: [lacksKey, slow(100)] };
+  // The release gets an error. The renewals must stop anyway, so that the key expires.
+  const failedRelease = (of: number) => errorAt(of, nthCommand(1, commands.at(-1)!.name, 70));
+  yield { ...schedule, jobs: [jobAt(0, 100), jobAt(400, 300)], faults: [failedRelease(worker)] };
+  // The same, while the worker goes on to renew the key of another job. The two may share a timer.
+  const sharing = [jobAt(0, 100), jobAt(20, 6 * TTL_MS, "k2"), jobAt(3 * TTL_MS, 100)];
+  yield { ...schedule, workers: 1, concurrency: 3, jobs: sharing, faults: [failedRelease(1)] };
+  // Another job of the same worker ends right after a renewal. This must not stop the renewals.
+  const beside = [jobAt(0, 2.1 * TTL_MS), jobAt(renewalMs - 50, 100, "k2")];
+  yield { ...schedule, workers: 1, concurrency: 3, jobs: beside };
+  // No further renewal arrives. The holder must learn of its loss in time: also after a late reply, after a step of its clock, and beside other jobs.
+  const cut = (afterMs: number) => cutOff(worker, { from: 1, to: nodes }, at(renewalMs + afterMs));
+  const rivals = [4, 40, 50].map((afterMs) => jobAt(renewalMs + TTL_MS + afterMs, 300));
+  const jobs = [jobAt(0, 2.1 * TTL_MS), ...rivals];
+  yield { ...schedule, jobs, faults: [cut(20)] };
+  yield { ...schedule, jobs, faults: [slow(250), cut(260)] };
+  yield { ...schedule, jobs, faults: [clockStep(worker, -60_000, at(renewalMs + 10)), cut(20)] };
+  // One server lacks the key, and others are cut off. A lock that counts every reply as a success still sees a majority.
+  const fewer = cutOff(worker, { from: 2, to: Math.floor(nodes / 2) + 1 }, at(renewalMs + 20));
+  if (nodes > 2) yield { ...schedule, jobs, faults: [lacksKey, fewer] };
+  const others = ["k2", "k3", "k4"].map((key, index) => jobAt(20 * (index + 1), 100, key));
+  yield { ...schedule, concurrency: 3, jobs: inOrder([...jobs, ...others]), faults: [cut(20)] };
+}

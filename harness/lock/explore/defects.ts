@@ -1,0 +1,219 @@
+import type { Finding } from "../../contracts/check.ts";
+import type { RandomStream } from "../../core/random-stream.ts";
+import { groupByCause, tagOf } from "../../results/causes.ts";
+import type { CellFault } from "../../results/matrix-schema.ts";
+import { classOf } from "../checks/registry.ts";
+import type { Outcome } from "./observe.ts";
+import { provoke } from "./random-schedules.ts";
+import { isSameMistake, mayHaveReason, outlivedLease, type Seen } from "./same-mistake.ts";
+import { type Schedule, stepsOf } from "./schedule.ts";
+import { type FindAgain, hasFewSteps, isReliable, shrinkForReplay, shrinkSchedule } from "./shrink.ts";
+
+/** A violation or a limit, in the smallest schedule that shows it. */
+export interface Defect extends Example {
+  /** True: it is a limit. */
+  inherent: boolean;
+  /** When the faults of `schedule` lasted. */
+  faults: CellFault[];
+  /** How many faults `schedule` had before it was shrunk. */
+  faultsBefore: number;
+  /** The number of the first schedule that showed the defect. */
+  foundAfter: number;
+  foundAfterMs: number;
+  shrunkInMs: number;
+  /** True: with slightly other timing, the schedule did not always show the defect. So a real run may miss it. */
+  needsExactTiming: boolean;
+}
+
+/** Findings of one cause, and a schedule that has them. */
+export type Example = Seen;
+
+export interface DefectsOptions {
+  play(schedule: Schedule): Promise<Outcome | undefined>;
+  /** Runs a schedule in a fresh process. */
+  confirm(schedule: Schedule): Promise<Outcome | undefined>;
+  cpuMs(): number;
+  /** Called with all defects so far, when there is a new one, which is the last, or one gets a better schedule. */
+  onDefects?(defects: readonly Defect[]): void;
+  /** True: no examples of limits and warnings are wanted. */
+  isBrief?: boolean | undefined;
+  /** True: nothing is shrunk. */
+  keepsSchedules?: boolean | undefined;
+  /** If set, only violations with such a tag are reported. */
+  accepts?: ((tag: string) => boolean) | undefined;
+}
+
+/** At most this many schedules test whether one warning leads to harm. */
+const MAX_PROVOCATIONS = 60;
+/** For a defect that needs exact timing or many steps, at most this many later schedules are tested as a replacement. A long schedule is tested only in the first quarter of these tries. */
+const MAX_CANDIDATES = 20;
+
+/** One cause in one schedule. */
+interface Cause extends Seen, Pick<Defect, "faults"> {
+  kind: "violation" | "limit" | "warning";
+}
+
+type Found = Cause & Pick<Defect, "foundAfter" | "foundAfterMs">;
+
+function causesOf(schedule: Schedule, { findings, warnings, faults }: Outcome): Cause[] {
+  return [findings, warnings].flatMap((all) =>
+    groupByCause(all, classOf).map((cause) => ({
+      kind: all === warnings ? "warning" : cause.inherent ? "limit" : "violation",
+      tag: tagOf(cause.root),
+      findings: all.filter((finding: Finding) => cause.findings.includes(finding)),
+      schedule,
+      faults,
+    })),
+  );
+}
+
+/** The same finding is a limit under some faults, and a violation under others. The limit must not hide the violation. */
+const nameOf = ({ kind, tag }: Pick<Cause, "kind" | "tag">): string => `${kind} ${tag}`;
+
+/** What a search has found so far: one small example of each mistake. */
+export class Defects {
+  /** Schedules that are still to show whether a warning or a limit leads to a violation, or whether a defect has a better schedule. */
+  readonly provocations = { warnings: [] as Schedule[], limits: [] as Schedule[] };
+  private readonly options: DefectsOptions;
+  private readonly reported = new Map<string, Defect>();
+  /** Harm without a known reason waits for the end of the aimed schedules, since one of them may show the reason. Undefined after the last one. */
+  private waiting: Found[] | undefined = [];
+  private readonly warnings = new Map<string, Cause>();
+  private readonly unconfirmed = new Set<string>();
+  /** How many provocations each cause has had, and how many schedules were tested as its replacement. */
+  private readonly provoked = new Map<string, number>();
+  private readonly candidates = new Map<string, number>();
+
+  constructor(options: DefectsOptions) {
+    this.options = options;
+  }
+
+  get all(): Defect[] {
+    return [...this.reported.values()];
+  }
+
+  /** Reports the new defects of a schedule, and remembers its new warnings. */
+  async collect(schedule: Schedule, outcome: Outcome, foundAfter: number): Promise<void> {
+    const { isBrief, accepts, cpuMs } = this.options;
+    for (const cause of causesOf(schedule, outcome)) {
+      if (cause.kind === "violation" ? accepts?.(cause.tag) === false : isBrief) continue;
+      const found = { ...cause, foundAfter, foundAfterMs: cpuMs() };
+      if (cause.kind === "warning") this.warnings.set(cause.tag, this.warnings.get(cause.tag) ?? cause);
+      else if (this.waiting && cause.kind === "violation" && mayHaveReason(cause)) this.waiting.push(found);
+      else await this.report(found);
+    }
+  }
+
+  async reportWaiting(): Promise<void> {
+    const { waiting = [] } = this;
+    this.waiting = undefined;
+    for (const found of waiting.sort((a, b) => rankOf(a) - rankOf(b))) await this.report(found);
+  }
+
+  /** Reports a new defect, or a better schedule for a defect that needed exact timing or many steps. */
+  private async report({ foundAfter, foundAfterMs, ...seen }: Found): Promise<void> {
+    const { keepsSchedules, cpuMs, onDefects } = this.options;
+    const name = nameOf(seen);
+    const inherent = seen.kind === "limit";
+    const known = this.reported.get(name);
+    const isAlreadyReported = (one: Seen) =>
+      this.all.some(
+        (other) =>
+          other !== known &&
+          other.inherent === inherent &&
+          (inherent ? outlivedLease(one) && outlivedLease(other) : isSameMistake(one, other)),
+      );
+    if ((known && (inherent || !isWeak(known))) || this.unconfirmed.has(seen.tag) || isAlreadyReported(seen)) return;
+    const findAgain = this.finderOf(seen);
+    if (known) {
+      const tries = this.candidates.get(name) ?? 0;
+      if (tries >= (hasFewSteps(seen) ? MAX_CANDIDATES : MAX_CANDIDATES / 4)) return;
+      this.candidates.set(name, tries + 1);
+      if (!(await isReliable(seen, findAgain))) return;
+    }
+    const findSmaller: FindAgain<Cause> = async (schedule) => {
+      const again = await findAgain(schedule);
+      return again && showsAsMuch(again, seen) ? again : undefined;
+    };
+    const startedMs = cpuMs();
+    // Nobody replays a limit on real processes, so its timing does not matter.
+    const { kind: _, ...small } =
+      keepsSchedules || inherent
+        ? { ...(keepsSchedules ? seen : await shrinkSchedule(seen, findSmaller)), needsExactTiming: false }
+        : await shrinkForReplay(seen, findSmaller);
+    const defect = {
+      ...(known ?? { inherent, foundAfter, foundAfterMs }),
+      ...small,
+      faultsBefore: seen.schedule.faults.length,
+      shrunkInMs: cpuMs() - startedMs,
+    };
+    if (known ? !isBetter(defect, known) : isAlreadyReported(defect)) return;
+    if (!inherent && !(await this.finderOf(seen, this.options.confirm)(defect.schedule))) {
+      this.unconfirmed.add(seen.tag);
+      return;
+    }
+    this.reported.set(name, defect);
+    onDefects?.(this.all);
+  }
+
+  /** Plans schedules in which another worker asks for the key at a suspicious moment. The lock might let it in. */
+  planProvocations(schedule: Schedule, outcome: Outcome, random: RandomStream): void {
+    for (const cause of causesOf(schedule, outcome)) {
+      const name = nameOf(cause);
+      const count = this.provoked.get(name) ?? 0;
+      const defect = this.reported.get(nameOf({ ...cause, kind: "violation" }));
+      const isSettled = defect ? !isWeak(defect) : cause.kind === "violation";
+      if (count >= MAX_PROVOCATIONS || isSettled) continue;
+      const moments = outcome.moments[tagOf(cause.findings[0]!)] ?? [];
+      const provoking = moments.flatMap((moment) => provoke(schedule, moment, random));
+      this.provoked.set(name, count + provoking.length);
+      this.provocations[cause.kind === "limit" ? "limits" : "warnings"].push(...provoking);
+    }
+  }
+
+  /** One small example of each warning. A defect says more than a warning of the same check. */
+  async suspicions(): Promise<Example[]> {
+    const checks = this.all.flatMap(({ inherent, findings }) => (inherent ? [] : findings.map(({ check }) => check)));
+    const examples: Example[] = [];
+    for (const seen of this.warnings.values()) {
+      if (seen.findings.some(({ check }) => checks.includes(check))) continue;
+      const { tag, schedule, findings } = this.options.keepsSchedules
+        ? seen
+        : await shrinkSchedule(seen, this.finderOf(seen));
+      examples.push({ tag, schedule, findings });
+    }
+    return examples;
+  }
+
+  /** Says that a violation did not happen again in a fresh process. */
+  doubt(): string | undefined {
+    const tag = [...this.unconfirmed].find((one) => !this.reported.has(nameOf({ kind: "violation", tag: one })));
+    return (
+      tag &&
+      `The search saw "${tag}", but a fresh process did not. The lock may keep state from one schedule to the next, such as in a package or a file.`
+    );
+  }
+
+  private finderOf(wanted: Cause, play = this.options.play): FindAgain<Cause> {
+    return async (schedule) => {
+      const outcome = await play(schedule);
+      return outcome && causesOf(schedule, outcome).find((cause) => nameOf(cause) === nameOf(wanted));
+    };
+  }
+}
+
+/** Two holders of one key show a late grant better than a late write does. So such a schedule is kept, unless the smaller one has fewer steps. */
+function showsAsMuch(smaller: Seen, first: Seen): boolean {
+  const has = ({ findings }: Seen, name: string) => findings.some(({ check }) => check === name);
+  const hasOnlyLateWrite = has(first, "exclusion") && !has(smaller, "exclusion") && has(smaller, "late effects");
+  return !hasOnlyLateWrite || stepsOf(smaller.schedule).length < stepsOf(first.schedule).length;
+}
+
+const isWeak = (defect: Defect): boolean => defect.needsExactTiming || !hasFewSteps(defect);
+
+const isBetter = (one: Defect, other: Defect): boolean =>
+  !one.needsExactTiming && (other.needsExactTiming || stepsOf(one.schedule).length < stepsOf(other.schedule).length);
+
+/** The lowest rank is reported first. `worker-stop` ranks later, because a real run on a busy machine may excuse its findings. */
+const rankOf = ({ schedule }: Seen): number =>
+  stepsOf(schedule).length + (schedule.faults.some(({ name }) => name === "worker-stop") ? 0.5 : 0);

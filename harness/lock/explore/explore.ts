@@ -1,0 +1,104 @@
+import { availableParallelism } from "node:os";
+import { type ProcessOwner, startWatchedProcess, type WatchedProcess } from "../../simulation/simulation-process.ts";
+import { findMargins, longLease, type Margin } from "./margins.ts";
+import { withRenewal } from "./observe.ts";
+import type { Subject } from "./play.ts";
+import type { ScheduleRunner } from "./runner.ts";
+import type { KnownDefect, Schedule } from "./schedule.ts";
+import { type Budget, type Searched, type SearchOptions, search, searchAgain } from "./search.ts";
+import { withDoubt } from "./table.ts";
+
+export interface ExploreOptions
+  extends ProcessOwner,
+    Pick<SearchOptions, "seed" | "budget" | "isBrief" | "onProgress" | "onDefects"> {
+  /** How many processes run schedules. Default: one for each core, if the search is long enough to pay for their start. */
+  cores?: number | undefined;
+  /** What an emitted test gives: a defect, and the schedule that once showed it. */
+  known?: { schedule: Schedule; defect: KnownDefect } | undefined;
+}
+
+export interface Explored extends Searched {
+  /** Empty for a known defect, and in a brief search. */
+  margins: Margin[];
+  /** What the search could not test, as sentences. */
+  warnings: string[];
+}
+
+/** After a search that is given a time, the margins get this part of it. */
+const MARGINS_SHARE = 0.5;
+const MARGINS_MISSING = "The time was too short to measure all margins. More --time helps.";
+
+/**
+ * Searches for defects of a lock. The schedules run in other processes, and a fresh one confirms each defect.
+ * @throws HarnessError when the lock's code keeps a process busy for ever, or blocks it
+ */
+export async function explore(subject: Subject, options: ExploreOptions): Promise<Explored> {
+  const { budget, known, isBrief, signal, cores = known ? 1 : coresFor(budget) } = options;
+  signal.throwIfAborted();
+  const processes = Array.from({ length: cores }, () => startRunner(options));
+  let confirmer: RunnerProcess | undefined;
+  try {
+    const runners = processes.map(async ({ call }) => {
+      await call("load", subject, known?.defect.tag);
+      return (schedule: Schedule) => call("run", schedule);
+    });
+    // An error of the start is reported once, by the first process.
+    for (const runner of runners) runner.catch(() => {});
+    await runners[0];
+    const observed = await processes[0]!.call("observe");
+    const { renewal, holder, ownLeaseMs, warnings } = observed;
+    const searchOptions: SearchOptions = {
+      ...options,
+      lock: withRenewal(subject.lock, renewal),
+      holder,
+      runners,
+      async confirm(schedule) {
+        confirmer ??= startRunner(options);
+        await confirmer.call("load", subject, known?.defect.tag);
+        return (await confirmer.call("run", schedule)).outcome;
+      },
+    };
+    const searched = await (known ? searchAgain(known, searchOptions) : search(searchOptions));
+    const doubt = searched.doubt ?? observed.doubt;
+    // An emitted test asks for one defect, and not whether everything was tested.
+    const tested = searched.properties.filter(({ state }) => state !== "not tested");
+    const properties = withDoubt(known && tested.length > 0 ? tested : searched.properties, doubt);
+    const explored = { ...searched, properties, doubt, warnings, margins: [] };
+    if (known || isBrief || !holder) return explored;
+
+    let [turn, usedMs, isCutShort] = [0, 0, false];
+    const breaks = async (schedule: Schedule) => {
+      const { outcome, cpuMs } = await (await runners[turn++ % runners.length]!)(schedule);
+      usedMs += cpuMs;
+      return outcome?.broke ?? false;
+    };
+    const isTimeOver = () => (isCutShort = "timeMs" in budget && usedMs > MARGINS_SHARE * budget.timeMs);
+    const margins = [...(await findMargins({ renewal, holder }, breaks, isTimeOver)), ...longLease(ownLeaseMs)];
+    return { ...explored, margins, warnings: isCutShort ? [...warnings, MARGINS_MISSING] : warnings };
+  } finally {
+    for (const each of [...processes, confirmer]) each?.end();
+  }
+}
+
+/** A new process needs about a second, and some hundred schedules, until it is as fast as the others. */
+function coresFor(budget: Budget): number {
+  const worthIt = "timeMs" in budget ? budget.timeMs / 4_000 : budget.schedules / 400;
+  return Math.max(1, Math.min(availableParallelism(), Math.floor(worthIt)));
+}
+
+type RunnerProcess = Pick<WatchedProcess<ScheduleRunner>, "call" | "end">;
+
+function startRunner(owner: ProcessOwner): RunnerProcess {
+  const started: WatchedProcess<ScheduleRunner> = startWatchedProcess(ENTRY, "inherit", {}, owner);
+  let open = 0;
+  return {
+    end: started.end,
+    call(name, ...args) {
+      open += 1;
+      // The end of a call pauses the watch, but the process may have another one in its queue.
+      return started.call(name, ...args).finally(() => started.watch(--open > 0));
+    },
+  };
+}
+
+const ENTRY = "harness/lock/explore/entry.js";

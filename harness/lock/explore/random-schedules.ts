@@ -1,0 +1,181 @@
+import type { ScenarioJob, ScenarioLock } from "../../contracts/scenario.ts";
+import type { RandomStream } from "../../core/random-stream.ts";
+import { at, COMMAND_FAULTS, type Fault, type Moment, nthCommand, type Servers } from "./faults.ts";
+import {
+  inOrder,
+  jobAt,
+  LONGEST_WITHIN_LEASE_MS,
+  MAX_WORKERS,
+  outlivesLease,
+  PAST_LEASE_MS,
+  RENEW_EVERY_MS,
+  type Schedule,
+} from "./schedule.ts";
+
+/** The lock, and the names of the commands that it was seen to send. */
+export interface KnownLock extends Pick<ScenarioLock, "capabilities"> {
+  commands: readonly string[];
+}
+
+const MAX_FAULTS = 3;
+
+export function drawSchedule(random: RandomStream, lock: KnownLock): Schedule {
+  const { renewal, fencing } = lock.capabilities;
+  const all = faultNamesOf(lock);
+  const workers = random.whole(2, MAX_WORKERS);
+  // A lock that leaves renewal to its user is renewed in most schedules, as a user would.
+  const isRenewedByUser = renewal === "manual" && random.float() < 0.7;
+  const draw = isRenewedByUser || renewal === "auto" ? drawRenewedJob : drawJob;
+  // Swarm testing: one kind of fault may hide a defect, so a schedule has only some kinds.
+  const names = random.float() < 0.4 ? [random.pick(all)] : all.filter(() => random.float() < 0.3);
+  const faults = names.length === 0 ? 0 : random.whole(1, MAX_FAULTS);
+  // A worker with several jobs may mix up their holds, of one key or of two.
+  const isConcurrent = random.float() < 0.25;
+  const keys = isConcurrent && random.float() < 0.5 ? ["k1", "k2"] : ["k1"];
+  return {
+    workers,
+    concurrency: isConcurrent ? 3 : undefined,
+    renewEveryMs: isRenewedByUser ? RENEW_EVERY_MS : undefined,
+    commandTimeoutMs: random.float() < 0.2 ? random.pick([50, 300]) : undefined,
+    jobsThrow: fencing === "none" && random.float() < 0.1 ? true : undefined,
+    jobs: inOrder(Array.from({ length: random.whole(2, 6) }, () => ({ ...draw(random), key: random.pick(keys) }))),
+    faults: Array.from({ length: faults }, () => drawFault(random, random.pick(names), workers, lock)),
+    seed: random.whole(0, 0x7fff_ffff),
+  };
+}
+
+/** The same schedule with one thing changed. */
+export function varySchedule(schedule: Schedule, random: RandomStream, lock: KnownLock): Schedule {
+  const seed = random.whole(0, 0x7fff_ffff);
+  const { faults, jobs, workers } = schedule;
+  const fault = drawFault(random, random.pick(faultNamesOf(lock)), workers, lock);
+  const chance = random.float();
+  if (chance < 0.4 && faults.length > 0)
+    return { ...schedule, seed, faults: faults.with(random.whole(0, faults.length - 1), fault) };
+  if (chance < 0.7 && faults.length < MAX_FAULTS) return { ...schedule, seed, faults: [...faults, fault] };
+  const draw = jobs.some(outlivesLease) ? drawRenewedJob : drawJob;
+  return { ...schedule, seed, jobs: inOrder(jobs.with(random.whole(0, jobs.length - 1), draw(random))) };
+}
+
+/** When something looked wrong. */
+export interface SuspiciousMoment {
+  atMs: number;
+  /** The jobs that had the lock then. `j1` is the first of the schedule. */
+  holders: readonly string[];
+  /** The command that looked wrong, if its sender is known. */
+  sent: { command: string; worker: number } | undefined;
+}
+
+/**
+ * Variants of a schedule in which a suspicious command would do harm. Other workers want the key right after the moment.
+ * In addition, the holder keeps the key for longer, or a worker dies, or the command arrives after the lease has ended.
+ */
+export function provoke(schedule: Schedule, moment: SuspiciousMoment, random: RandomStream): Schedule[] {
+  const { atMs, holders, sent } = moment;
+  const { jobs, faults } = schedule;
+  const withRivals = (holdMs: number, ...more: Fault[]): Schedule => ({
+    ...schedule,
+    workers: random.pick([schedule.workers, MAX_WORKERS]),
+    jobs: inOrder([
+      ...jobs.map((job, index) =>
+        holders.includes(`j${index + 1}`) ? { ...job, forMs: Math.max(job.forMs, holdMs) } : job,
+      ),
+      ...[5, 100, 600, PAST_LEASE_MS - 100].map((afterMs) => jobAt(atMs + afterMs, 300)),
+    ]),
+    faults: [...faults, ...more],
+  });
+  const next = [
+    withRivals(random.pick([600, LONGEST_WITHIN_LEASE_MS])),
+    withRivals(600, { name: "worker-kill", worker: random.whole(1, schedule.workers), when: at(atMs + 1) }),
+  ];
+  if (!sent) return next;
+  const command = nthCommand(1, sent.command, Math.max(0, atMs - 1));
+  return [...next, withRivals(300, { name: "delay-request", worker: sent.worker, forMs: PAST_LEASE_MS, command })];
+}
+
+/** The job ends well within its lease, so that a lock without renewal can hold. */
+const drawJob = (random: RandomStream): ScenarioJob =>
+  jobAt(
+    random.whole(0, 15) * 100,
+    random.float() < 0.03 ? LONGEST_WITHIN_LEASE_MS : random.pick([20, 50, 100, 200, 300]),
+  );
+
+/** Some of these jobs last longer than the lease: the lock has to be renewed for them. */
+const drawRenewedJob = (random: RandomStream): ScenarioJob =>
+  random.float() < 0.25 ? { ...drawJob(random), forMs: random.pick([1_500, 3_000]) } : drawJob(random);
+
+type FaultName = Exclude<Fault["name"], "written">;
+
+/** One late reply does not delay a lock that needs only a majority of its servers. Only a single server has a replica. */
+const faultNamesOf = ({ capabilities: { nodes } }: KnownLock): readonly FaultName[] => [
+  ...(["worker-stop", "worker-kill", "worker-clock", "reset", ...COMMAND_FAULTS] as const),
+  ...(["redis-pause", "redis-oom", "redis-script-flush", "redis-restart"] as const),
+  ...(nodes > 1 ? (["partition", "latency"] as const) : (["redis-failover"] as const)),
+];
+
+/** Commands by which most locks acquire, read, release and renew. `EVAL` stands for scripts sent by their hash, too. */
+const USUAL_COMMANDS = ["SET|SETNX|EVAL", "GET|EVAL", "DEL|UNLINK|EVAL", "PEXPIRE|EXPIRE|SET|EVAL"];
+
+/** Leaves out the names that the lock never sent, which would confuse the reader of a step. All stay if it sent none of them. */
+const onlySent = (names: string, sent: readonly string[]): string =>
+  names
+    .split("|")
+    .filter((name) => sent.includes(name))
+    .join("|") || names;
+
+export function drawFault(random: RandomStream, name: FaultName, workers: number, lock: KnownLock): Fault {
+  const { commands, capabilities } = lock;
+  const nth = random.whole(1, 4);
+  // Jobs come at multiples of 100 ms. If a fault began at the same moment, chance would decide on real processes which comes first.
+  const atMs = Math.max(0, random.whole(0, 15) * 100 - 30);
+  const isKnown = commands.length > 0 && random.float() < 0.5;
+  const names = isKnown ? random.pick(commands) : onlySent(random.pick(USUAL_COMMANDS), commands);
+  const worker = random.whole(1, workers);
+  // Some lengths are shorter than the lease, and some are longer.
+  const forMs = random.pick([200, 700, 1_300, 1_700, 2_400]);
+  const when = drawMoment();
+  switch (name) {
+    case "worker-stop":
+    case "latency":
+      return { name, worker, when, forMs };
+    case "reset":
+      return { name, worker, when, forMs: random.pick([20, forMs]) };
+    case "worker-kill":
+      return { name, worker, when };
+    case "worker-clock":
+      return { name, worker, when, stepMs: random.pick([-60_000, -600, 600, 1_500, 60_000]) };
+    case "partition":
+      return { name, worker, when, forMs, servers: someOf(random, capabilities.nodes) };
+    case "redis-pause":
+    case "redis-oom":
+      return { name, when, forMs };
+    case "redis-restart": {
+      const restart = { name, when, keepsKeys: random.float() < 0.7 };
+      return capabilities.nodes === 1 ? restart : { ...restart, servers: someOf(random, capabilities.nodes) };
+    }
+    case "redis-script-flush":
+      return { name, when };
+    case "redis-failover":
+      return { name, when, lagMs: random.pick([10, 200]) };
+    default:
+      return { name, worker, forMs, command: nthCommand(nth, names, atMs) };
+  }
+
+  function drawMoment(): Moment {
+    if (isKnown && random.float() < 0.5) return { command: names, nth };
+    if (random.float() < 0.4) return at(atMs);
+    const event = random.pick(["grant", "release", "effect"] as const);
+    // A worker stops itself at an event. Any other fault races with its next command: it wins in virtual time, and loses on real processes.
+    const stopsItself = name === "worker-stop" || name === "worker-kill";
+    return { event, nth, afterMs: random.pick(stopsItself ? [0, 0, 20, 150] : [10, 10, 30, 150]) };
+  }
+}
+
+/** The first servers, or the last ones, but not all. */
+function someOf(random: RandomStream, nodes: number): Servers {
+  const count = random.whole(1, nodes - 1);
+  return random.pick([
+    { from: 1, to: count },
+    { from: nodes - count + 1, to: nodes },
+  ]);
+}

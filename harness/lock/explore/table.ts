@@ -1,0 +1,64 @@
+import type { Finding } from "../../contracts/check.ts";
+import { tagOf } from "../../results/causes.ts";
+import type { Property } from "../../verdict/property.ts";
+import { mergeProperties } from "../../verdict/verdict.ts";
+import type { Defect } from "./defects.ts";
+import type { Outcome } from "./observe.ts";
+import { type Schedule, stepsOf } from "./schedule.ts";
+
+/** The judge's tables of all schedules of a search, merged. */
+export class SearchTable {
+  /** One example of each limit. */
+  readonly limits = new Map<string, Finding>();
+  private unviolated: Property[] = [];
+  /** The first violation of each property. */
+  private readonly violations = new Map<string, Finding>();
+
+  /** @param counts whether a violation with this tag is looked for */
+  add(schedule: Schedule, { properties, findings }: Outcome, counts: (tag: string) => boolean = () => true): void {
+    const rows = properties.flatMap((row): Property[] => {
+      if (row.state === "violated") return [];
+      return [row.state === "held" ? { ...row, tested: { schedules: 1, ...row.tested } } : row];
+    });
+    this.unviolated = mergeProperties([...this.unviolated, ...rows]);
+    for (const finding of findings) {
+      const { inherent, property = finding.check, limit = tagOf(finding) } = finding;
+      if (inherent && !this.limits.has(limit)) this.limits.set(limit, finding);
+      if (isViolation(finding) && counts(tagOf(finding)) && !this.violations.has(property))
+        this.violations.set(property, { ...finding, message: [finding.message, ...stepsOf(schedule)].join(" ") });
+    }
+  }
+
+  /**
+   * A defect has the smallest schedule of one mistake. In other schedules, the same mistake may violate further properties. These
+   * come as `further` findings, and count only beside a defect, because no fresh process has confirmed them.
+   */
+  result(defects: readonly Defect[]): { properties: Property[]; further: Finding[] } {
+    const confirmed = defects.flatMap(({ findings }) => findings).filter(isViolation);
+    const isShown = (name: string) => confirmed.length === 0 || confirmed.some((one) => propertyOf(one) === name);
+    const further = [...this.violations].flatMap(([name, finding]) => (isShown(name) ? [] : [finding]));
+    const violated = [...confirmed, ...further].map(
+      (finding): Property => ({
+        arm: finding.arm,
+        name: propertyOf(finding),
+        state: "violated",
+        message: finding.message,
+        findings: [tagOf(finding)],
+      }),
+    );
+    return { properties: mergeProperties([...this.unviolated, ...violated]), further };
+  }
+}
+
+/** A warning is among the findings if it explains a violation. */
+const isViolation = ({ inherent, kind }: Finding): boolean => !inherent && kind !== "warning";
+
+const propertyOf = ({ property, check }: Finding): string => property ?? check;
+
+/** If a search cannot be trusted, it has not tested what seemed to hold. */
+export const withDoubt = (properties: readonly Property[], doubt: string | undefined): Property[] =>
+  properties.map((row) =>
+    doubt === undefined || row.state !== "held"
+      ? row
+      : { arm: row.arm, name: row.name, state: "not tested", message: doubt },
+  );
