@@ -16,34 +16,8 @@ const isolated = [
   "harness/test-redis",
 ].map((folder) => `test/unit/${folder}/**/*.test.ts`);
 
-/**
- * End-to-end tests that take a minute or so each: of the package as its users get it, of the pages, of many hosts and
- * machines, of every lock and every form of report. `npm run test:long` runs them.
- */
-const long = [
-  "agents",
-  "bench",
-  "cli-compare",
-  "container-engine",
-  "docker",
-  "documentation",
-  "help-examples",
-  "join",
-  "lock-default-run",
-  "lock-external",
-  "lock-sentinel",
-  "lock-toxiproxy",
-  "locks",
-  "merge",
-  "mixed-versions",
-  "mutex-server",
-  "package",
-  "public-bugs",
-  "reports-in-browser",
-  "use-from-code",
-]
-  .map((name) => `test/e2e/${name}.test.ts`)
-  .concat("test/**/*.long.test.ts");
+/** Tests that take many seconds each. `npm run test:long` runs them. */
+const long = ["test/**/*.long.test.ts"];
 
 /** On two cores: most of the time of tests on servers is waiting, for leases to end and for processes to start. */
 const maxWorkers = 3;
