@@ -112,16 +112,10 @@ async function bundle(esbuild, outdir) {
   copyLua(outdir);
 }
 
-/** The Lua interpreter of the simulated Redis. It looks for its WebAssembly beside itself, and so is copied as it is. */
+/** The Lua interpreter of the simulated Redis. The model needs only its WebAssembly. */
 function copyLua(outdir) {
   const folder = join(root, "node_modules", "lua-redis-wasm");
-  const files = [
-    "dist/index.node.mjs",
-    "dist/redis_lua.mjs",
-    "dist/redis_lua.wasm",
-    "LICENSE",
-    "THIRD_PARTY_NOTICES.md",
-  ];
+  const files = ["dist/redis_lua.wasm", "LICENSE", "THIRD_PARTY_NOTICES.md"];
   if (!existsSync(folder)) {
     const missing = "lua-redis-wasm is not installed, and simulations need it: npm ci";
     if (flags.has("--types")) throw new Error(missing);

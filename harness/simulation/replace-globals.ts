@@ -390,5 +390,5 @@ export async function prepareThread(): Promise<void> {
   setSimulation({ time, network: new VirtualNetwork(time, () => 0), random: () => 0.5 });
   replaceGlobals();
   speedUpNodeRedis();
-  await loadLua();
+  loadLua();
 }

@@ -1,5 +1,5 @@
 import type { Wait } from "./commands/command.ts";
-import { encodeReply, type Reply, RequestParser } from "./resp.ts";
+import { encodeReply, Push, type Reply, RequestParser } from "./resp.ts";
 
 /** The state that the server keeps for one connection. */
 export class Client {
@@ -26,8 +26,13 @@ export class Client {
   isDirty = false;
   readonly channels = new Set<string>();
   readonly patterns = new Set<string>();
+  readonly shardChannels = new Set<string>();
   /** True: the client has sent MONITOR, and gets a line for every command. */
   isMonitor = false;
+  /** How many of the next commands get no reply, as CLIENT REPLY has asked. */
+  silentFor = 0;
+  /** The name of its latest command. */
+  lastCommand = "NULL";
 
   constructor(id: number, name: string, reply: (bytes: Buffer) => void, closed: () => void) {
     this.id = id;
@@ -37,11 +42,11 @@ export class Client {
   }
 
   get isSubscribed(): boolean {
-    return this.channels.size + this.patterns.size > 0;
+    return this.channels.size + this.patterns.size + this.shardChannels.size > 0;
   }
 
   send(reply: Reply): void {
-    this.#out += encodeReply(reply, this.protocol);
+    if (this.silentFor === 0 || reply instanceof Push) this.#out += encodeReply(reply, this.protocol);
   }
 
   flush(): void {

@@ -1,27 +1,27 @@
-import { exists as isRedisCommand } from "@ioredis/commands";
-import { keyMatcher } from "../../faults/proxy/resp/command.ts";
 import { Client } from "./client.ts";
-import { type Command, commandHasFlag, fullNameOf, parseInteger, Wait } from "./commands/command.ts";
-import { hashCommands, setCommands } from "./commands/hashes-and-sets.ts";
-import { keyCommands } from "./commands/keys.ts";
-import { listCommands } from "./commands/lists.ts";
-import { DATABASES, NotSimulatedError, parseDatabase, type Server, serverCommands } from "./commands/server.ts";
-import { sortedSetCommands } from "./commands/sorted-sets.ts";
-import { streamCommands } from "./commands/streams.ts";
-import { stringCommands } from "./commands/strings.ts";
-import { cloneValue, Keyspace, type StoredEntry } from "./keyspace.ts";
-import { ownerScript, runScript } from "./lua.ts";
-import { ErrorReply, OK, Push, type Reply, Status } from "./resp.ts";
+import { commandHasFlag, OUT_OF_MEMORY, READ_ONLY, Wait } from "./commands/command.ts";
+import { publish } from "./commands/pubsub.ts";
+import { DATABASES, type ScriptRun, type Server, type ServerCommand, Statistics } from "./commands/server.ts";
+import { parseRead } from "./commands/streams.ts";
+import { COMMANDS, type CommandTable, findCommand, rowName } from "./commands/table.ts";
+import { NotSimulatedError, refuseLackingOption } from "./gaps.ts";
+import { cloneValue, Keyspace, type KeyspaceHost, NEVER, type StoredEntry } from "./keyspace.ts";
+import { ErrorReply, type Reply, Status } from "./resp.ts";
+import { DIRECTIVES, isNotified } from "./settings.ts";
 
 export interface RedisModelOptions {
   /** The server's own clock, ms since the Unix epoch. */
   nowMs: () => number;
   /** Calls `run` at a time of that clock, unless the returned function is called before. */
   schedule: (atMs: number, run: () => void) => () => void;
-  /** Called for each executed command, like `MONITOR`, but not for refused commands. Commands of a script have the client `lua`. */
+  /** Called before each command runs, like `MONITOR`, but not for refused commands. Commands of a script have the client `lua`. */
   onCommand?: (line: CommandLine) => void;
+  /** Called within a command, for each key that it really changes. Not called for an expiry. */
+  onKeyChange?: (change: KeyChange) => void;
   /** Called when keys may have gone without a command. */
   onKeysLost?: () => void;
+  /** Called for what the model lacks, and the client gets an error. Without it, `receive` throws the gap. */
+  onGap?: (gap: NotSimulatedError) => void;
   /** True: `start` can restore the keys of an earlier moment. For this, the server copies each value that changes. */
   remembers?: boolean;
 }
@@ -30,6 +30,8 @@ export interface CommandLine {
   atMs: number;
   db: number;
   client: string;
+  /** The client, or for `lua` the client that runs the script. */
+  sender: string;
   words: readonly string[];
 }
 
@@ -42,43 +44,80 @@ export interface KeyChange {
 
 /** One connection, as the server sees it. */
 export interface Connection {
+  /** @throws NotSimulatedError, see `onGap` */
   receive(bytes: Buffer): void;
   close(): void;
 }
 
+/** An empty Redis needs about this much. The model counts no bytes: under a lower `maxmemory` it is full, and otherwise never. */
+const EMPTY_SERVER_BYTES = 1_000_000;
+/** How often Redis looks for expired keys. The model does so only if their notifications are wanted. */
+const SWEEP_EVERY_MS = 100;
+
 /**
- * One Redis server in this process, with a clock of its own. It knows what the locks and queues under test send, and
- * answers as Redis 7.0 does. Scripts need `loadLua()` of `lua.ts` before. Several nodes are several models.
+ * One Redis server in this process, with a clock of its own. It answers as Redis 7.0 does, and also knows the later commands
+ * that locks use. Several nodes are several models.
  */
 export class RedisModel {
-  readonly #nowMs: () => number;
   readonly #options: RedisModelOptions;
   readonly #databases: Keyspace[];
-  readonly #scripts = new Map<string, string>();
+  readonly #server: Server;
   readonly #clients = new Set<Client>();
   /** The blocked clients, in the order in which they began to wait. */
   readonly #waiting = new Set<Client>();
   /** Keys that a command has changed while clients waited for one. */
-  #ready: { db: number; key: string }[] = [];
+  readonly #ready: { db: number; key: string }[] = [];
+  /** Clients whose next commands can run. */
+  readonly #runnable: Client[] = [];
+  /** What CONFIG SET has changed. */
+  readonly #settings = new Map<string, string>();
+  /** The time at which the present command began. */
+  #commandMs: number | undefined;
+  #pause: { onlyWrites: boolean; cancel: () => void } | undefined;
+  #cancelSweep: (() => void) | undefined;
   #lastClient = 0;
+  #randomState = 1;
   /**
    * Returns the error with which the server refuses a command, such as OOM. Undefined: the command runs. `isQueued`:
    * the command is being queued in a transaction.
    */
   refusal: (command: string, isQueued?: boolean) => string | undefined = () => undefined;
-  /** The server commands of this model. Replicas, their primaries and sentinels add further commands. */
-  serverCommands = serverCommands;
+  /** Commands that this model has besides those of the table, or in their place. Replicas and sentinels add some. */
+  serverCommands: CommandTable = {};
+  /** Like `onKeyChange`, for replication. */
   onChange: ((change: KeyChange) => void) | undefined;
   readonly #past: { atMs: number; db: number; key: string; before: StoredEntry | undefined }[] = [];
   readonly #present = new Map<string, StoredEntry | undefined>();
 
   constructor(options: RedisModelOptions) {
     this.#options = options;
-    this.#nowMs = () => Math.floor(options.nowMs());
-    this.#databases = Array.from(
-      { length: DATABASES },
-      (_, db) => new Keyspace(this.#nowMs, (key, isValue) => this.#changed(db, key, isValue)),
-    );
+    const host: KeyspaceHost = {
+      nowMs: () => this.#nowMs(),
+      changed: (db, key, isValue) => this.#changed(db, key, isValue),
+      notify: (db, event, key) => this.#notify(db, event, key),
+    };
+    this.#databases = Array.from({ length: DATABASES }, (_, db) => new Keyspace(db, host));
+    this.#server = {
+      databases: this.#databases,
+      clients: this.#clients,
+      scripts: new Map(),
+      libraries: new Map(),
+      statistics: new Statistics(),
+      primary: undefined,
+      exactNowMs: options.nowMs,
+      random: (limit) => this.#random(limit),
+      setting: (name) => this.#setting(name),
+      configure: (name, value) => this.#configure(name, value),
+      follow: (primary) => this.follow(primary),
+      commandNames: () => [...COMMANDS.keys()],
+      refusalOf: (name) => this.#refusalOf(name, false),
+      refusalOfQueued: (args) => this.#refusalOf(rowName(args, this.serverCommands), false),
+      close: (client) => this.#drop(client),
+      unblock: (client, reply) => this.#endWait(client, reply),
+      pause: (ms, onlyWrites) => this.#pauseClients(ms, onlyWrites),
+      execute: (client, args) => this.#execute(client, args),
+      callFromScript: (run, words) => this.#callFromScript(run, words),
+    };
   }
 
   /**
@@ -90,31 +129,43 @@ export class RedisModel {
     this.#lastClient += 1;
     const client = new Client(this.#lastClient, name ?? `client:${this.#lastClient}`, reply, closed);
     this.#clients.add(client);
+    if (this.#clients.size > Number(this.#setting("maxclients")))
+      this.#drop(client, new ErrorReply("ERR max number of clients reached"));
     return {
       receive: (bytes) => {
         if (!this.#clients.has(client)) return;
-        try {
-          client.inbox.push(...client.parser.push(bytes));
-        } catch (error) {
-          if (!(error instanceof ErrorReply)) throw error;
-          client.send(error);
-          client.flush();
-          this.#drop(client);
-        }
-        this.#serve(client);
+        const error = withErrors(() => client.parser.push(bytes, client.inbox));
+        this.#runnable.push(client);
+        this.#serve();
+        if (error) this.#drop(client, error);
       },
       close: () => this.#forget(client),
     };
   }
 
-  /** The process ends, and every connection with it. */
+  /** The process ends, and every connection with it. It forgets its scripts, and what commands have configured. */
   crash(): void {
     this.disconnectClients();
-    this.#scripts.clear();
+    this.#server.scripts.clear();
+    this.#server.primary = undefined;
+    this.#pauseClients(0, false);
+    this.#configure("notify-keyspace-events", "");
+    this.#settings.clear();
   }
 
   disconnectClients(): void {
     for (const client of [...this.#clients]) this.#drop(client);
+  }
+
+  /** Functions are data: a restart without data loses them. */
+  forgetFunctions(): void {
+    this.#server.libraries = new Map();
+  }
+
+  /** Does what REPLICAOF does. Undefined: NO ONE. */
+  follow(primary: Server["primary"]): void {
+    this.#server.primary = primary;
+    for (const client of [...this.#waiting]) if (primary) this.#drop(client, new ErrorReply(DEMOTED));
   }
 
   /** Repeats the changes of another server. */
@@ -127,17 +178,17 @@ export class RedisModel {
 
   /** Publishes a message of the server itself. */
   announce(channel: string, message: string): void {
-    this.#publish(channel, message);
+    publish(this.#clients, channel, message);
     for (const client of this.#clients) client.flush();
   }
 
   /** Answers the clients that wait for something other than a key, if it has happened. */
   retryWaits(): void {
     for (const client of [...this.#waiting]) {
-      const reply = client.wait?.keys.length === 0 ? client.wait.retry(this.#nowMs()) : undefined;
+      const reply = client.wait?.keys.length === 0 ? client.wait.retry(this.#nowMs(), "") : undefined;
       if (reply === undefined) continue;
       this.#endWait(client, reply);
-      this.#serve(client);
+      this.#serve();
     }
   }
 
@@ -152,10 +203,12 @@ export class RedisModel {
   }
 
   /** Deletes every key that has an expiry, as a server with too little memory does under a `volatile-*` policy. */
-  evict(): void {
-    const evicted = [...this.entries()].filter(({ entry }) => entry.expiresAtMs !== Number.POSITIVE_INFINITY);
-    for (const { db, key } of evicted) this.#databases[db]!.delete(key);
-    if (evicted.length > 0) this.#options.onKeysLost?.();
+  evict(policy = "volatile"): void {
+    let evicted = 0;
+    for (const db of this.#databases)
+      for (const key of db.keys())
+        if (policy.startsWith("allkeys") || db.expiresAtMs(key) !== NEVER) evicted += Number(db.delete(key, "evicted"));
+    if (evicted > 0) this.#options.onKeysLost?.();
   }
 
   /** A copy of a key's entry. Later commands do not change it. Undefined: there is no such key. */
@@ -166,53 +219,128 @@ export class RedisModel {
   /** Every key of every database with what it holds, for comparisons. */
   *entries(): Generator<{ db: number; key: string; entry: StoredEntry }> {
     for (const [db, database] of this.#databases.entries())
-      for (const key of database.keys()) yield { db, key, entry: database.copy(key)! };
+      for (const key of database.keys()) {
+        const entry = database.copy(key);
+        if (entry) yield { db, key, entry };
+      }
+  }
+
+  #nowMs(): number {
+    return this.#commandMs ?? Math.floor(this.#options.nowMs());
+  }
+
+  /** Marsaglia's xorshift. */
+  #random(limit: number): number {
+    let state = this.#randomState;
+    state ^= state << 13;
+    state ^= state >>> 17;
+    this.#randomState = state ^ (state << 5);
+    return (this.#randomState >>> 0) % limit;
+  }
+
+  #setting(name: string): string {
+    return this.#settings.get(name) ?? DIRECTIVES.get(name)![0];
+  }
+
+  #configure(name: string, value: string): void {
+    this.#settings.set(name, value);
+    if (name === "maxmemory") this.#isFull();
+    if (name !== "notify-keyspace-events") return;
+    const sweepLater = () =>
+      this.#options.schedule(this.#nowMs() + SWEEP_EVERY_MS, () => {
+        for (const database of this.#databases) database.keys();
+        this.#cancelSweep = sweepLater();
+        this.#serve();
+      });
+    this.#cancelSweep?.();
+    this.#cancelSweep = isNotified(value, "expired") ? sweepLater() : undefined;
   }
 
   #goBackTo(atMs: number): void {
     if (!this.#options.remembers)
       throw new Error("A model that is to lose its last writes needs the option `remembers`.");
-    while (this.#past.length > 0 && this.#past.at(-1)!.atMs > atMs) {
-      const { db, key, before } = this.#past.pop()!;
-      if (before) this.#databases[db]!.put(key, before.value, before.expiresAtMs);
-      else this.#databases[db]!.delete(key);
-      // Undoing the change was recorded as a new change. This removes that record.
-      this.#past.pop();
-    }
+    const kept = this.#past.findLastIndex((change) => change.atMs <= atMs) + 1;
+    this.apply(
+      this.#past
+        .splice(kept)
+        .reverse()
+        .map(({ db, key, before }) => ({ db, key, entry: before })),
+    );
+    // Undoing the changes was recorded as new changes.
+    this.#past.length = kept;
   }
 
   #changed(db: number, key: string, isValue: boolean): void {
-    if (isValue) for (const client of this.#clients) if (client.watched.has(`${db}:${key}`)) client.isDirty = true;
+    this.#server.statistics.changes += 1;
+    for (const client of this.#clients)
+      if (isValue && client.watched.size > 0 && client.watched.has(`${db}:${key}`)) client.isDirty = true;
     if (this.#waiting.size > 0) this.#ready.push({ db, key });
     this.onChange?.({ db, key, entry: this.read(db, key) });
+    this.#options.onKeyChange?.({ db, key, entry: this.read(db, key) });
     if (!this.#options.remembers) return;
     const name = `${db}:${key}`;
     this.#past.push({ atMs: this.#nowMs(), db, key, before: this.#present.get(name) });
-    this.#present.set(name, this.#databases[db]!.copy(key));
+    this.#present.set(name, this.read(db, key));
   }
 
-  /** Runs the commands that a client has sent, until a command blocks. */
-  #serve(client: Client): void {
-    while (client.inbox.length > 0 && !client.wait && this.#clients.has(client)) {
-      this.#answer(client, client.inbox.shift()!);
-      this.#serveWaiting();
+  #notify(db: number, event: string, key: string): void {
+    if (event === "expired") this.#server.statistics.expiredKeys += 1;
+    const wanted = this.#settings.get("notify-keyspace-events");
+    if (!wanted || !isNotified(wanted, event)) return;
+    if (wanted.includes("K")) publish(this.#clients, `__keyspace@${db}__:${key}`, event);
+    if (wanted.includes("E")) publish(this.#clients, `__keyevent@${db}__:${event}`, key);
+  }
+
+  /** Runs the commands that clients have sent, until each client blocks, and sends the replies. */
+  #serve(): void {
+    for (let client = this.#runnable.shift(); client; client = this.#runnable.shift()) {
+      const { inbox } = client;
+      while (inbox.length > 0 && !client.wait && this.#clients.has(client) && !this.#isPaused(client)) {
+        this.#commandMs = this.#nowMs();
+        try {
+          this.#answer(client, inbox.shift()!);
+          this.#serveWaiting();
+        } finally {
+          this.#commandMs = undefined;
+        }
+      }
     }
-    for (const one of this.#clients) one.flush();
+    for (const client of this.#clients) client.flush();
+  }
+
+  #pauseClients(ms: number, onlyWrites: boolean): void {
+    this.#pause?.cancel();
+    this.#pause = undefined;
+    this.#runnable.push(...this.#clients);
+    if (ms === 0) return;
+    const cancel = this.#options.schedule(this.#nowMs() + ms, () => {
+      this.#pauseClients(0, false);
+      this.#serve();
+    });
+    this.#pause = { onlyWrites, cancel };
+  }
+
+  /** Whether CLIENT PAUSE holds back the client's next command. */
+  #isPaused({ inbox, transaction }: Client): boolean {
+    if (!this.#pause?.onlyWrites) return this.#pause !== undefined;
+    const names = (inbox[0]![0]!.toLowerCase() === "exec" ? (transaction ?? []) : [inbox[0]!]).map((args) =>
+      rowName(args, {}),
+    );
+    return names.some((name) => commandHasFlag(name, "write") || /^(eval|evalsha|fcall|s?publish)$/.test(name));
   }
 
   #answer(client: Client, args: readonly string[]): void {
     const reply = this.#execute(client, args);
-    if (!(reply instanceof Wait)) {
-      if (reply !== undefined) client.send(reply);
-      return;
-    }
-    client.wait = reply;
-    this.#waiting.add(client);
-    if (reply.timeoutMs === 0) return;
-    client.cancelTimeout = this.#options.schedule(this.#nowMs() + reply.timeoutMs, () => {
-      this.#endWait(client, reply.otherwise);
-      this.#serve(client);
-    });
+    if (reply instanceof Wait) {
+      client.wait = reply;
+      this.#waiting.add(client);
+      if (reply.timeoutMs > 0)
+        client.cancelTimeout = this.#options.schedule(this.#nowMs() + reply.timeoutMs, () => {
+          this.#endWait(client, reply.otherwise);
+          this.#serve();
+        });
+    } else if (reply !== undefined) client.send(reply);
+    if (client.silentFor > 0) client.silentFor -= 1;
   }
 
   #endWait(client: Client, reply: Reply): void {
@@ -221,170 +349,163 @@ export class RedisModel {
     client.wait = undefined;
     this.#waiting.delete(client);
     client.send(reply);
+    if (reply instanceof ErrorReply) this.#count(client.lastCommand, "failed", reply);
+    this.#runnable.push(client);
   }
 
   #serveWaiting(): void {
-    while (this.#ready.length > 0) {
-      const { db, key } = this.#ready.shift()!;
+    for (let ready = this.#ready.shift(); ready; ready = this.#ready.shift()) {
+      const { db, key } = ready;
       for (const client of [...this.#waiting]) {
         if (client.db !== db || !client.wait?.keys.includes(key)) continue;
-        const reply = withErrors(() => client.wait!.retry(this.#nowMs()));
-        if (reply === undefined) continue;
-        this.#endWait(client, reply);
-        if (client.inbox.length > 0) this.#serve(client);
+        const reply = withErrors(() => client.wait!.retry(this.#nowMs(), key));
+        if (reply !== undefined) this.#endWait(client, reply);
       }
     }
   }
 
   /** @returns undefined: the command has sent its replies itself */
   #execute(client: Client, args: readonly string[]): Reply | Wait | undefined {
-    const name = args[0]!.toLowerCase();
-    const serverCommand = this.serverCommands[name];
-    const command = commands[name];
-    if (!command && !serverCommand) {
+    const name = rowName(args, this.serverCommands);
+    client.lastCommand = name;
+    try {
+      const command = findCommand(name, args, this.serverCommands);
+      const isQueued = client.transaction !== undefined && !OF_TRANSACTIONS.has(name);
+      const refusal =
+        command instanceof ErrorReply
+          ? command.text
+          : client.protocol === 2 && client.isSubscribed && !/^([ps]?(un)?subscribe|ping|quit|reset)$/.test(name)
+            ? `ERR Can't execute '${name.replace(" ", "|")}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`
+            : this.#refusalOf(name, isQueued);
+      if (refusal !== undefined) {
+        client.isAborted = true;
+        return this.#reject(name, refusal);
+      }
+      if (isQueued) {
+        client.transaction!.push(args);
+        return QUEUED;
+      }
+      return this.#run(name, command as ServerCommand, args, client, client.name);
+    } catch (error) {
       client.isAborted = true;
-      if (isRedisCommand(name)) throw new NotSimulatedError(name.toUpperCase());
-      const rest = args.slice(1).map((arg) => `'${arg.split("\0", 1)[0]}' `);
-      return new ErrorReply(`ERR unknown command '${args[0]}', with args beginning with: ${rest.join("")}`);
+      return this.#answerGap(error);
     }
-    if (!fits(command ?? serverCommand!, args)) {
-      client.isAborted = true;
-      return new ErrorReply(`ERR wrong number of arguments for '${name}' command`);
+  }
+
+  #callFromScript(run: ScriptRun, words: string[]): Reply {
+    if (words.length === 0) return new ErrorReply("ERR Please specify at least one argument for this redis lib call");
+    const name = rowName(words, this.serverCommands);
+    try {
+      const notAllowed = "ERR This Redis command is not allowed from script";
+      if (commandHasFlag(name, "noscript")) return this.#reject(name, notAllowed);
+      const command = findCommand(name, words, this.serverCommands);
+      if (command instanceof ErrorReply)
+        return this.#reject(
+          name,
+          COMMANDS.has(name)
+            ? "ERR Wrong number of args calling Redis command from script"
+            : "ERR Unknown Redis command called from script",
+        );
+      // Later versions run a blocking command without blocking. So the error of Redis 7.0 must not count against a lock.
+      if (BLOCKING.has(name)) throw new NotSimulatedError(`${name.toUpperCase()} in a script`, notAllowed);
+      if (name.startsWith("xread") && withErrors(() => parseRead(words).blockMs !== undefined) === true)
+        throw new NotSimulatedError(
+          `${name.toUpperCase()} BLOCK in a script`,
+          `ERR ${words[0]} command is not allowed with BLOCK option from scripts`,
+        );
+      const writes = commandHasFlag(name, "write");
+      if (run.isReadOnly && (writes || name.endsWith("publish")))
+        return this.#reject(name, "ERR Write commands are not allowed from read-only scripts.");
+      // Redis never stops a script in the middle: after its first write, all others are carried out, too.
+      const refusal = run.isAdmitted ? undefined : this.#refusalOf(name, false);
+      if (refusal !== undefined) return this.#reject(name, refusal);
+      run.isAdmitted ||= writes;
+      const reply = this.#run(name, command, words, run.client, run.sender);
+      return reply instanceof Wait ? reply.otherwise : (reply ?? null);
+    } catch (error) {
+      return this.#answerGap(error);
     }
-    if (client.protocol === 2 && client.isSubscribed && !allowedWhileSubscribed.has(name))
-      return new ErrorReply(
-        `ERR Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`,
-      );
-    const isQueued = client.transaction !== undefined && !ofTransactions.has(name);
-    const refusal = this.refusal(fullNameOf(args), isQueued);
-    if (refusal !== undefined) {
-      client.isAborted = true;
-      return new ErrorReply(refusal);
-    }
-    if (isQueued) {
-      client.transaction!.push(args);
-      return new Status("QUEUED");
-    }
-    const show = () => this.#show({ atMs: this.#nowMs(), db: client.db, client: client.name, words: args });
-    if (name !== "exec") show();
-    const reply = withErrors(() =>
-      command
-        ? command.run({ args, db: this.#databases[client.db]!, nowMs: this.#nowMs() })
-        : serverCommand!.run({ args, client, server: this.#server }),
-    );
+  }
+
+  #run(
+    name: string,
+    command: ServerCommand,
+    args: readonly string[],
+    client: Client,
+    sender: string,
+  ): Reply | Wait | undefined {
+    const nowMs = this.#nowMs();
+    const line = { atMs: nowMs, db: client.db, client: client.name, sender, words: args };
     // MONITOR shows EXEC after the commands of the transaction.
-    if (name === "exec") show();
+    if (name !== "exec") this.#show(line);
+    const call = { args, key: args[1]!, db: this.#databases[client.db]!, nowMs, client, server: this.#server };
+    const reply = withErrors(() => command.run(call));
+    if (name === "exec") this.#show(line);
+    this.#count(name, "calls");
+    if (reply instanceof ErrorReply) {
+      if (reply.text.startsWith("ERR")) refuseLackingOption(name, args.slice(1));
+      this.#count(name, "failed", reply);
+    }
     return reply;
+  }
+
+  #answerGap(error: unknown): ErrorReply {
+    const isTooLarge = error instanceof RangeError && /^Invalid (string|array) length/.test(error.message);
+    const gap = isTooLarge ? new NotSimulatedError("values of about 512 MB") : error;
+    if (!(gap instanceof NotSimulatedError) || !this.#options.onGap) throw gap;
+    this.#options.onGap(gap);
+    return new ErrorReply(gap.reply);
+  }
+
+  #refusalOf(name: string, isQueued: boolean): string | undefined {
+    const { primary } = this.#server;
+    const refusal = this.refusal(name, isQueued);
+    if (refusal !== undefined || (this.#settings.size === 0 && !primary)) return refusal;
+    if (this.#isFull() && (isQueued || commandHasFlag(name, "denyoom"))) return OUT_OF_MEMORY;
+    if (!commandHasFlag(name, "write")) return undefined;
+    if (primary) return this.#setting("replica-read-only") === "yes" ? READ_ONLY : undefined;
+    return Number(this.#setting("min-replicas-to-write")) > 0
+      ? "NOREPLICAS Not enough good replicas to write."
+      : undefined;
+  }
+
+  /** A full server evicts what its policy allows, and stays full. */
+  #isFull(): boolean {
+    const limit = Number(this.#setting("maxmemory"));
+    const policy = this.#setting("maxmemory-policy");
+    if (limit === 0 || limit >= EMPTY_SERVER_BYTES) return false;
+    if (policy !== "noeviction") this.evict(policy);
+    return true;
+  }
+
+  #reject(name: string, text: string): ErrorReply {
+    const error = new ErrorReply(text);
+    this.#count(name, "rejected", error);
+    return error;
+  }
+
+  #count(name: string, what: "calls" | "rejected" | "failed", error?: ErrorReply): void {
+    const { commands, errors } = this.#server.statistics;
+    if (!commands.has(name) && COMMANDS.has(name)) commands.set(name, { calls: 0, rejected: 0, failed: 0 });
+    const counts = commands.get(name);
+    if (counts) counts[what] += 1;
+    const code = error?.text.split(" ", 1)[0];
+    if (code !== undefined) errors.set(code, (errors.get(code) ?? 0) + 1);
   }
 
   #show(line: CommandLine): void {
     this.#options.onCommand?.(line);
     const { atMs, db, client, words } = line;
-    for (const one of this.#clients) {
-      if (!one.isMonitor) continue;
-      const quoted = words.map((word) => JSON.stringify(word)).join(" ");
-      one.send(new Status(`${(atMs / 1_000).toFixed(6)} [${db} ${client}] ${quoted}`));
-    }
-  }
-
-  /** The functions of the model that a `ServerCommand` can use. */
-  readonly #server: Server = {
-    nowMs: () => this.#nowMs(),
-    flushAll: () => {
-      for (const database of this.#databases) database.clear();
-    },
-    scripts: () => this.#scripts,
-    refusal: (command) => this.refusal(command),
-    close: (client) => {
-      client.flush();
-      this.#drop(client);
-    },
-    publish: (channel, message) => this.#publish(channel, message),
-    execute: (client, args) => this.#execute(client, args),
-    runScript: (client, script, args) => this.#runScript(client, script, args),
-    isExpired: (watched) => {
-      const separator = watched.indexOf(":");
-      return !this.#databases[Number(watched.slice(0, separator))]!.has(watched.slice(separator + 1));
-    },
-  };
-
-  #runScript(client: Client, script: string, args: readonly string[]): Reply {
-    const keyCount = parseInteger(args[2]);
-    if (keyCount > args.length - 3) throw new ErrorReply("ERR Number of keys can't be greater than number of args");
-    if (keyCount < 0) throw new ErrorReply("ERR Number of keys can't be negative");
-    const caller = { db: client.db };
-    let hasWritten = false;
-    const nowMs = this.#nowMs();
-    const keys = args.slice(3, 3 + keyCount);
-    const argv = args.slice(3 + keyCount);
-    const call = (words: string[]): Reply => {
-      const name = words[0]?.toLowerCase();
-      if (name === undefined) return new ErrorReply("ERR Please specify at least one argument for this redis lib call");
-      const command = commands[name] ?? scriptCommands[name];
-      if (!command) {
-        if (serverCommands[name]) return new ErrorReply("ERR This Redis command is not allowed from script");
-        if (isRedisCommand(name)) throw new NotSimulatedError(name.toUpperCase());
-        return new ErrorReply("ERR Unknown Redis command called from script");
-      }
-      if (!fits(command, words)) return new ErrorReply("ERR Wrong number of args calling Redis command from script");
-      // Redis never stops a script in the middle: after its first write, all others are carried out, too.
-      const refusal = hasWritten ? undefined : this.refusal(fullNameOf(words));
-      if (refusal !== undefined) return new ErrorReply(refusal);
-      hasWritten ||= commandHasFlag(fullNameOf(words), "write");
-      this.#show({ atMs: nowMs, db: caller.db, client: "lua", words });
-      const reply = withErrors(() => {
-        if (name === "select") caller.db = parseDatabase(words[1]!);
-        return name === "publish"
-          ? this.#publish(words[1]!, words[2]!)
-          : command.run({ args: words, db: this.#databases[caller.db]!, nowMs });
-      });
-      return reply instanceof Wait ? reply.otherwise : reply;
-    };
-    const reply = this.#runOwnerScript(client.db, { script, keys, argv }, call);
-    return reply === undefined ? runScript(script, keys, argv, call) : reply;
-  }
-
-  /**
-   * Runs an `OwnerScript` without the interpreter. Undefined: it is another script, or one of its commands would fail.
-   * The interpreter must run it then, because it reports errors as Redis does.
-   */
-  #runOwnerScript(
-    db: number,
-    { script, keys: [key], argv: [token, timeMs] }: { script: string; keys: string[]; argv: string[] },
-    call: (words: string[]) => Reply,
-  ): Reply | undefined {
-    const known = ownerScript(script);
-    if (!known || key === undefined || token === undefined) return undefined;
-    const { read, act, otherwise } = known;
-    const expires = act.toLowerCase() === "pexpire";
-    if (expires && !/^\d{1,12}$/.test(timeMs ?? "")) return undefined;
-    if (this.refusal(read.toLowerCase()) !== undefined || this.refusal(act.toLowerCase()) !== undefined)
-      return undefined;
-    if (typeof (this.#databases[db]!.get(key) ?? "") !== "string") return undefined;
-    if (call([read, key]) !== token) return otherwise;
-    return call(expires ? [act, key, timeMs!] : [act, key]);
-  }
-
-  /** How many clients got the message. */
-  #publish(channel: string, message: string): number {
-    let receivers = 0;
-    for (const client of this.#clients) {
-      if (client.channels.has(channel)) {
-        client.send(new Push(["message", channel, message]));
-        receivers += 1;
-      }
-      for (const pattern of client.patterns) {
-        if (!keyMatcher(pattern)(channel)) continue;
-        client.send(new Push(["pmessage", pattern, channel, message]));
-        receivers += 1;
-      }
-    }
-    return receivers;
+    for (const one of this.#clients)
+      if (one.isMonitor)
+        one.send(new Status(`${(atMs / 1_000).toFixed(6)} [${db} ${client}] ${words.map(quote).join(" ")}`));
   }
 
   /** The server closes the connection. */
-  #drop(client: Client): void {
+  #drop(client: Client, farewell?: Reply): void {
     if (!this.#clients.has(client)) return;
+    if (farewell) client.send(farewell);
+    client.flush();
     this.#forget(client);
     client.closed();
   }
@@ -396,38 +517,23 @@ export class RedisModel {
   }
 }
 
-const commands: Record<string, Command> = {
-  ...keyCommands,
-  ...stringCommands,
-  ...hashCommands,
-  ...listCommands,
-  ...setCommands,
-  ...sortedSetCommands,
-  ...streamCommands,
-  echo: { arity: 2, run: ({ args }) => args[1]! },
-  time: { arity: 1, run: ({ nowMs }) => [String(Math.floor(nowMs / 1000)), String((nowMs % 1000) * 1000)] },
+const DEMOTED = "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)";
+const QUEUED = new Status("QUEUED");
+const OF_TRANSACTIONS = new Set(["multi", "exec", "discard", "watch", "quit", "reset"]);
+const BLOCKING = new Set(["blpop", "brpop", "brpoplpush", "blmove", "bzpopmin", "bzpopmax"]);
+const ESCAPES: Readonly<Record<string, string>> = {
+  "\n": "n",
+  "\r": "r",
+  "\t": "t",
+  "\x07": "a",
+  "\b": "b",
+  '"': '"',
+  "\\": "\\",
 };
 
-/** The server commands that scripts may call, too. */
-const scriptCommands: Record<string, Command> = {
-  ping: { arity: -1, run: ({ args }) => args[1] ?? new Status("PONG") },
-  select: { arity: 2, run: () => OK },
-  publish: { arity: 3, run: () => 0 },
-};
-
-const ofTransactions = new Set(["multi", "exec", "discard", "watch", "quit", "reset"]);
-const allowedWhileSubscribed = new Set([
-  "subscribe",
-  "unsubscribe",
-  "psubscribe",
-  "punsubscribe",
-  "ping",
-  "quit",
-  "reset",
-]);
-
-const fits = ({ arity }: { arity: number }, args: readonly string[]) =>
-  arity < 0 ? args.length >= -arity : args.length === arity;
+/** A word as MONITOR writes it. */
+const quote = (word: string) =>
+  `"${word.replace(/[^ -~]|["\\]/g, (byte) => `\\${ESCAPES[byte] ?? `x${byte.charCodeAt(0).toString(16).padStart(2, "0")}`}`)}"`;
 
 function withErrors<Result>(run: () => Result): Result | ErrorReply {
   try {

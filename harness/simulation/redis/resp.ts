@@ -16,7 +16,8 @@ export type Reply =
   | MapReply
   | SetReply
   | Push
-  | ScoredReply
+  | BigNumber
+  | PairList
   | PairsReply
   | Verbatim;
 
@@ -48,7 +49,7 @@ export class Double {
 }
 
 /** True or false; 1 or 0 in RESP 2. */
-class BooleanReply {
+export class BooleanReply {
   readonly value: boolean;
   constructor(value: boolean) {
     this.value = value;
@@ -60,6 +61,10 @@ export class MapReply {
   readonly flat: readonly Reply[];
   constructor(flat: readonly Reply[]) {
     this.flat = flat;
+  }
+
+  static of(facts: Readonly<Record<string, Reply>>): MapReply {
+    return new MapReply(Object.entries(facts).flat());
   }
 }
 
@@ -79,11 +84,19 @@ export class Push {
   }
 }
 
-/** Members and their scores: pairs in RESP 3, one after the other in RESP 2. */
-export class ScoredReply {
-  readonly members: readonly { member: string; score: number }[];
-  constructor(members: readonly { member: string; score: number }[]) {
-    this.members = members;
+/** An integer of any length. In RESP 2, it is a string. */
+export class BigNumber {
+  readonly digits: string;
+  constructor(digits: string) {
+    this.digits = digits;
+  }
+}
+
+/** Such as members and their scores: pairs in RESP 3, one after the other in RESP 2. */
+export class PairList {
+  readonly pairs: readonly (readonly [string, Reply])[];
+  constructor(pairs: readonly (readonly [string, Reply])[]) {
+    this.pairs = pairs;
   }
 }
 
@@ -110,7 +123,9 @@ export const NULL_ARRAY = new NullArray();
 export function encodeReply(reply: Reply, protocol: 2 | 3): string {
   if (reply === null) return protocol === 3 ? "_\r\n" : "$-1\r\n";
   if (typeof reply === "string") return `$${reply.length}\r\n${reply}\r\n`;
-  if (typeof reply === "number" || typeof reply === "bigint") return `:${reply}\r\n`;
+  if (typeof reply === "bigint" || Number.isSafeInteger(reply)) return `:${reply}\r\n`;
+  // A time near 2^63 has lost its last digits, and may have been rounded up beyond the greatest integer.
+  if (typeof reply === "number") return `:${reply < 2 ** 63 ? BigInt(reply) : 2n ** 63n - 1n}\r\n`;
   if (reply instanceof Status) return `+${reply.text}\r\n`;
   if (reply instanceof ErrorReply) return `-${reply.text.replace(/[\r\n]/g, " ")}\r\n`;
   if (reply instanceof NullArray) return protocol === 3 ? "_\r\n" : "*-1\r\n";
@@ -126,10 +141,8 @@ export function encodeReply(reply: Reply, protocol: 2 | 3): string {
     return encodeItems(`${protocol === 3 ? "~" : "*"}${reply.members.length}`, reply.members, protocol);
   if (reply instanceof Push)
     return encodeItems(`${protocol === 3 ? ">" : "*"}${reply.items.length}`, reply.items, protocol);
-  if (reply instanceof ScoredReply) {
-    const items = reply.members.map(({ member, score }) => [member, new Double(score)]);
-    return encodeReply(protocol === 3 ? items : items.flat(), protocol);
-  }
+  if (reply instanceof PairList) return encodeReply(protocol === 3 ? reply.pairs : reply.pairs.flat(), protocol);
+  if (reply instanceof BigNumber) return protocol === 3 ? `(${reply.digits}\r\n` : encodeReply(reply.digits, 2);
   if (reply instanceof PairsReply)
     return protocol === 3 ? encodeReply(new MapReply(reply.pairs.flat()), 3) : encodeReply(reply.pairs, 2);
   if (reply instanceof Verbatim)
@@ -145,10 +158,12 @@ function encodeItems(head: string, items: readonly Reply[], protocol: 2 | 3): st
 
 /** A number as Redis 7.0 writes it, which is `%.17g` of the C library. */
 export function formatDouble(value: number): string {
+  if (Number.isNaN(value)) return "nan";
   if (value === Number.POSITIVE_INFINITY) return "inf";
   if (value === Number.NEGATIVE_INFINITY) return "-inf";
   if (Object.is(value, -0)) return "-0";
-  const exponent = value === 0 ? 0 : Number(value.toExponential(16).split("e")[1]);
+  if (Number.isSafeInteger(value)) return String(value);
+  const exponent = Number(value.toExponential(16).split("e")[1]);
   if (exponent >= -4 && exponent < 17) return withoutZeros(value.toFixed(Math.min(100, 16 - exponent)));
   const [digits, power] = value.toExponential(16).split("e") as [string, string];
   return `${withoutZeros(digits)}e${power[0]}${power.slice(1).padStart(2, "0")}`;
@@ -156,53 +171,60 @@ export function formatDouble(value: number): string {
 
 const withoutZeros = (digits: string) => (digits.includes(".") ? digits.replace(/\.?0+$/, "") : digits);
 
+const LONGEST_BULK = 512 * 2 ** 20;
+const LONGEST_LINE = 64 * 2 ** 10;
+
 /** Cuts what a client sends into commands: arrays of byte strings. */
 export class RequestParser {
   #rest = "";
+  /** `#rest` must be this long before it is worth another look. */
+  #neededLength = 0;
+  /** The command that is being read, and how many words it will have. */
+  #words: string[] = [];
+  #count = 0;
 
   /**
-   * Adds bytes, and returns the commands that are now complete.
+   * Adds bytes, and appends the commands that are now complete.
    * @throws ErrorReply if the bytes are not RESP. The caller must then close the connection
    */
-  push(bytes: Buffer): string[][] {
-    const text = this.#rest + bytes.toString("latin1");
-    const commands: string[][] = [];
+  push(bytes: Buffer, commands: string[][]): void {
+    this.#rest += bytes.toString("latin1");
+    if (this.#rest.length < this.#neededLength) return;
+    const text = this.#rest;
     let at = 0;
-    while (at < text.length) {
-      const parsed = text[at] === "*" ? parseArray(text, at) : parseInline(text, at);
-      if (!parsed) break;
-      if (parsed.args.length > 0) commands.push(parsed.args);
-      at = parsed.end;
+    this.#neededLength = 0;
+    for (let lineEnd = text.indexOf("\n"); lineEnd >= 0; lineEnd = text.indexOf("\n", at)) {
+      if (this.#count > 0) {
+        if (text[at] !== "$") refuse(`expected '$', got '${text[at]}'`);
+        const length = parseLength(text, at, lineEnd);
+        if (!(length >= 0 && length <= LONGEST_BULK)) refuse("invalid bulk length");
+        if (text.length < lineEnd + length + 3) {
+          this.#neededLength = lineEnd + length + 3 - at;
+          break;
+        }
+        this.#words.push(text.slice(lineEnd + 1, lineEnd + 1 + length));
+        lineEnd += length + 2;
+      } else if (text[at] === "*") {
+        this.#count = parseLength(text, at, lineEnd);
+        if (!(this.#count < 2 ** 31)) refuse("invalid multibulk length");
+      } else this.#words = text.slice(at, lineEnd).split(/\s+/).filter(Boolean);
+      at = lineEnd + 1;
+      if (this.#words.length === 0 || this.#words.length < this.#count) continue;
+      commands.push(this.#words);
+      this.#words = [];
+      this.#count = 0;
     }
     this.#rest = text.slice(at);
-    return commands;
+    if (this.#neededLength === 0 && this.#rest.length > LONGEST_LINE) refuse("too big inline request");
   }
 }
 
-function parseArray(text: string, start: number): { args: string[]; end: number } | undefined {
-  let lineEnd = text.indexOf("\r\n", start);
-  if (lineEnd < 0) return undefined;
-  const count = Number(text.slice(start + 1, lineEnd));
-  if (!Number.isInteger(count)) throw new ErrorReply("ERR Protocol error: invalid multibulk length");
-  const args: string[] = [];
-  let at = lineEnd + 2;
-  while (args.length < count) {
-    lineEnd = text.indexOf("\r\n", at);
-    if (lineEnd < 0) return undefined;
-    if (text[at] !== "$") throw new ErrorReply(`ERR Protocol error: expected '$', got '${text[at]}'`);
-    const length = Number(text.slice(at + 1, lineEnd));
-    if (!Number.isInteger(length) || length < 0) throw new ErrorReply("ERR Protocol error: invalid bulk length");
-    const from = lineEnd + 2;
-    if (text.length < from + length + 2) return undefined;
-    args.push(text.slice(from, from + length));
-    at = from + length + 2;
-  }
-  return { args, end: at };
+/** The number of a line such as `$5`, or NaN. */
+function parseLength(text: string, start: number, lineEnd: number): number {
+  const length = lineEnd - start > 2 ? Number(text.slice(start + 1, lineEnd - 1)) : Number.NaN;
+  return Number.isInteger(length) ? length : Number.NaN;
 }
 
-/** Parses an inline command: one line of words. */
-function parseInline(text: string, start: number): { args: string[]; end: number } | undefined {
-  const lineEnd = text.indexOf("\n", start);
-  if (lineEnd < 0) return undefined;
-  return { args: text.slice(start, lineEnd).trim().split(/\s+/).filter(Boolean), end: lineEnd + 1 };
+function refuse(reason: string): never {
+  throw new ErrorReply(`ERR Protocol error: ${reason}`);
 }

@@ -1,16 +1,25 @@
-import { hasFlag } from "@ioredis/commands";
-import type { Keyspace } from "../keyspace.ts";
-import { ErrorReply, type Reply } from "../resp.ts";
+import { exists, hasFlag } from "@ioredis/commands";
+import { type Keyspace, typeOf } from "../keyspace.ts";
+import { ErrorReply, NULL_ARRAY, type Reply } from "../resp.ts";
 
 /** The arguments of a command, and the state that it may read and change. */
 export interface Call {
   /** The command's name comes first, as it was sent. */
   args: readonly string[];
+  /** The first argument, which is the key of most commands. */
+  key: string;
   db: Keyspace;
   /** The server's clock when the command began, whole ms. It stands still while a command or script runs. */
   nowMs: number;
+  server: {
+    /** A whole number below the limit. Every model draws the same numbers, so that a simulation can be repeated. */
+    random(limit: number): number;
+    /** The value of a directive of CONFIG. */
+    setting(name: string): string;
+  };
 }
 
+/** A row of the command table. A subcommand has a row of its own, such as `xgroup create`. */
 export interface Command {
   /** How many arguments, with the name; -2: two or more. */
   arity: number;
@@ -24,69 +33,154 @@ export class Wait {
   /** 0: for ever. */
   readonly timeoutMs: number;
   /** Called after each change of one of the keys. Undefined: the command goes on waiting. */
-  readonly retry: (nowMs: number) => Reply | undefined;
+  readonly retry: (nowMs: number, key: string) => Reply | undefined;
   /** The reply when the time is over. */
   otherwise: Reply;
+  /** The reply in a transaction, which never waits, if it is another one. */
+  inTransaction?: Reply | undefined;
 
-  constructor(options: Pick<Wait, "keys" | "timeoutMs" | "retry" | "otherwise">) {
+  constructor(options: Pick<Wait, "keys" | "timeoutMs" | "retry" | "otherwise" | "inTransaction">) {
     this.keys = options.keys;
     this.timeoutMs = options.timeoutMs;
     this.retry = options.retry;
     this.otherwise = options.otherwise;
+    this.inTransaction = options.inTransaction;
   }
 }
 
-/** The name of a command in lower case. Only for XGROUP, it includes the subcommand: `xgroup create`. */
-export function fullNameOf(words: readonly string[]): string {
-  const name = (words[0] ?? "").toLowerCase();
-  return name === "xgroup" ? `xgroup ${(words[1] ?? "").toLowerCase()}` : name;
+/** Takes something from the first of the keys that has something. Undefined: none has. */
+export function takeFirst(keys: readonly string[], take: (key: string) => Reply | undefined): Reply | undefined {
+  for (const key of keys) {
+    const reply = take(key);
+    if (reply !== undefined) return reply;
+  }
+  return undefined;
 }
 
-/** `write`: the command may change data. `denyoom`: it may need more memory, and is refused when there is none. */
-export function commandHasFlag(fullName: string, flag: "write" | "denyoom"): boolean {
-  // The list of commands has no flags of subcommands.
-  if (fullName.startsWith("xgroup ")) return flag === "write" || !/destroy|delconsumer/.test(fullName);
+/** Like `takeFirst`, but waits until one of the keys holds this type. */
+export function takeOrWait(
+  db: Keyspace,
+  {
+    type,
+    keys,
+    timeout,
+    inTransaction,
+  }: { type: string; keys: readonly string[]; timeout: string; inTransaction?: Reply },
+  take: (key: string) => Reply | undefined,
+): Reply | Wait {
+  const seconds = parseFloatOf(timeout);
+  if (seconds === undefined) fail("timeout is not a float or out of range");
+  if (seconds < 0) fail("timeout is negative");
+  if (seconds * 1000 >= 2 ** 63) fail("timeout is out of range");
+  const retry = (_: number, key: string) => (typeOf(db.get(key)) === type ? take(key) : undefined);
+  const timeoutMs = Math.ceil(seconds * 1000);
+  return takeFirst(keys, take) ?? new Wait({ keys, timeoutMs, retry, otherwise: NULL_ARRAY, inTransaction });
+}
+
+/** The list of ioredis has neither the flags of subcommands nor the commands of Valkey. */
+const OTHER_FLAGS = {
+  write: /^(xgroup |function (load|restore|delete|flush)|delifeq)/,
+  denyoom: /^(xgroup create|function (load|restore))/,
+  noscript: /^(client|config|function|script) /,
+};
+
+/**
+ * `write`: the command may change data. `denyoom`: it may need more memory, and is refused when there is none. `noscript`:
+ * no script may call it.
+ * @param fullName in lower case, with the subcommand
+ */
+export function commandHasFlag(fullName: string, flag: keyof typeof OTHER_FLAGS): boolean {
   // The list is of Redis 8. Redis 7 lets a client subscribe without free memory.
-  if (fullName.endsWith("subscribe")) return false;
-  return hasFlag(fullName, flag);
+  if (flag === "denyoom" && fullName.endsWith("subscribe")) return false;
+  return exists(fullName) ? hasFlag(fullName, flag) : OTHER_FLAGS[flag].test(fullName);
 }
 
 export const READ_ONLY = "READONLY You can't write against a read only replica.";
+export const OUT_OF_MEMORY = "OOM command not allowed when used memory > 'maxmemory'.";
 
-const GREATEST = 2n ** 63n - 1n;
-const LOWEST = -(2n ** 63n);
+/** Ends the command with an error of the kind ERR. */
+export function fail(message: string): never {
+  throw new ErrorReply(`ERR ${message}`);
+}
 
-export const syntaxError = () => new ErrorReply("ERR syntax error");
-const notAnInteger = () => new ErrorReply("ERR value is not an integer or out of range");
+export function failSyntax(): never {
+  fail("syntax error");
+}
+
+export function failArity(args: readonly string[]): never {
+  fail(`wrong number of arguments for '${args[0]!.toLowerCase()}' command`);
+}
 
 /**
- * A whole number of 64 bits, exactly as Redis reads one: no plus sign, no zero in front, no spaces.
- * @throws ErrorReply as Redis answers it
+ * Reads the options from `args[from]` on, in any order and case. Of an option that comes twice, the last one counts.
+ * @param lengths the name of each option, and how many values follow it
  */
-export function parseBigInteger(text: string | undefined): bigint {
-  if (text === undefined) throw syntaxError();
-  if (!/^(0|-?[1-9]\d{0,18})$/.test(text)) throw notAnInteger();
+export function parseOptions<Name extends string>(
+  args: readonly string[],
+  from: number,
+  lengths: Readonly<Record<Name, number>>,
+  refuse: (option: string) => never = failSyntax,
+): Partial<Record<Name, readonly string[]>> {
+  const options: Partial<Record<Name, readonly string[]>> = {};
+  for (let at = from; at < args.length; at++) {
+    const name = args[at]!.toUpperCase() as Name;
+    const length: number | undefined = lengths[name];
+    if (length === undefined || at + length >= args.length) refuse(args[at]!);
+    options[name] = args.slice(at + 1, at + 1 + length);
+    at += length;
+  }
+  return options;
+}
+
+/** One of these words, in any case. */
+export function parseChoice<Word extends string>(text: string | undefined, ...choices: Word[]): Word {
+  return choices.find((choice) => choice === text?.toUpperCase()) ?? failSyntax();
+}
+
+const NOT_AN_INTEGER = "value is not an integer or out of range";
+
+/** A whole number of 64 bits, exactly as Redis reads one: no plus sign, no zero in front, no spaces. */
+export function parseBigInteger(text: string | undefined, error = NOT_AN_INTEGER): bigint {
+  if (text === undefined) failSyntax();
+  if (!/^(0|-?[1-9]\d{0,18})$/.test(text)) fail(error);
   const value = BigInt(text);
-  if (value > GREATEST || value < LOWEST) throw notAnInteger();
-  return value;
+  return value === BigInt.asIntN(64, value) ? value : fail(error);
 }
 
 /** Like `parseBigInteger`, but returns a number. Above 2^53, the last digits are lost. */
-export const parseInteger = (text: string | undefined): number => Number(parseBigInteger(text));
+export const parseInteger = (text: string | undefined, error?: string): number =>
+  text !== undefined && /^[1-9]\d{0,14}$/.test(text) ? Number(text) : Number(parseBigInteger(text, error));
 
-export function parsePositiveCount(text: string): number {
-  const isPositive = /^(0|[1-9]\d{0,18})$/.test(text);
-  if (!isPositive) throw new ErrorReply("ERR value is out of range, must be positive");
-  return Number(text);
+export function parseAtLeast(lowest: number, text: string | undefined, error: string): number {
+  const value = parseInteger(text, error);
+  return value < lowest ? fail(error) : value;
 }
 
-const FLOAT = /^[+-]?(inf(inity)?|(\d+\.?\d*|\.\d+)(e[+-]?\d+)?)$/i;
+export const parseCount = (text: string): number => parseAtLeast(0, text, "value is out of range, must be positive");
+
+/** A number whose sign is a direction, so that its negative must fit into 64 bits, too. */
+export function parseSigned(text: string | undefined): number {
+  if (text === "-9223372036854775808")
+    fail("value is out of range, value must between -9223372036854775807 and 9223372036854775807");
+  return parseInteger(text);
+}
 
 /** Parses a floating-point number as the C library does. Undefined: the text is not a number. */
 export function parseFloatOf(text: string): number | undefined {
-  if (!FLOAT.test(text)) return undefined;
-  if (/inf/i.test(text)) return text.startsWith("-") ? Number.NEGATIVE_INFINITY : Number.POSITIVE_INFINITY;
-  return Number(text);
+  if (/^[+-]?inf(inity)?$/i.test(text))
+    return text.startsWith("-") ? Number.NEGATIVE_INFINITY : Number.POSITIVE_INFINITY;
+  const value = /^([+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?|0x[\da-f]+)$/i.test(text) ? Number(text) : Number.NaN;
+  return Number.isFinite(value) ? value : undefined;
+}
+
+/** Reads `numkeys key… LEFT|RIGHT [COUNT count]` of LMPOP and its like, from `args[from]` on. */
+export function parseMultiPop<End extends string>(args: readonly string[], from: number, ...ends: End[]) {
+  const next = from + 1 + parseAtLeast(1, args[from], "numkeys should be greater than 0");
+  const end = parseChoice(args[next], ...ends);
+  const { COUNT } = parseOptions(args.slice(0, next + 3), next + 1, { COUNT: 1 });
+  const count = COUNT ? parseAtLeast(1, COUNT[0], "count should be greater than 0") : 1;
+  if (args.length > next + 3) failSyntax();
+  return { keys: args.slice(from + 1, next), end, count };
 }
 
 /** Converts a range of Redis, in which -1 is the last element, to the arguments of `slice`. */
@@ -95,3 +189,7 @@ export function sliceOf(length: number, start: number, stop: number): [from: num
   const last = stop < 0 ? length + stop : Math.min(stop, length - 1);
   return from > last ? [0, 0] : [from, last + 1];
 }
+
+/** A flat list as pairs: name, value, name, value, ... */
+export const pairsOf = (flat: readonly string[]): [string, string][] =>
+  Array.from({ length: flat.length >> 1 }, (_, at) => [flat[2 * at]!, flat[2 * at + 1]!]);

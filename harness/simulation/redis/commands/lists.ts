@@ -1,206 +1,184 @@
-import { ErrorReply, NULL_ARRAY, OK, type Reply } from "../resp.ts";
+import type { Keyspace } from "../keyspace.ts";
+import { NULL_ARRAY, OK, type Reply } from "../resp.ts";
 import {
   type Call,
   type Command,
-  parseFloatOf,
+  fail,
+  failArity,
+  parseAtLeast,
+  parseChoice,
+  parseCount,
   parseInteger,
-  parsePositiveCount,
+  parseMultiPop,
+  parseOptions,
   sliceOf,
-  syntaxError,
-  Wait,
+  takeFirst,
+  takeOrWait,
+  type Wait,
 } from "./command.ts";
 
-type Side = "left" | "right";
+type Side = "LEFT" | "RIGHT";
+
+const listOf = ({ db, key }: Call) => db.as("list", key) ?? [];
+const sidesOf = ({ args }: Call) =>
+  [args[3], args[4]].map((text) => parseChoice(text, "LEFT", "RIGHT")) as [Side, Side];
+
+const pushing = (side: Side, onlyIfThere = false): Command => ({
+  arity: -3,
+  run: ({ db, key, args }) => (onlyIfThere && !db.has(key) ? 0 : push(db, key, side, args.slice(2))),
+});
 
 export const listCommands: Record<string, Command> = {
-  lpush: { arity: -3, run: (call) => push(call, "left") },
-  rpush: { arity: -3, run: (call) => push(call, "right") },
-  lpushx: { arity: -3, run: (call) => (call.db.list(call.args[1]!) ? push(call, "left") : 0) },
-  rpushx: { arity: -3, run: (call) => (call.db.list(call.args[1]!) ? push(call, "right") : 0) },
-  lpop: { arity: -2, run: (call) => pop(call, "left") },
-  rpop: { arity: -2, run: (call) => pop(call, "right") },
-  llen: { arity: 2, run: ({ db, args }) => db.list(args[1]!)?.length ?? 0 },
-  lindex: {
-    arity: 3,
-    run({ db, args }) {
-      const list = db.list(args[1]!);
-      return list ? (list.at(parseInteger(args[2])) ?? null) : null;
-    },
-  },
-  lrange: {
-    arity: 4,
-    run({ db, args }) {
-      const start = parseInteger(args[2]);
-      const stop = parseInteger(args[3]);
-      const list = db.list(args[1]!) ?? [];
-      return list.slice(...sliceOf(list.length, start, stop));
-    },
-  },
+  lpush: pushing("LEFT"),
+  rpush: pushing("RIGHT"),
+  lpushx: pushing("LEFT", true),
+  rpushx: pushing("RIGHT", true),
+  lpop: { arity: -2, run: (call) => pop(call, "LEFT") },
+  rpop: { arity: -2, run: (call) => pop(call, "RIGHT") },
+  lmpop: { arity: -4, run: (call) => popMany(call) },
+  llen: { arity: 2, run: (call) => listOf(call).length },
+  lindex: { arity: 3, run: ({ db, key, args }) => db.as("list", key)?.at(parseInteger(args[2])) ?? null },
+  lrange: { arity: 4, run: range },
   lset: { arity: 4, run: setItem },
   lrem: { arity: 4, run: removeItems },
   ltrim: { arity: 4, run: trim },
   linsert: { arity: 5, run: insert },
   lpos: { arity: -3, run: positions },
-  rpoplpush: { arity: 3, run: ({ db, args }) => move(db, args[1]!, args[2]!, "right", "left") },
-  lmove: { arity: 5, run: ({ db, args }) => move(db, args[1]!, args[2]!, parseSide(args[3]!), parseSide(args[4]!)) },
-  blpop: { arity: -3, run: (call) => waitAndPop(call, "left") },
-  brpop: { arity: -3, run: (call) => waitAndPop(call, "right") },
-  brpoplpush: { arity: 4, run: (call) => waitAndMove(call, "right", "left", call.args[3]!) },
-  blmove: {
-    arity: 6,
-    run: (call) => waitAndMove(call, parseSide(call.args[3]!), parseSide(call.args[4]!), call.args[5]!),
-  },
+  rpoplpush: { arity: 3, run: (call) => move(call, "RIGHT", "LEFT") ?? null },
+  lmove: { arity: 5, run: (call) => move(call, ...sidesOf(call)) ?? null },
+  blpop: { arity: -3, run: (call) => waitAndPop(call, "LEFT") },
+  brpop: { arity: -3, run: (call) => waitAndPop(call, "RIGHT") },
+  blmpop: { arity: -5, run: (call) => popMany(call, call.args[1]) },
+  brpoplpush: { arity: 4, run: (call) => waitAndMove(call, "RIGHT", "LEFT") },
+  blmove: { arity: 6, run: (call) => waitAndMove(call, ...sidesOf(call)) },
 };
 
-function push({ db, args }: Call, side: Side): Reply {
-  const key = args[1]!;
-  const old = db.list(key);
-  const list = old ?? [];
-  if (side === "right") list.push(...args.slice(2));
-  else list.unshift(...args.slice(2).reverse());
-  if (old) db.changed(key);
-  else db.put(key, list);
+function push(db: Keyspace, key: string, side: Side, items: readonly string[]): number {
+  const list = db.as("list", key) ?? [];
+  // A call takes only so many arguments.
+  for (let at = 0; at < items.length; at += 10_000) {
+    const some = items.slice(at, at + 10_000);
+    if (side === "LEFT") list.unshift(...some.reverse());
+    else list.push(...some);
+  }
+  db.save(key, list, side === "LEFT" ? "lpush" : "rpush");
   return list.length;
 }
 
-function pop({ db, args }: Call, side: Side): Reply {
-  const [name, key, counted] = args;
-  if (args.length > 3) throw new ErrorReply(`ERR wrong number of arguments for '${name!.toLowerCase()}' command`);
-  const count = counted === undefined ? undefined : parsePositiveCount(counted);
-  const list = db.list(key!);
-  if (!list) return count === undefined ? null : NULL_ARRAY;
-  if (count === 0) return [];
-  const popped = takeFrom(list, side, count ?? 1);
-  db.changed(key!);
-  return count === undefined ? popped[0]! : popped;
+/** Undefined: there is no such list. */
+function take(
+  db: Keyspace,
+  key: string,
+  side: Side,
+  count: number,
+  before?: (items: string[]) => void,
+): string[] | undefined {
+  const list = db.as("list", key);
+  if (!list || count === 0) return list && [];
+  const items = side === "LEFT" ? list.splice(0, count) : list.splice(-count).reverse();
+  before?.(items);
+  db.save(key, list, side === "LEFT" ? "lpop" : "rpop");
+  return items;
 }
 
-const takeFrom = (list: string[], side: Side, count: number): string[] =>
-  side === "left" ? list.splice(0, count) : list.splice(Math.max(0, list.length - count)).reverse();
+function pop({ db, key, args }: Call, side: Side): Reply {
+  if (args.length > 3) failArity(args);
+  if (args[2] === undefined) return take(db, key, side, 1)?.[0] ?? null;
+  return take(db, key, side, parseCount(args[2])) ?? NULL_ARRAY;
+}
 
-function setItem({ db, args }: Call): Reply {
-  const list = db.list(args[1]!);
-  if (!list) throw new ErrorReply("ERR no such key");
-  const index = parseInteger(args[2]);
-  const place = index < 0 ? list.length + index : index;
-  if (place < 0 || place >= list.length) throw new ErrorReply("ERR index out of range");
-  list[place] = args[3]!;
-  db.changed(args[1]!);
+function waitAndPop({ db, args }: Call, side: Side): Reply | Wait {
+  return takeOrWait(db, { type: "list", keys: args.slice(1, -1), timeout: args.at(-1)! }, (key) => {
+    const items = take(db, key, side, 1);
+    return items && [key, items[0]!];
+  });
+}
+
+function popMany({ db, args }: Call, timeout?: string): Reply | Wait {
+  const { keys, end, count } = parseMultiPop(args, timeout === undefined ? 1 : 2, "LEFT", "RIGHT");
+  const from = (key: string) => {
+    const items = take(db, key, end, count);
+    return items && [key, items];
+  };
+  return timeout === undefined
+    ? (takeFirst(keys, from) ?? NULL_ARRAY)
+    : takeOrWait(db, { type: "list", keys, timeout }, from);
+}
+
+function move({ db, key, args }: Call, from: Side, to: Side): Reply | undefined {
+  if (db.as("list", key)) db.as("list", args[2]!);
+  // The item arrives before the source is saved: a list of one item that is rotated keeps its expiry.
+  return take(db, key, from, 1, (items) => push(db, args[2]!, to, items))?.[0];
+}
+
+const waitAndMove = (call: Call, from: Side, to: Side): Reply | Wait =>
+  takeOrWait(call.db, { type: "list", keys: [call.key], timeout: call.args.at(-1)!, inTransaction: null }, () =>
+    move(call, from, to),
+  );
+
+function range(call: Call): string[] {
+  const [start, stop] = [parseInteger(call.args[2]), parseInteger(call.args[3])];
+  const list = listOf(call);
+  return list.slice(...sliceOf(list.length, start, stop));
+}
+
+function trim(call: Call): Reply {
+  const kept = range(call);
+  if (call.db.has(call.key)) call.db.save(call.key, kept, "ltrim");
   return OK;
+}
+
+function setItem({ db, key, args }: Call): Reply {
+  const list = db.as("list", key) ?? fail("no such key");
+  const index = parseInteger(args[2]);
+  if (list.at(index) === undefined) fail("index out of range");
+  list[index < 0 ? list.length + index : index] = args[3]!;
+  db.save(key, list, "lset");
+  return OK;
+}
+
+function placesOf(list: readonly string[], item: string): number[] {
+  const places = [];
+  for (let at = list.indexOf(item); at >= 0; at = list.indexOf(item, at + 1)) places.push(at);
+  return places;
 }
 
 /** A positive count removes from the head, a negative one from the tail, 0 all. */
-function removeItems({ db, args }: Call): Reply {
-  const count = parseInteger(args[2]);
-  const list = db.list(args[1]!);
-  if (!list) return 0;
-  const places = list.flatMap((item, place) => (item === args[3] ? [place] : []));
-  const chosen = count === 0 ? places : count > 0 ? places.slice(0, count) : places.slice(count);
+function removeItems(call: Call): Reply {
+  const count = parseInteger(call.args[2]);
+  const list = listOf(call);
+  const places = placesOf(list, call.args[3]!);
+  const chosen = count > 0 ? places.slice(0, count) : places.slice(count);
   for (const place of chosen.reverse()) list.splice(place, 1);
-  if (chosen.length > 0) db.changed(args[1]!);
+  if (chosen.length > 0) call.db.save(call.key, list, "lrem");
   return chosen.length;
 }
 
-function trim({ db, args }: Call): Reply {
-  const start = parseInteger(args[2]);
-  const stop = parseInteger(args[3]);
-  const list = db.list(args[1]!);
-  if (!list) return OK;
-  const [from, to] = sliceOf(list.length, start, stop);
-  list.splice(to);
-  list.splice(0, from);
-  db.changed(args[1]!);
-  return OK;
-}
-
-function insert({ db, args }: Call): Reply {
-  const where = args[2]!.toUpperCase();
-  if (where !== "BEFORE" && where !== "AFTER") throw syntaxError();
-  const list = db.list(args[1]!);
+function insert({ db, key, args }: Call): Reply {
+  const where = parseChoice(args[2], "BEFORE", "AFTER");
+  const list = db.as("list", key);
   if (!list) return 0;
   const place = list.indexOf(args[3]!);
   if (place < 0) return -1;
   list.splice(where === "BEFORE" ? place : place + 1, 0, args[4]!);
-  db.changed(args[1]!);
+  db.save(key, list, "linsert");
   return list.length;
 }
 
-function positions({ db, args }: Call): Reply {
-  let rank = 1;
-  let count: number | undefined;
-  let maximum = 0;
-  for (let at = 3; at < args.length; at += 2) {
-    const option = args[at]!.toUpperCase();
-    if (at + 1 >= args.length) throw syntaxError();
-    if (option === "RANK") rank = parseInteger(args[at + 1]);
-    else if (option === "COUNT") count = parseInteger(args[at + 1]);
-    else if (option === "MAXLEN") maximum = parseInteger(args[at + 1]);
-    else throw syntaxError();
-    if (rank === 0)
-      throw new ErrorReply(
-        "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list",
-      );
-    if ((count ?? 0) < 0) throw new ErrorReply("ERR COUNT can't be negative");
-    if (maximum < 0) throw new ErrorReply("ERR MAXLEN can't be negative");
-  }
-  const list = db.list(args[1]!) ?? [];
-  const order = list.map((_, place) => place);
-  if (rank < 0) order.reverse();
-  const found = order
-    .slice(0, maximum || undefined)
-    .filter((place) => list[place] === args[2])
-    .slice(Math.abs(rank) - 1, count ? Math.abs(rank) - 1 + count : undefined);
-  return count === undefined ? (found[0] ?? null) : found;
-}
-
-function parseSide(text: string): Side {
-  const side = text.toLowerCase();
-  if (side !== "left" && side !== "right") throw syntaxError();
-  return side;
-}
-
-function move(db: Call["db"], from: string, to: string, fromSide: Side, toSide: Side): Reply {
-  const source = db.list(from);
-  if (!source) return null;
-  const target = db.list(to);
-  const [item] = takeFrom(source, fromSide, 1) as [string];
-  const list = target ?? [];
-  if (toSide === "left") list.unshift(item);
-  else list.push(item);
-  if (target) db.changed(to);
-  else db.put(to, list);
-  if (source !== target) db.changed(from);
-  return item;
-}
-
-/** @throws ErrorReply if the text is not a valid timeout */
-export function parseTimeoutMs(text: string): number {
-  const seconds = parseFloatOf(text);
-  if (seconds === undefined || !Number.isFinite(seconds))
-    throw new ErrorReply("ERR timeout is not a float or out of range");
-  if (seconds < 0) throw new ErrorReply("ERR timeout is negative");
-  return Math.ceil(seconds * 1000);
-}
-
-function waitAndPop({ db, args }: Call, side: Side): Reply | Wait {
-  const timeoutMs = parseTimeoutMs(args.at(-1)!);
-  const keys = args.slice(1, -1);
-  const retry = () => {
-    for (const key of keys) {
-      const list = db.list(key);
-      if (!list) continue;
-      const [item] = takeFrom(list, side, 1) as [string];
-      db.changed(key);
-      return [key, item];
-    }
-    return undefined;
-  };
-  return retry() ?? new Wait({ keys, timeoutMs, retry, otherwise: NULL_ARRAY });
-}
-
-function waitAndMove({ db, args }: Call, fromSide: Side, toSide: Side, timeout: string): Reply | Wait {
-  const timeoutMs = parseTimeoutMs(timeout);
-  const [, from, to] = args as [string, string, string];
-  const retry = () => move(db, from, to, fromSide, toSide) ?? undefined;
-  return retry() ?? new Wait({ keys: [from], timeoutMs, retry, otherwise: null });
+function positions(call: Call): Reply {
+  const { RANK, COUNT, MAXLEN } = parseOptions(call.args, 3, { RANK: 1, COUNT: 1, MAXLEN: 1 });
+  const rank = parseInteger(RANK?.[0] ?? "1");
+  if (rank === 0)
+    fail(
+      "RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list",
+    );
+  const count = parseAtLeast(0, COUNT?.[0] ?? "1", "COUNT can't be negative");
+  const longest = parseAtLeast(0, MAXLEN?.[0] ?? "0", "MAXLEN can't be negative");
+  const list = listOf(call);
+  const places = placesOf(list, call.args[2]!);
+  const found = (rank < 0 ? places.reverse() : places)
+    .filter((place) => longest === 0 || (rank < 0 ? list.length - 1 - place : place) < longest)
+    .slice(Math.abs(rank) - 1)
+    .slice(0, count || undefined);
+  return COUNT ? found : (found[0] ?? null);
 }

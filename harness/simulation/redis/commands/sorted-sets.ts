@@ -1,237 +1,288 @@
-import { type ScoredMember, SortedSet } from "../keyspace.ts";
-import { Double, ErrorReply, NULL_ARRAY, type Reply, ScoredReply } from "../resp.ts";
+import { type Keyspace, NEVER } from "../keyspace.ts";
+import { Double, formatDouble, NULL_ARRAY, PairList, type Reply } from "../resp.ts";
+import { firstNot, type ScoredMember, SortedSet } from "../sorted-set.ts";
+import { parseFloatOrFail } from "./arithmetic.ts";
 import {
   type Call,
   type Command,
-  parseFloatOf,
+  fail,
+  failSyntax,
+  pairsOf,
+  parseAtLeast,
+  parseChoice,
+  parseCount,
   parseInteger,
-  parsePositiveCount,
+  parseMultiPop,
+  parseOptions,
   sliceOf,
-  syntaxError,
-  Wait,
+  takeFirst,
+  takeOrWait,
+  type Wait,
 } from "./command.ts";
-import { parseTimeoutMs } from "./lists.ts";
+import { parseCursor, parseSample, SMALL_COLLECTION, sample, scanPage } from "./sampling.ts";
+
+type End = "MIN" | "MAX";
+type By = "RANK" | "SCORE" | "LEX";
+type Operation = "union" | "inter" | "diff";
+
+const setOf = ({ db, key }: Call) => db.as("zset", key) ?? new SortedSet();
+const nameOf = ({ member }: ScoredMember) => member;
+const pairOf = ({ member, score }: ScoredMember): [string, Reply] => [member, new Double(score)];
+const replyOf = (members: readonly ScoredMember[], withScores: unknown): Reply =>
+  withScores ? new PairList(members.map(pairOf)) : members.map(nameOf);
+
+const ranging = (by: By, isReversed: boolean): Command => ({
+  arity: -4,
+  run: (call) => range(call, { by, isReversed }),
+});
+const counting = (by: By): Command => ({ arity: 4, run: (call) => within(call, by).reduce((from, to) => to - from) });
+const removing = (by: By): Command => ({ arity: 4, run: (call) => removeRange(call, by) });
 
 export const sortedSetCommands: Record<string, Command> = {
-  zadd: { arity: -4, run: add },
-  zincrby: {
-    arity: 4,
-    run: ({ db, args, nowMs }) => add({ db, args: ["zadd", args[1]!, "INCR", ...args.slice(2)], nowMs }),
+  zadd: { arity: -4, run: (call) => add(call, call.args.slice(2)) },
+  zincrby: { arity: 4, run: (call) => add(call, ["INCR", ...call.args.slice(2)]) },
+  zrem: { arity: -3, run: remove },
+  zcard: { arity: 2, run: (call) => setOf(call).size },
+  zscore: { arity: 3, run: (call) => scoreOf(call, call.args[2]!) },
+  zmscore: { arity: -3, run: (call) => call.args.slice(2).map((member) => scoreOf(call, member)) },
+  zrank: { arity: -3, run: (call) => rankOf(call, false) },
+  zrevrank: { arity: -3, run: (call) => rankOf(call, true) },
+  zcount: counting("SCORE"),
+  zlexcount: counting("LEX"),
+  zrange: { arity: -4, run: (call) => range(call) },
+  zrangestore: {
+    arity: -5,
+    run: (call) => range({ ...call, key: call.args[2]!, args: call.args.slice(1) }, undefined, call.key),
   },
-  zrem: { arity: -3, run: ({ db, args }) => removeAll({ db, args }, args.slice(2)) },
-  zcard: { arity: 2, run: ({ db, args }) => db.sortedSet(args[1]!)?.size ?? 0 },
-  zscore: { arity: 3, run: ({ db, args }) => scoreOf(db.sortedSet(args[1]!), args[2]!) },
-  zmscore: {
-    arity: -3,
-    run({ db, args }) {
-      const set = db.sortedSet(args[1]!);
-      return args.slice(2).map((member) => scoreOf(set, member));
-    },
-  },
-  zrank: { arity: 3, run: ({ db, args }) => db.sortedSet(args[1]!)?.rank(args[2]!) ?? null },
-  zrevrank: {
-    arity: 3,
-    run({ db, args }) {
-      const set = db.sortedSet(args[1]!);
-      const rank = set?.rank(args[2]!);
-      return set && rank !== undefined ? set.size - 1 - rank : null;
-    },
-  },
-  zcount: { arity: 4, run: ({ db, args }) => within(db, args[1]!, parseScores(args[2]!, args[3]!)).length },
-  zlexcount: { arity: 4, run: ({ db, args }) => within(db, args[1]!, parseNames(args[2]!, args[3]!)).length },
-  zrange: { arity: -4, run: (call) => range(call, {}) },
-  zrevrange: { arity: -4, run: (call) => range(call, { by: "rank", isReversed: true }) },
-  zrangebyscore: { arity: -4, run: (call) => range(call, { by: "score" }) },
-  zrevrangebyscore: { arity: -4, run: (call) => range(call, { by: "score", isReversed: true }) },
-  zrangebylex: { arity: -4, run: (call) => range(call, { by: "name" }) },
-  zrevrangebylex: { arity: -4, run: (call) => range(call, { by: "name", isReversed: true }) },
-  zremrangebyscore: {
-    arity: 4,
-    run: (call) =>
-      removeAll(call, within(call.db, call.args[1]!, parseScores(call.args[2]!, call.args[3]!)).map(nameOf)),
-  },
-  zremrangebylex: {
-    arity: 4,
-    run: (call) =>
-      removeAll(call, within(call.db, call.args[1]!, parseNames(call.args[2]!, call.args[3]!)).map(nameOf)),
-  },
-  zremrangebyrank: {
-    arity: 4,
-    run(call) {
-      const start = parseInteger(call.args[2]);
-      const stop = parseInteger(call.args[3]);
-      const members = call.db.sortedSet(call.args[1]!)?.members ?? [];
-      return removeAll(call, members.slice(...sliceOf(members.length, start, stop)).map(nameOf));
-    },
-  },
-  zpopmin: { arity: -2, run: (call) => pop(call, "lowest") },
-  zpopmax: { arity: -2, run: (call) => pop(call, "highest") },
-  bzpopmin: { arity: -3, run: (call) => waitAndPop(call, "lowest") },
-  bzpopmax: { arity: -3, run: (call) => waitAndPop(call, "highest") },
+  zrevrange: ranging("RANK", true),
+  zrangebyscore: ranging("SCORE", false),
+  zrevrangebyscore: ranging("SCORE", true),
+  zrangebylex: ranging("LEX", false),
+  zrevrangebylex: ranging("LEX", true),
+  zremrangebyrank: removing("RANK"),
+  zremrangebyscore: removing("SCORE"),
+  zremrangebylex: removing("LEX"),
+  zpopmin: { arity: -2, run: (call) => pop(call, "MIN") },
+  zpopmax: { arity: -2, run: (call) => pop(call, "MAX") },
+  zmpop: { arity: -4, run: (call) => popMany(call) },
+  bzpopmin: { arity: -3, run: (call) => waitAndPop(call, "MIN") },
+  bzpopmax: { arity: -3, run: (call) => waitAndPop(call, "MAX") },
+  bzmpop: { arity: -5, run: (call) => popMany(call, call.args[1]) },
+  zunion: { arity: -3, run: (call) => combine(call, "union", "reply") },
+  zinter: { arity: -3, run: (call) => combine(call, "inter", "reply") },
+  zdiff: { arity: -3, run: (call) => combine(call, "diff", "reply") },
+  zunionstore: { arity: -4, run: (call) => combine(call, "union", "store") },
+  zinterstore: { arity: -4, run: (call) => combine(call, "inter", "store") },
+  zdiffstore: { arity: -4, run: (call) => combine(call, "diff", "store") },
+  zintercard: { arity: -3, run: (call) => combine(call, "inter", "count") },
+  zrandmember: { arity: -2, run: randomMembers },
+  zscan: { arity: -3, run: scan },
 };
 
-const nameOf = ({ member }: ScoredMember) => member;
-
-function scoreOf(set: SortedSet | undefined, member: string): Reply {
-  const score = set?.score(member);
+function scoreOf(call: Call, member: string): Reply {
+  const score = setOf(call).score(member);
   return score === undefined ? null : new Double(score);
 }
 
-function parseScore(text: string | undefined): number {
-  const score = parseFloatOf(text ?? "");
-  if (score === undefined) throw new ErrorReply("ERR value is not a valid float");
-  return score;
+function rankOf(call: Call, isReversed: boolean): Reply {
+  const { WITHSCORE } = parseOptions(call.args, 3, { WITHSCORE: 0 });
+  const set = setOf(call);
+  const rank = set.rank(call.args[2]!);
+  if (rank === undefined) return WITHSCORE ? NULL_ARRAY : null;
+  const place = isReversed ? set.size - 1 - rank : rank;
+  return WITHSCORE ? [place, scoreOf(call, call.args[2]!)] : place;
 }
 
-function add({ db, args }: Call): Reply {
-  const key = args[1]!;
-  const options = new Set<string>();
-  let at = 2;
-  for (; at < args.length; at++) {
-    const option = args[at]!.toUpperCase();
-    if (!["NX", "XX", "GT", "LT", "CH", "INCR"].includes(option)) break;
-    options.add(option);
+function add(call: Call, words: readonly string[]): Reply {
+  const first = words.findIndex((word) => !/^(nx|xx|gt|lt|ch|incr)$/i.test(word));
+  if (first < 0 || (words.length - first) % 2 === 1) failSyntax();
+  const { NX, XX, GT, LT, CH, INCR } = parseOptions(words.slice(0, first), 0, {
+    NX: 0,
+    XX: 0,
+    GT: 0,
+    LT: 0,
+    CH: 0,
+    INCR: 0,
+  });
+  if (NX && XX) fail("XX and NX options at the same time are not compatible");
+  if ((GT && LT) || (NX && (GT || LT))) fail("GT, LT, and/or NX options at the same time are not compatible");
+  if (INCR && words.length - first > 2) fail("INCR option supports a single increment-element pair");
+  const given = pairsOf(words.slice(first)).map(([score, member]) => ({ member, amount: parseFloatOrFail(score) }));
+  const set = setOf(call);
+  const sizeBefore = set.size;
+  let changed = 0;
+  let result: Reply = null;
+  for (const { member, amount } of given) {
+    const old = set.score(member);
+    if (old === undefined ? XX : NX) continue;
+    const score = INCR ? (old ?? 0) + amount : amount;
+    if (Number.isNaN(score)) fail("resulting score is not a number (NaN)");
+    if (old !== undefined && ((GT && score <= old) || (LT && score >= old))) continue;
+    result = new Double(score);
+    if (old === score) continue;
+    set.put(member, score);
+    changed += 1;
   }
-  const pairs = args.slice(at);
-  if (pairs.length === 0 || pairs.length % 2 === 1) throw syntaxError();
-  if (options.has("NX") && options.has("XX"))
-    throw new ErrorReply("ERR XX and NX options at the same time are not compatible");
-  if ((options.has("GT") && (options.has("LT") || options.has("NX"))) || (options.has("LT") && options.has("NX")))
-    throw new ErrorReply("ERR GT, LT, and/or NX options at the same time are not compatible");
-  const increments = options.has("INCR");
-  if (increments && pairs.length > 2) throw new ErrorReply("ERR INCR option supports a single increment-element pair");
-  const scores = pairs.filter((_, place) => place % 2 === 0).map(parseScore);
-
-  const old = db.sortedSet(key);
-  if (!old && options.has("XX")) return increments ? null : 0;
-  const set = old ?? new SortedSet();
-  let added = 0;
-  let updated = 0;
-  let result: number | undefined;
-  for (const [place, given] of scores.entries()) {
-    const member = pairs[2 * place + 1]!;
-    const before = set.score(member);
-    if (before === undefined ? options.has("XX") : options.has("NX")) continue;
-    const score = increments ? (before ?? 0) + given : given;
-    if (Number.isNaN(score)) throw new ErrorReply("ERR resulting score is not a number (NaN)");
-    if (before !== undefined && ((options.has("GT") && score <= before) || (options.has("LT") && score >= before)))
-      continue;
-    result = score;
-    if (before === undefined) added += 1;
-    else if (before !== score) updated += 1;
-    if (before !== score) set.put(member, score);
-  }
-  if (!old && set.size > 0) db.put(key, set);
-  else if (added + updated > 0) db.changed(key);
-  if (increments) return result === undefined ? null : new Double(result);
-  return options.has("CH") ? added + updated : added;
+  if (changed > 0) call.db.save(call.key, set, INCR ? "zincr" : "zadd");
+  return INCR ? result : CH ? changed : set.size - sizeBefore;
 }
 
-function removeAll({ db, args }: Pick<Call, "db" | "args">, members: readonly string[]): Reply {
-  const set = db.sortedSet(args[1]!);
-  const removed = members.filter((member) => set?.delete(member)).length;
-  if (removed > 0) db.changed(args[1]!);
+function remove(call: Call): Reply {
+  const set = setOf(call);
+  const removed = call.args.slice(2).filter((member) => set.delete(member)).length;
+  if (removed > 0) call.db.save(call.key, set, "zrem");
   return removed;
 }
 
-type Accepts = (member: ScoredMember) => boolean;
-
-/** `5`, `(5`, `-inf`. */
-function parseScores(from: string, to: string): Accepts {
-  const [low, high] = [from, to].map((text) => {
-    const score = parseFloatOf(text.replace(/^\(/, ""));
-    if (score === undefined) throw new ErrorReply("ERR min or max is not a float");
-    return { score, isOpen: text.startsWith("(") };
-  }) as [{ score: number; isOpen: boolean }, { score: number; isOpen: boolean }];
-  return ({ score }) =>
-    (low.isOpen ? score > low.score : score >= low.score) && (high.isOpen ? score < high.score : score <= high.score);
-}
-
-/** `[a`, `(a`, `-`, `+`. */
-function parseNames(from: string, to: string): Accepts {
-  const compare = (text: string) => {
-    if (text === "-") return () => 1;
-    if (text === "+") return () => -1;
-    if (!/^[[(]/.test(text)) throw new ErrorReply("ERR min or max not valid string range item");
-    const name = text.slice(1);
-    return (member: string) => (member === name ? (text.startsWith("[") ? 0 : Number.NaN) : member < name ? -1 : 1);
-  };
-  const low = compare(from);
-  const high = compare(to);
-  return ({ member }) => low(member) >= 0 && high(member) <= 0;
-}
-
-const within = (db: Call["db"], key: string, accepts: Accepts) => db.sortedSet(key)?.members.filter(accepts) ?? [];
-
-interface RangeKind {
-  by?: "rank" | "score" | "name";
-  isReversed?: boolean;
-}
-
-/** Runs ZRANGE or an older range command. ZRANGE has the kind of range in its options, and the older commands in their names. */
-function range({ db, args }: Call, named: RangeKind): Reply {
-  const [, key, first, second] = args as [string, string, string, string];
-  const isZrange = named.by === undefined;
-  let by = named.by ?? "rank";
-  let isReversed = named.isReversed ?? false;
-  let withScores = false;
-  let limit: { offset: number; count: number } | undefined;
-  for (let at = 4; at < args.length; at++) {
-    const option = args[at]!.toUpperCase();
-    if (option === "WITHSCORES") withScores = true;
-    else if (option === "LIMIT" && at + 2 < args.length)
-      limit = { offset: parseInteger(args[++at]), count: parseInteger(args[++at]) };
-    else if (isZrange && option === "REV") isReversed = true;
-    else if (isZrange && option === "BYSCORE") by = "score";
-    else if (isZrange && option === "BYLEX") by = "name";
-    else throw syntaxError();
+/** Reads `5`, `(5`, `-inf`, or `[a`, `(a`, `-`, `+`. It gives a test for the members before this end of a range. */
+function parseBound(text: string, by: By, isUpper: boolean): (one: ScoredMember) => boolean {
+  const takesEqual = text.startsWith("(") !== isUpper;
+  if (by === "SCORE") {
+    const bound = parseFloatOrFail(text.replace(/^\(/, "") || "0", "min or max is not a float");
+    return ({ score }) => score < bound || (takesEqual && score === bound);
   }
-  // Redis ignores a LIMIT with the count -1.
-  if (limit && limit.count !== -1 && by === "rank")
-    throw new ErrorReply("ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX");
-  if (withScores && by === "name")
-    throw new ErrorReply("ERR syntax error, WITHSCORES not supported in combination with BYLEX");
+  if (text === "-" || text === "+") return () => text === "+";
+  if (!/^[[(]/.test(text)) fail("min or max not valid string range item");
+  const bound = text.slice(1);
+  return ({ member }) => member < bound || (takesEqual && member === bound);
+}
 
-  let found: readonly ScoredMember[];
-  if (by === "rank") {
-    const start = parseInteger(first);
-    const stop = parseInteger(second);
-    const members = db.sortedSet(key)?.members ?? [];
-    found = (isReversed ? members.toReversed() : members).slice(...sliceOf(members.length, start, stop));
-  } else {
-    const [low, high] = isReversed ? [second, first] : [first, second];
-    found = within(db, key, by === "score" ? parseScores(low, high) : parseNames(low, high));
-    if (isReversed) found = found.toReversed();
-    if (limit)
-      found =
-        limit.offset < 0 ? [] : found.slice(limit.offset, limit.count < 0 ? undefined : limit.offset + limit.count);
+/** The ranks of the range that follows the key, as arguments of `slice`. */
+function within(call: Call, by: By, isReversed = false): [from: number, to: number] {
+  const [, , first, second] = call.args as [string, string, string, string];
+  if (by === "RANK") {
+    const [start, stop] = [parseInteger(first), parseInteger(second)];
+    const { size } = setOf(call);
+    const [from, to] = sliceOf(size, start, stop);
+    return isReversed ? [size - to, size - from] : [from, to];
   }
-  return withScores ? new ScoredReply(found) : found.map(nameOf);
+  const [low, high] = [
+    parseBound(isReversed ? second : first, by, false),
+    parseBound(isReversed ? first : second, by, true),
+  ];
+  const { members } = setOf(call);
+  const from = firstNot(members, low);
+  return [from, Math.max(from, firstNot(members, high))];
 }
 
-function pop({ db, args }: Call, end: "lowest" | "highest"): Reply {
-  if (args.length > 3) throw syntaxError();
-  const count = args[2] === undefined ? 1 : parsePositiveCount(args[2]);
-  const members = db.sortedSet(args[1]!)?.members ?? [];
-  const popped = end === "lowest" ? members.slice(0, count) : members.toReversed().slice(0, count);
-  removeAll({ db, args }, popped.map(nameOf));
-  return args[2] === undefined
-    ? popped.flatMap(({ member, score }) => [member, new Double(score)])
-    : new ScoredReply(popped);
+/** Runs ZRANGE, which has the kind of range in its options, or an older command, which has it in its name. */
+function range(call: Call, named?: { by: By; isReversed: boolean }, target?: string): Reply {
+  const { REV, BYSCORE, BYLEX, LIMIT, WITHSCORES } = parseOptions(call.args, 4, {
+    REV: 0,
+    BYSCORE: 0,
+    BYLEX: 0,
+    LIMIT: 2,
+    WITHSCORES: 0,
+  });
+  const [offset = 0, count = -1] = LIMIT?.map((text) => parseInteger(text)) ?? [];
+  if ((named && (REV || BYSCORE || BYLEX)) || (BYSCORE && BYLEX) || (target !== undefined && WITHSCORES)) failSyntax();
+  const { by, isReversed } = named ?? { by: BYSCORE ? "SCORE" : BYLEX ? "LEX" : "RANK", isReversed: REV !== undefined };
+  if (count !== -1 && by === "RANK")
+    fail("syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX");
+  if (WITHSCORES && by === "LEX") fail("syntax error, WITHSCORES not supported in combination with BYLEX");
+  const [from, to] = within(call, by, isReversed);
+  const skipped = by === "RANK" ? 0 : offset < 0 ? to - from : Math.min(offset, to - from);
+  const length = Math.min(to - from - skipped, count < 0 ? to : count);
+  const { members } = setOf(call);
+  const start = isReversed ? to - skipped - length : from + skipped;
+  const found = members.slice(start, start + length);
+  if (target === undefined) return replyOf(isReversed ? found.reverse() : found, WITHSCORES);
+  call.db.put(target, new SortedSet(found), NEVER, "zrangestore");
+  return length;
 }
 
-function waitAndPop({ db, args }: Call, end: "lowest" | "highest"): Reply | Wait {
-  const timeoutMs = parseTimeoutMs(args.at(-1)!);
-  const keys = args.slice(1, -1);
-  const retry = () => {
-    for (const key of keys) {
-      const members = db.sortedSet(key)?.members;
-      const first = end === "lowest" ? members?.[0] : members?.at(-1);
-      if (!first) continue;
-      removeAll({ db, args: ["", key] }, [first.member]);
-      return [key, first.member, new Double(first.score)];
-    }
-    return undefined;
+function removeRange(call: Call, by: By): Reply {
+  const ranks = within(call, by);
+  const set = setOf(call);
+  const removed = set.take(...ranks).length;
+  if (removed > 0) call.db.save(call.key, set, call.args[0]!.toLowerCase());
+  return removed;
+}
+
+/** Undefined: there is no such set. */
+function take(db: Keyspace, key: string, end: End, count: number): ScoredMember[] | undefined {
+  const set = db.as("zset", key);
+  if (!set || count === 0) return set && [];
+  const taken = end === "MIN" ? set.take(0, count) : set.take(Math.max(0, set.size - count), set.size).reverse();
+  db.save(key, set, `zpop${end.toLowerCase()}`);
+  return taken;
+}
+
+function pop({ db, key, args }: Call, end: End): Reply {
+  if (args.length > 3) failSyntax();
+  const pairs = take(db, key, end, parseCount(args[2] ?? "1"))?.map(pairOf) ?? [];
+  return args[2] === undefined ? pairs.flat() : new PairList(pairs);
+}
+
+function waitAndPop({ db, args }: Call, end: End): Reply | Wait {
+  return takeOrWait(db, { type: "zset", keys: args.slice(1, -1), timeout: args.at(-1)! }, (key) => {
+    const taken = take(db, key, end, 1);
+    return taken && [key, ...pairOf(taken[0]!)];
+  });
+}
+
+function popMany({ db, args }: Call, timeout?: string): Reply | Wait {
+  const { keys, end, count } = parseMultiPop(args, timeout === undefined ? 1 : 2, "MIN", "MAX");
+  const from = (key: string) => {
+    const taken = take(db, key, end, count);
+    return taken && [key, taken.map(pairOf)];
   };
-  return retry() ?? new Wait({ keys, timeoutMs, retry, otherwise: NULL_ARRAY });
+  return timeout === undefined
+    ? (takeFirst(keys, from) ?? NULL_ARRAY)
+    : takeOrWait(db, { type: "zset", keys, timeout }, from);
+}
+
+/** Infinity minus infinity, and 0 times infinity, are 0 here. */
+const orZero = (score: number) => (Number.isNaN(score) ? 0 : score);
+const sum = (a: number, b: number) => orZero(a + b);
+const AGGREGATES = { SUM: sum, COUNT: sum, MIN: Math.min, MAX: Math.max };
+
+/** A plain set counts as a sorted one whose scores are 1. */
+function scoresOf(db: Keyspace, key: string): Map<string, number> {
+  const value = db.get(key);
+  if (value instanceof Set) return new Map([...value].map((member) => [member, 1]));
+  return new Map(db.as("zset", key)?.members.map(({ member, score }) => [member, score]));
+}
+
+function combine({ db, key, args }: Call, operation: Operation, result: "reply" | "store" | "count"): Reply {
+  const name = args[0]!.toLowerCase();
+  const first = result === "store" ? 3 : 2;
+  const count = parseInteger(args[first - 1]);
+  if (count < 1) fail(`at least 1 input key is needed for '${name}' command`);
+  if (first + count > args.length) failSyntax();
+  const sources = args.slice(first, first + count).map((source) => scoresOf(db, source));
+  const lengths: Record<string, number> = {
+    ...(operation !== "diff" && result !== "count" && { WEIGHTS: count, AGGREGATE: 1 }),
+    ...{ reply: { WITHSCORES: 0 }, store: {}, count: { LIMIT: 1 } }[result],
+  };
+  const { WEIGHTS, AGGREGATE, WITHSCORES, LIMIT } = parseOptions(args, first + count, lengths);
+  const weights = WEIGHTS?.map((text) => parseFloatOrFail(text, "weight value is not a float"));
+  const aggregate = parseChoice(AGGREGATE?.[0] ?? "SUM", "SUM", "COUNT", "MIN", "MAX");
+  const limit = parseAtLeast(0, LIMIT?.[0] ?? "0", "LIMIT can't be negative");
+  const names = operation === "union" ? new Set(sources.flatMap((source) => [...source.keys()])) : sources[0]!.keys();
+  const found = [...names].flatMap((member) => {
+    const scores = sources.flatMap((source, at) =>
+      source.has(member) ? orZero((aggregate === "COUNT" ? 1 : source.get(member)!) * (weights?.[at] ?? 1)) : [],
+    );
+    if (operation !== "union" && scores.length !== (operation === "inter" ? count : 1)) return [];
+    return { member, score: scores.reduce((a, b) => AGGREGATES[aggregate](a, b)) };
+  });
+  if (result === "reply") return replyOf(new SortedSet(found).members, WITHSCORES);
+  if (result === "store") db.put(key, new SortedSet(found), NEVER, name);
+  return Math.min(found.length, limit || found.length);
+}
+
+function randomMembers(call: Call): Reply {
+  const { count, isPaired } = parseSample(call.args, "WITHSCORES");
+  const drawn = sample(call, setOf(call).members, count ?? -1);
+  return count === undefined ? (drawn[0]?.member ?? null) : replyOf(drawn, isPaired);
+}
+
+function scan(call: Call): Reply {
+  parseCursor(call.args[2]!);
+  const set = setOf(call);
+  if (set.size === 0) return ["0", []];
+  const members = { names: set.members.map(nameOf), isWhole: set.size <= SMALL_COLLECTION };
+  const { cursor, page, options } = scanPage(call.args, 2, members, { NOSCORES: 0 });
+  return [cursor, options.NOSCORES ? page : page.flatMap((member) => [member, formatDouble(set.score(member)!)])];
 }

@@ -1,159 +1,215 @@
-import { ErrorReply, OK, type Reply } from "../resp.ts";
-import { type Call, type Command, parseBigInteger, parseInteger, sliceOf, syntaxError } from "./command.ts";
+import { NEVER } from "../keyspace.ts";
+import { MapReply, OK, type Reply } from "../resp.ts";
+import { addFloats, addIntegers } from "./arithmetic.ts";
+import {
+  type Call,
+  type Command,
+  fail,
+  failArity,
+  failSyntax,
+  pairsOf,
+  parseAtLeast,
+  parseBigInteger,
+  parseInteger,
+  parseOptions,
+  sliceOf,
+} from "./command.ts";
 
 export const stringCommands: Record<string, Command> = {
-  get: { arity: 2, run: ({ db, args }) => db.string(args[1]!) ?? null },
-  set: { arity: -3, run: set },
-  setnx: { arity: 3, run: ({ db, args }) => (db.has(args[1]!) ? 0 : Number(putAll(db, args.slice(1)) === undefined)) },
-  setex: { arity: 4, run: (call) => setWithExpiry(call, 1000) },
-  psetex: { arity: 4, run: (call) => setWithExpiry(call, 1) },
-  getset: { arity: 3, run: getSet },
+  get: { arity: 2, run: ({ db, key }) => db.as("string", key) ?? null },
+  set: { arity: -3, run: (call) => set(call, parseOptions(call.args, 3, SET_OPTIONS)) },
+  setnx: { arity: 3, run: (call) => Number(set(call, { NX: [] }) === OK) },
+  setex: { arity: 4, run: (call) => set(call, { EX: [call.args[2]!] }, call.args[3]) },
+  psetex: { arity: 4, run: (call) => set(call, { PX: [call.args[2]!] }, call.args[3]) },
+  getset: { arity: 3, run: (call) => set(call, { GET: [] }) },
   getdel: { arity: 2, run: getDelete },
   getex: { arity: -2, run: getExpire },
-  mget: {
-    arity: -2,
-    run: ({ db, args }) =>
-      args.slice(1).map((key) => {
-        const value = db.get(key);
-        return typeof value === "string" ? value : null;
-      }),
-  },
-  mset: { arity: -3, run: (call) => setMany(call, false) },
-  msetnx: { arity: -3, run: (call) => setMany(call, true) },
+  delex: { arity: -2, run: (call) => deleteIf(call, call.args.slice(2)) },
+  delifeq: { arity: 3, run: (call) => deleteIf(call, ["IFEQ", call.args[2]!]) },
+  mget: { arity: -2, run: ({ db, args }) => args.slice(1).map((key) => stringOrNull(db.get(key))) },
+  mset: { arity: -3, run: (call) => setMany(call, call.args.slice(1), {}) && OK },
+  msetnx: { arity: -3, run: (call) => setMany(call, call.args.slice(1), { NX: [] }) },
+  msetex: { arity: -4, run: setManyWithOptions },
   incr: { arity: 2, run: (call) => increment(call, 1n) },
   decr: { arity: 2, run: (call) => increment(call, -1n) },
   incrby: { arity: 3, run: (call) => increment(call, parseBigInteger(call.args[2])) },
-  decrby: {
-    arity: 3,
-    run(call) {
-      const by = parseBigInteger(call.args[2]);
-      if (by === -(2n ** 63n)) throw new ErrorReply("ERR decrement would overflow");
-      return increment(call, -by);
-    },
-  },
+  decrby: { arity: 3, run: decrement },
+  incrbyfloat: { arity: 3, run: incrementFloat },
   append: { arity: 3, run: append },
-  strlen: { arity: 2, run: ({ db, args }) => db.string(args[1]!)?.length ?? 0 },
+  strlen: { arity: 2, run: ({ db, key }) => db.as("string", key)?.length ?? 0 },
   getrange: { arity: 4, run: getRange },
+  substr: { arity: 4, run: getRange },
+  setrange: { arity: 4, run: setRange },
+  lcs: { arity: -3, run: commonSubsequence },
 };
 
-/** The options that set an expiry: the unit of each, and whether its time counts from now. */
-const expiryOptions: Record<string, { unitMs: number; relative: boolean }> = {
-  PX: { unitMs: 1, relative: true },
-  EX: { unitMs: 1000, relative: true },
-  PXAT: { unitMs: 1, relative: false },
-  EXAT: { unitMs: 1000, relative: false },
-};
+export const stringOrNull = (value: unknown) => (typeof value === "string" ? value : null);
 
-/**
- * The time at which a key expires.
- * @throws ErrorReply if Redis would refuse this time
- */
-function expiryOf(name: string, text: string | undefined, unitMs: number, fromMs: number): number {
-  const amount = parseBigInteger(text);
-  const atMs = amount * BigInt(unitMs) + BigInt(fromMs);
-  if (amount <= 0n || atMs >= 2n ** 63n) throw new ErrorReply(`ERR invalid expire time in '${name}' command`);
+const EXPIRIES = { EX: 1, PX: 1, EXAT: 1, PXAT: 1 };
+const SET_OPTIONS = { ...EXPIRIES, KEEPTTL: 0, NX: 0, XX: 0, IFEQ: 1, IFNE: 1, GET: 0 };
+type SetOptions = Partial<Record<keyof typeof SET_OPTIONS | "PERSIST", readonly string[]>>;
+
+function refuseConflicts({ EX, PX, EXAT, PXAT, KEEPTTL, PERSIST, NX, XX, IFEQ, IFNE }: SetOptions): void {
+  if (+!!EX + +!!PX + +!!EXAT + +!!PXAT + +!!KEEPTTL + +!!PERSIST > 1 || +!!NX + +!!XX + +!!IFEQ + +!!IFNE > 1)
+    failSyntax();
+}
+
+/** The time at which the options let a key expire. */
+function expiryOf({ args, nowMs }: Call, { EX, PX, EXAT, PXAT }: SetOptions): number {
+  const given = PX ?? EX ?? EXAT ?? PXAT;
+  if (!given) return NEVER;
+  const amount = parseBigInteger(given[0]);
+  const atMs = (EX || EXAT ? amount * 1000n : amount) + BigInt(EX || PX ? nowMs : 0);
+  if (amount <= 0n || atMs >= 2n ** 63n) fail(`invalid expire time in '${args[0]!.toLowerCase()}' command`);
   return Number(atMs);
 }
 
-function set({ db, args, nowMs }: Call): Reply {
-  const key = args[1]!;
-  let expiry: { text: string; unitMs: number; fromMs: number } | undefined;
-  let keepsTtl = false;
-  let onlyIf: "NX" | "XX" | undefined;
-  let getsOld = false;
-  for (let at = 3; at < args.length; at++) {
-    const option = args[at]!.toUpperCase();
-    const kind = expiryOptions[option];
-    if ((option === "NX" || option === "XX") && (onlyIf ?? option) === option) onlyIf = option;
-    else if (option === "GET") getsOld = true;
-    else if (option === "KEEPTTL" && !expiry) keepsTtl = true;
-    else if (kind && !expiry && !keepsTtl && at + 1 < args.length)
-      expiry = { text: args[++at]!, unitMs: kind.unitMs, fromMs: kind.relative ? nowMs : 0 };
-    else throw syntaxError();
-  }
-  const expiresAtMs = expiry ? expiryOf("set", expiry.text, expiry.unitMs, expiry.fromMs) : Number.POSITIVE_INFINITY;
-  const old = getsOld ? (db.string(key) ?? null) : null;
-  if (onlyIf && db.has(key) !== (onlyIf === "XX")) return old;
-  db.put(key, args[2]!, keepsTtl ? undefined : expiresAtMs);
-  return getsOld ? old : OK;
+function write({ db }: Call, key: string, value: string, expiresAtMs: number, { KEEPTTL }: SetOptions): void {
+  db.put(key, value, KEEPTTL ? (db.expiresAtMs(key) ?? NEVER) : expiresAtMs, "set");
+  if (expiresAtMs !== NEVER) db.notify("expire", key);
 }
 
-function setWithExpiry({ db, args, nowMs }: Call, unitMs: number): Reply {
-  db.put(args[1]!, args[3]!, expiryOf(args[0]!.toLowerCase(), args[2], unitMs, nowMs));
-  return OK;
+function set(call: Call, options: SetOptions, value = call.args[2]!): Reply {
+  const { db, key } = call;
+  const { NX, XX, IFEQ, IFNE, GET } = options;
+  refuseConflicts(options);
+  const expiresAtMs = expiryOf(call, options);
+  const old = GET || IFEQ || IFNE ? (db.as("string", key) ?? null) : null;
+  const isRefused =
+    (NX && db.has(key)) || (XX && !db.has(key)) || (IFEQ && old !== IFEQ[0]) || (IFNE && old === IFNE[0]);
+  if (!isRefused) write(call, key, value, expiresAtMs, options);
+  return GET ? old : isRefused ? null : OK;
 }
 
-function getSet({ db, args }: Call): Reply {
-  const old = db.string(args[1]!) ?? null;
-  db.put(args[1]!, args[2]!, Number.POSITIVE_INFINITY);
+function setMany(call: Call, flat: readonly string[], options: SetOptions): number {
+  if (flat.length % 2 === 1) failArity(call.args);
+  refuseConflicts(options);
+  const expiresAtMs = expiryOf(call, options);
+  const pairs = pairsOf(flat);
+  if (pairs.some(([key]) => (call.db.has(key) ? options.NX : options.XX))) return 0;
+  for (const [key, value] of pairs) write(call, key, value, expiresAtMs, options);
+  return 1;
+}
+
+function setManyWithOptions(call: Call): Reply {
+  const end = 2 + 2 * parseAtLeast(1, call.args[1], "invalid numkeys value");
+  if (end > call.args.length) fail("wrong number of key-value pairs");
+  return setMany(
+    call,
+    call.args.slice(2, end),
+    parseOptions(call.args, end, { ...EXPIRIES, KEEPTTL: 0, NX: 0, XX: 0 }),
+  );
+}
+
+function getDelete({ db, key }: Call): Reply {
+  const old = db.as("string", key) ?? null;
+  db.delete(key);
   return old;
 }
 
-function getDelete({ db, args }: Call): Reply {
-  const old = db.string(args[1]!) ?? null;
-  db.delete(args[1]!);
-  return old;
+function getExpire(call: Call): Reply {
+  const { db, key, args } = call;
+  const options = parseOptions(args, 2, { ...EXPIRIES, PERSIST: 0 });
+  refuseConflicts(options);
+  const value = db.as("string", key);
+  if (value !== undefined && args.length > 2) db.expireAt(key, expiryOf(call, options));
+  return value ?? null;
 }
 
-function getExpire({ db, args, nowMs }: Call): Reply {
-  const [, key, option] = args;
-  const kind = expiryOptions[option?.toUpperCase() ?? ""];
-  const isPersist = option?.toUpperCase() === "PERSIST" && args.length === 3;
-  if (option !== undefined && !isPersist && !(kind && args.length === 4)) throw syntaxError();
-  const value = db.string(key!);
-  if (value === undefined) return null;
-  if (isPersist && db.expiresAtMs(key!) !== Number.POSITIVE_INFINITY) db.expireAt(key!, Number.POSITIVE_INFINITY);
-  if (kind) {
-    const atMs = expiryOf("getex", args[3], kind.unitMs, kind.relative ? nowMs : 0);
-    if (atMs <= nowMs) db.delete(key!);
-    else db.expireAt(key!, atMs);
-  }
-  return value;
+/** DELEX of Redis 8.4, and DELIFEQ of Valkey 9. */
+function deleteIf({ db, key, args }: Call, condition: readonly string[]): Reply {
+  if (condition.length === 0) return Number(db.delete(key));
+  if (condition.length !== 2) failArity(args);
+  if (!db.has(key)) return 0;
+  if (args.length === 4 && typeof db.get(key) !== "string")
+    fail("Key should be of string type if conditions are specified");
+  const { IFEQ } = parseOptions(condition, 0, { IFEQ: 1, IFNE: 1 }, () =>
+    fail("Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE"),
+  );
+  return Number((db.as("string", key) === condition[1]) === (IFEQ !== undefined) && db.delete(key));
 }
 
-function setMany({ db, args }: Call, onlyIfNone: boolean): Reply {
-  const name = args[0]!.toLowerCase();
-  if (args.length % 2 === 0) throw new ErrorReply(`ERR wrong number of arguments for '${name}' command`);
-  if (onlyIfNone && args.some((key, at) => at % 2 === 1 && db.has(key))) return 0;
-  putAll(db, args.slice(1));
-  return onlyIfNone ? 1 : OK;
+function increment({ db, key }: Call, by: bigint): Reply {
+  const sum = addIntegers(db.as("string", key) ?? "0", by);
+  db.save(key, String(sum), "incrby");
+  return sum;
 }
 
-/** Writes the keys of a flat list: key, value, key, value, ... */
-function putAll(db: Call["db"], pairs: readonly string[]): void {
-  for (let at = 0; at < pairs.length; at += 2) db.put(pairs[at]!, pairs[at + 1]!, Number.POSITIVE_INFINITY);
+function decrement(call: Call): Reply {
+  const by = parseBigInteger(call.args[2]);
+  return by === -(2n ** 63n) ? fail("decrement would overflow") : increment(call, -by);
 }
 
-function increment({ db, args }: Call, by: bigint): Reply {
-  const next = addIntegers(db.string(args[1]!) ?? "0", by, "increment or decrement would overflow");
-  db.put(args[1]!, String(next));
-  return next;
+function incrementFloat({ db, key, args }: Call): Reply {
+  const sum = addFloats(db.as("string", key) ?? "0", args[2]!);
+  db.save(key, sum, "incrbyfloat");
+  return sum;
 }
 
-/** @throws ErrorReply if the text is not an integer, or the sum does not fit into 64 bits */
-export function addIntegers(text: string, by: bigint, overflow: string, notInteger?: string): bigint {
-  let old: bigint;
-  try {
-    old = parseBigInteger(text);
-  } catch (error) {
-    throw notInteger === undefined ? error : new ErrorReply(`ERR ${notInteger}`);
-  }
-  const next = old + by;
-  if (next !== BigInt.asIntN(64, next)) throw new ErrorReply(`ERR ${overflow}`);
-  return next;
-}
-
-function append({ db, args }: Call): Reply {
-  const value = (db.string(args[1]!) ?? "") + args[2]!;
-  db.put(args[1]!, value);
+function append({ db, key, args }: Call): Reply {
+  const value = (db.as("string", key) ?? "") + args[2]!;
+  db.save(key, value, "append");
   return value.length;
 }
 
-function getRange({ db, args }: Call): Reply {
-  const start = parseInteger(args[2]);
-  const stop = parseInteger(args[3]);
-  const value = db.string(args[1]!) ?? "";
-  if (start < 0 && stop < 0 && start > stop) return "";
-  // An end before the first byte means the first byte here, unlike in lists.
-  return value.slice(...sliceOf(value.length, start, Math.max(stop, -value.length)));
+/** A range within a string. An end before the first byte means the first byte here, unlike in lists. */
+export const stringSlice = (length: number, start: number, stop: number): [from: number, to: number] =>
+  start < 0 && stop < 0 && start > stop ? [0, 0] : sliceOf(length, start, Math.max(stop, -length));
+
+function getRange({ db, key, args }: Call): Reply {
+  const [start, stop] = [parseInteger(args[2]), parseInteger(args[3])];
+  const value = db.as("string", key) ?? "";
+  return value.slice(...stringSlice(value.length, start, stop));
+}
+
+export const LONGEST_STRING = 512 * 2 ** 20;
+
+/** Writes bytes into a string, which grows by zeros if it is too short. */
+export const overwrite = (value: string, offset: number, bytes: string): string =>
+  value.slice(0, offset).padEnd(offset, "\0") + bytes + value.slice(offset + bytes.length);
+
+function setRange({ db, key, args }: Call): Reply {
+  const offset = parseInteger(args[2]);
+  if (offset < 0) fail("offset is out of range");
+  const old = db.as("string", key) ?? "";
+  if (args[3] === "") return old.length;
+  if (offset + args[3]!.length > LONGEST_STRING) fail("string exceeds maximum allowed size (proto-max-bulk-len)");
+  const value = overwrite(old, offset, args[3]!);
+  db.save(key, value, "setrange");
+  return value.length;
+}
+
+function commonSubsequence({ db, args }: Call): Reply {
+  const [a, b] = [args[1]!, args[2]!].map(
+    (key) => stringOrNull(db.get(key) ?? "") ?? fail("The specified keys must contain string values"),
+  ) as [string, string];
+  const { LEN, IDX, MINMATCHLEN, WITHMATCHLEN } = parseOptions(args, 3, {
+    LEN: 0,
+    IDX: 0,
+    MINMATCHLEN: 1,
+    WITHMATCHLEN: 0,
+  });
+  const shortest = MINMATCHLEN ? parseInteger(MINMATCHLEN[0]) : 0;
+  if (LEN && IDX) fail("If you want both the length and indexes, please just use IDX.");
+  const width = b.length + 1;
+  if ((a.length + 1) * width * 4 > LONGEST_STRING)
+    fail("Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len");
+  const lengths = new Uint32Array((a.length + 1) * width);
+  const at = (i: number, j: number) => lengths[i * width + j]!;
+  for (let i = 1; i <= a.length; i++)
+    for (let j = 1; j <= b.length; j++)
+      lengths[i * width + j] = a[i - 1] === b[j - 1] ? at(i - 1, j - 1) + 1 : Math.max(at(i - 1, j), at(i, j - 1));
+  let common = "";
+  const matches: Reply[] = [];
+  for (let i = a.length, j = b.length; i > 0 && j > 0; ) {
+    let run = 0;
+    while (run < i && run < j && a[i - run - 1] === b[j - run - 1]) run += 1;
+    if (run >= Math.max(1, shortest))
+      matches.push([[i - run, i - 1], [j - run, j - 1], ...(WITHMATCHLEN ? [run] : [])]);
+    common = a.slice(i - run, i) + common;
+    if (run > 0) [i, j] = [i - run, j - run];
+    else if (at(i - 1, j) > at(i, j - 1)) i -= 1;
+    else j -= 1;
+  }
+  return IDX ? new MapReply(["matches", matches, "len", common.length]) : LEN ? common.length : common;
 }

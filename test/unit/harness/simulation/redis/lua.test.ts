@@ -1,46 +1,43 @@
-import { beforeAll, expect, test } from "vitest";
-import { loadLua, runScript } from "../../../../../harness/simulation/redis/lua.ts";
+import { expect, test } from "vitest";
+import { runScript } from "../../../../../harness/simulation/redis/lua.ts";
 
-beforeAll(loadLua);
-
-const SCRIPT = `redis.call("INCR", "runs")
-if redis.call("GET", KEYS[1]) == ARGV[1] then return redis.call("DEL", KEYS[1]) end
-return redis.call("PTTL", KEYS[1])`;
-
-/** Runs a script on a server that gives these replies. */
-function run(script: string, replies: (string | number | null)[]) {
-  const sent: string[] = [];
-  const result = runScript(script, ["k"], ["mine"], ([name]) => replies[sent.push(name!) - 1]!);
-  return `${sent.join(" ")}: ${result}`;
-}
-
-test("a script that runs again sends each command once, and follows the replies that it gets now", () => {
-  expect(run(SCRIPT, [1, "mine", 1])).toBe("INCR GET DEL: 1");
-  expect(run(SCRIPT, [1, "mine", 1])).toBe("INCR GET DEL: 1");
-  expect(run(SCRIPT, [1, "mine", 0])).toBe("INCR GET DEL: 0");
-  expect(run(SCRIPT, [1, null, -2])).toBe("INCR GET PTTL: -2");
-  expect(run(SCRIPT.replace("INCR", "DECR"), [1, null, -2])).toBe("DECR GET PTTL: -2");
-});
-
-test("a script that draws random numbers draws new ones in each run", () => {
-  const script = "return math.random(1000000)";
-  expect(run(script, [])).not.toBe(run(script, []));
-});
+/** Runs a script on a server that answers each command with its words. */
+const run = (script: string) => runScript(script, ["k"], ["mine"], { call: (words) => words.join(" ") });
 
 // The values are those of redis-server 7.0.15.
 test.each([
+  ["return redis.call('set', KEYS[1], 1700000000 * 1000000 + 123456)", "set k 1700000000123456"],
+  ["return redis.call('set', KEYS[1], 0.1)", "set k 0.10000000000000001"],
+  ["return tostring(1700000000123456)", "1.7000000001235e+15"],
+  ["return string.format('%d %x %+15d|', 2^40, 2^40 + 10, 2^40)", "1099511627776 1000000000a  +1099511627776|"],
+  ["return ('%d'):format(1700000000123)", "1700000000123"],
+  ["return string.format('%s %c %05d %%', 'a', 66, 7)", "a B 00007 %"],
+  ["return 2^62", 2n ** 62n],
   ["return redis.replicate_commands()", 1],
   ["return redis.REDIS_VERSION_NUM", 458767],
-  ["return redis.acl_check_cmd('get', 'a')", 1],
   ["#!lua\nreturn 7", 7],
-  ["local set = {} return #set", 0],
 ])("%j gives what Redis gives", (script, result) => {
-  expect(run(script, [])).toBe(`: ${result}`);
+  expect(run(script)).toBe(result);
 });
 
-test.each(["#!lua flags=no-writes\nreturn 1", "redis.setresp(3)", "redis.set_repl(0)", "return {double=1.5}"])(
-  "%j is refused, because it would act in another way than in Redis",
-  (script) => {
-    expect(() => run(script, [])).toThrow(/^The simulated Redis does not know ".+" in a script/);
-  },
-);
+test("a script that draws random numbers draws new ones in each run", () => {
+  expect(run("return math.random(1000000)")).not.toBe(run("return math.random(1000000)"));
+});
+
+test("each script gives its own reply, also if there are more scripts than stay compiled", () => {
+  for (let number = 0; number < 450; number += 1) {
+    expect(run(`return ${number}`)).toBe(number);
+    expect(run("return ARGV[1]")).toBe("mine");
+  }
+});
+
+test.each([
+  ["redis.set_repl(redis.REPL_NONE)", "redis.set_repl without the replicas"],
+  ["return pcall(function() return os.clock() end)", "the library os in a script"],
+  ["return struct.pack('>i8', 2^40)", "integers of more than 32 bits in struct.pack"],
+  ["local s = 'x' while true do s = s .. s end", "more than 64 MB of memory for a script"],
+  ["while true do pcall(function() while true do end end) end", "a script of more than 50 million instructions"],
+])("%j is a gap of the model, and the next script runs", (script, what) => {
+  expect(() => run(script)).toThrow(expect.objectContaining({ code: "NOT_SIMULATED", what }));
+  expect(run("return 1")).toBe(1);
+});

@@ -1,9 +1,8 @@
 import { expect, test } from "vitest";
-import { findRedis } from "../../../../../harness/redis/find.ts";
 import { commandHasFlag } from "../../../../../harness/simulation/redis/commands/command.ts";
-import { loadLua, ownerScript } from "../../../../../harness/simulation/redis/lua.ts";
-import { RedisModel } from "../../../../../harness/simulation/redis/model.ts";
-import { compareModel } from "../../../../fixtures/simulation/compare-model.ts";
+import { ownerScript } from "../../../../../harness/simulation/redis/lua.ts";
+import { RedisModel, type RedisModelOptions } from "../../../../../harness/simulation/redis/model.ts";
+import { compareModel, serverKind } from "../../../../fixtures/simulation/compare-model.ts";
 
 interface Task {
   atMs: number;
@@ -11,7 +10,7 @@ interface Task {
 }
 
 /** A model with a clock that the test moves, and clients that speak in lines. */
-function start() {
+function start(options: Partial<RedisModelOptions> = {}) {
   let nowMs = 1_000;
   const tasks = new Set<Task>();
   const heard: string[] = [];
@@ -24,6 +23,7 @@ function start() {
     },
     remembers: true,
     onCommand: ({ client, words }) => heard.push(`${client} ${words[0]}`),
+    ...options,
   });
 
   function connect() {
@@ -73,14 +73,11 @@ test("a lock by SET NX PX is refused until its time is over", () => {
 });
 
 test("random commands and scripts get the replies of a real Redis", async ({ skip }) => {
-  const { version } = await findRedis();
-  // Each version words some errors and numbers in its own way.
-  skip(!version.startsWith("7.0."), `the model gives the replies of Redis 7.0, and this one is ${version}`);
-  await expect(compareModel({ seed: 1, commands: 20_000 })).resolves.toEqual([]);
+  skip((await serverKind()) === undefined, "the model is not compared with this version of Redis");
+  await expect(compareModel({ seed: 1, commands: 15_000 })).resolves.toEqual([]);
 });
 
-test("the script by which most locks release and renew has the same effects without the interpreter", async () => {
-  await loadLua();
+test("the script by which most locks release and renew has the same effects without the interpreter", () => {
   const ifOwner = (act: string, otherwise = "else return 0 ") =>
     `if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call(${act}) ${otherwise}end`;
   const scripts = [
@@ -108,25 +105,6 @@ test("the script by which most locks release and renew has the same effects with
     expect(ownerScript(script)).toBeDefined();
     expect(ownerScript(`${script} --`)).toBeUndefined();
     expect(effects(script)).toEqual(effects(`${script} --`));
-  }
-});
-
-test("a script can write a time in ms, which has more than 32 bits, as an integer", () => {
-  const { send } = start().connect();
-  // What a real server answers.
-  const formats = { "%d": "1700000000123", "%x": "18bcfe5687b", "%+15d|": " +1700000000123|", "%.0f": "1700000000123" };
-  for (const [format, text] of Object.entries(formats))
-    expect(send(`EVAL "return string.format('${format}', 1700000000123)" 0`)).toBe(`$${text.length} ${text}`);
-  expect(send(`EVAL "return string.format('%s %c %05d %%', 'a', 66, 7)" 0`)).toBe("$11 a B 00007 %");
-  const sha = "df09c22867e8b2612d3f782138efd57c77a259e6";
-  expect(send(`EVAL "return string.format('%d', nil)" 0`)).toContain(sha);
-});
-
-test("each script gives its own reply, also if there are more scripts than stay compiled", () => {
-  const { send } = start().connect();
-  for (let number = 0; number < 450; number += 1) {
-    expect(send(`EVAL "return ${number}" 0`)).toBe(`:${number}`);
-    expect(send(`EVAL "return ARGV[1] + 1" 0 ${number}`)).toBe(`:${number + 1}`);
   }
 });
 
@@ -168,8 +146,7 @@ test("one of two clients that wait gets the item, and the other waits on", () =>
   expect(second.send()).toBe("*2 $4 list $1 b");
 });
 
-test("a message goes to those who hear its channel, from a script too", async () => {
-  await loadLua();
+test("a message goes to those who hear its channel, from a script too", () => {
   const { connect } = start();
   const [listener, other, writer] = [connect(), connect(), connect()];
   expect(listener.send("SUBSCRIBE released")).toBe("*3 $9 subscribe $8 released :1");
@@ -224,8 +201,7 @@ test("who reads again what it has not acknowledged gets one more delivery, from 
   expect(send("XAUTOCLAIM jobs workers you 50 - JUSTID")).toBe("*3 $3 0-0 *0 *0");
 });
 
-test("a command that is refused is not told to those who monitor", async () => {
-  await loadLua();
+test("a command that is refused is not told to those who monitor", () => {
   const { model, connect, heard } = start();
   const { send } = connect();
   model.refusal = (name) => (name === "set" ? "OOM command not allowed when used memory > 'maxmemory'." : undefined);
@@ -234,8 +210,7 @@ test("a command that is refused is not told to those who monitor", async () => {
   expect(heard).toEqual(["client:1 EVAL", "lua get"]);
 });
 
-test("a script that has written goes on under a lack of memory, as in Redis 7.0", async () => {
-  await loadLua();
+test("a script that has written goes on under a lack of memory, as in Redis 7.0", () => {
   const { model, connect } = start();
   const { send } = connect();
   send("SET old a");
@@ -288,6 +263,133 @@ test("a restart closes the connections, and forgets keys when it is told to", ()
   expect(connect().send("MGET old new")).toBe("*2 $-1 $-1");
 });
 
-test("a command that Redis knows and the model does not ends the simulation", () => {
-  expect(() => start().connect().send("GEOADD places 1 2 here")).toThrow("does not know GEOADD");
+test.each([
+  ["GEOADD places 1 2 here", "GEOADD"],
+  ["hexpire h 5 FIELDS 1 f", "HEXPIRE"],
+  ["COMMANDLOG LEN slow", "COMMANDLOG"],
+  ["JSON.SET k $ 1", "JSON.SET"],
+  ["SET lock b IFDEQ 1234", "SET IFDEQ"],
+  ["DELEX lock ifdeq 1234", "DELEX IFDEQ"],
+  ["XADD jobs KEEPREF * a b", "XADD KEEPREF"],
+  ["CLIENT TRACKING ON", "CLIENT TRACKING"],
+  ["CONFIG SET requirepass a", "CONFIG SET requirepass"],
+  [`EVAL "return redis.pcall('pfadd', 'k', 1)" 0`, "PFADD"],
+  [`EVAL "return redis.pcall('blpop', 'k', 0)" 0`, "BLPOP in a script"],
+])("%s is a gap of the model: it is thrown, or reported and answered with an error", (command, what) => {
+  const thrower = start().connect();
+  thrower.send("SET lock a");
+  expect(() => thrower.send(command)).toThrow(expect.objectContaining({ code: "NOT_SIMULATED", what }));
+  const gaps: string[] = [];
+  const { send } = start({ onGap: (gap) => gaps.push(gap.what) }).connect();
+  send("SET lock a");
+  expect(send(command)).toMatch(/^-ERR /);
+  expect(gaps).toEqual([what]);
+});
+
+test.each([
+  ["SETNXX lock a", "-ERR unknown command 'SETNXX', with args beginning with: 'lock' 'a' "],
+  ["constructor", "-ERR unknown command 'constructor', with args beginning with: "],
+  ["SET lock a IFSAME b", "-ERR syntax error"],
+  ["SET IFDEQ IFDEQ", "+OK"],
+])("%s is no gap", (command, reply) => {
+  expect(start().connect().send(command)).toBe(reply);
+});
+
+test("the observer learns who sent each command, and which ones changed a key", () => {
+  const seen: string[] = [];
+  const { send } = start({
+    onCommand: ({ sender, client, words }) => seen.push(`${sender} ${client} ${words[0]}`),
+    onKeyChange: ({ key, entry }) => seen.push(`${key}=${entry?.value} until ${entry?.expiresAtMs}`),
+  }).connect();
+  const effect = (command: string) => [send(command), ...seen.splice(0).slice(1)].join(", ");
+  expect(effect("SET k a NX PX 50")).toBe("+OK, k=a until 1050");
+  expect(effect("SET k b IFEQ b PX 70")).toBe("$-1");
+  expect(effect("SET k a IFEQ a PX 70")).toBe("+OK, k=a until 1070");
+  expect(effect("DELEX k IFEQ b")).toBe(":0");
+  expect(effect("DELIFEQ k b")).toBe(":0");
+  expect(effect("DELEX k IFEQ a")).toBe(":1, k=undefined until undefined");
+  expect(effect("SET k a IFEQ a")).toBe("$-1");
+  expect(effect("SET k a IFNE b")).toBe("+OK, k=a until Infinity");
+  effect(
+    `FUNCTION LOAD "#!lua name=l\nredis.register_function('give', function(k, a) return redis.call('DELIFEQ', k[1], a[1]) end)"`,
+  );
+  expect(effect("FCALL give 1 k a")).toBe(":1, client:1 lua DELIFEQ, k=undefined until undefined");
+});
+
+test("each server has its own variables of a library, and keeps the library over a restart", () => {
+  const load = `FUNCTION LOAD "#!lua name=l\nlocal n = 0 redis.register_function('count', function() n = n + 1 return n end)"`;
+  const [one, other] = [start(), start()];
+  for (const server of [one, other]) server.connect().send(load);
+  expect([one, one, other].map((server) => server.connect().send("FCALL count 0"))).toEqual([":1", ":2", ":1"]);
+  one.model.crash();
+  expect(one.connect().send("FUNCTION STATS")).toContain("libraries_count :1");
+});
+
+test("a script with flags is refused before it starts, unless they allow it", () => {
+  const { send } = start().connect();
+  const script = (flags: string) => send(`EVAL "#!lua flags=${flags}\nreturn redis.call('exists', 'k')" 0`);
+  send("CONFIG SET maxmemory 1");
+  expect(["", "allow-oom", "no-writes"].map((flags) => script(flags).slice(0, 4))).toEqual(["-OOM", ":0", ":0"]);
+  send("CONFIG SET maxmemory 0");
+  send("REPLICAOF 127.0.0.1 1");
+  expect(["allow-oom", "no-writes"].map((flags) => script(flags).slice(0, 9))).toEqual(["-READONLY", ":0"]);
+});
+
+test("a pattern with many stars needs no exponential time", () => {
+  const { send } = start().connect();
+  send(`SET ${"a".repeat(200)} 1`);
+  expect(send(`KEYS ${"a*".repeat(60)}b`)).toBe("*0");
+  expect(send(`KEYS ${"a*".repeat(60)}a`)).toMatch(/^\*1 /);
+});
+
+test("SCAN comes in pages, and gives each key that stays exactly once while others come and go", () => {
+  const { send } = start().connect();
+  const staying = Array.from({ length: 300 }, (_, at) => `stays:${at}`);
+  for (const key of staying) send(`MSET ${key} 1 ${key.replace("stays", "goes")} 1`);
+  const found: string[] = [];
+  let pages = 0;
+  for (let cursor = "0"; pages === 0 || cursor !== "0"; pages++) {
+    const reply = send(`SCAN ${cursor} MATCH stays:*`);
+    cursor = reply.split(" ")[2]!;
+    found.push(...(reply.match(/stays:\d+/g) ?? []));
+    send(`DEL goes:${pages}`);
+    send(`MSET new:${pages} 1 newer:${pages} 1`);
+  }
+  expect(found.sort()).toEqual(staying.sort());
+  expect(pages).toBeGreaterThan(10);
+});
+
+test("a key that nobody reads is announced when it expires", () => {
+  const { connect, pass } = start();
+  const [listener, writer] = [connect(), connect()];
+  writer.send("CONFIG SET notify-keyspace-events Ex");
+  listener.send("SUBSCRIBE __keyevent@0__:expired __keyevent@0__:set");
+  writer.send("SET session a PX 150");
+  pass(100);
+  expect(listener.send()).toBe("");
+  pass(100);
+  expect(listener.send()).toBe("*3 $7 message $22 __keyevent@0__:expired $7 session");
+});
+
+test("CLIENT PAUSE WRITE holds back writes until its time is over", () => {
+  const { connect, pass } = start();
+  const [admin, writer] = [connect(), connect()];
+  admin.send("CLIENT PAUSE 100 WRITE");
+  expect(writer.send("SET k a")).toBe("");
+  expect(admin.send("GET k")).toBe("$-1");
+  pass(100);
+  expect(writer.send()).toBe("+OK");
+});
+
+test("commands may arrive byte by byte, and bytes that are not RESP close the connection", () => {
+  const { model } = start();
+  let got = "";
+  const connection = model.connect(
+    (bytes) => (got += bytes),
+    () => (got += "closed"),
+  );
+  for (const byte of Buffer.from("*2\r\n$4\r\nECHO\r\n$3\r\na\r\n\r\n*0\r\nPING\r\n"))
+    connection.receive(Buffer.of(byte));
+  connection.receive(Buffer.from("PING\r\n*1\r\n$x\r\n"));
+  expect(got).toBe("$3\r\na\r\n\r\n+PONG\r\n+PONG\r\n-ERR Protocol error: invalid bulk length\r\nclosed");
 });

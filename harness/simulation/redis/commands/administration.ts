@@ -1,0 +1,169 @@
+import { exists, getKeyIndexes } from "@ioredis/commands";
+import { NotSimulatedError } from "../gaps.ts";
+import { globMatcher } from "../glob.ts";
+import { cloneValue, NEVER } from "../keyspace.ts";
+import { MapReply, type Reply } from "../resp.ts";
+import { currentName, DIRECTIVES, normalValue } from "../settings.ts";
+import { fail, failSyntax, pairsOf, parseChoice, parseInteger, parseOptions } from "./command.ts";
+import { acting } from "./connection.ts";
+import {
+  formatInfo,
+  parseDatabase,
+  SERVER_INFO,
+  type Server,
+  type ServerCall,
+  type ServerCommand,
+  Statistics,
+} from "./server.ts";
+
+const flushing = (databases: (call: ServerCall) => Server["databases"]) =>
+  acting(-1, (call) => {
+    if (call.args.length > 2) failSyntax();
+    parseChoice(call.args[1] ?? "SYNC", "SYNC", "ASYNC");
+    for (const database of databases(call)) database.clear();
+  });
+
+/** The model then refuses writes, as a replica whose link is down. It copies nothing. */
+const replicaOf = acting(3, ({ args: [, host, port], server }) => {
+  server.follow(/^no one$/i.test(`${host} ${port}`) ? undefined : [host!, parseInteger(port, "Invalid master port")]);
+});
+
+export const administrationCommands: Record<string, ServerCommand> = {
+  flushdb: flushing(({ db }) => [db]),
+  flushall: flushing(({ server }) => server.databases),
+  swapdb: acting(3, ({ args, server: { databases } }) =>
+    databases[parseDatabase(args[1], "invalid first DB index")]!.swap(
+      databases[parseDatabase(args[2], "invalid second DB index")]!,
+    ),
+  ),
+  copy: { arity: -3, run: copy },
+  move: { arity: 3, run: move },
+  time: {
+    arity: 1,
+    run({ server }) {
+      const microseconds = Math.floor(server.exactNowMs() * 1000);
+      return [String(Math.floor(microseconds / 1e6)), String(microseconds % 1e6)];
+    },
+  },
+  info: { arity: -1, run: info },
+  role: {
+    arity: 1,
+    run: ({ server: { primary } }) => (primary ? ["slave", ...primary, "connect", -1] : ["master", 0, []]),
+  },
+  replicaof: replicaOf,
+  slaveof: replicaOf,
+  wait: { arity: 3, run: () => 0 },
+  "config get": { arity: -3, run: getConfiguration },
+  "config set": acting(-4, setConfiguration),
+  "config resetstat": acting(2, ({ server }) => (server.statistics = new Statistics())),
+  "command count": {
+    arity: 2,
+    run: ({ server }) => new Set(server.commandNames().map((name) => name.split(" ")[0])).size,
+  },
+  "command list": { arity: 2, run: ({ server }) => server.commandNames().map((name) => name.replace(" ", "|")) },
+  "command getkeys": { arity: -3, run: ({ args: [, , name, ...rest] }) => keysOf(name!.toLowerCase(), rest) },
+};
+
+function keysOf(name: string, args: string[]): Reply {
+  if (!exists(name)) fail("Invalid command specified");
+  const keys = getKeyIndexes(name, args).map((place) => args[place]!);
+  return keys.length > 0 ? keys : fail("The command has no key arguments");
+}
+
+function copy({ db, key, args, server }: ServerCall): Reply {
+  const { DB, REPLACE } = parseOptions(args, 3, { DB: 1, REPLACE: 0 });
+  const target = DB ? server.databases[parseDatabase(DB[0])]! : db;
+  if (target === db && key === args[2]) fail("source and destination objects are the same");
+  const value = db.get(key);
+  if (value === undefined || (target.has(args[2]!) && !REPLACE)) return 0;
+  target.put(args[2]!, cloneValue(value), db.expiresAtMs(key)!, "copy_to");
+  return 1;
+}
+
+function move({ db, key, args, server }: ServerCall): Reply {
+  const target = server.databases[parseDatabase(args[2])]!;
+  if (target === db) fail("source and destination objects are the same");
+  const entry = db.copy(key);
+  if (!entry || target.has(key)) return 0;
+  db.delete(key, "move_from");
+  target.put(key, entry.value, entry.expiresAtMs, "move_to");
+  return 1;
+}
+
+function getConfiguration({ args, server }: ServerCall): Reply {
+  const names = args.slice(2).flatMap((pattern) => {
+    if (DIRECTIVES.has(currentName(pattern))) return [pattern.toLowerCase()];
+    if (!/[*?[]/.test(pattern)) throw new NotSimulatedError(`CONFIG GET ${pattern}`);
+    return [...DIRECTIVES.keys()].filter(globMatcher(pattern.toLowerCase()));
+  });
+  return new MapReply([...new Set(names)].flatMap((name) => [name, server.setting(currentName(name))]));
+}
+
+function setConfiguration({ args, server }: ServerCall): void {
+  if (args.length % 2 === 1) failSyntax();
+  const changes = pairsOf(args.slice(2)).map(([given, value]) => {
+    const name = currentName(given);
+    const form = DIRECTIVES.get(name)?.[1];
+    if (!form) throw new NotSimulatedError(`CONFIG SET ${given}`);
+    if (!form.test(value))
+      fail(`CONFIG SET failed (possibly related to argument '${given}') - invalid value '${value}'`);
+    return [name, normalValue(name, value)] as const;
+  });
+  for (const [name, value] of changes) server.configure(name, value);
+}
+
+const sum = (counts: Iterable<number>) => [...counts].reduce((a, b) => a + b, 0);
+
+/** The lines of INFO that the model can tell the truth about. */
+const SECTIONS: Readonly<Record<string, (server: Server) => string[]>> = {
+  Server: () => SERVER_INFO,
+  Clients: ({ clients }) => [
+    `connected_clients:${clients.size}`,
+    `blocked_clients:${[...clients].filter(({ wait }) => wait).length}`,
+  ],
+  Memory: (server) => [
+    `number_of_cached_scripts:${server.scripts.size}`,
+    `maxmemory:${server.setting("maxmemory")}`,
+    `maxmemory_policy:${server.setting("maxmemory-policy")}`,
+  ],
+  Persistence: ({ statistics }) => ["loading:0", `rdb_changes_since_last_save:${statistics.changes}`],
+  Stats: ({ statistics }) => [
+    `expired_keys:${statistics.expiredKeys}`,
+    `total_error_replies:${sum(statistics.errors.values())}`,
+  ],
+  Replication: ({ primary }) => [
+    `role:${primary ? "slave" : "master"}`,
+    ...(primary ? ["master_link_status:down"] : []),
+    "connected_slaves:0",
+  ],
+  Commandstats: ({ statistics }) =>
+    [...statistics.commands].map(
+      ([name, { calls, rejected, failed }]) =>
+        `cmdstat_${name.replace(" ", "|")}:calls=${calls},usec=0,usec_per_call=0.00,rejected_calls=${rejected},failed_calls=${failed}`,
+    ),
+  Errorstats: ({ statistics }) => [...statistics.errors].map(([code, count]) => `errorstat_${code}:count=${count}`),
+  Cluster: () => ["cluster_enabled:0"],
+  Keyspace: ({ databases }) =>
+    databases.flatMap((db) => {
+      const keys = db.keys();
+      const expiring = keys.filter((key) => db.expiresAtMs(key) !== NEVER);
+      return keys.length === 0 ? [] : `db${db.index}:keys=${keys.length},expires=${expiring.length},avg_ttl=0`;
+    }),
+};
+
+function info({ args, server }: ServerCall): Reply {
+  const asked = args.length === 1 ? ["default"] : args.slice(1).map((name) => name.toLowerCase());
+  const isAsked = (title: string) =>
+    asked.some(
+      (name) =>
+        name === title.toLowerCase() ||
+        name === "all" ||
+        name === "everything" ||
+        (name === "default" && title !== "Commandstats"),
+    );
+  return formatInfo(
+    Object.entries(SECTIONS)
+      .filter(([title]) => isAsked(title))
+      .map(([title, lines]) => [title, lines(server)]),
+  );
+}

@@ -1,0 +1,68 @@
+import { exists } from "@ioredis/commands";
+import { UnavailableError } from "../../core/errors.ts";
+
+/** A client used something that a current Redis or Valkey has, and the model lacks. It says nothing about the client. */
+export class NotSimulatedError extends UnavailableError {
+  /** Such as `GEOADD` or `SET IFDEQ`. */
+  readonly what: string;
+  /** The error for a client that must get a reply. */
+  readonly reply: string;
+
+  constructor(
+    what: string,
+    reply = `ERR unknown command or option: the simulated Redis lacks ${what}. Use a real Redis`,
+  ) {
+    super(`The simulated Redis does not know ${what}, which the lock sends. Use a real Redis: harness lock`, {
+      code: "NOT_SIMULATED",
+    });
+    this.what = what;
+    this.reply = reply;
+  }
+}
+
+const words = (text: string) => text.split(" ");
+
+/** Commands of Valkey 9.1 that the list of ioredis, which is of Redis, does not have. */
+export const VALKEY_COMMANDS = words("clusterscan commandlog delifeq");
+/** The modules that come with Redis 8. Their commands begin with these names and a dot. */
+export const MODULES = words("bf cf cms ft json tdigest topk ts");
+
+/** Whether a current Redis or Valkey has this command. */
+export const isRealCommand = (name: string): boolean =>
+  (exists(name) && !(name in Object.prototype)) ||
+  VALKEY_COMMANDS.includes(name) ||
+  MODULES.some((module) => name.startsWith(`${module}.`));
+
+/**
+ * The subcommands and options that Redis 8.8 or Valkey 9.1 has and the model lacks, for the commands that the model has.
+ * CLIENT SETINFO, CAPA and MAINT_NOTIFICATIONS are not here: clients send them when they connect, and go on after the error.
+ */
+export const LACKING_OPTIONS: Readonly<Record<string, readonly string[]>> = {
+  bitop: words("ANDOR DIFF DIFF1 ONE"),
+  client: words("CACHING GETREDIR HELP IMPORT-SOURCE NO-TOUCH TRACKING TRACKINGINFO"),
+  "client kill": words("CAPA DB FLAGS IDLE IP LADDR LIB-NAME LIB-VER MAXAGE NAME USER"),
+  "client list": words("ADDR CAPA DB FLAGS IDLE IP LADDR LIB-NAME LIB-VER MAXAGE NAME SKIPME USER"),
+  command: words("DOCS GETKEYSANDFLAGS HELP INFO"),
+  config: words("HELP REWRITE"),
+  delex: words("IFDEQ IFDNE"),
+  function: words("HELP"),
+  pubsub: words("HELP"),
+  script: words("DEBUG HELP SHOW"),
+  set: words("IFDEQ IFDNE"),
+  xadd: words("ACKED DELREF IDMP IDMPAUTO KEEPREF"),
+  xgroup: words("HELP"),
+  xinfo: words("HELP"),
+  xreadgroup: words("CLAIM"),
+  xtrim: words("ACKED DELREF KEEPREF"),
+};
+
+/** Call this for a command that the model has refused. @throws NotSimulatedError if an option that it lacks is the reason */
+export function refuseLackingOption(name: string, args: readonly string[]): void {
+  const lacking = LACKING_OPTIONS[name];
+  // Valkey has each filter of clients also as NOT-…
+  const option =
+    lacking && args.map((arg) => arg.toUpperCase()).find((arg) => lacking.includes(arg) || isNegated(name, arg));
+  if (option) throw new NotSimulatedError(`${name.toUpperCase()} ${option}`);
+}
+
+const isNegated = (name: string, option: string) => name.startsWith("client ") && option.startsWith("NOT-");

@@ -1,0 +1,170 @@
+import { once } from "node:events";
+import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
+import { clearTimeout, setTimeout } from "node:timers";
+import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
+import { RedisModel, type RedisModelOptions } from "./model.ts";
+
+export interface ServeOptions extends Pick<RedisModelOptions, "onCommand" | "onKeyChange" | "onGap"> {
+  /** Default: a free one. */
+  port?: number;
+}
+
+/** Serves the model on a loopback port, in this process and with the real clock. */
+export async function serveModel(options: ServeOptions = {}): Promise<ServedModel> {
+  const served = new ServedModel(options);
+  await served.start();
+  return served;
+}
+
+/** A test may replace `Date` and the timers with fake ones. A real server would not notice. */
+const { timeOrigin } = performance;
+const sinceOriginMs = performance.now.bind(performance);
+const LONGEST_TIMER_MS = 2 ** 31 - 1;
+
+interface Timer {
+  atMs: number;
+  run: () => void;
+}
+
+export class ServedModel {
+  readonly host = "127.0.0.1";
+  /** It stays the same over restarts. */
+  port: number;
+  readonly model: RedisModel;
+  /** What clients have asked for and the model lacks, such as `GEOADD`. They got an error. */
+  readonly gaps: string[] = [];
+  #listener: Server | undefined;
+  readonly #sockets = new Set<Socket>();
+  readonly #timers = new Set<Timer>();
+  #alarm: NodeJS.Timeout | undefined;
+  #aheadMs = 0;
+  /** What has happened during a pause. Undefined: the server is not paused. */
+  #held: (() => void)[] | undefined;
+
+  constructor({ port = 0, onGap, ...observers }: ServeOptions) {
+    this.port = port;
+    this.model = new RedisModel({
+      ...observers,
+      nowMs: () => this.nowMs(),
+      schedule: (atMs, run) => {
+        const timer = { atMs, run };
+        this.#timers.add(timer);
+        this.#setAlarm();
+        return () => this.#timers.delete(timer);
+      },
+      onGap: (gap) => {
+        if (!this.gaps.includes(gap.what)) this.gaps.push(gap.what);
+        onGap?.(gap);
+      },
+    });
+  }
+
+  /** The server's clock, ms since the Unix epoch. */
+  nowMs(): number {
+    return timeOrigin + sinceOriginMs() + this.#aheadMs;
+  }
+
+  /** Moves the server's clock forward. Keys expire, and blocked commands time out. */
+  advanceClock(ms: number): void {
+    if (!(ms >= 0 && Number.isFinite(ms)))
+      throw new UsageError(`The clock of Redis moves forward by a number of ms, not by ${ms}.`);
+    this.#aheadMs += ms;
+    this.#runTimers();
+  }
+
+  /** Like a kill: connections are reset, and the port refuses new ones. */
+  async stop(): Promise<void> {
+    const listener = this.#listener;
+    this.#listener = undefined;
+    this.#held = undefined;
+    for (const socket of this.#sockets) socket.destroy();
+    this.model.crash();
+    clearTimeout(this.#alarm);
+    if (listener) await new Promise((resolve) => listener.close(resolve));
+  }
+
+  /** Listens again. Scripts and what CONFIG SET has changed are forgotten. Keys and functions stay, unless `keepData` is false. */
+  async start({ keepData = true } = {}): Promise<void> {
+    if (this.#listener) return;
+    if (!keepData) {
+      this.flush();
+      this.model.forgetFunctions();
+    }
+    const listener = createServer({ noDelay: true }, (socket) => this.#accept(socket));
+    this.#listener = listener;
+    try {
+      await once(listener.listen(this.port, this.host), "listening");
+    } catch (cause) {
+      this.#listener = undefined;
+      throw new UnavailableError(`The simulated Redis cannot listen on port ${this.port}: ${messageOf(cause)}`, {
+        cause,
+      });
+    }
+    this.port = (listener.address() as AddressInfo).port;
+  }
+
+  async restart(options?: { keepData?: boolean }): Promise<void> {
+    await this.stop();
+    await this.start(options);
+  }
+
+  /** Like SIGSTOP: connections are accepted, and nothing is answered. The clock goes on. */
+  pause(): void {
+    this.#held ??= [];
+  }
+
+  resume(): void {
+    const held = this.#held ?? [];
+    this.#held = undefined;
+    for (const run of held) run();
+    this.#runTimers();
+  }
+
+  /** Makes it a replica, which refuses writes and says so in INFO and ROLE, or a primary again. */
+  setReadOnly(isReadOnly: boolean): void {
+    this.model.follow(isReadOnly ? [this.host, 1] : undefined);
+  }
+
+  /** Deletes all keys, also while the server is paused or refuses writes. */
+  flush(): void {
+    this.model.start(Number.NEGATIVE_INFINITY);
+  }
+
+  close(): Promise<void> {
+    return this.stop();
+  }
+
+  #accept(socket: Socket): void {
+    const connection = this.model.connect(
+      (bytes) => socket.write(bytes),
+      () => socket.destroySoon(),
+      `${socket.remoteAddress}:${socket.remotePort}`,
+    );
+    const unlessPaused = (run: () => void) => (this.#held ? this.#held.push(run) : run());
+    this.#sockets.add(socket);
+    socket.on("data", (bytes) => unlessPaused(() => connection.receive(bytes)));
+    // A reset by the client is followed by `close`.
+    socket.on("error", () => {});
+    socket.on("close", () => {
+      this.#sockets.delete(socket);
+      unlessPaused(() => connection.close());
+    });
+  }
+
+  #runTimers(): void {
+    if (this.#held) return;
+    const due = [...this.#timers].filter(({ atMs }) => atMs <= this.nowMs()).sort((a, b) => a.atMs - b.atMs);
+    for (const timer of due) if (this.#timers.delete(timer)) timer.run();
+    this.#setAlarm();
+  }
+
+  #setAlarm(): void {
+    clearTimeout(this.#alarm);
+    if (this.#timers.size === 0) return;
+    const nextMs = [...this.#timers].reduce((first, { atMs }) => Math.min(first, atMs), Number.POSITIVE_INFINITY);
+    this.#alarm = setTimeout(
+      () => this.#runTimers(),
+      Math.min(LONGEST_TIMER_MS, Math.max(0, nextMs - this.nowMs())),
+    ).unref();
+  }
+}
