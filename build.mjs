@@ -38,6 +38,7 @@ const bundledPackages = new Set([
   "string-width",
   "wrap-ansi",
   "yaml",
+  "json5",
   "pure-rand",
   "fastest-levenshtein",
   "tinybench",

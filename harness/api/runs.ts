@@ -1,4 +1,4 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -9,6 +9,7 @@ import { type AnyContent, type Format1File, parseReplayFile, type ReplayFile } f
 import { type RunReplayOptions, runReplay } from "../converge/run-converge.ts";
 import type { Counterexample } from "../converge/search/counterexample.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
+import { readTextFile } from "../core/text-file.ts";
 import type { KnownDefect, WrittenSchedule } from "../lock/explore/schedule.ts";
 import type { lockOptions } from "../lock/options.ts";
 import type { AppResult } from "../results/app-schema.ts";
@@ -279,7 +280,7 @@ function read(counterexample: AnyContent | string | URL, cwd: string): { stored:
   const path = counterexample instanceof URL ? fileURLToPath(counterexample) : resolve(cwd, counterexample);
   let text: string;
   try {
-    text = readFileSync(path, "utf8");
+    text = readTextFile(path);
   } catch (error) {
     throw new UsageError(`The counterexample ${path} cannot be read: ${messageOf(error)}`, { code: "NO_FILE" });
   }

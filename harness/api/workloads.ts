@@ -276,7 +276,7 @@ interface WorkloadText {
 
 /** Throws `UnitError` for options that are not name=value. */
 export function parseWorkloadText(text: string): WorkloadText {
-  const [, place = text, inner] = /^([^()]+)\((.*)\)$/s.exec(text.trim()) ?? [];
+  const [, place = text, inner] = /^([^=]+?\.[cm]?[jt]s|[^()]+)\((.*)\)$/s.exec(text.trim()) ?? [];
   return {
     place: place.trim(),
     isFile: looksLikeFile(place.trim()),

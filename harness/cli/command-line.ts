@@ -163,6 +163,7 @@ export async function resolveCommand(
   const options = resolveOptions(command.options, file ? [...outside, file.given(command.name)] : outside, named);
   const values = options.values as { quiet?: boolean; json?: boolean; color?: boolean; printConfig?: boolean };
   const warnings = await unknownVariables(command, environment);
+  if (config && !file) warnings.push(...(await import("../api/config/config-file.ts")).unreadConfigFiles(cwd));
   const input = {
     warnings,
     options,

@@ -8,6 +8,8 @@ export interface LockNode {
   tls?: boolean;
   /** The name in the server's certificate, if it differs from `host`. It differs behind the fault proxy. */
   tlsServerName?: string;
+  /** True: accept any certificate, because the URL has `?ssl_cert_reqs=none`. */
+  tlsSkipsVerification?: boolean;
   username?: string;
   password?: string;
   /** Database number. */
@@ -216,7 +218,7 @@ export function defineLock(module: LockModule | RoutineLockModule): LockModule {
 
 /** The options for `new Redis()` of ioredis: address, login, TLS and database of the node, and its sentinels if it has any. */
 export function ioredisOptions(
-  { host, port, db, username, password, localAddress, sentinel, tls, tlsServerName }: LockNode,
+  { host, port, db, username, password, localAddress, sentinel, tls, tlsServerName, tlsSkipsVerification }: LockNode,
   { commandTimeoutMs }: Pick<LockContext, "commandTimeoutMs"> = {},
 ): IoredisOptions {
   const options: IoredisOptions = { host, port, db };
@@ -224,6 +226,7 @@ export function ioredisOptions(
   if (password !== undefined) options.password = password;
   if (localAddress !== undefined) options.localAddress = localAddress;
   if (tls) options.tls = tlsServerName === undefined ? {} : { servername: tlsServerName };
+  if (tls && tlsSkipsVerification) options.tls = { ...options.tls, rejectUnauthorized: false };
   if (sentinel) {
     options.sentinels = sentinel.sentinels.map((each) => ({ ...each }));
     options.name = sentinel.primaryName;
@@ -239,7 +242,7 @@ export interface IoredisOptions {
   username?: string;
   password?: string;
   localAddress?: string;
-  tls?: { servername?: string };
+  tls?: { servername?: string; rejectUnauthorized?: boolean };
   sentinels?: { host: string; port: number }[];
   /** The name by which the sentinels know the primary. */
   name?: string;

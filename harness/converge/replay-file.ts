@@ -3,6 +3,7 @@ import { dirname, relative, sep } from "node:path";
 import { z } from "zod";
 import { messageOf, UsageError } from "../core/errors.ts";
 import { writing } from "../core/storage-error.ts";
+import { parseJson } from "../core/text-file.ts";
 import { integersSchema } from "./format-1.ts";
 import type { CrdtRef } from "./plan.ts";
 import { recordingSchema } from "./world/recorded-steps.ts";
@@ -59,9 +60,9 @@ export const contentOf = (file: CounterexampleFile, where: string): AnyContent =
 export function parseReplayFile(text: string, where: string): ReplayFile | Format1File {
   let json: unknown;
   try {
-    json = JSON.parse(text);
+    json = parseJson(text);
   } catch (error) {
-    throw new UsageError(`${where} is no JSON: ${messageOf(error)}. It may have been cut short.`, {
+    throw new UsageError(`${where} cannot be read as a counterexample: ${messageOf(error)}.`, {
       code: "BAD_REPLAY",
     });
   }

@@ -5,6 +5,7 @@ import { pathToFileURL } from "node:url";
 import type { Jiti } from "jiti";
 import { messageOf } from "./errors.ts";
 import { builtFile, lastingCacheFolder } from "./folders.ts";
+import { utf16Of } from "./text-file.ts";
 
 const NOT_LOADED = " could not be loaded: ";
 
@@ -28,6 +29,7 @@ export async function loadModule(
   try {
     loaded = exportsOf(await load(file));
   } catch (error) {
+    if (isUtf16(file)) throw new Error(`${path}${NOT_LOADED}it is saved as UTF-16. Save it as UTF-8`, { cause: error });
     const place = messageOf(error).includes(`${path}:`) ? undefined : placeOfError(error, path);
     const where = place === undefined ? "" : ` (${place})`;
     throw new Error(`${path}${NOT_LOADED}${messageOf(error)}${where}`, { cause: error });
@@ -35,6 +37,14 @@ export async function loadModule(
   if (member !== undefined) return exportsOf((loaded.default as Record<string, unknown>)[member]);
   const inner = loaded.default;
   return typeof inner === "object" && inner !== null ? { ...inner, ...loaded } : { ...loaded };
+}
+
+function isUtf16(file: string): boolean {
+  try {
+    return utf16Of(readFileSync(file)) !== undefined;
+  } catch {
+    return false;
+  }
 }
 
 /** @param query is added to the URL of a JavaScript module. With another query, Node loads another copy of the module. */

@@ -1,3 +1,4 @@
+import { resolve } from "node:path";
 import type { LockNode } from "../contracts/lock-adapter.ts";
 import { UsageError } from "./errors.ts";
 import { keepSecret } from "./secrets.ts";
@@ -29,6 +30,8 @@ export function parseRedisUrl(text: string, flag = "--redis"): NodeAddress {
     case "redis+unix":
       return parseSocket(rest, refuse);
     case "":
+      if (/^\s*(\.{0,2}\/|unix:)|\.sock(et)?\s*$/.test(text))
+        throw refuse(`a socket is written unix://${resolve(text.trim().replace(/^unix:/, ""))}`);
       throw refuse(`it names no scheme; write redis://${redactRedisUrl(text.trim())}`);
     default:
       throw refuse(`${scheme}:// is not a scheme of Redis`);
@@ -55,7 +58,7 @@ export function printableAddress({ host, port, path, tls, username, password, db
 
 type Refuse = (why: string) => UsageError;
 
-function parseTcp(rest: string, tls: boolean, refuse: Refuse): NodeAddress {
+function parseTcp(rest: string, hasTlsScheme: boolean, refuse: Refuse): NodeAddress {
   let url: URL;
   try {
     url = new URL(`redis://${rest}`);
@@ -65,12 +68,15 @@ function parseTcp(rest: string, tls: boolean, refuse: Refuse): NodeAddress {
   if (url.hash) throw refuse("# must be written as %23 in a password, and means nothing elsewhere");
   if (url.hostname === "") throw refuse("it names no host");
   if (url.port === "0") throw refuse("0 is not a port");
+  const query = queryOf(url.searchParams, refuse);
+  const tls = hasTlsScheme || query.get("ssl") === "true" || query.get("tls") === "true";
   return {
     host: url.hostname.replace(/^\[|\]$/g, ""),
     port: url.port === "" ? DEFAULT_PORT : Number(url.port),
     ...(tls ? { tls } : {}),
+    ...(tls && /^(cert_)?none$/.test(query.get("ssl_cert_reqs") ?? "") ? { tlsSkipsVerification: true } : {}),
     ...login(url.username, url.password, refuse),
-    db: database(url.pathname.replace(/^\//, ""), url.searchParams, refuse),
+    db: database(url.pathname.replace(/^\//, ""), query, refuse),
   };
 }
 
@@ -83,7 +89,7 @@ function parseSocket(rest: string, refuse: Refuse): NodeAddress {
     port: 0,
     path: decode(path, refuse),
     ...login(username, password.join(":"), refuse),
-    db: database("", new URLSearchParams(query), refuse),
+    db: database("", queryOf(new URLSearchParams(query), refuse), refuse),
   };
 }
 
@@ -95,9 +101,30 @@ function login(username: string, password: string, refuse: Refuse): Pick<NodeAdd
   return username === "" ? decoded : { username: decode(username, refuse), ...decoded };
 }
 
-function database(path: string, query: URLSearchParams, refuse: Refuse): number {
-  const unknown = [...query.keys()].find((key) => key !== "db");
-  if (unknown !== undefined) throw refuse(`?${unknown} is not known; only ?db is`);
+/** The parameters that change the connection, with the values that they can have. */
+const PARAMETERS = new Map([
+  ["db", /^/],
+  ["ssl", /^(true|false)$/],
+  ["tls", /^(true|false)$/],
+  ["ssl_cert_reqs", /^(cert_)?(none|optional|required)$/],
+]);
+
+/** These tune the client of an application. A run has clients of its own, which try both IPv4 and IPv6. */
+const OF_OTHER_CLIENTS =
+  /^(family|protocol|client_name|decode_responses|encoding|health_check_interval|max_connections|(\w+_)?timeout|socket_keepalive)$/;
+
+function queryOf(parameters: URLSearchParams, refuse: Refuse): ReadonlyMap<string, string> {
+  const query = new Map([...parameters].map(([key, value]) => [key, value.toLowerCase()]));
+  for (const [key, value] of query) {
+    if (OF_OTHER_CLIENTS.test(key)) continue;
+    const values = PARAMETERS.get(key);
+    if (!values) throw refuse(`?${key} is not known; these are: ${[...PARAMETERS.keys()].join(", ")}`);
+    if (!values.test(value)) throw refuse(`"${value}" is no value of ?${key}`);
+  }
+  return query;
+}
+
+function database(path: string, query: ReadonlyMap<string, string>, refuse: Refuse): number {
   const text = query.get("db") ?? path;
   if (text === "") return 0;
   if (!/^\d{1,6}$/.test(text)) throw refuse(`the database is a number, not "${text}"`);

@@ -4,7 +4,18 @@ const secrets = new Map<string, RegExp>();
 /** From now on `blankSecrets` blanks this text. */
 export function keepSecret(secret: string | undefined): void {
   if (secret === undefined || secret === "") return;
-  secrets.set(secret, new RegExp([...secret].map(spellings).join(""), "gu"));
+  const pattern = [...secret].map(spellings).join("");
+  secrets.set(secret, new RegExp(ORDINARY.test(secret) ? asCredential(pattern) : pattern, "gu"));
+}
+
+/** A password such as `redis` or `1` is also part of other text. Blanks there would spoil the text, and give the password away. */
+const ORDINARY = /^(?:[A-Za-z][a-z]{0,9}|\d{1,5}|.{1,3})$/su;
+
+/** Finds a word only where a credential stands: in a URL, or shortly after a word such as "password" or "AUTH". */
+function asCredential(word: string): string {
+  const label = "(?:[Pp]ass(?:word)?|PASS(?:WORD)?|[Tt]oken|TOKEN|[Ss]ecret|SECRET)";
+  const afterLabel = `(?<=${label}(?: is)?[^\\w\\n]{1,6}|\\b(?:auth|AUTH)(?:[^\\w\\n]{1,8}\\w+){0,2}[^\\w\\n]{1,8})`;
+  return `(?<=:|%3[Aa])${word}(?=@|%40)|${afterLabel}(?<!-)${word}(?![\\w-]|:\\/\\/)`;
 }
 
 /** Removes all known secrets from a text, such as the error of a lock. */

@@ -5,6 +5,7 @@ import TinyQueue from "tinyqueue";
 import type { HistoryEvent, HistoryHeader } from "../contracts/history.ts";
 import { blankSecrets } from "../core/secrets.ts";
 import { storageErrorOf, writing } from "../core/storage-error.ts";
+import { readTextFile, utf16Of } from "../core/text-file.ts";
 
 export const HISTORY_FILE = "history.ndjson";
 export const JOURNALS_FOLDER = "journals";
@@ -355,6 +356,13 @@ export async function* readLines(file: string, chunkBytes = 4 << 20): AsyncGener
       if (kept === buffer.length) buffer = Buffer.concat([buffer], buffer.length * 2);
       const { bytesRead } = await handle.read(buffer, kept, buffer.length - kept, null);
       const filled = kept + bytesRead;
+      if (firstLine === 1 && wasSavedAgain(buffer.subarray(0, filled))) {
+        const text = readTextFile(file);
+        const end = text.lastIndexOf("\n");
+        yield { text: text.slice(0, Math.max(0, end)), firstLine };
+        yield { text: "", firstLine: text.split("\n").length, tail: text.slice(end + 1) };
+        return;
+      }
       if (bytesRead === 0) {
         yield { text: "", firstLine, tail: filled > 0 ? buffer.toString("utf8", 0, filled) : undefined };
         return;
@@ -382,3 +390,7 @@ function countLines(buffer: Buffer, end: number): number {
   for (let at = buffer.indexOf(NEWLINE); at >= 0 && at < end; at = buffer.indexOf(NEWLINE, at + 1)) newlines += 1;
   return newlines;
 }
+
+/** Holdfast writes neither UTF-16, nor a byte order mark, nor a carriage return. Such a file is read as a whole. */
+const wasSavedAgain = (start: Buffer): boolean =>
+  utf16Of(start) !== undefined || start[0] === 0xef || start.subarray(0, 1 << 16).includes("\r");

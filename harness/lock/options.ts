@@ -19,7 +19,7 @@ import {
   type ValueType,
   whole,
 } from "../core/config/option.ts";
-import { formatDurationMs } from "../core/config/units.ts";
+import { formatDurationMs, formatRate } from "../core/config/units.ts";
 import { impossible } from "../core/errors.ts";
 import { redisBinOption } from "../redis/options.ts";
 import { topologyNames } from "../redis/topologies/shapes.ts";
@@ -294,6 +294,10 @@ const onlyReal = ["redis", "redisBin", "runtime", "toxiproxy", "remoteWorkers", 
 
 /** Options that exclude each other. */
 const rules: readonly Rule[] = [
+  ({ rate, duration }) =>
+    rate !== "max" && rate.perMinute * duration < 60_000
+      ? `--rate ${formatRate(rate)} gives less than one job in ${formatDurationMs(duration)}: raise --rate or --duration.`
+      : undefined,
   ({ redis, redisBin }) =>
     redis.length > 0 && redisBin !== undefined
       ? "--redis uses servers that run already and --redis-bin starts some: give one of the two."

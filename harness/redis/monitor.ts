@@ -92,9 +92,11 @@ export function watchServer({ address, onLine, onGap }: MonitorOptions): Monitor
   };
 }
 
-function connectTo({ host, port, path, tls, tlsServerName = host }: NodeAddress): Socket {
+function connectTo({ host, port, path, tls, tlsServerName = host, tlsSkipsVerification }: NodeAddress): Socket {
   if (path !== undefined) return connectTcp({ path });
-  return tls ? connectTls({ host, port, servername: tlsServerName }) : connectTcp({ host, port });
+  return tls
+    ? connectTls({ host, port, servername: tlsServerName, ...(tlsSkipsVerification && { rejectUnauthorized: false }) })
+    : connectTcp({ host, port });
 }
 
 /** Each of these commands has one reply. After the last reply come the lines of MONITOR. */

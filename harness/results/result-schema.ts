@@ -1,5 +1,6 @@
 import { z } from "zod";
-import { describeIssues, UsageError } from "../core/errors.ts";
+import { describeIssues, messageOf, UsageError } from "../core/errors.ts";
+import { parseJson } from "../core/text-file.ts";
 import { appResultSchema } from "./app-schema.ts";
 import { benchResultSchema } from "./bench-schema.ts";
 import { compareResultSchema } from "./compare-schema.ts";
@@ -7,7 +8,7 @@ import { convergeResultSchema, withGenerator } from "./converge-schema.ts";
 import { exploreResultSchema } from "./explore-schema.ts";
 import { lockResultSchema } from "./lock-schema.ts";
 import { matrixResultSchema } from "./matrix-schema.ts";
-import { unreadable, whatIs } from "./stored-document.ts";
+import { whatIs } from "./stored-document.ts";
 
 /** A result of any kind. `harness schema` prints the JSON Schema of each. */
 export const resultSchema = z.discriminatedUnion("kind", [
@@ -35,9 +36,9 @@ export type RunResult = Exclude<Result, { kind: "compare" }>;
 export function parseResult(text: string, source: string): Result {
   let value: unknown;
   try {
-    value = JSON.parse(text);
+    value = parseJson(text);
   } catch (error) {
-    throw broken(source, unreadable(text, error));
+    throw broken(source, messageOf(error));
   }
   const parsed = resultSchema.safeParse(upgrade(value, source));
   if (parsed.success) return parsed.data.kind === "converge" ? withGenerator(parsed.data) : parsed.data;

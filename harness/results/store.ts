@@ -1,8 +1,9 @@
 import { createHash, randomBytes } from "node:crypto";
-import { closeSync, fsyncSync, openSync, readFileSync, readlinkSync, renameSync, rmSync, symlinkSync } from "node:fs";
+import { closeSync, fsyncSync, openSync, readlinkSync, renameSync, rmSync, symlinkSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { messageOf, UsageError } from "../core/errors.ts";
 import { machineErrorOf, makeFolders, storageErrorOf, writeWhole } from "../core/storage-error.ts";
+import { readTextFile } from "../core/text-file.ts";
 import { parseResult, type Result, resultSchema } from "./result-schema.ts";
 import { hintOfRuns } from "./stored-document.ts";
 
@@ -97,7 +98,7 @@ export function readResult(path: string): Result {
   for (const file of [join(path, RESULT_FILE), path]) {
     let text: string;
     try {
-      text = readFileSync(file, "utf8");
+      text = readTextFile(file);
     } catch {
       continue;
     }

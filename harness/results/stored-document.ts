@@ -1,6 +1,7 @@
-import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { existsSync, readdirSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { messageOf, UsageError } from "../core/errors.ts";
+import { parseJson, peekJson, readTextFile } from "../core/text-file.ts";
 
 /** For each kind of plan, the kind of run. */
 const plans = {
@@ -33,9 +34,9 @@ export function parsePlan<Plan>(
     });
   let value: unknown;
   try {
-    value = JSON.parse(text);
+    value = parseJson(text);
   } catch (error) {
-    throw refused(`${unreadable(text, error)}. Use the plan.json of another run`);
+    throw refused(`${messageOf(error)}. Use the plan.json of another run`);
   }
   if (schemaOf(value) !== PLAN_SCHEMA || kindOf(value) !== kind)
     throw refused(`it is ${whatIs(value)}. ${whatToDoWith(value, file)}`, schemaOf(value) === PLAN_SCHEMA);
@@ -46,17 +47,14 @@ export function parsePlan<Plan>(
   }
 }
 
-/** The kind of a plan. Undefined if the text is not a plan. */
-export function kindOfPlan(text: string): PlanKind | undefined {
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch {
-    return undefined;
-  }
+/** The kind of a plan. Undefined if the value is not a plan. */
+export function kindOfPlan(value: unknown): PlanKind | undefined {
   const kind = kindOf(value);
   return schemaOf(value) === PLAN_SCHEMA && isPlanKind(kind) ? kind : undefined;
 }
+
+export const isCounterexample = (value: unknown): boolean =>
+  schemaOf(value)?.startsWith("harness.counterexample/") === true;
 
 /** Says what a value from a JSON file is: `a result`, `the plan of a matrix`, `a list`. */
 export function whatIs(value: unknown): string {
@@ -79,7 +77,7 @@ export function whatIs(value: unknown): string {
 function whatToDoWith(value: unknown, file: string): string {
   const folder = dirname(file);
   const schema = schemaOf(value) ?? "";
-  if (schema.startsWith("harness.counterexample/")) return "Run it again with harness replay";
+  if (isCounterexample(value)) return "Run it again with harness replay";
   if (schema.startsWith("harness.result/")) {
     const ofLock = kindOf(value) === "lock" && existsSync(join(folder, "plan.json"));
     return ofLock ? `Name its folder, ${folder}` : again(value, folder);
@@ -115,13 +113,7 @@ function counterexamplesIn(folder: string): string[] {
     .map((name) => join(place, name));
 }
 
-function storedCommand(folder: string): string | undefined {
-  try {
-    return commandOf(JSON.parse(readFileSync(join(folder, "result.json"), "utf8")));
-  } catch {
-    return undefined;
-  }
-}
+const storedCommand = (folder: string): string | undefined => commandOf(peekJson(join(folder, "result.json")));
 
 function commandOf(result: unknown): string | undefined {
   const replay = fieldOf(result, "replay");
@@ -130,7 +122,7 @@ function commandOf(result: unknown): string | undefined {
 
 function readText(file: string): string {
   try {
-    return readFileSync(file, "utf8");
+    return readTextFile(file);
   } catch (error) {
     const folder = dirname(file);
     const command = storedCommand(folder);
@@ -151,15 +143,6 @@ export function hintOfRuns(folder: string): string | undefined {
   const latest = join(folder, "latest");
   if (!existsSync(latest)) return undefined;
   return `${resolve(folder)} has the folders of several runs. Name one of them, such as ${latest}`;
-}
-
-/** Says why a text is not valid JSON. */
-export function unreadable(text: string, error: unknown): string {
-  if (text.trim() === "") return "the file is empty";
-  const problem = messageOf(error);
-  const position = /position (\d+)/.exec(problem)?.[1];
-  const atItsEnd = position === undefined ? problem.includes("end of JSON input") : Number(position) >= text.length;
-  return atItsEnd ? "its end is missing" : `it is not JSON (${problem})`;
 }
 
 const schemaOf = (value: unknown): string | undefined => {

@@ -235,7 +235,7 @@ console.log(await converge(options).catch(({ name }) => name));`,
 });
 
 test.each([
-  ["torn", (text: string) => text.slice(0, text.length / 2), "It may have been cut short"],
+  ["torn", (text: string) => text.slice(0, text.length / 2), "its end is missing"],
   ["of another version", (text: string) => text.replace("counterexample/2", "counterexample/9"), "of another version"],
   ["damaged", (text: string) => text.replace('"regions": 2', '"regions": 1'), "is damaged:\n  - regions"],
 ])("a counterexample that is %s is refused", async (_, spoil, message) => {

@@ -110,6 +110,17 @@ describe("on a server of somebody else", () => {
     ["with a password", () => [`redis://:${ENCODED}@127.0.0.1:${server.port}`, ...delay]],
     ["as an ACL user, in a database of its own", () => [`redis://ann:${ENCODED}@127.0.0.1:${server.port}/3`, ...delay]],
     ["over TLS", () => [`rediss://:${ENCODED}@localhost:${tlsPort}/1`, ...delay]],
+    // The certificate is not for this address.
+    [
+      "over TLS, unverified",
+      () => [
+        `rediss://:${ENCODED}@127.0.0.1:${tlsPort}?ssl_cert_reqs=none&family=0`,
+        "--faults",
+        "none",
+        "--trace",
+        "on",
+      ],
+    ],
     ["through a unix socket", () => [`unix://:${ENCODED}@${join(folder, "s.sock")}?db=1`, "--faults", "none"]],
     ["with BullMQ", () => [`redis://:${ENCODED}@127.0.0.1:${server.port}`, "--faults", "none", "--queue", "bullmq"]],
   ])("%s: runs, leaves every foreign key and none of its own, and never shows the password", async (_, given) => {
@@ -124,6 +135,20 @@ describe("on a server of somebody else", () => {
     expect(resent).toEqual(expect.arrayContaining(result.findings.map(({ check }) => check)));
     expect(result.findings.length > 0 ? [1] : [0, 2], stderr).toContain(exitCode);
     expect(stdout + stderr + filesOf(cwd)).not.toContain(PASSWORD);
+    await expectUntouched();
+  });
+
+  test.each([
+    ["MONITOR", ["--trace", "on", "--faults", "none"]],
+    ["DEBUG", ["--faults", "redis-sleep(at=0.2s, for=0.1s)", "--allow-faults-on-external"]],
+  ])("that refuses %s is named before a run that needs it begins", async (command, flags) => {
+    const cwd = folderForTest();
+    const { stderr, exitCode } = await start(
+      ["--redis", `redis://ann:${ENCODED}@127.0.0.1:${server.port}`, ...flags, ...load],
+      cwd,
+    );
+    expect(stderr).toContain(`refuses ${command}`);
+    expect(exitCode).toBe(69);
     await expectUntouched();
   });
 

@@ -1,4 +1,4 @@
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync, readdirSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
 import { z } from "zod";
 import { appOptions } from "../../app/options.ts";
@@ -7,6 +7,7 @@ import { didYouMean } from "../../core/config/nearest.ts";
 import { fileKey, flagName, type Given, type Option, type OptionTable, type Origin } from "../../core/config/option.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
 import { loadModule, reasonNotLoaded } from "../../core/load-module.ts";
+import { parseJson, peekJson, readTextFile } from "../../core/text-file.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { whyNotLoadable } from "../module-probe.ts";
 import { benchOptions, compareOptions, exploreOptions, matrixOptions } from "./command-options.ts";
@@ -33,14 +34,22 @@ export interface ConfigFile {
   given(section: string): Given;
 }
 
-const fileNames = [
-  "harness.config.ts",
-  "harness.config.mts",
-  "harness.config.js",
-  "harness.config.mjs",
-  "harness.config.cjs",
-  "harness.config.json",
-];
+const fileNames = ["ts", "mts", "js", "mjs", "cjs", "json", "cts", "jsonc", "json5", "yaml", "yml"].map(
+  (ending) => `harness.config.${ending}`,
+);
+
+/** Warnings of files that look like a configuration, but have a name that is not read. */
+export function unreadConfigFiles(folder: string): string[] {
+  let names: string[] = [];
+  try {
+    names = readdirSync(folder);
+  } catch {
+    // A folder that cannot be listed hides nothing that could be named.
+  }
+  return names
+    .filter((name) => /^(harness|holdfast)\.config(\.\w+)?(\.txt)?$/i.test(name))
+    .map((name) => `Warning: ${name} is not read. A configuration is named harness.config.ts, .js, .json or .yaml.`);
+}
 
 /** Options that are not allowed in a configuration file. */
 const flagsOnly = new Set(["config", "printConfig"]);
@@ -99,21 +108,16 @@ function findConfigFile(folder: string): string | undefined {
   return above === folder || existsSync(join(folder, ".git")) ? undefined : findConfigFile(above);
 }
 
-function hasSection(manifest: string): boolean {
-  try {
-    return "harness" in JSON.parse(readFileSync(manifest, "utf8"));
-  } catch {
-    // If package.json is broken, npm reports it.
-    return false;
-  }
-}
+/** If package.json is broken, npm reports it. */
+const hasSection = (manifest: string): boolean => "harness" in Object(peekJson(manifest));
 
 async function load(path: string, shown: string): Promise<unknown> {
   try {
-    if (path.endsWith(".json")) {
-      const value = JSON.parse(readFileSync(path, "utf8"));
-      return path.endsWith("package.json") ? value.harness : value;
+    if (/\.json[c5]?$/i.test(path)) {
+      const value = parseJson(readTextFile(path));
+      return path.endsWith("package.json") ? Object(value).harness : value;
     }
+    if (/\.ya?ml$/i.test(path)) return await parseYaml(readTextFile(path));
     const reason = await whyNotLoadable(path);
     if (reason !== undefined) throw new UsageError(reason, { code: "BAD_CONFIG" });
     const module = await loadModule(path);
@@ -125,6 +129,12 @@ async function load(path: string, shown: string): Promise<unknown> {
       cause: error,
     });
   }
+}
+
+/** Values stay texts, as on the command line: to YAML, `1.200` and `010` are other numbers. A key without a value is left out. */
+async function parseYaml(text: string): Promise<unknown> {
+  const { parse } = await import("yaml");
+  return parse(text, (_, value) => (value === "" ? undefined : value), { schema: "failsafe", merge: true }) ?? {};
 }
 
 function validate(contents: unknown, shown: string): Contents {

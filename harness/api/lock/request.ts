@@ -1,5 +1,4 @@
 import { randomInt } from "node:crypto";
-import { readFileSync } from "node:fs";
 import { relative, resolve } from "node:path";
 import { trialScenarios } from "../../../workloads/scenarios/registry.ts";
 import { awaitsCommand, numbered, type TopologyName } from "../../contracts/fault.ts";
@@ -9,6 +8,7 @@ import { formatDurationMs } from "../../core/config/units.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
+import { readTextFile } from "../../core/text-file.ts";
 import { type FaultPlan, type PlanContext, resolveEntries } from "../../faults/plan-language/fault-plan.ts";
 import { type FaultEntry, parseEntries } from "../../faults/plan-language/parse.ts";
 import { faultNamed, faultRegistry } from "../../faults/registry.ts";
@@ -222,7 +222,8 @@ export async function readFaults(
 ): Promise<FaultPlan> {
   const entries: FaultEntry[] = [];
   for (const text of texts) {
-    const isFile = /^[^(),\n]+\.(ya?ml|json)$/i.test(text.trim());
+    // A fault ends with its name or a parenthesis, and never like a file.
+    const isFile = /^[^\n]+\.(ya?ml|json[c5]?)$/i.test(text.trim());
     if (!isFile && !/^\s*[[{]/.test(text)) {
       entries.push(...parseEntries({ name: "--faults", text }));
       continue;
@@ -251,7 +252,7 @@ function readJobTime(written: WrittenJobTime, folder: string): JobTime {
 
 function readText(path: string, what: string): string {
   try {
-    return readFileSync(path, "utf8");
+    return readTextFile(path);
   } catch (error) {
     throw new UsageError(`${what} cannot be read: ${messageOf(error)}`, { code: "NO_FILE", cause: error });
   }

@@ -1,10 +1,11 @@
-import { cpSync, existsSync, lstatSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
+import { cpSync, existsSync, lstatSync, readdirSync, realpathSync, statSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
 import type { ConvergeRun } from "../../converge/crdt-run.ts";
 import { campaignOf, mergeRuns, type ShardRun } from "../../converge/merge-shards.ts";
 import { type ConvergePlan, parseConvergePlan } from "../../converge/plan.ts";
 import { UsageError } from "../../core/errors.ts";
 import { writing } from "../../core/storage-error.ts";
+import { readTextFile } from "../../core/text-file.ts";
 import { assembleMatrixResult } from "../../lock/matrix/assemble-matrix.ts";
 import type { Cell, CellOutcome } from "../../lock/matrix/cells.ts";
 import { CELLS_FOLDER, storedOutcome } from "../../lock/matrix/stored-cells.ts";
@@ -230,7 +231,7 @@ function requestOf({ plan, result }: ConvergePart, run: ConvergeRun, options: Ru
 
 function readText(file: string): string {
   try {
-    return readFileSync(file, "utf8");
+    return readTextFile(file);
   } catch {
     throw new UsageError(`${file} is not there: merging needs the whole folder of each run.`, { code: "NO_FILE" });
   }

@@ -1,4 +1,3 @@
-import { readFileSync, statSync } from "node:fs";
 import { basename, resolve } from "node:path";
 import type { ConvergeRun } from "../../converge/crdt-run.ts";
 import type { ConvergePlan } from "../../converge/plan.ts";
@@ -7,22 +6,12 @@ import { runReplay } from "../../converge/run-converge.ts";
 import type { Counterexample } from "../../converge/search/counterexample.ts";
 import { REGION_IDS } from "../../converge/world/region.ts";
 import { shellQuote } from "../../core/config/option.ts";
+import { readTextFile } from "../../core/text-file.ts";
 import { beginConverge, type ConvergeRequest, convergeResult, superviseAdapters } from "../converge/run.ts";
 import type { CommandIo } from "../io.ts";
 import { type PreparedRun, recordRun } from "../run.ts";
 import { lastingPath } from "../stored-run.ts";
 import { crdtOfCounterexample } from "../workloads.ts";
-
-/** Whether a file is a counterexample, and not a plan. Its first bytes show this. */
-export function isCounterexample(path: string): boolean {
-  try {
-    return (
-      statSync(path).isFile() && /"schema":\s*"harness\.counterexample\//.test(readFileSync(path, "utf8").slice(0, 200))
-    );
-  } catch {
-    return false;
-  }
-}
 
 /**
  * Reads a counterexample, whose run then says whether its schedule still fails.
@@ -35,7 +24,7 @@ export function counterexampleReplay(
 ): PreparedRun {
   const shown = lastingPath(named, cwd);
   const path = resolve(cwd, named);
-  const text = readFileSync(path, "utf8");
+  const text = readTextFile(path);
   const stored = parseReplayFile(text, shown);
   const { seed, regions, index, all } = stored;
   const crdt = crdtOfCounterexample(stored.crdt, path, cwd);

@@ -8,12 +8,13 @@ import { lockOptions } from "../../lock/options.ts";
 import { describePlan } from "../../lock/plan/make-lock-plan.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { serializePlan } from "../../results/store.ts";
+import { isCounterexample } from "../../results/stored-document.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { pathOf } from "../config/config-file.ts";
 import { recordConvergeRun } from "../converge/run.ts";
 import { outputRequest, type RequestContext } from "../request.ts";
 import type { PreparedRun } from "../run.ts";
-import { counterexampleReplay, isCounterexample } from "./counterexample.ts";
+import { counterexampleReplay } from "./counterexample.ts";
 import { aboutDefect, defectOf, outcomeOf } from "./defect.ts";
 import { isConvergePlan, planPath, readConvergePlan, readLockPlan } from "./stored-plan.ts";
 

@@ -1,4 +1,4 @@
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { awaitsCommand, type PlannedFault, parseTargets } from "../../contracts/fault.ts";
 import { type LockPlan, parseLockPlan } from "../../contracts/lock-plan.ts";
@@ -7,6 +7,7 @@ import { GENERATOR, refuseOtherGenerator } from "../../converge/generator.ts";
 import { type ConvergePlan, parseConvergePlan } from "../../converge/plan.ts";
 import type { OptionValues } from "../../core/config/option.ts";
 import { impossible, UsageError } from "../../core/errors.ts";
+import { peekJson } from "../../core/text-file.ts";
 import { networkFaults } from "../../faults/proxy/network/registry.ts";
 import { faultNamed } from "../../faults/registry.ts";
 import type { lockOptions } from "../../lock/options.ts";
@@ -105,13 +106,7 @@ function refuseWrongFaults(plan: LockPlan): void {
 }
 
 /** Whether a file is the plan of a convergence run. If it cannot be read, the answer is no, and the next reader throws the error. */
-export function isConvergePlan(path: string): boolean {
-  try {
-    return kindOfPlan(readFileSync(path, "utf8")) === "converge";
-  } catch {
-    return false;
-  }
-}
+export const isConvergePlan = (path: string): boolean => kindOfPlan(peekJson(path)) === "converge";
 
 export function readConvergePlan(path: string): ConvergePlan {
   const stored = readStoredPlan(path, "converge", parseConvergePlan);

@@ -1,10 +1,11 @@
 import { writeFileSync } from "node:fs";
-import { join, resolve } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { commonOptions } from "../../api/config/common-options.ts";
 import { findRunFolder } from "../../api/stored-run.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { listOption, option, text } from "../../core/config/option.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
+import { makeFolders } from "../../core/storage-error.ts";
 import { exportFormats } from "../../history/export/registry.ts";
 import { readStoredHistory } from "../../history/read.ts";
 import { defineCommand, runFolderArgument } from "../command.ts";
@@ -54,6 +55,7 @@ export const command = defineCommand({
     for (const format of wanted) {
       const file = join(resolve(io.cwd, values.to ?? folder), format.file);
       try {
+        makeFolders(dirname(file));
         writeFileSync(file, format.write({ header, events }));
       } catch (error) {
         throw new UsageError(`${file} cannot be written: ${messageOf(error)}.`, { code: "UNWRITABLE", cause: error });

@@ -321,6 +321,7 @@ export function resolveOptions<Table extends OptionTable>(
     if (key in origins) continue;
     const source = withPreset.find((candidate) => candidate.texts[key] !== undefined);
     const given = source?.texts[key];
+    if (source && given) refuseTooLong(source.nameOf(key), given);
     texts[key] = given ?? defaultTexts(option);
     origins[key] = source ? { kind: source.kind, detail: source.nameOf(key) } : defaultOrigin(option);
     values[key] = readOrExplain(source?.nameOf(key) ?? flagText(key, option), given, () => option.read(given));
@@ -329,6 +330,21 @@ export function resolveOptions<Table extends OptionTable>(
       withPreset.push({ kind: "preset", nameOf: () => `--${flagName(key)} ${preset.name}`, texts: preset.values });
   }
   return { values: values as OptionValues<Table>, texts, origins };
+}
+
+/** No name, path or fault is longer. Looking for the nearest name of a longer text would take minutes. */
+const LONGEST_VALUE = 100_000;
+
+function refuseTooLong(name: string, given: readonly string[]): void {
+  const long = given.find(({ length }) => length > LONGEST_VALUE);
+  if (long === undefined) return;
+  const [length, limit] = [long.length, LONGEST_VALUE].map((count) => count.toLocaleString("en"));
+  throw new UsageError(
+    `${name} ${long.slice(0, 20)}...: the value has ${length} characters, and the limit is ${limit}.`,
+    {
+      code: "BAD_VALUE",
+    },
+  );
 }
 
 const defaultTexts = ({ default: texts }: OptionData) => (typeof texts === "string" ? [texts] : texts);

@@ -93,6 +93,13 @@ export type Rate = { perMinute: number } | "max";
 export function parseRate(text: string): Rate {
   const written = text.trim().toLowerCase();
   if (written === "max") return "max";
+  // Many people write a thousand so. Only for a rate per second is the fraction the likely meaning.
+  const [, thousands, rest, per = ""] =
+    /^([1-9]\d{0,2})(?:[,' ]|\.(?!\d+\s*\/\s*s))(\d{3})(\s*\/.*)?$/.exec(written) ?? [];
+  if (thousands !== undefined) {
+    const fraction = String(Number(`${thousands}.${rest}`)).replace(/\.\d{3}$/, "$&0");
+    throw new UnitError(`"${text}" can be read in two ways; write ${thousands}${rest}${per} or ${fraction}${per}.`);
+  }
   const [, number = "", unit = "min"] = /^(\d+(?:\.\d+)?(?:e[+-]?\d+)?)(?:\s*\/\s*([a-z]+))?$/.exec(written) ?? [];
   const factor = perMinute[unit];
   if (number === "" || factor === undefined) {

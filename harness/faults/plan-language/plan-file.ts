@@ -8,7 +8,7 @@ import { type FaultEntry, parseEntries, planError, type Source, type Token, toke
  */
 export function parseStructured(source: Source): FaultEntry[] {
   const lines = new LineCounter();
-  const document = parseDocument(source.text, { lineCounter: lines });
+  const document = parseDocument(withoutJsonComments(source.text), { lineCounter: lines });
   const [error] = document.errors;
   if (error) {
     const { line, col } = lines.linePos(error.pos[0]);
@@ -18,7 +18,11 @@ export function parseStructured(source: Source): FaultEntry[] {
     });
   }
   const top = document.contents;
-  if (top === null) return [];
+  if (top === null || isAbsent(top)) {
+    throw new UsageError(`${source.name} is empty. List faults in it, or write --faults none for a run without any.`, {
+      code: "BAD_FAULT_PLAN",
+    });
+  }
   const list = isMap(top) ? faultsOf(top, source) : top;
   if (isScalar(list) && typeof list.value === "string") return entriesIn(list, source);
   if (isMap(list)) return [mapEntry(list, source)];
@@ -31,6 +35,14 @@ export function parseStructured(source: Source): FaultEntry[] {
       "expected a fault: a text such as redis-pause(for=2s), or a map with its name.",
     );
   });
+}
+
+/** To YAML, a comment in JSON is text. Blanks take its place, so that errors still point at the right column. */
+function withoutJsonComments(text: string): string {
+  if (!/^\s*(?:[[{]|\/[/*])/.test(text)) return text;
+  return text.replace(/"(?:[^"\\\n]|\\.)*"|'[^'\n]*'|(?<![\w:])(\/\/.*|\/\*[\s\S]*?\*\/)/g, (found, comment) =>
+    comment === undefined ? found : found.replace(/./g, " "),
+  );
 }
 
 type YamlMap = Extract<Node, { items: unknown }> & { get(key: string, keepScalar: true): unknown };

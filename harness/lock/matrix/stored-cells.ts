@@ -1,8 +1,9 @@
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { z } from "zod";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
+import { peekJson } from "../../core/text-file.ts";
 import { findingSchema } from "../../results/common-schema.ts";
 import { cellFaultSchema, cellVerdictSchema } from "../../results/matrix-schema.ts";
 import { PLAN_FILE, serializePlan } from "../../results/store.ts";
@@ -45,7 +46,7 @@ export function storeOutcome(folder: string, cell: Cell, outcome: CellOutcome): 
 export function storedOutcome(folder: string, cell: Cell): CellOutcome | undefined {
   const file = join(cellFolder(folder, cell), OUTCOME_FILE);
   if (!existsSync(file)) return undefined;
-  const parsed = outcomeSchema.safeParse(readJson(file));
+  const parsed = outcomeSchema.safeParse(peekJson(file));
   if (!parsed.success || parsed.data.seed !== cell.seed) return undefined;
   const { verdict, reason, checks, findings, faults, durationMs } = parsed.data;
   return {
@@ -56,12 +57,4 @@ export function storedOutcome(folder: string, cell: Cell): CellOutcome | undefin
     durationMs,
     ...(faults === undefined ? {} : { faults }),
   };
-}
-
-function readJson(file: string): unknown {
-  try {
-    return JSON.parse(readFileSync(file, "utf8"));
-  } catch {
-    return undefined;
-  }
 }

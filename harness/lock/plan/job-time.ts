@@ -1,5 +1,6 @@
 import type { JobTime } from "../../contracts/lock-plan.ts";
 import { formatDurationMs, MAX_DURATION_MS, parseDurationMs, UnitError } from "../../core/config/units.ts";
+import { parseJson } from "../../core/text-file.ts";
 
 /** A job time as written: recorded values are still in their file. */
 export type WrittenJobTime = Exclude<JobTime, { kind: "recorded" }> | { kind: "recorded"; file: string };
@@ -34,7 +35,7 @@ export function parseRecordedMs(contents: string): number[] {
   const values = text.startsWith("[")
     ? jsonNumbers(text)
     : text
-        .split(/\r?\n/)
+        .split("\n")
         .map((line) => line.trim())
         .filter((line) => line !== "" && !line.startsWith("#"))
         .map((line) => (/^\d+(\.\d+)?$/.test(line) ? Number(line) : parseDurationMs(line)));
@@ -75,7 +76,7 @@ function recordedFile(inner: string): string {
 }
 
 function jsonNumbers(text: string): number[] {
-  const value: unknown = JSON.parse(text);
+  const value = parseJson(text);
   if (Array.isArray(value) && value.every((entry): entry is number => typeof entry === "number")) return value;
   throw new UnitError("it must hold an array of numbers, in ms.");
 }

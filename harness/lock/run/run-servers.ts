@@ -11,6 +11,7 @@ import { messageOf, UnavailableError } from "../../core/errors.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { FaultNetwork } from "../../faults/fault.ts";
+import { commandsOfFaults } from "../../faults/redis/needed-commands.ts";
 import { faultNamed } from "../../faults/registry.ts";
 import { roleOf } from "../../redis/admin-client.ts";
 import { type FindFaketimeOptions, faketimeEnvironment } from "../../redis/faketime.ts";
@@ -131,7 +132,9 @@ async function openTopology(options: RunServersOptions, runNetwork: RunNetwork |
   const { plan, redis, environment, supervisor, temporaryFolder, keyPrefix, externalServers } = options;
   const network = runNetwork?.nodes;
   if (plan.topology === "external") {
-    const running = await connectExternal({ addresses: externalServers, keyPrefix, network });
+    const needs = commandsOfFaults(plan.rounds.flatMap(({ faults }) => faults));
+    if (plan.trace) needs.push({ by: "--trace on", words: ["MONITOR"] });
+    const running = await connectExternal({ addresses: externalServers, keyPrefix, network, needs });
     const cancelRemoval = removeKeysAfterDeath({
       addresses: externalServers,
       keyPrefix,

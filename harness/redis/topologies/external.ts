@@ -1,14 +1,23 @@
 import { Redis } from "ioredis";
+import { ioredisOptions } from "../../contracts/lock-adapter.ts";
 import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import { type NodeAddress, printableAddress } from "../../core/redis-url.ts";
 import { adminClient, field } from "../admin-client.ts";
 import { isAccepted, OLDEST_VERSION } from "../find-system.ts";
 import { deleteOwnKeys } from "../leftover-keys.ts";
+import { watchServer } from "../monitor.ts";
 import { externalNode, type NodeNetwork, type RedisNodeHandle } from "../node-handle.ts";
 import type { RunningTopology } from "./topology.ts";
 
 const UNKNOWN_VERSION = "unknown";
 const CONNECT_TIMEOUT_MS = 5_000;
+
+/** A command that a run cannot do without, in a form that changes nothing. */
+export interface NeededCommand {
+  /** What needs it: `--trace on`. */
+  by: string;
+  words: readonly [string, ...string[]];
+}
 
 interface ExternalOptions {
   /** As given by `--redis`: one server, or the members of a quorum. */
@@ -16,6 +25,7 @@ interface ExternalOptions {
   /** Prefix of every key of this run. Other keys are never changed. */
   keyPrefix: string;
   network?: NodeNetwork | undefined;
+  needs?: readonly NeededCommand[];
   /** Time to connect and log in, ms. */
   connectTimeoutMs?: number;
 }
@@ -26,9 +36,10 @@ interface ExternalOptions {
  * @throws UnavailableError for a server that cannot be used, and why; without passwords
  */
 export async function connectExternal(options: ExternalOptions): Promise<RunningTopology> {
-  const { addresses, keyPrefix, network, connectTimeoutMs = CONNECT_TIMEOUT_MS } = options;
+  const { addresses, keyPrefix, network, needs = [], connectTimeoutMs = CONNECT_TIMEOUT_MS } = options;
   refuseRepeated(addresses);
   const versions = await Promise.all(addresses.map((address) => inspect(address, connectTimeoutMs)));
+  for (const need of needs) await Promise.all(addresses.map((address) => requireCommand(address, need)));
   const nodes = await Promise.all(
     addresses.map((direct, index) => {
       const version = versions[index] as string;
@@ -68,10 +79,12 @@ export async function withExternalServer<Value>(
 }
 
 /** Options of ioredis for an address. */
-export function clientOptions({ host, port, path, tls, tlsServerName, username, password, db }: NodeAddress) {
+export function clientOptions({ path, ...node }: NodeAddress) {
+  const { host, port, username, password, db } = node;
+  const { tls } = ioredisOptions(node);
   return {
     ...(path === undefined ? { host, port } : { path }),
-    ...(tls ? { tls: tlsServerName === undefined ? {} : { servername: tlsServerName } } : {}),
+    ...(tls && { tls }),
     username,
     password,
     db,
@@ -130,6 +143,24 @@ async function inspect(address: NodeAddress, timeoutMs: number): Promise<string>
   }
 }
 
+/** @throws UnavailableError if the server does not have the command, or does not allow it */
+async function requireCommand(address: NodeAddress, { by, words: [name, ...args] }: NeededCommand): Promise<void> {
+  try {
+    if (name === "MONITOR") {
+      const monitor = watchServer({ address, onLine() {}, onGap() {} });
+      await monitor.watching.finally(() => monitor.close());
+    } else {
+      const client = adminClient({ ...clientOptions(address), enableReadyCheck: false });
+      await client.call(name, ...args).finally(() => client.disconnect());
+    }
+  } catch (error) {
+    throw new UnavailableError(
+      `${printableAddress(address)} refuses ${name}, which ${by} needs (${messageOf(error)}). Allow the command there, or leave out ${by}.`,
+      { code: "EXTERNAL_REDIS", cause: error },
+    );
+  }
+}
+
 function whyNot(info: string): string | undefined {
   const version = field(info, "redis_version");
   if (version !== undefined && !isAccepted(version)) {
@@ -149,7 +180,7 @@ function explained(message: string, { tls, db }: NodeAddress): string {
   if (/ECONNREFUSED|ENOENT/.test(message)) return `nothing listens there (${message})`;
   if (/ENOTFOUND|EAI_AGAIN/.test(message)) return `there is no such host (${message})`;
   if (tls && /certificate|self.signed/i.test(message)) {
-    return `${message}; give the authority's certificate by NODE_EXTRA_CA_CERTS=FILE`;
+    return `${message}; give the authority's certificate by NODE_EXTRA_CA_CERTS=FILE, or accept any with ?ssl_cert_reqs=none`;
   }
   return message;
 }

@@ -157,8 +157,23 @@ interface NodeRedis {
 }
 
 /** The options with which node-redis 4 and 5 reach a node. */
-export const nodeRedisOptions = ({ host, port, tls, tlsServerName, db, username, password }: LockNode) => ({
-  socket: { host, port, ...(tls ? { tls } : {}), ...(tlsServerName ? { servername: tlsServerName } : {}) },
+export const nodeRedisOptions = ({
+  host,
+  port,
+  tls,
+  tlsServerName,
+  tlsSkipsVerification,
+  db,
+  username,
+  password,
+}: LockNode) => ({
+  socket: {
+    host,
+    port,
+    ...(tls ? { tls } : {}),
+    ...(tlsServerName ? { servername: tlsServerName } : {}),
+    ...(tlsSkipsVerification ? { rejectUnauthorized: false } : {}),
+  },
   database: db,
   username,
   password,

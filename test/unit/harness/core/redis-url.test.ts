@@ -45,7 +45,7 @@ describe("parseRedisUrl", () => {
     ["redis://host:0", /0 is not a port/],
     ["redis://host/three", /the database is a number, not "three"/],
     ["redis://host/-1", /the database is a number/],
-    ["redis://host?database=3", /\?database is not known; only \?db is/],
+    ["redis://host?database=3", /\?database is not known; these are: db/],
     ["redis://ann@host", /a user without a password/],
     ["redis://:a%zz@host", /%25/],
     ["unix://tmp/redis.sock", /starts with \//],

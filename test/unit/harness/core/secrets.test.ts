@@ -27,3 +27,12 @@ test("no password is no secret", () => {
   parseRedisUrl("redis://127.0.0.1:6379");
   expect(blankSecrets("redis://127.0.0.1:6379")).toBe("redis://127.0.0.1:6379");
 });
+
+test("a password that is an ordinary word is blanked where credentials stand, and nowhere else", () => {
+  keepSecret("redis");
+  const ordinary = "AUTH failed in redis-pause: use --redis redis://host, or start redis";
+  expect(blankSecrets(ordinary)).toBe(ordinary);
+  expect(blankSecrets("redis://ann:redis@host")).toBe("redis://ann:***@host");
+  expect(blankSecrets('{"password":"redis"}, wrong password redis')).toBe('{"password":"***"}, wrong password ***');
+  expect(blankSecrets("{ name: 'auth', args: [ 'ann', 'redis' ] }")).toBe("{ name: 'auth', args: [ 'ann', '***' ] }");
+});

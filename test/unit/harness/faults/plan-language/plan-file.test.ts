@@ -63,8 +63,7 @@ test.each([
   expect(inFile(text)).toEqual(meant);
 });
 
-test("an empty file is no fault", () => {
-  expect(inFile("")).toEqual([]);
+test("an empty list is no fault", () => {
   expect(inFile("faults: []")).toEqual([]);
 });
 

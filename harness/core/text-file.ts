@@ -1,0 +1,58 @@
+import { readFileSync } from "node:fs";
+import JSON5 from "json5";
+
+/** Every text file of a user enters here. Editors, shells and Git save the same text in many ways. */
+
+/** PowerShell and Notepad write UTF-16. Without a byte order mark, the zero byte of the first character shows it. */
+export function utf16Of([first, second]: Uint8Array): "utf-16le" | "utf-16be" | undefined {
+  if ((first === 0xff && second === 0xfe) || (first !== 0 && second === 0)) return "utf-16le";
+  return (first === 0xfe && second === 0xff) || (first === 0 && second) ? "utf-16be" : undefined;
+}
+
+/** The text of a file, without a byte order mark, and with `\n` at the end of lines. */
+export function readTextFile(path: string): string {
+  const bytes = readFileSync(path);
+  let text: string;
+  try {
+    text = new TextDecoder(utf16Of(bytes) ?? "utf-8", { fatal: true }).decode(bytes);
+  } catch {
+    text = new TextDecoder(utf16Of(bytes) ?? "windows-1252").decode(bytes);
+  }
+  return text.replace(/\r+\n|\r/g, "\n");
+}
+
+/**
+ * Reads JSON, also with comments and trailing commas.
+ * @throws SyntaxError whose message continues a sentence about the file: `its end is missing`
+ */
+export function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    // The tolerant parser is slower, and knows the line of a mistake.
+  }
+  try {
+    return JSON5.parse(text);
+  } catch (error) {
+    throw new SyntaxError(whyNoJson(text, error as JsonError), { cause: error });
+  }
+}
+
+type JsonError = SyntaxError & { lineNumber: number; columnNumber: number };
+
+function whyNoJson(text: string, { message, lineNumber, columnNumber }: JsonError): string {
+  if (text.trim() === "") return "the file is empty";
+  if (message.includes("end of input")) return "its end is missing";
+  const found = /character ('.+') at/.exec(message)?.[1] ?? "character";
+  const hint = /[“”‘’„]/.test(found) ? '; write straight quotes (")' : "";
+  return `it is not JSON (line ${lineNumber}, column ${columnNumber}: unexpected ${found}${hint})`;
+}
+
+/** The content of a JSON file. Undefined if it cannot be read: for a look at a file that another reader will explain. */
+export function peekJson(path: string): unknown {
+  try {
+    return parseJson(readTextFile(path));
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,143 @@
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { describe, expect, test } from "vitest";
+import { readConfigFile, unreadConfigFiles } from "../../../../harness/api/config/config-file.ts";
+import { runLock } from "../../../../harness/api/library.ts";
+import { lockTable, makeLockRequest } from "../../../../harness/api/lock/request.ts";
+import { parseWorkloadText } from "../../../../harness/api/workloads.ts";
+import { fromFlags, resolveOptions } from "../../../../harness/core/config/option.ts";
+import { parseRate } from "../../../../harness/core/config/units.ts";
+import { loadModule } from "../../../../harness/core/load-module.ts";
+import { parseRedisUrl } from "../../../../harness/core/redis-url.ts";
+import { parseJson, readTextFile } from "../../../../harness/core/text-file.ts";
+import { readEvents } from "../../../../harness/history/read.ts";
+import { readResult } from "../../../../harness/results/store.ts";
+import { folderForTest } from "../../../e2e/run-harness.ts";
+
+function saved(name, content) {
+  const folder = folderForTest();
+  writeFileSync(join(folder, name), content);
+  return { folder, path: join(folder, name) };
+}
+
+async function planOf(flags, cwd = ".") {
+  const options = resolveOptions(lockTable, [fromFlags({ seed: ["1"], rounds: ["1"], ...flags })]);
+  return (await makeLockRequest(options, { cwd, argv: [], file: undefined })).plan;
+}
+
+const utf16 = (text) => Buffer.from(text, "utf16le");
+
+describe.each([
+  ["with a byte order mark", (text) => `\ufeff${text}`],
+  ["with CR LF", (text) => text.replaceAll("\n", "\r\n")],
+  ["with CR", (text) => text.replaceAll("\n", "\r")],
+  ["as UTF-16", (text) => utf16(`\ufeff${text}`)],
+  ["as UTF-16 without a mark", utf16],
+  ["as UTF-16, big-endian", (text) => utf16(`\ufeff${text}`).swap16()],
+  ["as Windows-1252", (text) => Buffer.from(text, "latin1")],
+])("saved %s", (_how, save) => {
+  test("a text is the same", () => {
+    expect(readTextFile(saved("a.txt", save("250µs\nzwölf\n")).path)).toBe("250µs\nzwölf\n");
+  });
+
+  test("a fault file has its faults", async () => {
+    const { path } = saved("plan (copy 2).yaml", save("# one fault\n- redis-pause(at=1s, for=2s)\n"));
+    const [round] = (await planOf({ faults: [path] })).rounds;
+    expect(round.faults).toMatchObject([{ name: "redis-pause", trigger: { atMs: 1_000 }, forMs: 2_000 }]);
+  });
+
+  test("a configuration has its values", async () => {
+    const { folder } = saved("harness.config.yaml", save("lock:\n  workers: 6\n  rate: 1.200\n  ttl:\nconverge:\n"));
+    expect((await readConfigFile({ cwd: folder })).given("lock").texts).toEqual({ workers: ["6"], rate: ["1.200"] });
+  });
+});
+
+test.each([
+  ["a byte order mark and CR LF", (text) => `\ufeff${text.replaceAll("\n", "\r\n")}`],
+  ["UTF-16", (text) => utf16(`\ufeff${text}`)],
+])("a history with %s has the same events", async (_how, save) => {
+  const eventsOf = async (file) => {
+    const events = [];
+    for await (const batch of readEvents(file)) events.push(...batch);
+    return events;
+  };
+  const clean = "test/fixtures/histories/late-trace.ndjson";
+  const events = await eventsOf(clean);
+  expect(events.length).toBeGreaterThan(50);
+  expect(await eventsOf(saved("history.ndjson", save(readFileSync(clean, "utf8"))).path)).toEqual(events);
+});
+
+describe("JSON", () => {
+  test("may have comments and trailing commas, in a configuration and in a fault file", async () => {
+    const config = saved(
+      "harness.config.json",
+      '{\n // why\n "lock": { "redis": "redis://h", /* n */ "workers": 6, },\n}',
+    );
+    const { texts } = (await readConfigFile({ cwd: config.folder })).given("lock");
+    expect(texts).toEqual({ redis: ["redis://h"], workers: ["6"] });
+    const { path } = saved("plan.json", '// why\n[\n { "name": "redis-pause", /* long */ "for": "2s", }, // end\n]');
+    expect((await planOf({ faults: [path] })).rounds[0].faults).toMatchObject([{ name: "redis-pause", forMs: 2_000 }]);
+  });
+
+  test.each([
+    ['{\n "a": 1\n "b": 2\n}', "line 3, column 2"],
+    ["{\n “a”: 1 }", "write straight quotes"],
+    ['{ "a": [1, ', "its end is missing"],
+    [" \n", "the file is empty"],
+  ])("that is broken says where and why: %j", (text, message) => {
+    expect(() => parseJson(text)).toThrow(message);
+    expect(() => readResult(saved("result.json", text).folder)).toThrow(message);
+  });
+});
+
+test.each(["", "# later\n", "---\n"])(
+  "a fault file with only %j is refused, and does not mean no faults",
+  async (text) => {
+    await expect(planOf({ faults: [saved("plan.yaml", text).path] })).rejects.toThrow("plan.yaml is empty");
+  },
+);
+
+test("a configuration with a name that is not read gets a warning", () => {
+  expect(unreadConfigFiles(saved("harness.config.toml", "").folder)).toEqual([
+    expect.stringContaining(".toml is not read"),
+  ]);
+  expect(unreadConfigFiles(saved("harness.config.schema.json", "").folder)).toEqual([]);
+});
+
+test("a module in UTF-16 is told to be saved as UTF-8", async () => {
+  await expect(loadModule(saved("lock.ts", utf16("\ufeffexport default {};")).path)).rejects.toThrow(
+    "Save it as UTF-8",
+  );
+});
+
+test("a module with options may lie in a folder with parentheses", () => {
+  expect(parseWorkloadText("./a (2)/lock.ts(retries=3)")).toMatchObject({
+    place: "./a (2)/lock.ts",
+    options: { retries: 3 },
+  });
+});
+
+test("a rate with a separator of thousands is refused with both readings, and so is one without jobs", async () => {
+  for (const text of ["1.200", "1,200", "1 200"]) expect(() => parseRate(text)).toThrow("write 1200 or 1.2.");
+  expect(() => parseRate("1.234/min")).toThrow("write 1234/min or 1.2340/min.");
+  expect(parseRate("1.2340/min")).toEqual({ perMinute: 1.234 });
+  expect(parseRate("1.500/s")).toEqual({ perMinute: 90 });
+  await expect(planOf({ rate: ["1.2"] })).rejects.toThrow("less than one job in 15s");
+});
+
+test("a name of 50 MB is refused with the limit", async () => {
+  await expect(runLock({ lock: "x".repeat(50e6) })).rejects.toMatchObject({
+    exitCode: 64,
+    message: expect.stringMatching(/^.{0,80}50,000,000 characters, and the limit is 100,000\.$/),
+  });
+});
+
+test("the URLs of hosting providers are read, and a path is told how to name a socket", () => {
+  expect(parseRedisUrl("redis://h:1/2?family=0")).toEqual({ host: "h", port: 1, db: 2 });
+  const unverified = { host: "h", port: 1, db: 0, tls: true, tlsSkipsVerification: true };
+  expect(parseRedisUrl("rediss://h:1?ssl_cert_reqs=none")).toEqual(unverified);
+  expect(parseRedisUrl("redis://h:1?ssl=True&ssl_cert_reqs=CERT_NONE")).toEqual(unverified);
+  expect(parseRedisUrl("rediss://h:1?ssl_cert_reqs=required")).not.toHaveProperty("tlsSkipsVerification");
+  expect(() => parseRedisUrl("rediss://h?ssl_cert_reqs=no")).toThrow('"no" is no value of ?ssl_cert_reqs');
+  expect(() => parseRedisUrl("/run/redis.sock")).toThrow("a socket is written unix:///run/redis.sock");
+});
