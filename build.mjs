@@ -19,7 +19,7 @@ import {
 import { createRequire } from "node:module";
 import { basename, dirname, join, relative } from "node:path";
 import { fileURLToPath } from "node:url";
-import { writeCommonJs } from "./build/commonjs.mjs";
+import { bundleForJest, writeCommonJs } from "./build/commonjs.mjs";
 import { pruneTypes } from "./build/prune-types.mjs";
 import { sourceCommit } from "./build/source-commit.mjs";
 import { thirdPartyLicences } from "./build/third-party-licences.mjs";
@@ -111,6 +111,7 @@ async function bundle(esbuild, outdir) {
   chmodSync(join(outdir, "harness/cli/bin.js"), 0o755);
   writeFileSync(join(outdir, "THIRD-PARTY-LICENCES.txt"), thirdPartyLicences(metafile, root));
   copyLua(outdir);
+  return Object.fromEntries(Object.values(metafile.outputs).map(({ entryPoint, exports }) => [entryPoint, exports]));
 }
 
 /** The Lua interpreter of the simulated Redis. The model needs only its WebAssembly. */
@@ -168,8 +169,11 @@ const fresh = mkdtempSync(join(root, "dist.new-"));
 chmodSync(fresh, 0o755);
 try {
   const types = flags.has("--types");
-  await Promise.all([bundle(esbuild, fresh), types ? declareTypes(fresh) : undefined]);
-  for (const entry of alsoByRequire) await writeCommonJs({ outdir: fresh, entry, types });
+  const [exportsOf] = await Promise.all([bundle(esbuild, fresh), types ? declareTypes(fresh) : undefined]);
+  await bundleForJest(esbuild, { root, outdir: fresh });
+  for (const entry of alsoByRequire) {
+    await writeCommonJs({ outdir: fresh, entry, names: exportsOf[`${entry}.ts`], types });
+  }
   if (types) {
     const kept = [...exported.map((entry) => `${entry}.d.ts`), ...alsoByRequire.map((entry) => `${entry}.d.cts`)];
     pruneTypes(join(fresh, "types"), kept);

@@ -2,13 +2,33 @@ import { writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import { pathToFileURL } from "node:url";
 
+/** Jest has its own `require`, which cannot load ES modules. So `testRedis` also exists as real CommonJS. */
+export function bundleForJest(esbuild, { root, outdir }) {
+  return esbuild.build({
+    absWorkingDir: root,
+    entryPoints: ["harness/test-redis/test-redis.ts"],
+    outfile: join(outdir, "harness/test-redis/test-redis.cjs"),
+    bundle: true,
+    platform: "node",
+    format: "cjs",
+    target: "node20.19",
+    logLevel: "warning",
+    define: { "import.meta.url": "moduleUrl" },
+    banner: { js: '"use strict";\nconst moduleUrl = require("node:url").pathToFileURL(__filename).href;' },
+  });
+}
+
 /**
  * Writes `<entry>.cjs` beside a built ES module, and its types: what `require` gets is the same module, so that classes
- * and state exist once. Node loads ES modules by `require` from 20.19 on.
+ * and state exist once. Node loads ES modules by `require` from 20.19 on. It is loaded at the first use of an export other than `testRedis`.
  */
-export async function writeCommonJs({ outdir, entry, types }) {
+export async function writeCommonJs({ outdir, entry, names, types }) {
   const name = basename(entry);
-  writeFileSync(join(outdir, `${entry}.cjs`), `"use strict";\n\nmodule.exports = require("./${name}.js");\n`);
+  const getters = names.map((key) => {
+    const file = key === "testRedis" ? "../test-redis/test-redis.cjs" : `./${name}.js`;
+    return `Object.defineProperty(exports, "${key}", { enumerable: true, get: () => require("${file}").${key} });\n`;
+  });
+  writeFileSync(join(outdir, `${entry}.cjs`), `"use strict";\n\n${getters.join("")}`);
   if (!types) return;
   const module = await import(pathToFileURL(join(outdir, `${entry}.js`)).href);
   const from = `"./${name}.js", { with: { "resolution-mode": "import" } }`;

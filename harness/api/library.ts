@@ -30,6 +30,8 @@ export type { ExploreResult } from "../results/explore-schema.ts";
 export type { LockResult } from "../results/lock-schema.ts";
 export type { MatrixResult } from "../results/matrix-schema.ts";
 export type { Result } from "../results/result-schema.ts";
+export { testRedis } from "../test-redis/test-redis.ts";
+export type * from "../test-redis/types.ts";
 export type { Limit, Property } from "../verdict/property.ts";
 export type { RunOptions } from "./code-options.ts";
 export { type Config, defineConfig } from "./config/config-file.ts";

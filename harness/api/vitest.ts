@@ -2,7 +2,9 @@
  * `import "holdfast/vitest"` adds the matchers `toHold` and `toConverge` to vitest's `expect`. A failed test shows the finding and the events that prove
  * it, or the counterexample. If a run has no verdict, the matcher fails, and its opposite with `not` fails too.
  */
-import { expect } from "vitest";
+import { test as base, expect, type TestAPI } from "vitest";
+import { testRedis } from "../test-redis/test-redis.ts";
+import type { TestRedis, TestRedisOptions } from "../test-redis/types.ts";
 import { holdResults, type Judgement, judgeConvergence, judgeHold, resultOf } from "./assertions.ts";
 
 interface HoldfastMatchers<Return> {
@@ -37,3 +39,16 @@ expect.extend({
 function outcome({ verdict, message }: Judgement, isNot: boolean): { pass: boolean; message: () => string } {
   return { pass: verdict === "unknown" ? isNot : verdict === "yes", message: () => message };
 }
+
+/** A fixture for `test.extend({ redis: redisFixture() })`. Each test that names it gets a Redis of its own. */
+export function redisFixture(options?: TestRedisOptions) {
+  // biome-ignore lint/correctness/noEmptyPattern: vitest reads from this pattern which other fixtures are needed
+  return async ({}: object, use: (redis: TestRedis) => Promise<void>): Promise<void> => {
+    const redis = await testRedis(options);
+    await use(redis);
+    await redis.close();
+  };
+}
+
+/** The `test` of vitest, with the fixture `redis`. */
+export const test: TestAPI<{ redis: TestRedis }> = base.extend<{ redis: TestRedis }>({ redis: redisFixture() });

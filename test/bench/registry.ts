@@ -13,6 +13,7 @@ import { proxyAccuracy } from "./proxy-accuracy.ts";
 import { proxyOverhead } from "./proxy-overhead.ts";
 import { simulation } from "./simulation.ts";
 import { startup } from "./startup.ts";
+import { testRedisReady } from "./test-redis.ts";
 
 /** Every benchmark, in the order of the table. */
 export const benchmarks: readonly Benchmark[] = [
@@ -22,6 +23,7 @@ export const benchmarks: readonly Benchmark[] = [
   lateness,
   proxyOverhead,
   proxyAccuracy,
+  testRedisReady,
   checks,
   simulation,
   convergeRunner,

@@ -115,7 +115,8 @@ describe("installed", () => {
 const { assertHolds } = require("holdfast/assert");
 import("holdfast").then(async (imported) => {
   const { code } = await imported.runLock({ wrokers: 1 }).catch((error) => error);
-  const same = Object.keys(imported).every((key) => imported[key] === required[key]);
+  // For the sake of jest, testRedis exists twice.
+  const same = Object.keys(imported).every((key) => key === "testRedis" || imported[key] === required[key]);
   console.log(same, typeof required.runLock, typeof assertHolds, code);
 });
 `,

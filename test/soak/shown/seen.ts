@@ -17,7 +17,7 @@ export function whatWasSeen(result: LockResult, history: readonly HistoryEvent[]
   const loadStartNs = events.find(({ op, outcome }) => op === "round" && outcome === "load-start")?.atNs ?? 0;
   const faults = result.faults.filter((fault) => fault.arm === arm);
   const errors = faults.flatMap(({ name, error }) => (error === undefined ? [] : [`${name}: ${error}`]));
-  if (errors.length > 0) return `**not as planned**: ${errors.join("; ")}`;
+  if (errors.length > 0) return `NOT AS PLANNED: ${errors.join("; ")}`;
   const [last] = faults.filter(({ injectedAtMs }) => injectedAtMs !== null).slice(-1);
   const startMs = Math.min(...faults.flatMap(({ injectedAtMs }) => (injectedAtMs ? [injectedAtMs] : [])));
   const endMs = Math.max(startMs + 300, ...faults.flatMap(({ healedAtMs }) => healedAtMs ?? []));
@@ -132,7 +132,7 @@ function recovery(faults: LockResult["faults"]): string[] {
 
 function findings(result: LockResult, arm: string): string[] {
   const found = result.findings.filter((finding) => finding.arm === arm);
-  return found.map(({ check, class: kind, count }) => `**${check}** (${kind}, ${count} ×)`);
+  return found.map(({ check, class: kind, count }) => `${check} (${kind}, ${count} ×)`);
 }
 
 function median(acquires: readonly Acquire[]): number {

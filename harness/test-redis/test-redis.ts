@@ -1,0 +1,57 @@
+import { resolve } from "node:path";
+import { type HostProcess, hostProcess } from "./host-process.ts";
+import type { TestFault, TestRedis, TestRedisAddress, TestRedisOptions } from "./types.ts";
+
+/** Starts a Redis with faults for a test. If the test's process ends without `close`, the Redis ends with it. */
+export async function testRedis(options: TestRedisOptions = {}): Promise<TestRedis> {
+  const host = hostProcess();
+  const named = options?.redisBin ?? process.env.HARNESS_REDIS_BIN;
+  const redisBin = typeof named === "string" && named !== "" ? resolve(named) : options?.redisBin;
+  const { id, kind, version, nodes, sentinel } = await host.call("start", options, redisBin);
+  let closed: Promise<void> | undefined;
+  const call: HostProcess["call"] = (name, ...args) =>
+    closed
+      ? Promise.reject(new Error("This testRedis is closed. Call testRedis() for another."))
+      : host.call(name, ...args);
+
+  async function fault(faults: string, client?: string): Promise<TestFault> {
+    const faultIds = await call("fault", id, faults, client);
+    return {
+      heal: async () => (closed ? undefined : call("heal", id, faultIds)),
+      hasFired: () => call("hasFired", id, faultIds),
+    };
+  }
+
+  const close = () => {
+    closed ??= host.call("close", id);
+    return closed;
+  };
+  const redis: TestRedis = {
+    ...addressOf(nodes[0]!),
+    kind,
+    version,
+    nodes: nodes.map(addressOf),
+    sentinel,
+    fault: (faults) => fault(faults),
+    heal: () => call("heal", id, undefined),
+    async client() {
+      const { name, ...address } = await call("addClient", id);
+      return { ...addressOf(address), name, fault: (faults) => fault(faults, name) };
+    },
+    commands: () => call("commands", id).then(inThisRealm),
+    warnings: () => call("warnings", id).then(inThisRealm),
+    advanceClock: (duration) => call("advanceClock", id, duration),
+    reset: () => call("reset", id),
+    close,
+  };
+  return redis;
+}
+
+const addressOf = ({ host, port }: { host: string; port: number }): TestRedisAddress => ({
+  url: `redis://${host}:${port}`,
+  host,
+  port,
+});
+
+/** In jest, a test has other classes `Array` and `Object` than Node itself, and `toStrictEqual` tells them apart. */
+const inThisRealm = <Value>(value: Value): Value => JSON.parse(JSON.stringify(value));
