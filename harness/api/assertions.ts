@@ -17,7 +17,7 @@ import type { MatrixResult } from "../results/matrix-schema.ts";
 import { type Result, resultSchema } from "../results/result-schema.ts";
 import { verdictOf } from "../verdict/verdict.ts";
 import { whatThisIs } from "./code-options.ts";
-import { runFolder } from "./runs.ts";
+import { runFolder } from "./run-folder.ts";
 
 /** Whether a result proves a claim, such as "the lock held". */
 export interface Judgement {

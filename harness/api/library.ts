@@ -2,6 +2,7 @@ import type { CrdtAdapter } from "../contracts/crdt-adapter.ts";
 import type { Reporter } from "../contracts/reporter.ts";
 import type { ProcessAdapterOptions } from "../converge/adapter/process-adapter.ts";
 import type { Result } from "../results/result-schema.ts";
+import type { Config } from "./config/config-file.ts";
 
 /**
  * The exports of `holdfast`: the commands as functions, and the types for your own locks, queues, jobs, CRDTs and reporters.
@@ -34,7 +35,7 @@ export { testRedis } from "../test-redis/test-redis.ts";
 export type * from "../test-redis/types.ts";
 export type { Limit, Property } from "../verdict/property.ts";
 export type { RunOptions } from "./code-options.ts";
-export { type Config, defineConfig } from "./config/config-file.ts";
+export { runFolder } from "./run-folder.ts";
 export type {
   AppRunOptions,
   ComparedSide,
@@ -46,8 +47,10 @@ export type {
   Replayed,
   ReplayOptions,
 } from "./runs.ts";
-export { runFolder } from "./runs.ts";
-export type { ProcessAdapterOptions };
+export type { Config, ProcessAdapterOptions };
+
+/** Types a configuration: `export default defineConfig({ lock: { ttl: "15s" } })`. */
+export const defineConfig = (config: Config): Config => config;
 
 /** Types a user's module: `export default defineReporter({ onResult: (result) => ({ stdout: result.status }) })`. */
 export function defineReporter(reporter: Reporter<Result>): Reporter<Result> {

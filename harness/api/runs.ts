@@ -37,6 +37,7 @@ import { makeMatrixRequest, matrixTable, recordMatrixRun } from "./matrix/matrix
 import { mergeResults, readMergeInputs } from "./merge/merge.ts";
 import { outputRequest } from "./request.ts";
 import { type RecordedRun, type RunRequest, reportRun } from "./run.ts";
+import { runFolder, storedIn } from "./run-folder.ts";
 import { crdtOfCounterexample } from "./workloads.ts";
 
 /** The options of `harness lock`. */
@@ -217,22 +218,6 @@ function sideText(side: ComparedSide, file: string): string {
   if (folder !== undefined) return folder;
   writeFileSync(file, resultText(side));
   return file;
-}
-
-const folders = new WeakMap<object, string>();
-
-/** Remembers where a result was stored, and returns the result. */
-function storedIn<Stored extends Result>(result: Stored, folder: string): Stored {
-  folders.set(result, folder);
-  return result;
-}
-
-/**
- * The folder of a run, absolute: plan.json, history.ndjson, result.json, report.html.
- * Undefined for a result that was not made by this process.
- */
-export function runFolder(result: Result): string | undefined {
-  return folders.get(result);
 }
 
 /** The result of replaying a counterexample. */

@@ -262,6 +262,3 @@ export interface Config extends Section<typeof commonOptions> {
     readonly thresholds?: Readonly<Record<string, number | string>>;
   };
 }
-
-/** Types a configuration: `export default defineConfig({ lock: { ttl: "15s" } })`. */
-export const defineConfig = (config: Config): Config => config;

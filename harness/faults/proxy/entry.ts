@@ -2,8 +2,9 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { getPriority, setPriority } from "node:os";
 import { Channel, parentProcessPort } from "../../core/channel.ts";
+import { DelayErrors } from "./connection/delay-errors.ts";
 import { reduceTimerSlack } from "./connection/delay-line.ts";
-import { ProxyCore, type ProxyEvents } from "./proxy-core.ts";
+import { ProxyCore, type ProxyEvents, realTiming } from "./proxy-core.ts";
 
 const usualPriority = getPriority();
 const highPriority = -10;
@@ -27,6 +28,7 @@ const core = new ProxyCore(
     replied: (exchange) => channel.notify("replied", exchange),
   },
   setHighPriority,
+  realTiming(new DelayErrors()),
 );
 const channel = new Channel<ProxyEvents, ProxyCore>(parentProcessPort(), core);
 

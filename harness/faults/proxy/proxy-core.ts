@@ -3,7 +3,8 @@ import { messageOf } from "../../core/errors.ts";
 import type { CommandWatch } from "../fault.ts";
 import { BusyPoll } from "./connection/busy-poll.ts";
 import { Connection, type Exchange, type SharedState, type Upstream } from "./connection/connection.ts";
-import { type DelayErrors, DelayLine, PreciseTimer } from "./connection/delay-line.ts";
+import type { DelayErrors } from "./connection/delay-errors.ts";
+import { DelayLine, PreciseTimer } from "./connection/delay-line.ts";
 import { watching } from "./network/command-faults.ts";
 import { toxiproxyTimeout } from "./network/connection-faults.ts";
 import { networkFaultNamed } from "./network/registry.ts";
@@ -54,7 +55,7 @@ export interface ProxyEvents {
 export interface ProxyStats {
   /** The active faults: the connections that each was put on, and the commands that it did something to. */
   faults: readonly { id: string; connections: number; commands: number }[];
-  delayErrors: DelayErrors["summary"];
+  delayErrors: DelayErrors["summary"] | undefined;
   /** Processor time of the proxy's process since its start, ms. */
   cpuMs: number;
 }
@@ -74,9 +75,12 @@ interface ProxiedNode {
 /** How the proxy waits for bytes and for the end of a delay. */
 type ProxyTiming = Pick<SharedState, "busyPoll" | "delayLine">;
 
-export function realTiming(): ProxyTiming {
+export function realTiming(errors?: DelayErrors): ProxyTiming {
   const busyPoll = new BusyPoll();
-  return { busyPoll, delayLine: new DelayLine((onTime) => new PreciseTimer(onTime, () => busyPoll.awaitsReply)) };
+  return {
+    busyPoll,
+    delayLine: new DelayLine((onTime) => new PreciseTimer(onTime, () => busyPoll.awaitsReply), errors),
+  };
 }
 
 /**
@@ -196,10 +200,10 @@ export class ProxyCore {
     const { user, system } = process.cpuUsage();
     const stats: ProxyStats = {
       faults: [...this.faults.values()].map(({ id, connections, commands }) => ({ id, connections, commands })),
-      delayErrors: errors.summary,
+      delayErrors: errors?.summary,
       cpuMs: (user + system) / 1000,
     };
-    if (reset) errors.reset();
+    if (reset) errors?.reset();
     return stats;
   }
 

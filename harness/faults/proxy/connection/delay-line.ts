@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
-import { build } from "hdr-histogram-js";
 import TinyQueue from "tinyqueue";
 import type { ActiveFault } from "../network-fault.ts";
+import type { DelayErrors } from "./delay-errors.ts";
 
 /** Bytes that wait to be written, or an action that waits until everything before it has been written. */
 interface QueuedWrite {
@@ -120,7 +120,7 @@ export class WriteQueue implements DelayedWriter {
         nowMs = performance.now();
         // A write is never due before the writes in front of it.
         this.lastDueMs = Math.max(this.lastDueMs, atMs);
-        if (atMs > write.queuedAtMs) this.delayLine.errors.record(nowMs - this.lastDueMs);
+        if (atMs > write.queuedAtMs) this.delayLine.errors?.record(nowMs - this.lastDueMs);
         this.write(write.bytes);
       }
       write.action?.();
@@ -164,12 +164,14 @@ type StartTimer = (onTime: (nowMs: number) => void) => ExactTimer;
 
 /** Wakes every delayed writer at its time. One timer serves all of them. */
 export class DelayLine {
-  readonly errors = new DelayErrors();
+  /** Undefined: nobody asks how exact the delays are. */
+  readonly errors: DelayErrors | undefined;
   private readonly queue = new TinyQueue<{ atMs: number; writer: DelayedWriter }>([], (a, b) => a.atMs - b.atMs);
   private readonly timer: ExactTimer;
   private isWaking = false;
 
-  constructor(startTimer: StartTimer) {
+  constructor(startTimer: StartTimer, errors?: DelayErrors) {
+    this.errors = errors;
     this.timer = startTimer((nowMs) => this.wakeWriters(nowMs));
   }
 
@@ -192,30 +194,6 @@ export class DelayLine {
     }
     this.isWaking = false;
     this.timer.set(this.queue.peek()?.atMs ?? Number.POSITIVE_INFINITY);
-  }
-}
-
-/** How late delayed bytes were written: time of the write - (time of the read + delay asked for). */
-export class DelayErrors {
-  private readonly histogramNs = build({
-    lowestDiscernibleValue: 1,
-    highestTrackableValue: longestErrorNs,
-    numberOfSignificantValueDigits: 3,
-    useWebAssembly: false,
-  });
-
-  record(errorMs: number): void {
-    this.histogramNs.recordValue(Math.max(0, Math.min(longestErrorNs, Math.round(errorMs * 1e6))));
-  }
-
-  get summary(): { count: number; p50Ms: number; p99Ms: number; maxMs: number } {
-    const atMs = (percentile: number) => this.histogramNs.getValueAtPercentile(percentile) / 1e6;
-    const { totalCount, maxValue } = this.histogramNs;
-    return { count: totalCount, p50Ms: atMs(50), p99Ms: atMs(99), maxMs: maxValue / 1e6 };
-  }
-
-  reset(): void {
-    this.histogramNs.reset();
   }
 }
 
@@ -299,7 +277,6 @@ export function reduceTimerSlack(): void {
   }
 }
 
-const longestErrorNs = 60_000_000_000;
 const napCell = new Int32Array(new SharedArrayBuffer(4));
 /** The timer begins to poll this long before its time, ms. A Node timer may be more than a millisecond late. */
 const turningMs = 2;
