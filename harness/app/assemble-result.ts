@@ -1,11 +1,11 @@
 import type { ArmRound } from "../contracts/check.ts";
 import type { AppResult } from "../results/app-schema.ts";
 import { sentence } from "../results/causes.ts";
-import { exitText, who } from "./cause-words.ts";
-import { type AppJudgement, judgeApp, troubleRound } from "./judge.ts";
-import { isStalledCheckKey } from "./locks.ts";
+import { verdictOf } from "../verdict/verdict.ts";
+import { appFindingTexts } from "./finding-texts.ts";
+import { type AppJudgement, judgeApp } from "./judge.ts";
+import { listOf } from "./judged.ts";
 import type { AppPlan } from "./plan.ts";
-import { stopsACopy } from "./trouble.ts";
 
 /** The parts of a result that are neither in the plan nor in the history. */
 interface AppRunMeta
@@ -21,6 +21,7 @@ interface AppRunMeta
     | "environment"
     | "faults"
     | "faultsReason"
+    | "leftOut"
   > {
   /** Why the run was interrupted. Undefined: it was not. */
   interrupted?: string | undefined;
@@ -35,93 +36,55 @@ interface AppRun {
 /** Makes the result of `harness app` from the plan and the history. A pure function. */
 export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult {
   const { interrupted, ...envelope } = meta;
-  const judgement = judgeApp(plan, armRounds);
-  const { findings, help, jobs, locks, takeOvers } = judgement;
-  const trouble = troubleRound(armRounds);
   const missed = interrupted === undefined ? meta.faults.filter(({ error }) => error !== undefined) : [];
-  const happened = meta.faults.filter((fault) => !missed.includes(fault));
+  const judgement = judgeApp(plan, armRounds, missed.length);
+  const { properties, findings, limits, jobs, locks, takeOvers, outcomes } = judgement;
+  const shown = armRounds.find(({ round }) => round === findings[0]?.evidence[0]?.round) ?? armRounds.at(-1);
+  const marks = armRounds.flatMap(({ events }) => events.filter(({ op }) => op === "round"));
   return {
     schema: "harness.result/1",
     kind: "app",
     ...envelope,
-    ...statusOf(judgement, { interrupted, isCalm: trouble === undefined, missed, happened }),
+    status: interrupted === undefined ? verdictOf(properties) : "interrupted",
+    statusReason: interrupted === undefined ? reasonOf(plan, judgement) : sentence(interrupted),
     seed: plan.seed,
     program: [...plan.command],
     workers: plan.workers,
-    jobs,
-    help,
-    takeOvers,
-    locks: locks.filter(({ name }) => !isStalledCheckKey(name)).map(({ unguarded: _, ...lock }) => lock),
+    ...{ properties, limits, jobs, takeOvers, outcomes },
+    help: appFindingTexts[findings[0]?.class ?? ""]?.fix ?? null,
+    locks: locks.map(({ unguarded: _, ofLeader: __, ...lock }) => lock),
     findings: findings.map((finding) => ({ ...finding, evidence: finding.evidence.map((event) => ({ ...event })) })),
-    ...seriesOf(trouble ?? armRounds[0]),
+    ...seriesOf(shown),
+    output: [...new Set(marks.flatMap(({ detail }) => listOf(detail?.output)))],
     warnings: [
       ...missed.map(({ name, target, error }) => sentence(`The fault ${name} on ${target} ${error}`)),
-      ...crashes(armRounds),
+      ...new Set(marks.flatMap(({ outcome, detail }) => (outcome === "warning" ? [`${detail?.text}`] : []))),
       ...ignoredSigterm(armRounds),
       ...unguardedLocks(judgement),
-      ...passedTime(armRounds),
     ],
   };
 }
 
-/** What a verdict depends on besides the findings. */
-interface Circumstances {
-  interrupted: string | undefined;
-  isCalm: boolean;
-  /** The faults that did not happen, and those that did. */
-  missed: AppResult["faults"];
-  happened: AppResult["faults"];
-}
-
-const isStop = ({ name, params }: AppResult["faults"][number]): boolean => stopsACopy(name, params);
-
-/** The first that applies counts: interrupted, failed, unknown, passed. */
-function statusOf(
-  { findings, jobs, takeOvers, doubts }: AppJudgement,
-  { interrupted, isCalm, missed, happened }: Circumstances,
-): Pick<AppResult, "status" | "statusReason"> {
-  if (interrupted !== undefined) return { status: "interrupted", statusReason: sentence(interrupted) };
-  if (findings.length > 0) {
-    const ofEachCheck = findings.filter(
-      ({ check }, index) => findings.findIndex((one) => one.check === check) === index,
-    );
-    return { status: "failed", statusReason: ofEachCheck.map(({ message }) => message).join(" ") };
+/** What broke, or else what could not be tested, or else what the pass stands on. */
+function reasonOf(plan: AppPlan, { properties, jobs, outcomes }: AppJudgement): string {
+  if (properties.length === 0) return "Nothing was recorded.";
+  for (const state of ["violated", "not tested"]) {
+    const messages = properties.flatMap((one) => (one.state === state && "message" in one ? [one.message] : []));
+    if (messages.length > 0) return messages.join(" ");
   }
-  if (doubts.length > 0) return { status: "unknown", statusReason: doubts.join(" ") };
-  const uncounted =
-    jobs.expected === null ? " The run does not know how many jobs were added. So it would not notice a lost one." : "";
-  if (isCalm) {
-    return {
-      status: "passed",
-      statusReason: `There were no faults. So this run does not show what happens when things go wrong.${uncounted}`,
-    };
-  }
-  if (happened.length < missed.length) {
-    const planned = happened.length + missed.length;
-    return {
-      status: "unknown",
-      statusReason: `Only ${happened.length} of ${planned} faults happened. Use more jobs, or longer ones.`,
-    };
-  }
-  if (missed.some(isStop) && !happened.some(isStop)) {
-    return {
-      status: "unknown",
-      statusReason:
-        "No copy stood still, because the copy that was to be paused had too few jobs. Use more jobs, or longer ones.",
-    };
-  }
-  const again =
-    jobs.harmless === 0
-      ? ""
-      : ` ${jobs.harmless === 1 ? "1 effect" : `${jobs.harmless} effects`} came again, with a key by which its receiver knew it.`;
-  const taken =
-    takeOvers === 0
-      ? ""
-      : ` ${takeOvers === 1 ? "1 job was" : `${takeOvers} jobs were`} taken over from a copy that had lost its lock.`;
-  return {
-    status: "passed",
-    statusReason: `These faults happened: ${[...new Set(happened.map(({ name }) => name))].join(", ")}.${taken}${again}${uncounted}`,
-  };
+  const faults = [...new Set(outcomes.map(({ name }) => name))];
+  return [
+    faults.length === 0
+      ? "There were no faults. So this run does not show what happens when things go wrong."
+      : `These faults happened: ${faults.join(", ")}.`,
+    jobs.harmless > 0 &&
+      `${jobs.harmless === 1 ? "1 effect" : `${jobs.harmless} effects`} came again, with a key by which the receiver knew it.`,
+    plan.effects &&
+      jobs.expected === null &&
+      "The run does not know how many jobs were accepted. So it would not notice a lost one.",
+  ]
+    .filter(Boolean)
+    .join(" ");
 }
 
 /** Warns of locks that are deleted without a check of the token. If this did harm, a finding reports it instead. */
@@ -129,11 +92,11 @@ function unguardedLocks({ locks, findings }: AppJudgement): string[] {
   const unguarded = locks.filter((lock) => lock.ofJobs && lock.unguarded).map(({ name }) => name);
   if (unguarded.length === 0 || findings.some((finding) => /^lock (deleted|removed)/.test(finding.class))) return [];
   return [
-    `The program deletes the lock ${unguarded.join(", ")} without looking whose it is. If the lock has run out, this deletes the lock of another copy. Compare the token and delete the key in one script.`,
+    `The program deletes the lock ${unguarded.join(", ")} without looking whose it is. If the lock has run out, this deletes the lock of another worker. Compare the token and delete the key in one script.`,
   ];
 }
 
-/** Warns if copies did not end after SIGTERM, because a deployment kills such a process in the middle of a job. */
+/** Warns if workers did not end after SIGTERM, because a deployment kills such a process in the middle of a job. */
 function ignoredSigterm(armRounds: readonly ArmRound[]): string[] {
   const isStubborn = armRounds.some(({ events }) => events.some(({ detail }) => detail?.ignoredSigterm === true));
   return isStubborn
@@ -141,32 +104,6 @@ function ignoredSigterm(armRounds: readonly ArmRound[]): string[] {
         "The program, or a process that it started, did not end within 10 s after SIGTERM, and was killed. In a deployment, this interrupts its jobs too.",
       ]
     : [];
-}
-
-/** Warns of copies that crashed. */
-function crashes(armRounds: readonly ArmRound[]): string[] {
-  const ends = armRounds.flatMap(({ events }) => events.filter(({ outcome }) => outcome === "crashed"));
-  const [first] = ends;
-  if (!first) return [];
-  const words = first.detail?.lastError ? `: "${first.detail.lastError}"` : "";
-  const what = `${who(first)} ended by itself${exitText(first.detail)}${words}`;
-  return [
-    ends.length === 1
-      ? sentence(`A copy was started again, because ${what}`)
-      : sentence(
-          `Copies were started again ${ends.length} times, because they had ended by themselves. First, ${what}`,
-        ),
-  ];
-}
-
-/** Warns if the run skipped an hour. Some queues wait this long before they redeliver the job of a lost worker. */
-function passedTime(armRounds: readonly ArmRound[]): string[] {
-  const passed = armRounds.flatMap(({ events }) => events.find(({ outcome }) => outcome === "hour-passed") ?? []);
-  const keys = new Set(passed.flatMap(({ detail }) => (Array.isArray(detail?.kept) ? detail.kept : [])));
-  if (keys.size === 0) return [];
-  return [
-    `The queue keeps the jobs of workers that have gone for a long time, in ${[...keys].join(", ")}. The run did not wait for it: it ended all copies, changed the times in Redis as if an hour had passed, and started the copies again.`,
-  ];
 }
 
 const STEPS = 60;

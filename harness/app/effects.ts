@@ -1,8 +1,12 @@
 import { open, stat } from "node:fs/promises";
-import { createServer, type IncomingMessage, type Server } from "node:http";
-import type { AddressInfo } from "node:net";
+import { createServer, type IncomingMessage } from "node:http";
 import { StringDecoder } from "node:string_decoder";
+import { stripVTControlCharacters } from "node:util";
+import { UsageError } from "../core/errors.ts";
+import { sleepUnlessAborted } from "../core/waiting.ts";
+import { serve } from "./http.ts";
 import type { EffectSource, RequestIdentity } from "./plan.ts";
+import { quotable, quotedLines, runCommand, type Shell } from "./shell.ts";
 
 /** Something that a job did to the outside world, such as sending a mail. */
 export interface SeenEffect {
@@ -16,54 +20,124 @@ export interface SeenEffect {
   harmless?: boolean | undefined;
 }
 
-/** Finds the effects of all copies. */
+/** Finds the effects of all workers. */
 export interface EffectWatch {
-  /** A copy has written a line. */
+  /** A worker has written a line. */
   read(worker: number, line: string): void;
-  /** The address for the requests of a copy. Undefined: effects are not requests. */
+  /** The address for the requests of a worker. Undefined: effects are not requests. */
   urlOf(worker: number): string | undefined;
+  /** The receiver of requests carries them out, but answers only when the returned function is called. */
+  hang(): () => void;
+  /** Resolves when all effects that happened before now are known. Rejects if they cannot be read. */
+  caughtUp(): Promise<void>;
   close(): Promise<void>;
 }
 
-/** @param onEffect `worker` is 0 if it is not known which copy had the effect, because all copies write to one file */
+/** `worker` is 0 if it is not known which worker had the effect, as in a file or a database. */
+type OnEffect = (effect: SeenEffect, worker: number) => void;
+
+const unused: EffectWatch = {
+  read() {},
+  urlOf: () => undefined,
+  hang: () => () => {},
+  async caughtUp() {},
+  async close() {},
+};
+
 export async function watchEffects(
-  source: EffectSource,
-  workers: number,
-  onEffect: (effect: SeenEffect, worker: number) => void,
+  source: EffectSource | undefined,
+  { workers, shell, onEffect }: { workers: number; shell: Shell; onEffect: OnEffect },
 ): Promise<EffectWatch> {
-  const unused = { read: () => {}, urlOf: () => undefined };
-  if (source.in === "requests") {
-    const keys = new Set<string>();
-    const servers = await Promise.all(
-      Array.from({ length: workers }, (_, index) =>
-        startEffectServer(source.identity, keys, (effect) => onEffect(effect, index + 1)),
-      ),
-    );
-    return {
-      ...unused,
-      urlOf: (worker) => servers[worker - 1]?.url,
-      close: async () => void (await Promise.all(servers.map((server) => server.close()))),
-    };
-  }
-  const readLine = effectReader(effectPattern(source.pattern));
+  if (source === undefined) return unused;
+  if (source.in === "requests") return { ...unused, ...(await startReceiver(source.identity, workers, onEffect)) };
+  const pattern = new RegExp(source.pattern);
   const read = (worker: number, line: string) => {
-    const effect = readLine(line);
-    if (effect) onEffect(effect, worker);
+    const identity = jobIn(line, pattern);
+    if (identity !== undefined) onEffect({ identity, text: quotable(line.trim()) }, worker);
   };
-  if (source.in === "output") return { ...unused, read, close: async () => {} };
-  return { ...unused, close: await followFile(source.path, (line) => read(0, line)) };
+  if (source.in === "output") return { ...unused, read };
+  if (source.in === "file") return { ...unused, close: await followFile(source.path, (line) => read(0, line)) };
+  return { ...unused, ...(await followCommand(source.command, shell, (line) => read(0, line))) };
 }
 
-/** @throws SyntaxError */
-export const effectPattern = (pattern: string): RegExp => new RegExp(pattern);
+/** A line without colour codes. */
+export const plainLine = (line: string): string => (line.includes("\u001b") ? stripVTControlCharacters(line) : line);
 
-const LONGEST_TEXT = 300;
+/**
+ * The job that a line names: the first group of the pattern, or else its whole match. A logger may have put the message in quotes, as
+ * in JSON and logfmt. Then the pattern is applied to the message, so that the name does not run on into the next field.
+ */
+export function jobIn(line: string, pattern: RegExp): string | undefined {
+  const nameIn = (text: string) => {
+    const match = pattern.exec(text);
+    return match ? (match[1] ?? match[0]) : undefined;
+  };
+  const match = pattern.exec(line);
+  if (match && (match[1] === undefined || !/["\\]/.test(match[1]))) return match[1] ?? match[0];
+  if (!match && !/^\s*\{|="/.test(line)) return undefined;
+  for (const [quoted] of line.matchAll(/"(?:[^"\\]|\\.)*"/g)) {
+    const name = nameIn(plainLine(unquoted(quoted)).trimEnd());
+    if (name !== undefined) return name;
+  }
+  return match?.[1];
+}
 
-/** Finds effects in lines. The first group of the pattern identifies the job. If there is no group, the whole match does. */
-function effectReader(pattern: RegExp): (line: string) => SeenEffect | undefined {
-  return (line) => {
-    const match = pattern.exec(line);
-    return match ? { identity: match[1] ?? match[0], text: line.trim().slice(0, LONGEST_TEXT) } : undefined;
+function unquoted(quoted: string): string {
+  try {
+    return quoted.includes("\\") ? JSON.parse(quoted) : quoted.slice(1, -1);
+  } catch {
+    return quoted.slice(1, -1);
+  }
+}
+
+const ASK_EVERY_MS = 500;
+const ANSWER_LIMIT_MS = 60_000;
+
+/** Runs a command again and again, and reports the lines that are new. It prints all effects so far, in any order. */
+async function followCommand(
+  command: string,
+  shell: Shell,
+  onLine: (line: string) => void,
+): Promise<Pick<EffectWatch, "caughtUp" | "close">> {
+  let known: Map<string, number> | undefined;
+  async function ask(): Promise<void> {
+    const counts = new Map<string, number>();
+    const { failure, lastLines } = await runCommand(command, shell, {
+      signal: AbortSignal.timeout(ANSWER_LIMIT_MS),
+      onLine(raw, isError) {
+        const line = plainLine(raw).trim();
+        if (!isError && line !== "") counts.set(line, (counts.get(line) ?? 0) + 1);
+      },
+    });
+    if (failure !== undefined) {
+      throw new UsageError(`--effect-command ${command} ${failure}.${quotedLines(lastLines)}`, { code: "NO_EFFECTS" });
+    }
+    // What the command prints at first was there before this round.
+    for (const [line, count] of known ? counts : [])
+      for (let seen = known?.get(line) ?? 0; seen < count; seen++) onLine(line);
+    known = counts;
+  }
+  let asking = ask();
+  await asking;
+  const caughtUp = () => {
+    asking = asking.catch(() => {}).then(ask);
+    return asking;
+  };
+  const over = new AbortController();
+  const following = (async () => {
+    while (!over.signal.aborted) {
+      const startedMs = performance.now();
+      // A database may refuse a query now and then. Only an answer that the run waits for must come.
+      await caughtUp().catch(() => {});
+      await sleepUnlessAborted(Math.max(ASK_EVERY_MS, 3 * (performance.now() - startedMs)), over.signal);
+    }
+  })();
+  return {
+    caughtUp,
+    async close() {
+      over.abort();
+      await following;
+    },
   };
 }
 
@@ -95,9 +169,9 @@ async function followFile(path: string, onLine: (line: string) => void): Promise
         const { bytesRead } = await file.read(buffer, 0, READ_BYTES, position);
         if (bytesRead === 0) break;
         position += bytesRead;
-        const lines = (rest + decoder.write(buffer.subarray(0, bytesRead))).split("\n");
+        const lines = (rest + decoder.write(buffer.subarray(0, bytesRead))).split(/\r*\n/);
         rest = lines.pop() ?? "";
-        for (const line of lines) onLine(line);
+        for (const line of lines) onLine(plainLine(line));
       }
     } finally {
       await file.close();
@@ -120,59 +194,52 @@ async function followFile(path: string, onLine: (line: string) => void): Promise
 
 const LONGEST_BODY = 1 << 20;
 
-interface EffectServer {
-  url: string;
-  close(): Promise<void>;
-}
-
 /**
- * A web server for the requests of the program. It accepts every request. Two requests with the same Idempotency-Key are one effect, because
- * a receiver that knows this header ignores the second.
+ * Web servers for the requests of the program, one for each worker. They accept every request. Two requests with the same
+ * Idempotency-Key are one effect, because a receiver that knows this header ignores the second.
  */
-async function startEffectServer(
+async function startReceiver(
   identity: RequestIdentity,
-  knownKeys: Set<string>,
-  onEffect: (effect: SeenEffect) => void,
-): Promise<EffectServer> {
-  const server = createServer((request, response) => {
-    void readBody(request).then(
-      (body) => {
-        const { method = "", url = "/", headers } = request;
-        // These methods only read, so they are no effects.
-        const isEffect = method !== "GET" && method !== "HEAD" && method !== "OPTIONS";
-        const found = isEffect ? identityOf(identity, { url, headers, body }) : undefined;
-        const key = headers["idempotency-key"];
-        const harmless = typeof key === "string" && knownKeys.has(key);
-        if (typeof key === "string") knownKeys.add(key);
-        if (found !== undefined) {
-          onEffect({
-            identity: found,
-            text: `${method} ${url} ${body}`.trim().slice(0, LONGEST_TEXT),
-            key: typeof key === "string" ? key : undefined,
-            harmless: harmless || undefined,
-          });
-        }
-        response.writeHead(200, { "content-type": "application/json" });
-        response.end("{}");
-      },
-      () => response.destroy(),
-    );
-  });
-  await listen(server);
+  workers: number,
+  onEffect: OnEffect,
+): Promise<Pick<EffectWatch, "urlOf" | "hang" | "close">> {
+  const knownKeys = new Set<string>();
+  let hanging: Promise<void> | undefined;
+  async function receive(request: IncomingMessage, worker: number): Promise<void> {
+    const body = await readBody(request);
+    const { method = "", url = "/", headers } = request;
+    // These methods only read, so they are no effects.
+    const found = /^(GET|HEAD|OPTIONS)$/.test(method) ? undefined : identityOf(identity, { url, headers, body });
+    const key = headers["idempotency-key"]?.toString();
+    const harmless = key !== undefined && knownKeys.has(key);
+    if (key !== undefined) knownKeys.add(key);
+    if (found !== undefined)
+      onEffect({ identity: found, text: quotable(`${method} ${url} ${body}`), key, harmless }, worker);
+    await hanging;
+  }
+  const servers = await Promise.all(
+    Array.from({ length: workers + 1 }, (_, worker) =>
+      serve(
+        createServer((request, response) => {
+          receive(request, worker).then(
+            () => response.writeHead(200, { "content-type": "application/json" }).end("{}"),
+            () => response.destroy(),
+          );
+        }),
+      ),
+    ),
+  );
   return {
-    url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
-    async close() {
-      server.closeAllConnections();
-      await new Promise((resolve) => server.close(resolve));
+    urlOf: (worker) => servers[worker]?.url,
+    hang() {
+      let answer = () => {};
+      hanging = new Promise((resolve) => {
+        answer = resolve;
+      });
+      return answer;
     },
+    close: async () => void (await Promise.all(servers.map((server) => server.close()))),
   };
-}
-
-function listen(server: Server): Promise<void> {
-  return new Promise((resolve, reject) => {
-    server.once("error", reject);
-    server.listen(0, "127.0.0.1", resolve);
-  });
 }
 
 async function readBody(request: IncomingMessage): Promise<string> {

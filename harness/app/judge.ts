@@ -1,205 +1,207 @@
 import type { ArmRound, Finding } from "../contracts/check.ts";
-import { groupBy } from "../core/collections.ts";
+import type { HistoryEvent } from "../contracts/history.ts";
+import { count, duration } from "../core/words.ts";
+import { intersects, isInterruption, reachesWorker } from "../history/fault-windows.ts";
+import type { AppResult, FaultOutcome } from "../results/app-schema.ts";
 import { capital } from "../results/causes.ts";
-import { type CopyFault, copyFaults, type Explained, targets } from "./cause-words.ts";
-import { explainAll } from "./duplicate-causes.ts";
-import { appFindingTexts } from "./finding-texts.ts";
-import { stolenFinding } from "./lock-causes.ts";
-import { effectsOf, lockName, repeatedJobs, type SeenHold, type SeenLock, seenHolds, seenLocks } from "./locks.ts";
-import { lostFindings, type Missing, missingJobs, whichJobs } from "./missing-jobs.ts";
+import type { Limit, Property } from "../verdict/property.ts";
+import { eventsOfFault, eventsOfHold, howEnded, type JudgedRound, judgedRound, whatHappened, who } from "./evidence.ts";
+import { judgeGuarantee } from "./judge-guarantee.ts";
+import { judgeRecovery } from "./judge-recovery.ts";
+import { type Judged, judged, listOf } from "./judged.ts";
+import { type SeenLock, seenLocks } from "./locks.ts";
 import type { AppPlan } from "./plan.ts";
-import { MAX_WAIT_MS } from "./trouble.ts";
 
 export interface AppJudgement {
+  properties: Property[];
   findings: Finding[];
-  /** What helps against the worst finding. null: there is none. */
-  help: string | null;
-  jobs: AppJobs;
+  limits: Limit[];
+  /** The jobs of the rounds with faults, or of the calm round if there is no other. */
+  jobs: AppResult["jobs"];
   locks: readonly SeenLock[];
-  /** How many jobs another copy took over, because their holder had lost the lock. */
+  /** How many locks of jobs came to another worker before their holder had released them. */
   takeOvers: number;
-  /** Sentences that say why the run has no verdict. */
-  doubts: string[];
-  /** True: the faults were harmless only because of their timing. */
-  isWorthAnotherTry: boolean;
+  outcomes: FaultOutcome[];
 }
 
-/** The jobs of the round with faults, or of the first round if there is no other. */
-interface AppJobs {
-  /** How many jobs there should be. null: not known. */
-  expected: number | null;
-  /** How many different jobs were done. */
-  done: number;
-  /** Jobs that were done more than once, and whose receiver could not recognise the second time. */
-  twice: number;
-  /** The greatest number of effects of one job. */
-  most: number;
-  /** Repetitions that the receiver recognised. */
-  harmless: number;
-  /** Jobs that were never done, and are no longer in the queue. */
-  lost: number;
-  /** Not done yet when the run ended. */
-  unfinished: number;
-}
-
-/** Finds in the history what the program did wrong. */
-export function judgeApp(plan: AppPlan, armRounds: readonly ArmRound[]): AppJudgement {
-  const calm = armRounds.find(({ round }) => round === 1);
-  const trouble = troubleRound(armRounds);
-  const judged = trouble ?? calm;
-  if (!judged) return nothingRecorded;
-  const { events } = judged;
-  const locks = seenLocks(events);
-  const ofWork = new Set(locks.filter(({ ofJobs }) => ofJobs).map(({ name }) => name));
-  const allHolds = seenHolds(events);
-  const holds = allHolds.filter(({ key }) => ofWork.has(lockName(key)));
-  const repeated = repeatedJobs(events);
-  const explained = explainAll(repeated, { armRound: judged, calm, holds, isCalm: !trouble });
-  const missing = missingJobs({ plan, calm, judged, holds, allHolds });
-  const findings = [
-    ...findingsOf(explained.filter((one) => typeof one !== "string")),
-    ...lostFindings(missing, judged),
-    ...stolenFinding(holds, explained),
-  ];
-  const takeOvers = holds.filter(({ next, release }) => next && !release).length;
-  const harmless = trouble && plan.workers > 1 ? whyHarmless(trouble, holds, takeOvers) : undefined;
+/**
+ * Says for each property whether it held. A pure function of the plan and the history.
+ * @param missed how many of the user's faults did not happen
+ */
+export function judgeApp(plan: AppPlan, armRounds: readonly ArmRound[], missed = 0): AppJudgement {
+  const calmLocks = seenLocks(armRounds[0]?.events ?? []);
+  const isOfJobs = (name: string) => calmLocks.find((lock) => lock.name === name)?.ofJobs;
+  const counting = armRounds.length > 1 ? armRounds.slice(1) : armRounds;
+  const locks = seenLocks(counting.flatMap(({ events }) => events)).map((lock) => ({
+    ...lock,
+    ofJobs: isOfJobs(lock.name) ?? lock.ofJobs,
+  }));
+  const jobLocks = new Set([...calmLocks, ...locks].filter(({ ofJobs }) => ofJobs).map(({ name }) => name));
+  const rounds = armRounds.map((armRound) => judgedRound(armRound, jobLocks));
+  const guarantee = judgeGuarantee(plan, rounds);
+  const recovery = judgeRecovery(plan, rounds, { missed, unfinished: guarantee.jobs.unfinished });
+  const all = [
+    sameSlot(rounds),
+    plan.effects && guarantee,
+    rounds.length > 1 && recovery,
+    plan.check !== undefined && check(plan.check, rounds),
+    plan.never?.length && never(rounds),
+    plan.answerWithinMs !== undefined && answerWithin(plan.answerWithinMs, rounds),
+    jobLocks.size > 0 && ownership(rounds),
+    noCrash(rounds),
+    "command" in plan.work && producer(rounds),
+  ].filter((one) => typeof one === "object");
   return {
-    findings,
-    help: findings[0] ? (appFindingTexts[findings[0].class]?.fix ?? null) : null,
-    jobs: {
-      expected: missing.expected,
-      lost: missing.lost,
-      unfinished: missing.unfinished,
-      done: new Set(effectsOf(events).map(({ job }) => job)).size,
-      twice: repeated.length,
-      most: Math.max(0, ...repeated.map(({ length }) => length), effectsOf(events).length > 0 ? 1 : 0),
-      harmless: effectsOf(events).filter(({ outcome }) => outcome === "fenced").length,
-    },
+    properties: rounds.length === 0 ? [] : all.map(({ property }) => property),
+    findings: all.flatMap(({ findings }) => findings),
+    limits: all.flatMap(({ limits }) => limits),
+    jobs: guarantee.jobs,
     locks,
-    takeOvers,
-    doubts: [
-      ...doubtsOf(plan, { explained, missing, calm, judged, isCalm: !trouble }),
-      ...(harmless ? [harmless.doubt] : []),
-    ],
-    isWorthAnotherTry: harmless?.isByChance === true,
+    takeOvers: rounds.flatMap(({ holds }) => holds).filter(({ next, release }) => next && !release).length,
+    outcomes: recovery.outcomes,
   };
 }
 
-/** The round with faults. There may be several, if the faults of the first ones did no harm. Then the last one counts. */
-export const troubleRound = (armRounds: readonly ArmRound[]): ArmRound | undefined =>
-  armRounds.findLast(({ round }) => round > 1);
-
-const nothingRecorded: AppJudgement = {
-  findings: [],
-  help: null,
-  jobs: { expected: null, done: 0, twice: 0, most: 0, harmless: 0, lost: 0, unfinished: 0 },
-  locks: [],
-  takeOvers: 0,
-  doubts: ["Nothing was recorded."],
-  isWorthAnotherTry: false,
-};
-
-function findingsOf(explained: readonly Explained[]): Finding[] {
-  const classes = groupBy(explained, (one) => one.class);
-  return [...classes.values()]
-    .map((all) => all.toSorted((a, b) => b.clarity - a.clarity))
-    .sort(([a], [b]) => (b?.clarity ?? 0) - (a?.clarity ?? 0))
-    .flatMap((all) => {
-      const [{ clarity: _, ...best }] = all as [Explained];
-      return [{ check: "duplicates", arm: "app", count: all.length, ...best }];
-    });
+interface Case {
+  round: JudgedRound;
+  event: HistoryEvent;
 }
 
-/** Finds job names that begin with the same number and then differ. They may be one job with a timestamp after it. */
-function alikeNames({ work }: AppPlan, armRound: ArmRound | undefined): readonly string[] | undefined {
-  // If the run adds the jobs, it knows their names or their number.
-  if (work.from !== "program") return undefined;
-  const names = [...new Set(effectsOf(armRound?.events ?? []).map(({ job = "" }) => job))];
-  const numberOf = (name: string) => /^\D*\d[\p{L}\p{N}_-]*/u.exec(name)?.[0] ?? name;
-  return [...groupBy(names, numberOf).values()].find(({ length }) => length > 1);
+const casesOf = (rounds: readonly JudgedRound[], eventsOf: (round: JudgedRound) => HistoryEvent[]): Case[] =>
+  rounds.flatMap((round) => eventsOf(round).map((event) => ({ round, event })));
+
+/** The fault that began last before an event, if the step of the event has one. */
+function faultBefore({ round, event }: Case) {
+  const stepNs = round.marks("step").findLast(({ atNs }) => atNs <= event.atNs)?.atNs ?? 0;
+  const faults = round.faults.filter((fault) => fault.startNs >= stepNs && fault.startNs <= event.atNs);
+  return faults.findLast((fault) => event.worker === 0 || reachesWorker(fault, event.worker)) ?? faults.at(-1);
 }
 
-interface Doubted {
-  explained: readonly (Explained | string)[];
-  missing: Missing;
-  calm: ArmRound | undefined;
-  judged: ArmRound;
-  isCalm: boolean;
+/** One finding for these events, with the first few and the fault before them as its evidence. */
+function findingOf(
+  check: string,
+  name: string,
+  cases: readonly Case[],
+  say: (first: HistoryEvent) => string,
+): Omit<Finding, "arm">[] {
+  const [first] = cases;
+  if (!first) return [];
+  const fault = faultBefore(first);
+  const shown = cases.filter(({ round }) => round === first.round).slice(0, 4);
+  const evidence = [...(fault ? eventsOfFault(fault) : []), ...shown.map(({ event }) => event)].sort(
+    (a, b) => a.atNs - b.atNs,
+  );
+  const when = fault ? `Before that, ${whatHappened(fault)}.` : "There was no fault.";
+  return [{ check, class: name, count: cases.length, message: `${capital(say(first.event))}. ${when}`, evidence }];
 }
 
-function doubtsOf(plan: AppPlan, { explained, missing, calm, judged, isCalm }: Doubted): string[] {
-  const doubts = explained.filter((one) => typeof one === "string").slice(0, 1);
-  if (effectsOf(judged.events).length === 0) doubts.push("No copy did any job after things had begun to go wrong.");
-  if (missing.surplus > 0) {
-    const { expected } = missing;
-    doubts.push(
-      `${(expected ?? 0) + missing.surplus} different effects were seen of ${expected} jobs. So a job that is done twice seems to be two jobs: ` +
-        `its name is more than the job, such as "${effectsOf(judged.events).at(-1)?.job}". Let the parentheses in --effect hold only what names the job.`,
-    );
-  }
-  const alike = alikeNames(plan, judged) ?? [];
-  if (alike.length > 0 && !isCalm && !alikeNames(plan, calm)) {
-    doubts.push(
-      `"${alike[0]}" and "${alike[1]}" count as two jobs. If they are one, it was done twice: let the parentheses in --effect hold only what names the job.`,
-    );
-  }
-  if (missing.unfinished > 0) {
-    const were = missing.unfinished === 1 ? "was" : "were";
-    doubts.push(
-      `${missing.unfinished} of ${missing.expected} jobs ${were} not done when the run ended, and ${missing.unfinishedBecause}`,
-    );
-  }
-  if (missing.neverDone.length > 0) {
-    const { length } = missing.neverDone;
-    doubts.push(
-      `No effect was seen of ${whichJobs(length, missing.neverDone)}, even without faults, although Redis had ${length === 1 ? "it" : "them"}. ` +
-        "If each job has an effect, the program loses these: look in its output for errors. If some jobs have none, do not add them in the test.",
-    );
-  }
-  const [firstOpen] = missing.doneButOpen;
-  if (firstOpen) {
-    const { length } = missing.doneButOpen;
-    const jobs = missing.doneButOpen.map(([job]) => job);
-    doubts.push(
-      `${capital(whichJobs(length, jobs))} ${length === 1 ? "was" : "were"} done, but Redis still has ${length === 1 ? "it" : "them"} as open (${firstOpen[1]}). ` +
-        "The program may do such jobs again later than the run waited.",
-    );
-  }
-  if (missing.mayBeDone) {
-    doubts.push(
-      `No effect was seen of ${missing.which}, although copies took the work for done. ` +
-        "Either a copy had the effect, and was ended before it told of it. Or the program notes a job as done before it does it, and the job is lost. Look whether the receiver has it, or test with --effect-http or --effect-file, which see effects where they arrive.",
-    );
-  }
-  return doubts;
+function check(command: string, rounds: readonly JudgedRound[]): Judged {
+  const runs = casesOf(rounds, (round) => round.marks("check"));
+  const failed = runs.filter(({ event: { detail } }) => detail?.failure !== undefined && !detail.wasEnded);
+  const hasLostWrites = ({ round }: Case) =>
+    round.faults.some(({ effects }) => effects.takesKeys) &&
+    round.marks("step").every(({ detail }) => detail?.name !== "trouble");
+  const counted = failed.filter((one) => !hasLostWrites(one));
+  const [first] = counted;
+  const faults = first?.round.faults ?? [];
+  const when =
+    faults.length === 0 ? "without any fault" : `after ${[...new Set(faults.map(({ name }) => name))].join(", ")}`;
+  const message = `${command} ${first?.event.detail?.failure} ${when}.`;
+  return judged("check", {
+    findings: first
+      ? [
+          {
+            check: "check",
+            class: "check failed",
+            count: counted.length,
+            message,
+            evidence: faults.flatMap(eventsOfFault),
+          },
+        ]
+      : [],
+    lines: listOf(first?.event.detail?.lines),
+    doubts: runs.length === 0 || runs.some(({ event }) => event.detail?.wasEnded) ? [`${command} did not end.`] : [],
+    limits: failed.length > counted.length ? ["The check failed after Redis had lost writes in a failover."] : [],
+    tested: { checks: runs.length },
+  });
 }
 
-/** Why the faults could do no harm to a program that uses locks. `isByChance`: they may do harm at other moments. */
-function whyHarmless(
-  trouble: ArmRound,
-  holds: readonly SeenHold[],
-  takeOvers: number,
-): { doubt: string; isByChance: boolean } | undefined {
-  if (holds.length === 0) return undefined;
-  if (takeOvers === 0) {
-    const leaseMs = Math.min(...holds.map(({ grant }) => Number(grant.detail?.leaseMs ?? Number.POSITIVE_INFINITY)));
-    const isByChance = leaseMs <= MAX_WAIT_MS;
-    const help = isByChance
-      ? "Use longer jobs, or more jobs."
-      : `The lock ends only after ${leaseMs / 1000} s. Use a shorter lease for the test, or longer faults.`;
-    const doubt = `No copy lost the lock of a job while it did the job. So nothing could go wrong. ${help}`;
-    return { doubt, isByChance };
-  }
-  const stops = copyFaults(trouble).filter(({ effects }) => effects.worker === "stopped");
-  const wasReplaced = (stop: CopyFault) =>
-    holds.some(
-      ({ next, release, ...hold }) =>
-        next && !release && targets(stop, hold) && next.grant.atNs > stop.startNs && next.grant.atNs < stop.endNs,
-    );
-  if (stops.length === 0 || stops.some(wasReplaced)) return undefined;
-  return {
-    doubt:
-      "A copy stood still, and no other took over a job from it: it had none in hand just then, or went on before the queue gave it to another. Run it again, or let the copy stand still for longer.",
-    isByChance: true,
-  };
+function never(rounds: readonly JudgedRound[]): Judged {
+  const lines = casesOf(rounds, (round) => round.ofWorkers("never"));
+  const say = (event: HistoryEvent) =>
+    `${who(event)} printed "${event.detail?.text}", which matches ${event.detail?.pattern}`;
+  return judged("never", { findings: findingOf("never", "forbidden line", lines, say), tested: {} });
+}
+
+/** A worker that the test has paused or killed cannot answer. */
+function answerWithin(limitMs: number, rounds: readonly JudgedRound[]): Judged {
+  const answers = casesOf(rounds, ({ events }) => events.filter(({ op }) => op === "deliver"));
+  const sentNs = ({ atNs, detail }: HistoryEvent) => atNs - Number(detail?.tookMs) * 1e6;
+  const late = answers.filter(
+    ({ round, event }) => event.atNs - sentNs(event) - round.stalledNs(sentNs(event), event.atNs) > limitMs * 1e6,
+  );
+  const counted = late.filter(
+    ({ round, event }) =>
+      !round.faults.some(
+        (fault) =>
+          fault.process !== undefined &&
+          isInterruption(fault) &&
+          fault.effects.worker !== "told to end" &&
+          reachesWorker(fault, event.worker) &&
+          intersects(fault, sentNs(event), event.atNs + 1e9),
+      ),
+  );
+  const say = ({ detail = {} }: HistoryEvent) =>
+    `${count(counted.length, "request")} waited for longer than ${duration(limitMs * 1e6)}. ${detail.request} ${detail.status === 0 ? "had no answer" : "was answered"} after ${duration(Number(detail.tookMs) * 1e6)}`;
+  return judged(`answer within ${duration(limitMs * 1e6)}`, {
+    findings: findingOf("answers", "late answer", counted, say),
+    doubts: answers.length === 0 ? ["No request came to APP_URL."] : [],
+    limits:
+      late.length > counted.length
+        ? [`${count(late.length - counted.length, "request")} waited for a worker that the test had paused or killed.`]
+        : [],
+    tested: { requests: answers.length },
+  });
+}
+
+function ownership(rounds: readonly JudgedRound[]): Judged {
+  const holds = rounds.flatMap((round) => round.holds);
+  const stolen = holds.filter(({ isStolen }) => isStolen);
+  const findings = stolen.slice(0, 1).map((hold) => ({
+    check: "locks",
+    class: "lock deleted",
+    count: stolen.length,
+    message: `${capital(who(hold.release ?? hold))} deleted the lock ${hold.key} of ${who(hold)}.`,
+    evidence: eventsOfHold(hold),
+  }));
+  return judged("ownership", { findings, tested: { locks: holds.length } });
+}
+
+/** A worker may end with code 0, for example after a number of jobs. */
+function noCrash(rounds: readonly JudgedRound[]): Judged {
+  const crashes = casesOf(rounds, (round) => round.ofWorkers("crashed").filter(({ detail }) => detail?.code !== 0));
+  const say = (event: HistoryEvent) =>
+    `${howEnded(event)}${event.detail?.lastError ? `: "${event.detail.lastError}"` : ""}`;
+  return judged("no crash", { findings: findingOf("crashes", "worker crashed", crashes, say), tested: {} });
+}
+
+function producer(rounds: readonly JudgedRound[]): Judged {
+  const failures = casesOf(rounds, (round) => round.marks("producer"));
+  const findings = findingOf(
+    "producer",
+    "producer failed",
+    failures,
+    ({ detail }) => `${detail?.command} ${detail?.failure}`,
+  );
+  return judged("producer", { findings, lines: listOf(failures[0]?.event.detail?.lines), tested: {} });
+}
+
+/** Only a cluster refuses such commands, so the property is listed only if one did. */
+function sameSlot(rounds: readonly JudgedRound[]): Judged | undefined {
+  const refusals = casesOf(rounds, (round) => round.ofWorkers("cross-slot"));
+  const say = (event: HistoryEvent) =>
+    `Redis Cluster refused ${event.detail?.command} of ${who(event)}: ${event.detail?.text}`;
+  return refusals.length === 0
+    ? undefined
+    : judged("same slot", { findings: findingOf("cluster", "cross slot", refusals, say), tested: {} });
 }

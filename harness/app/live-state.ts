@@ -1,212 +1,92 @@
-import type { FaultWorker } from "../faults/fault.ts";
-import type { ArmedTrigger, TriggerEvent, TriggerLine } from "../faults/triggers.ts";
 import type { LockStep } from "./lock-traffic.ts";
 import { lockName } from "./locks.ts";
+import type { WorkInHand } from "./moments.ts";
 
-/** How long the first effect may take on an idle machine, ms. */
-export const FIRST_EFFECT_LIMIT_MS = 30_000;
-/** How long to wait for the last effects when no work is left, ms. */
-const SETTLE_MS = 700;
+/** A lock that has not been released. Times are ns since the start of the run. */
+export interface LiveHold {
+  key: string;
+  worker: number;
+  incarnation: number;
+  sinceNs: number;
+  untilNs: number;
+  /** When it was last renewed, and when somebody last asked for it in vain. */
+  renewedNs: number;
+  refusedNs: number;
+}
 
-/** In the calm round, a lock that expired without a release means a long job. The run waits this long for it, ms. */
-const OVERRUN_MS = 15_000;
-
-const HOUR_MS = 3_600_000;
-
-/** The state of a running round. */
+/** What a running round knows by now. Times are ns since the start of the run, and 0 stands for never. */
 export interface LiveState {
+  /** The names of the jobs that had an effect. */
+  readonly done: ReadonlySet<string>;
   figures: { effects(): number; repeated(): number };
   /** Returns true for the first effect of this identity. */
   noteEffect(identity: string, worker: number): boolean;
-  /** @param incarnation which start of the copy sent the command */
+  /** A worker has done something useful: it had an effect, or answered a request. 0: some worker. */
+  noteWork(worker: number): void;
+  /** A worker has asked Redis for work, and Redis has accepted the command. */
+  noteAsked(worker: number): void;
   noteStep(step: LockStep, incarnation: number): void;
-  noteAllAdded(): void;
-  /** How many different jobs were done. */
-  done(): number;
-  /** When the last effect came or the last job was added, ms. */
-  lastMs(): number;
-  /** The quiet time after which the work counts as done, ms. */
-  settleMs(): number;
-  /**
-   * Whether no copy holds the lock of a job, and no effect has come for a while. Only the time since `sinceMs` counts.
-   */
-  isIdle(sinceMs: number): boolean;
+  /** When this worker last worked. Without a worker: when any did. */
+  workedNs(worker?: number): number;
+  /** When this worker last worked, or asked for work. */
+  activeNs(worker: number): number;
+  /** When this key was last acquired. */
+  grantedNs(key: string): number;
   isWork(key: string): boolean;
-  /** Aborted when others have taken over, and released, every lock of a job that this copy holds now. */
-  takenOver(worker: number): AbortSignal;
-  /** Does any copy hold a lock of a job? */
-  hasWork(): boolean;
-  /** The keys of locks whose holder has ended, and that will run out within an hour. */
-  abandoned(incarnationOf: (worker: number) => number): string[];
+  /** The locks of jobs that have not been released, also those whose lease has ended. */
+  holds(): LiveHold[];
   workInHand(worker: number): WorkInHand;
 }
 
-/** @param workLocks the names of the locks of jobs; a calm round adds those that their holders release */
-export function liveState({ isCalm, workLocks }: { isCalm: boolean; workLocks: Set<string> }): LiveState {
-  const seen = new Set<string>();
-  const held = new Map<string, { worker: number; incarnation: number; sinceMs: number; untilMs: number }>();
-  /** When the last effect of each copy came, ms. */
-  const effectMs = new Map<number, number>();
-  const awaited: { worker: number; left: Set<string>; taken: AbortController }[] = [];
+interface LiveOptions {
+  now(): number;
+  /** The names of the locks of jobs. Undefined, in the calm round: those that their holders release. */
+  jobLocks: ReadonlySet<string> | undefined;
+}
+
+export function liveState({ now, jobLocks }: LiveOptions): LiveState {
+  const done = new Set<string>();
+  const released = new Set<string>();
+  const held = new Map<string, LiveHold>();
+  const [worked, asked, granted] = [new Map<number, number>(), new Map<number, number>(), new Map<string, number>()];
   let effects = 0;
-  let lastMs = performance.now();
-  let longestGapMs = 0;
-  const isWork = (key: string) => workLocks.has(lockName(key));
+  const isWork = (key: string) => (jobLocks ?? released).has(lockName(key));
+  const holds = () => [...held.values()].filter(({ key }) => isWork(key));
+  const noteWork = (worker: number) => void worked.set(worker, now());
   return {
-    figures: { effects: () => effects, repeated: () => effects - seen.size },
+    done,
+    figures: { effects: () => effects, repeated: () => effects - done.size },
     noteEffect(identity, worker) {
-      const now = performance.now();
-      effectMs.set(worker, now);
-      if (effects > 0) longestGapMs = Math.max(longestGapMs, now - lastMs);
+      noteWork(worker);
       effects += 1;
-      lastMs = now;
-      const isFirst = !seen.has(identity);
-      seen.add(identity);
-      return isFirst;
+      return done.size < done.add(identity).size;
     },
-    takenOver(worker) {
-      const taken = new AbortController();
-      const left = new Set([...held].flatMap(([key, hold]) => (hold.worker === worker && isWork(key) ? [key] : [])));
-      if (left.size > 0) awaited.push({ worker, left, taken });
-      return taken.signal;
-    },
+    noteWork,
+    noteAsked: (worker) => void asked.set(worker, now()),
     noteStep({ step, key, worker, holder, leaseMs = Number.POSITIVE_INFINITY }, incarnation) {
-      if (step === "released") {
+      if (jobLocks && !isWork(key)) return;
+      const atNs = now();
+      const hold = held.get(key);
+      const untilNs = atNs + leaseMs * 1e6;
+      if (step === "granted" || step === "refused") asked.set(worker, atNs);
+      if (step === "granted") {
+        held.set(key, { key, worker, incarnation, sinceNs: atNs, renewedNs: atNs, refusedNs: 0, untilNs });
+        granted.set(key, atNs);
+      } else if (step === "released") {
         held.delete(key);
-        for (const { left, taken, ...one } of awaited) {
-          if (worker !== one.worker && left.delete(key) && left.size === 0) taken.abort();
-        }
-        if (isCalm && holder === worker) workLocks.add(lockName(key));
-      } else if (step !== "refused") {
-        const now = performance.now();
-        const sinceMs = step === "extended" ? (held.get(key)?.sinceMs ?? now) : now;
-        held.set(key, { worker, incarnation, sinceMs, untilMs: now + leaseMs });
-      }
+        if (holder === worker) released.add(lockName(key));
+      } else if (hold) Object.assign(hold, step === "refused" ? { refusedNs: atNs } : { renewedNs: atNs, untilNs });
     },
-    noteAllAdded() {
-      lastMs = performance.now();
-    },
-    done: () => seen.size,
-    lastMs: () => lastMs,
-    settleMs,
+    workedNs: (worker) => (worker === undefined ? Math.max(0, ...worked.values()) : (worked.get(worker) ?? 0)),
+    activeNs: (worker) => Math.max(worked.get(worker) ?? 0, asked.get(worker) ?? 0),
+    grantedNs: (key) => granted.get(key) ?? 0,
     isWork,
-    isIdle: (sinceMs) =>
-      performance.now() - Math.max(lastMs, sinceMs) > (effects > 0 ? 3 * settleMs() : FIRST_EFFECT_LIMIT_MS) &&
-      !hasWork(),
-    hasWork,
-    abandoned(incarnationOf) {
-      const now = performance.now();
-      return [...held].flatMap(([key, { worker, incarnation, untilMs }]) =>
-        untilMs > now && untilMs <= now + HOUR_MS && incarnation < incarnationOf(worker) ? [key] : [],
-      );
-    },
+    holds,
     workInHand(worker) {
-      const own = locksOfJobs().filter((hold) => hold.worker === worker);
+      if (jobLocks?.size === 0) return "job";
+      const own = holds().filter((hold) => hold.worker === worker && hold.untilNs > now());
       if (own.length === 0) return "none";
-      return own.some(({ sinceMs }) => sinceMs > (effectMs.get(worker) ?? 0)) ? "job" : "done job";
-    },
-  };
-
-  // Without locks, only a long quiet time shows that no copy works any more.
-  function settleMs(): number {
-    return SETTLE_MS + (workLocks.size === 0 ? 2 * longestGapMs : 0);
-  }
-
-  /** @param overrunMs how long a lock counts after its end, if nobody has released it */
-  function locksOfJobs(overrunMs = 0) {
-    const now = performance.now();
-    return [...held].flatMap(([key, hold]) => (hold.untilMs + overrunMs > now && isWork(key) ? [hold] : []));
-  }
-
-  function hasWork(): boolean {
-    return locksOfJobs(isCalm ? OVERRUN_MS : 0).length > 0;
-  }
-}
-
-interface MomentOptions {
-  workers(): readonly FaultWorker[];
-  workInHand(worker: number): Promise<WorkInHand>;
-}
-
-/** The work that a copy has now: a job before its effect, a job after its effect, or none. */
-type WorkInHand = "job" | "done job" | "none";
-
-/** The events for which faults wait, such as the third job of the second copy. */
-export interface Moments {
-  /** @param onTrigger is called when the event of a fault happens; returns false if the fault no longer waits */
-  arm(triggers: readonly (readonly ArmedTrigger[])[], onTrigger: (line: TriggerLine) => boolean): void;
-  /** Reports an event of a copy. */
-  come(worker: number, event: TriggerEvent): void;
-}
-
-interface Waiting extends ArmedTrigger {
-  worker: number;
-  seen: number;
-  isLooking: boolean;
-}
-
-/**
- * A copy should be stopped before the effect of its job. After this many tries, a stop after the effect is accepted.
- */
-const TRIES_FOR_A_JOB = 5;
-/** After this many tries, a copy is stopped even if it has no job. */
-const MAX_TRIES = 50;
-
-/**
- * The workers of Holdfast stop themselves exactly at the event for which a fault waits. The program of a user is stopped from outside, a little
- * later. Its job may be done by then. In this case the program goes on at once, and the fault waits for the next event.
- */
-export function createMoments({ workers, workInHand }: MomentOptions): Moments {
-  let waiting: Waiting[] = [];
-  let onTrigger: (line: TriggerLine) => boolean = () => false;
-
-  async function stopAtWork(moment: Waiting): Promise<void> {
-    const copy = workers()[moment.worker - 1];
-    if (!copy || moment.isLooking) return;
-    moment.isLooking = true;
-    try {
-      await copy.stop();
-      const inHand = await workInHand(moment.worker);
-      const tries = moment.seen - moment.nth;
-      if (inHand === "job" || tries >= (inHand === "none" ? MAX_TRIES : TRIES_FOR_A_JOB)) {
-        waiting = waiting.filter((other) => other !== moment);
-        if (onTrigger(lineOf(moment))) return;
-      }
-      await copy.resume();
-    } catch {
-      // The copy has ended in the meantime. The copy that replaces it will have such an event too.
-    } finally {
-      moment.isLooking = false;
-    }
-  }
-
-  return {
-    arm(triggers, listener) {
-      onTrigger = listener;
-      waiting = triggers.flatMap((each, index) =>
-        each.map((trigger) => ({ ...trigger, worker: index + 1, seen: 0, isLooking: false })),
-      );
-    },
-    come(worker, event) {
-      for (const moment of waiting) {
-        if (moment.worker !== worker || moment.event !== event) continue;
-        moment.seen += 1;
-        // If the targets of a fault are not copies, the run counts the events itself.
-        if (moment.nth === 0) onTrigger(lineOf(moment));
-        else if (moment.seen < moment.nth) continue;
-        else if (moment.stopHere) void stopAtWork(moment);
-        else {
-          waiting = waiting.filter((other) => other !== moment);
-          onTrigger(lineOf(moment));
-        }
-      }
+      return own.some(({ sinceNs }) => sinceNs > (worked.get(worker) ?? 0)) ? "job" : "done job";
     },
   };
 }
-
-const lineOf = ({ faultId, event, stopHere }: Waiting): TriggerLine => ({
-  faultId,
-  event,
-  atNs: 0,
-  stopsHere: stopHere,
-});

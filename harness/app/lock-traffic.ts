@@ -1,9 +1,12 @@
+import { isNamedLock } from "./locks.ts";
+import { hasRole } from "./queues.ts";
+
 /** A command that a Redis server executed. */
 export interface SeenCommand {
   /** The time by the server's clock, in ms. */
   serverMs: number;
   db: number;
-  /** The copy of the program that sent it. 0: another client. */
+  /** The worker that sent it. 0: another client. */
   worker: number;
   /** True: a script called it. */
   inScript: boolean;
@@ -16,9 +19,9 @@ export interface LockStep {
   step: "granted" | "refused" | "extended" | "released";
   key: string;
   token: string;
-  /** The copy that sent the command. */
+  /** The worker that sent the command. */
   worker: number;
-  /** The copy that had the lock before. */
+  /** The worker that had the lock before. */
   holder?: number | undefined;
   /** For `released`: whether the script that deleted the lock had read it before. If so, it knew whose lock it was. */
   checked?: boolean;
@@ -32,9 +35,6 @@ interface StandingKey {
   expiresMs: number;
 }
 
-/** A plain SET with a TTL is a lock only if the key has such a name, because caches are written in the same way. */
-const LOCK_NAME = /lock|mutex|lease|semaphore/i;
-
 /**
  * Finds locks in the commands of one server. A lock is a key with a TTL that is written only if it does not exist (`SET NX PX`, `SETNX` with
  * `PEXPIRE`, or a SET in a script). The replies are not needed. The server executes one command after the other, so its keys are known.
@@ -43,7 +43,7 @@ export function createLockReader(): (command: SeenCommand) => LockStep[] {
   const keys = new Map<string, StandingKey>();
   /** The keys that the current script has read. */
   const readByScript = new Set<string>();
-  /** The keys under WATCH, by copy. A transaction fails if such a key has changed. */
+  /** The keys under WATCH, by worker. A transaction fails if such a key has changed. */
   const watched = new Set<string>();
 
   return ({ serverMs, db, worker, inScript, words: [name = "", ...args] }) => {
@@ -56,8 +56,9 @@ export function createLockReader(): (command: SeenCommand) => LockStep[] {
     function set({ key, token, leaseMs, ifAbsent }: Written): LockStep[] {
       const held = standing(key);
       if (held && ifAbsent) return [{ step: "refused", key, token, worker, holder: held.worker }];
-      const byScript = inScript && leaseMs !== undefined;
-      if (!held && !ifAbsent && !byScript && !LOCK_NAME.test(key)) return [];
+      // Caches are written with a TTL, too, but without a look at the key.
+      const isChecked = ifAbsent || (inScript && leaseMs !== undefined && readByScript.has(slot(key)));
+      if (!held && !isChecked && !isNamedLock(key) && !hasRole("recheck", key)) return [];
       keys.set(slot(key), { token, worker, expiresMs: serverMs + (leaseMs ?? Number.POSITIVE_INFINITY) });
       const step = held?.token === token ? "extended" : "granted";
       return [{ step, key, token, worker, holder: held?.worker, leaseMs }];
@@ -87,6 +88,14 @@ export function createLockReader(): (command: SeenCommand) => LockStep[] {
       case "WATCH":
         for (const each of args) watched.add(`${worker} ${slot(each)}`);
         return [];
+      case "INCR":
+      case "INCRBY":
+      case "DECR":
+      case "DECRBY":
+        // A counter has no holder.
+        keys.delete(slot(key));
+        return [];
+      case "EXISTS":
       case "GET":
         if (inScript) readByScript.add(slot(key));
         return [];
@@ -107,6 +116,12 @@ export function createLockReader(): (command: SeenCommand) => LockStep[] {
       case "DEL":
       case "UNLINK":
         return args.flatMap(remove);
+      case "DELEX":
+      case "DELIFEQ": {
+        const token = name.toUpperCase() === "DELIFEQ" ? first : first.toUpperCase() === "IFEQ" ? second : undefined;
+        if (token === undefined) return remove(key);
+        return standing(key)?.token === token ? remove(key).map((step) => ({ ...step, checked: true })) : [];
+      }
       case "GETDEL":
         return remove(key);
       case "FLUSHALL":

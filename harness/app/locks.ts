@@ -1,7 +1,8 @@
 import type { HistoryEvent } from "../contracts/history.ts";
 import { groupBy } from "../core/collections.ts";
+import { hasRole, queueWith } from "./queues.ts";
 
-/** All locks in a round whose keys have the same pattern. */
+/** All locks whose keys have the same pattern. */
 export interface SeenLock {
   /** The common pattern of their keys: `bull:invoices:*:lock`. */
   name: string;
@@ -13,10 +14,12 @@ export interface SeenLock {
   refused: number;
   extended: number;
   released: number;
-  /** True: a copy deleted the lock without an atomic check of the token. */
+  /** True: a worker deleted the lock without an atomic check of the token. */
   unguarded: boolean;
-  /** True: a copy holds this lock while it does a job. Other keys with a TTL are markers, such as "job done". */
+  /** True: a worker holds this lock while it does a job. */
   ofJobs: boolean;
+  /** True: one worker keeps the lock, and does nearly all jobs. */
+  ofLeader: boolean;
 }
 
 /** The pattern of a key. Numbers, and long words of digits and letters, are replaced by `*`. */
@@ -30,76 +33,94 @@ export function lockName(key: string): string {
 /** The parts of a key: `lock:7` has `lock` and `7`. */
 export const partsOf = (key: string): string[] => key.split(/[:/.{}|]+/);
 
-/** The names that libraries and queues give to their locks. */
-const OWNERS: readonly (readonly [RegExp, string])[] = [
-  [/^bull:[^:]+:[^:]+:lock$/, "BullMQ or Bull"],
-  [/^bq:[^:]+:/, "Bee-Queue"],
-  [/^resque:/, "Resque"],
-  [/^rq:/, "RQ"],
-];
+/** Whether the name of a key says that it is a lock. */
+export const isNamedLock = (key: string): boolean => /(?<![bc])lock|mutex|(?<!re)lease|semaphore|leader/i.test(key);
 
-/**
- * An effect this soon after a release belongs to that lock, in ns: the output of a program is read later than its Redis commands. Not longer,
- * because the next job may follow at once, without a lock.
- */
-const JUST_RELEASED_NS = 100e6;
-/**
- * A lock of jobs is acquired for, and held during, at least this share of all effects. The share is small, because a
- * program may have several kinds of jobs, each with its own lock.
- */
+/** A lock of jobs is acquired for at least this share of all effects. The share is small, because each kind of job may have its own lock. */
 const MIN_PART = 0.2;
-/** A leader acquires its lock only once. This lock counts as a lock of jobs if it covers this share of all effects. */
-export const LEADERS_PART = 0.9;
+/** The lock of a leader is held during this share of all effects. */
+const LEADERS_PART = 0.9;
 
-/** All locks that were acquired in these events. Those that were acquired most often come first. */
+interface Counted extends Omit<SeenLock, "ofJobs" | "ofLeader"> {
+  releasedByHolder: number;
+  extendedByHolder: number;
+  /** The effects of workers while they had the lock. */
+  covered: number;
+  holders: Set<string>;
+}
+
+/**
+ * The locks in these events, those that were acquired most often first. A key is a lock if its holders release or renew it themselves,
+ * or if its name says so. Cache entries, counters and "done" markers are written in the same way, but nobody holds them.
+ */
 export function seenLocks(events: readonly HistoryEvent[]): SeenLock[] {
-  const locks = new Map<string, SeenLock & { effects: number; heldUntilNs: Map<number, number> }>();
+  const locks = new Map<string, Counted>();
+  const holderOf = new Map<string, number>();
   let effects = 0;
-  for (const { op, phase, key, detail, worker, atNs } of events) {
-    if (op === "effect" && worker > 0) {
+  for (const event of events) {
+    const { op, phase, key, detail, worker } = event;
+    const holder = `${event.round} ${processOf(event)}`;
+    if (op === "effect") {
       effects += 1;
-      for (const lock of locks.values()) {
-        if ((lock.heldUntilNs.get(worker) ?? Number.NEGATIVE_INFINITY) + JUST_RELEASED_NS >= atNs) lock.effects += 1;
-      }
+      for (const lock of locks.values()) if (worker === 0 || lock.holders.has(holder)) lock.covered += 1;
     }
     if (key === undefined || (op !== "acquire" && op !== "extend" && op !== "release")) continue;
     const name = lockName(key);
-    const lock = locks.get(name) ?? {
-      name,
-      of: OWNERS.find(([pattern]) => pattern.test(name))?.[1] ?? null,
-      leaseMs: null,
-      ofJobs: false,
-      unguarded: false,
-      granted: 0,
-      refused: 0,
-      extended: 0,
-      released: 0,
-      effects: 0,
-      heldUntilNs: new Map(),
-    };
+    const lock = locks.get(name) ?? nothingCounted(name);
     locks.set(name, lock);
-    if (op === "acquire") lock[phase === "ok" ? "granted" : "refused"] += 1;
-    else lock[op === "extend" ? "extended" : "released"] += 1;
-    if (phase === "ok") lock.heldUntilNs.set(worker, op === "release" ? atNs : Number.POSITIVE_INFINITY);
-    // A lock without a lease never expires. So a copy that deletes it unchecked still deletes its own lock.
-    if (op === "release" && worker > 0 && lock.leaseMs !== null && detail?.checked === false) lock.unguarded = true;
-    const leaseMs = detail?.leaseMs;
-    if (typeof leaseMs === "number") lock.leaseMs = Math.max(lock.leaseMs ?? 0, leaseMs);
+    const isHolder = holderOf.get(key) === worker;
+    if (op === "acquire" && phase !== "ok") lock.refused += 1;
+    else if (op === "acquire") {
+      lock.granted += 1;
+      lock.holders.add(holder);
+      holderOf.set(key, worker);
+    } else if (op === "extend") {
+      lock.extended += 1;
+      if (isHolder) lock.extendedByHolder += 1;
+    } else {
+      lock.released += 1;
+      lock.holders.delete(holder);
+      if (isHolder) lock.releasedByHolder += 1;
+      // A lock without a lease never expires. So a worker that deletes it unchecked still deletes its own lock.
+      if (worker > 0 && lock.leaseMs !== null && detail?.checked === false) lock.unguarded = true;
+    }
+    if (typeof detail?.leaseMs === "number") lock.leaseMs = Math.max(lock.leaseMs ?? 0, detail.leaseMs);
   }
-  return [...locks.values()]
-    .filter(({ granted }) => granted > 0)
-    .sort((a, b) => b.granted - a.granted)
-    .map(({ effects: during, heldUntilNs: _, ...lock }) => {
-      const isForEach = Math.min(during, lock.granted) >= MIN_PART * effects;
-      const isOfLeader = during >= LEADERS_PART * effects;
-      return { ...lock, ofJobs: lock.released + lock.extended > 0 && (isForEach || isOfLeader) };
-    });
+  const all = [...locks.values()].filter(({ name, granted }) => granted > 0 && !hasRole("recheck", name));
+  const isReleased = ({ releasedByHolder, released }: Counted) =>
+    releasedByHolder > 0 && 2 * releasedByHolder >= released;
+  const isForEach = (lock: Counted) =>
+    isReleased(lock) && 2 * lock.releasedByHolder >= lock.granted && lock.granted >= MIN_PART * effects;
+  const isHeld = (lock: Counted) =>
+    isReleased(lock) || isNamedLock(lock.name) || (lock.granted <= 2 && lock.extendedByHolder > lock.granted);
+  const hasLeader = effects > 0 && !all.some(isForEach);
+  return all
+    .filter(isHeld)
+    .map((counted) => {
+      const { releasedByHolder: _, extendedByHolder: __, holders: ___, covered, ...lock } = counted;
+      const ofLeader = hasLeader && lock.granted <= 2 && covered >= LEADERS_PART * effects;
+      return { ...lock, ofLeader, ofJobs: ofLeader || isForEach(counted) };
+    })
+    .sort((a, b) => b.granted - a.granted);
 }
 
-/** Whether a key only says when a queue last looked for jobs of dead workers. BullMQ, Bull and Bee-Queue have such keys. */
-export const isStalledCheckKey = (name: string): boolean => /:(stalled-check|stallBlock)$/.test(name);
+const nothingCounted = (name: string): Counted => ({
+  name,
+  of: queueWith("locks", name) ?? null,
+  leaseMs: null,
+  unguarded: false,
+  granted: 0,
+  refused: 0,
+  extended: 0,
+  released: 0,
+  releasedByHolder: 0,
+  extendedByHolder: 0,
+  covered: 0,
+  holders: new Set(),
+});
 
-export const effectsOf = (events: readonly HistoryEvent[]) => events.filter(({ op }) => op === "effect");
+export const effectsOf = (events: readonly HistoryEvent[]): HistoryEvent[] =>
+  events.filter(({ op }) => op === "effect");
 
 /** The effects of each job that had more than one, without those that do no harm. */
 export function repeatedJobs(events: readonly HistoryEvent[]): HistoryEvent[][] {
@@ -110,34 +131,63 @@ export function repeatedJobs(events: readonly HistoryEvent[]): HistoryEvent[][] 
   return [...byJob.values()].filter(({ length }) => length > 1);
 }
 
-/** The time in which one copy had a lock. */
+/** What a command did to a job. It is a part of the detail of a `trace` event with the name of this job. */
+export interface JobCommand {
+  command: string;
+  /** For a script: its name or hash, and its first key. */
+  args: readonly string[];
+  keys: readonly string[];
+  /** `nothing`, in older histories: a write that changed nothing. */
+  does: "reads" | "moves" | "removes" | "nothing";
+  /** True: the reply contained the job. */
+  gets: boolean;
+  /** The fields from here on are absent in older histories. */
+  kindOfRequest?: string;
+  reply?: string | undefined;
+  /** The words of the reply that may be an id of the job. */
+  ids?: readonly string[] | undefined;
+}
+
+export const jobCommandOf = ({ detail }: HistoryEvent): JobCommand => detail as unknown as JobCommand;
+
+/** The commands about each job, by its name. */
+export const commandsByJob = (events: readonly HistoryEvent[]): ReadonlyMap<string, HistoryEvent[]> =>
+  groupBy(
+    events.filter(({ op, job }) => op === "trace" && job !== undefined),
+    ({ job = "" }) => job,
+  );
+
+/** The time in which one process had a lock. */
 export interface SeenHold {
   key: string;
   worker: number;
   incarnation: number;
   grant: HistoryEvent;
+  /** The last renewal. */
+  renewal?: HistoryEvent;
   /** When the lease ends, with all renewals, in ns. */
   leaseEndNs: number;
   release?: HistoryEvent;
-  /** True: another copy deleted the lock, and did not know whose it was. */
+  /** True: another worker deleted the lock, and did not know whose it was. */
   isStolen?: boolean;
   /** The next hold of the key. */
   next?: SeenHold;
 }
 
-export const copyOf = ({ worker, incarnation = 1 }: Pick<HistoryEvent, "worker" | "incarnation">) =>
+/** One process of a worker: `2.1` until worker 2 is replaced, then `2.2`. */
+export const processOf = ({ worker, incarnation = 1 }: Pick<HistoryEvent, "worker" | "incarnation">): string =>
   `${worker}.${incarnation}`;
 
 export function seenHolds(events: readonly HistoryEvent[]): SeenHold[] {
   const latest = new Map<string, SeenHold>();
-  /** The last token with which each copy tried to get a lock, by its key. */
+  /** The last token with which each process tried to get a lock, by its key. */
   const tried = new Map<string, string | undefined>();
   const holds: SeenHold[] = [];
   for (const event of events) {
     const { op, phase, key, worker, incarnation = 1, atNs, detail } = event;
     if (key === undefined) continue;
-    const byCopy = `${copyOf(event)} ${key}`;
-    if (op === "acquire") tried.set(byCopy, event.token);
+    const byProcess = `${processOf(event)} ${key}`;
+    if (op === "acquire") tried.set(byProcess, event.token);
     if (phase !== "ok") continue;
     const current = latest.get(key);
     const leaseEndNs = typeof detail?.leaseMs === "number" ? atNs + detail.leaseMs * 1e6 : Number.POSITIVE_INFINITY;
@@ -146,12 +196,14 @@ export function seenHolds(events: readonly HistoryEvent[]): SeenHold[] {
       if (current) current.next = hold;
       latest.set(key, hold);
       holds.push(hold);
-    } else if (current && op === "extend") current.leaseEndNs = leaseEndNs;
-    else if (current && op === "release" && !current.release) {
+    } else if (current && op === "extend") {
+      current.leaseEndNs = leaseEndNs;
+      current.renewal = event;
+    } else if (current && op === "release" && !current.release) {
       current.release = event;
-      // A copy that never tried to get the lock may release it on behalf of the other. A check does not help if all tokens are the same.
-      const isForeign = worker > 0 && current.worker > 0 && worker !== current.worker && tried.has(byCopy);
-      current.isStolen = isForeign && (detail?.checked === false || tried.get(byCopy) === current.grant.token);
+      // A worker that never tried to get the lock may release it on behalf of the other. A check does not help if all tokens are the same.
+      const isForeign = worker > 0 && current.worker > 0 && worker !== current.worker && tried.has(byProcess);
+      current.isStolen = isForeign && (detail?.checked === false || tried.get(byProcess) === current.grant.token);
     }
   }
   return holds;

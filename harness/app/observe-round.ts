@@ -1,83 +1,127 @@
-import { randomBytes } from "node:crypto";
-import type { Redis } from "ioredis";
 import type { HistoryEvent } from "../contracts/history.ts";
-import { messageOf, UnavailableError } from "../core/errors.ts";
-import type { NodeAddress } from "../core/redis-url.ts";
-import type { Journal } from "../history/journal.ts";
-import { watchServer } from "../redis/monitor.ts";
-import { parseMonitorLine } from "../redis/monitor-line.ts";
-import { type EffectWatch, type SeenEffect, watchEffects } from "./effects.ts";
-import { createJobTrail, type Entry, jobsLeft, type KnownPlaces, learnPlaces } from "./job-trail.ts";
-import type { LiveState, Moments } from "./live-state.ts";
-import { createLockReader, type LockStep } from "./lock-traffic.ts";
+import { UsageError } from "../core/errors.ts";
+import type { Exchange } from "../faults/proxy/connection/connection.ts";
+import type { Journal, JournalEntry } from "../history/journal.ts";
+import { crossSlot, crossSlotWarning } from "../redis/cluster-slots.ts";
+import { type EffectWatch, plainLine, type SeenEffect, watchEffects } from "./effects.ts";
+import type { Answer } from "./http.ts";
+import { createJobTrail } from "./job-trail.ts";
+import type { LiveState } from "./live-state.ts";
+import type { LockStep } from "./lock-traffic.ts";
 import { repeatedJobs } from "./locks.ts";
+import type { Moments } from "./moments.ts";
 import type { AppPlan } from "./plan.ts";
+import type { Profile, Study } from "./profile.ts";
+import { isBlocking, kindOf, onlyReads, type Request, readCommands } from "./redis-commands.ts";
 import type { AppServers } from "./servers.ts";
+import { quotable, type Shell } from "./shell.ts";
+import { watchTraffic } from "./traffic.ts";
 
 /** The name of the program in histories. The history of a lock run has the name of the lock there. */
 export const ARM = "app";
 
-/** The limit of kept commands of other clients. These commands show which jobs were added twice. */
+/** The limit of kept commands of other clients. These commands show how jobs were added. */
 const MAX_FOREIGN_COMMANDS = 100_000;
-/** Commands are recorded for at most this many jobs that were never done. */
-const MAX_FOLLOWED = 50;
-/** Commands are recorded for this many jobs of the calm round. */
-const SAMPLE = 50;
+/** Commands are recorded for this many jobs of each kind: done once in the calm round, done twice, never done. */
+const FOLLOWED = 50;
+/** So many lines that match a pattern of `--never` are recorded in a round. */
+const MAX_LINES = 1_000;
+const SAMPLE_NS = 500e6;
+/** A line that reports an error. Indented lines are the rest of one. */
+const ERROR = /^(?!\s).{0,400}?([Ee]rror|ERROR|Exception|ECONN|READONLY|NOSCRIPT)/;
+/** A client that has asked for another topology gets this long to do something else, in ms. */
+const OTHER_TOPOLOGY_MS = 3_000;
 
-/** What is seen of the copies from outside: their effects, and their commands to Redis. */
+/** What is seen of the workers from outside: their output, their effects, their answers, and their commands to Redis. */
 export interface Observation {
   effects: EffectWatch;
-  /** From now on, effects count. Before that, copies do jobs that an earlier run left in a database. */
+  readLine(worker: number, line: string): void;
+  noteAnswer(answer: Answer): void;
+  /** From now on, effects count. Before that, workers do jobs that an earlier run left in a database. */
   startAdding(): void;
+  /** The kinds of requests that workers sent before this. */
+  readonly idleKinds: ReadonlySet<string>;
   hadEffects(): boolean;
+  /** When a client that is no worker last wrote to Redis, ns. 0: never. */
+  producedNs(): number;
+  /** Whether a worker has shown any sign of a job since `startAdding`. */
+  hasReceived(): boolean;
+  /** The last error reply of Redis. */
+  lastError(): string | undefined;
+  /** How many requests had no answer or an error status, and the last of them. */
+  failedRequests(): number;
+  lastFailedAnswer(): Answer | undefined;
+  /** The effects so far, as lines of NDJSON for the user's check. */
+  effectLines(): string[];
+  /** Calls back for each request of a worker, when Redis has replied. Returns a function that stops this. */
+  onRequest(listener: (request: Request) => void): () => void;
   /** Waits until all commands that Redis has executed so far are read. */
   caughtUp(): Promise<void>;
-  /** The names of the jobs that had no effect yet. */
+  /** The jobs that were seen in Redis, and had no effect. */
   undone(): string[];
-  /**
-   * Records the jobs that are left, and the commands of those that were done twice or never.
-   * @param entries what Redis had while the copies worked, and after they had ended
-   */
-  recordJobs(entries: { during: readonly Entry[]; after: readonly Entry[] }): void;
+  /** Records the commands of the jobs that were done twice, and of these missing ones. */
+  recordJobs(missing: readonly string[]): void;
+  /** Rejects if the program wants another topology. */
+  readonly broken: Promise<never>;
   close(): Promise<void>;
 }
 
-export interface ObservedRound {
+export interface Observed {
   plan: AppPlan;
-  /** 1: the round without faults. 2: the round with faults. */
   round: number;
-  /** The expected names of the effects, if they are known. */
-  known: readonly string[];
-  /** Where Redis has jobs that are open, and jobs that are done. The first round adds them. */
-  places: KnownPlaces;
   servers: AppServers;
   startedAtMonotonicNs: string;
-}
-
-interface Observed {
+  /** The calm round is studied. Later rounds have its profile. */
+  study: Study | undefined;
+  profile: Profile | undefined;
+  nameOfScript(hash: string): string | undefined;
+  shell: Shell;
   journal: Journal;
   live: LiveState;
   moments: Moments;
   incarnationOf(worker: number): number;
 }
 
-export async function observeRound(
-  { plan, round, servers, known, places, startedAtMonotonicNs }: ObservedRound,
-  { journal, live, moments, incarnationOf }: Observed,
-): Promise<Observation> {
-  const startNs = BigInt(startedAtMonotonicNs);
-  const anyWorker = Array.from({ length: plan.workers }, (_, index) => index + 1);
-  const trail = createJobTrail();
+export async function observeRound(observed: Observed): Promise<Observation> {
+  const { plan, round, servers, study, profile, journal, live, moments, incarnationOf } = observed;
+  const startNs = BigInt(observed.startedAtMonotonicNs);
+  const trail = createJobTrail(observed.nameOfScript);
+  const never = (plan.never ?? []).map((pattern) => ({ pattern, expression: new RegExp(pattern) }));
+  const listeners = new Set<(request: Request) => void>();
   const seen: HistoryEvent[] = [];
-  const foreign: { client: string; words: readonly string[]; atNs: number }[] = [];
-  let isAdding = false;
-  let earlier = 0;
+  const idleKinds = new Set<string>();
+  const foreign: (Request & { client: string })[] = [];
+  const recordedNs = new Map<string, number>();
+  let forbiddenLines = 0;
+  let isAdding = plan.work.from === "program";
+  let [earlier, hasReceived, hasUsedKeys, hasWarned] = [0, false, false, false];
+  let failedRequests = 0;
+  let lastFailedAnswer: Answer | undefined;
+  let lastError: string | undefined;
+  let otherTopology: NodeJS.Timeout | undefined;
+  let breakWith: (error: Error) => void = () => {};
+  const broken = new Promise<never>((_, reject) => {
+    breakWith = reject;
+  });
+  broken.catch(() => {});
+
+  const record = (worker: number, outcome: string, detail?: JournalEntry["detail"]) =>
+    journal.record({ op: "worker", phase: "info", outcome, worker, incarnation: incarnationOf(worker), detail });
+
+  /** What may happen very often is recorded at most twice a second for each worker. */
+  function sample(worker: number, outcome: string, detail?: () => JournalEntry["detail"]): void {
+    const [name, nowNs] = [`${worker} ${outcome}`, journal.now()];
+    if (nowNs < (recordedNs.get(name) ?? 0) + SAMPLE_NS) return;
+    recordedNs.set(name, nowNs);
+    record(worker, outcome, detail?.());
+  }
 
   function noteEffect({ identity, text, key, harmless }: SeenEffect, worker: number): void {
-    if (plan.work.from !== "program" && !isAdding) {
+    if (!isAdding) {
       earlier += 1;
       return;
     }
+    if (harmless) live.noteWork(worker);
     const event: HistoryEvent = {
       atNs: journal.now(),
       round,
@@ -87,76 +131,180 @@ export async function observeRound(
       job: identity,
       worker,
       incarnation: incarnationOf(worker),
-      outcome: harmless ? "fenced" : live.noteEffect(identity, worker) ? "first" : "repeated",
+      outcome:
+        harmless && live.done.has(identity) ? "fenced" : live.noteEffect(identity, worker) ? "first" : "repeated",
       detail: { text, key },
     };
     seen.push(event);
     journal.record(event);
-    // A line of a file may come from any copy.
-    for (const one of worker > 0 ? [worker] : anyWorker) moments.come(one, "effect");
+    study?.noteEffect(worker);
+    // A line of a file may come from any worker.
+    for (let one = 1; one <= plan.workers; one++) if (worker === 0 || worker === one) moments.come(one, "effect");
   }
 
-  function undone(): string[] {
-    const done = new Set(seen.map(({ job }) => job));
-    return known.some((job) => done.has(job)) ? known.filter((job) => !done.has(job)) : trail.undone(seen);
+  /** Redis has accepted a request of a worker. */
+  function noteAccepted(request: Pick<Request, "worker" | "commands">): void {
+    const kind = kindOf(request);
+    if (!isAdding) idleKinds.add(kind);
+    else if (!idleKinds.has(kind)) hasReceived = true;
+    if (profile?.asks.has(kind)) live.noteAsked(request.worker);
   }
 
-  const effects = await watchEffects(plan.effects, plan.workers, noteEffect);
-  const stopListening = servers.onReply((worker, { atNs, requests, texts, value }) => {
-    const incarnation = incarnationOf(worker);
-    if (worker > 0) trail.note({ atNs: Number(atNs - startNs), worker, incarnation, requests, texts, value });
+  function noteExchange(worker: number, { atNs, requests, texts, value, error }: Exchange): void {
+    const commands = readCommands(requests, worker);
+    if (error !== undefined) noteError(worker, requests[0]?.[0]?.toUpperCase() ?? "", error, commands.length > 0);
+    if (worker === 0 || commands.length === 0) return;
+    const request = {
+      atNs: Number(atNs - startNs),
+      worker,
+      incarnation: incarnationOf(worker),
+      commands,
+      texts,
+      value,
+    };
+    hasUsedKeys = true;
+    const refusable = study && !hasWarned && !servers.topology.cluster ? crossSlot(requests) : undefined;
+    if (refusable)
+      journal.record({ op: "round", phase: "info", outcome: "warning", detail: { text: crossSlotWarning(refusable) } });
+    hasWarned ||= refusable !== undefined;
+    trail.note(request);
+    study?.noteRequest(request, live.workInHand(worker) !== "none");
+    for (const listener of listeners) listener(request);
+    if (value === "error") return;
+    noteAccepted(request);
+    // Without effects and answers, only its writes show that a worker works.
+    if (
+      !plan.effects &&
+      !plan.http &&
+      isAdding &&
+      (value !== "null" || plan.work.from === "program") &&
+      !onlyReads(request)
+    ) {
+      live.noteWork(worker);
+      sample(worker, "works");
+    }
+  }
+
+  function noteError(worker: number, command: string, error: string, hasKeys: boolean): void {
+    const wanted = { SENTINEL: "sentinel", CLUSTER: "cluster" }[command];
+    if (wanted !== undefined) {
+      otherTopology ??= setTimeout(() => {
+        const message = `The program sends ${command} commands, which this Redis refuses. Add --topology ${wanted}.`;
+        if (!hasUsedKeys) breakWith(new UsageError(message, { code: "OTHER_TOPOLOGY" }));
+      }, OTHER_TOPOLOGY_MS);
+    }
+    if (!hasKeys || worker === 0) return;
+    lastError = quotable(error);
+    const outcome = /^CROSSSLOT|non local key/.test(error) ? "cross-slot" : "refused";
+    sample(worker, outcome, () => ({ command, text: lastError }));
+  }
+
+  const effects = await watchEffects(plan.effects, {
+    workers: plan.workers,
+    shell: observed.shell,
+    onEffect: noteEffect,
   });
-  const traffic = await watchTraffic({
-    address: servers.node.direct,
-    admin: servers.node.admin,
-    workerAt: servers.workerAt,
+  const stopListening = servers.onReply(noteExchange);
+  const traffic = await watchTraffic(servers, {
     onStep(step) {
       const incarnation = incarnationOf(step.worker);
       live.noteStep(step, incarnation);
       recordStep(journal, step, incarnation);
       if (step.step === "granted" && live.isWork(step.key)) moments.come(step.worker, "grant");
     },
-    onUnknownClient(client, words) {
-      if (foreign.length < MAX_FOREIGN_COMMANDS) foreign.push({ client, words, atNs: journal.now() });
+    onCommand(words, { worker, client }) {
+      // The proxy reports a command with its reply. A blocking command may never get one.
+      if (worker > 0 && !/^(b|xread)/i.test(words[0] ?? "")) return;
+      const commands = readCommands([words], worker);
+      if (commands.some(isBlocking)) noteAccepted({ worker, commands });
+      else if (worker === 0 && !onlyReads({ commands })) {
+        if (foreign.length === MAX_FOREIGN_COMMANDS) foreign.pop();
+        foreign.push({ client, atNs: journal.now(), worker, incarnation: 1, commands, texts: [] });
+      }
     },
   }).catch(async (error: unknown) => {
     stopListening();
     await effects.close();
     throw error;
   });
+  const isOfProducer = ({ client }: { client: string }) => servers.workerAt(client) === 0;
+  const noteProducer = () => {
+    for (const request of foreign.splice(0).filter(isOfProducer)) trail.note(request);
+  };
 
   return {
     effects,
+    idleKinds,
+    broken,
+    readLine(worker, raw) {
+      const line = plainLine(raw);
+      effects.read(worker, line);
+      for (const { pattern, expression } of never) {
+        if (expression.test(line) && forbiddenLines++ < MAX_LINES)
+          record(worker, "never", { pattern, text: quotable(line) });
+      }
+      if (profile && ERROR.test(line)) sample(worker, "error", () => ({ text: quotable(line) }));
+    },
+    noteAnswer({ worker, ...detail }) {
+      const isGood = detail.status > 0 && detail.status < 400;
+      hasReceived = true;
+      if (isGood) live.noteWork(worker);
+      else [failedRequests, lastFailedAnswer] = [failedRequests + 1, { worker, ...detail }];
+      journal.record({
+        op: "deliver",
+        phase: isGood ? "ok" : "fail",
+        worker,
+        incarnation: incarnationOf(worker),
+        detail,
+      });
+    },
     startAdding() {
       isAdding = true;
     },
     hadEffects: () => earlier + live.figures.effects() > 0,
+    producedNs: () => foreign.findLast(isOfProducer)?.atNs ?? 0,
+    hasReceived: () => hasReceived || live.workedNs() > 0,
+    lastError: () => lastError,
+    failedRequests: () => failedRequests,
+    lastFailedAnswer: () => lastFailedAnswer,
+    effectLines() {
+      const epochMs = Date.now() - journal.now() / 1e6;
+      return seen.map(({ job, atNs, worker, outcome, detail }) => {
+        const effect = {
+          job,
+          timeMs: Math.round(epochMs + atNs / 1e6),
+          worker,
+          ...detail,
+          harmless: outcome === "fenced",
+        };
+        return `${JSON.stringify(effect)}\n`;
+      });
+    },
+    onRequest(listener) {
+      listeners.add(listener);
+      return () => listeners.delete(listener);
+    },
     caughtUp: traffic.caughtUp,
-    undone,
-    recordJobs({ during, after }) {
-      for (const { client, words, atNs } of foreign) {
-        if (servers.workerAt(client) === 0)
-          trail.note({ atNs, worker: 0, incarnation: 1, requests: [words], texts: [] });
-      }
-      const done = new Set(seen.flatMap(({ job }) => job ?? []));
-      if (round === 1) learnPlaces(places, [...done], { during, after });
-      const left = round === 1 ? { undone: undone() } : jobsLeft({ known, done }, places, after);
-      const detail = { messages: trail.messages(), ...left };
-      journal.record({ op: "round", phase: "info", outcome: "copies-ended", detail });
+    undone() {
+      noteProducer();
+      return seen.length === 0 ? [] : trail.undone(seen);
+    },
+    recordJobs(missing) {
+      noteProducer();
       // Without faults, a few jobs that were done once show by which commands the program gets its jobs.
-      const once = round === 1 ? seen.slice(0, SAMPLE) : [];
       const followed = new Map<string, readonly HistoryEvent[]>([
-        ...once.map((effect) => [`${effect.job}`, [effect]] as const),
-        ...repeatedJobs(seen).map((all) => [`${all[0]?.job}`, all] as const),
-        ...undone()
-          .slice(0, MAX_FOLLOWED)
-          .map((job) => [job, []] as const),
+        ...seen.slice(0, study ? FOLLOWED : 0).map((effect) => [`${effect.job}`, [effect]] as const),
+        ...repeatedJobs(seen)
+          .slice(0, FOLLOWED)
+          .map((all) => [`${all[0]?.job}`, all] as const),
+        ...missing.slice(0, FOLLOWED).map((job) => [job, []] as const),
       ]);
       for (const [job, all] of followed) {
         for (const event of trail.follow({ round, arm: ARM, job }, all)) journal.record(event);
       }
     },
     async close() {
+      clearTimeout(otherTopology);
       stopListening();
       traffic.close();
       await effects.close();
@@ -176,81 +324,9 @@ function recordStep(journal: Journal, step: LockStep, incarnation: number): void
     ...words[step.step],
     outcome: step.step,
     key,
-    token,
+    token: quotable(token).slice(0, 100),
     worker,
     incarnation: worker > 0 ? incarnation : undefined,
     detail: { leaseMs, holder, checked },
   });
-}
-
-interface TrafficOptions {
-  /** The address of the server, without the proxy. */
-  address: NodeAddress;
-  /** A second connection to the server. */
-  admin: Redis;
-  /** The copy with this connection. 0: another client. */
-  workerAt(address: string): number;
-  onStep(step: LockStep): void;
-  /**
-   * A command of an unknown client. It may still be a copy: the proxy can report a connection after its first command.
-   */
-  onUnknownClient(client: string, words: readonly string[]): void;
-}
-
-/** Finds what the copies do with their locks. */
-interface Traffic {
-  /** Waits until all commands that the server executed before now are read, or until it is clear that the server does not answer. */
-  caughtUp(): Promise<void>;
-  close(): void;
-}
-
-const ANSWER_LIMIT_MS = 1_000;
-
-/**
- * Reads the commands of a server with MONITOR, which also shows the commands of scripts.
- * @throws UnavailableError if the server does not allow it
- */
-async function watchTraffic({ address, admin, workerAt, onStep, onUnknownClient }: TrafficOptions): Promise<Traffic> {
-  const readLocks = createLockReader();
-  const markers = new Map<string, () => void>();
-  /** The copy that sent the last script. The commands of the script follow. */
-  let sender = 0;
-  const monitor = watchServer({
-    address,
-    onLine(line) {
-      const read = parseMonitorLine(line);
-      if (!read) return;
-      const { serverMs, db, client, words } = read;
-      const inScript = client === "lua";
-      if (!inScript) {
-        sender = workerAt(client);
-        if (sender === 0) onUnknownClient(client, words);
-      }
-      if (words[0]?.toLowerCase() === "echo") markers.get(words[1] ?? "")?.();
-      for (const step of readLocks({ serverMs, db, inScript, words, worker: sender })) onStep(step);
-    },
-    onGap() {},
-  });
-  await monitor.watching.catch((error: unknown) => {
-    monitor.close();
-    throw new UnavailableError(
-      `The run needs the command MONITOR to see the locks of the program, but this Redis refuses it: ${messageOf(error)}. Leave out --redis, or name a server that allows it.`,
-      { code: "NO_MONITOR", cause: error },
-    );
-  });
-  return {
-    async caughtUp() {
-      const marker = `holdfast-${randomBytes(6).toString("hex")}`;
-      await new Promise<void>((resolve) => {
-        const timer = setTimeout(resolve, ANSWER_LIMIT_MS);
-        markers.set(marker, () => {
-          clearTimeout(timer);
-          resolve();
-        });
-        admin.echo(marker).catch(() => {});
-      });
-      markers.delete(marker);
-    },
-    close: () => monitor.close(),
-  };
 }

@@ -1,8 +1,11 @@
-import { duration, flag, listOption, option, rate, redisUrl, seed, text, whole } from "../core/config/option.ts";
+import { duration, flag, listOption, oneOf, option, rate, redisUrl, seed, text, whole } from "../core/config/option.ts";
 import { redisBinOption } from "../redis/options.ts";
+import { topologyNames } from "../redis/topologies/shapes.ts";
+import { DEFAULT_FAULTS, GUARANTEES } from "./plan.ts";
 
 const program = "Program";
 const effects = "Effects";
+const properties = "What must hold";
 const work = "Work";
 const trouble = "Faults";
 const servers = "Redis";
@@ -13,7 +16,7 @@ export const appOptions = {
     group: program,
     type: whole({ max: 64 }),
     default: "3",
-    summary: "How many copies of the program run",
+    summary: "How many processes of the program run",
   }),
   env: listOption({
     group: program,
@@ -21,14 +24,17 @@ export const appOptions = {
     split: false,
     examples: ["QUEUE_REDIS={url}"],
     summary:
-      "Set a variable for the program. {url}, {host}, {port}, {worker} and {effects} are replaced, also in its arguments",
+      "Set a variable for the program and for every command of the run. {url}, {host}, {port}, {sentinels}, {worker}, {effects} and {http} are replaced, also in the program's arguments",
   }),
-  showOutput: flag({ group: program, summary: "Show the output of the copies, each line with the number of its copy" }),
+  showOutput: flag({
+    group: program,
+    summary: "Show the output of the workers, each line with the number of its worker",
+  }),
 
   effect: option({
     group: effects,
     type: text("REGEX"),
-    whenAbsent: "a whole line, with --effect-file",
+    whenAbsent: "a whole line, with --effect-file or --effect-command",
     examples: ["sent invoice (\\S+)"],
     summary: "The line that shows that a job was done. The part in parentheses identifies the job",
   }),
@@ -38,12 +44,51 @@ export const appOptions = {
     whenAbsent: "the output of the program",
     summary: "The file to which the program writes these lines",
   }),
+  effectCommand: option({
+    group: effects,
+    type: text("COMMAND"),
+    examples: ["psql -Atc 'SELECT order_id FROM payouts'"],
+    summary: "Command that prints one line for each effect so far. The run calls it again and again",
+  }),
   effectHttp: option({
     group: effects,
     type: text("WHERE"),
     examples: ["path", "header:X-Invoice", "body:invoice.id"],
     summary:
       "The program shows a job by a request to EFFECTS_URL. This says which part of the request identifies the job",
+  }),
+
+  guarantee: option({
+    group: properties,
+    type: oneOf(...GUARANTEES),
+    default: "exactly-once",
+    summary: "How often a job may have its effect after a fault. A graceful stop excuses nothing",
+  }),
+  check: option({
+    group: properties,
+    type: text("COMMAND"),
+    examples: ["node check-balances.js"],
+    summary:
+      "Command that ends with code 0 if the data is right. It runs at the end of each round, and finds the effects in the file EFFECTS_FILE",
+  }),
+  never: listOption({
+    group: properties,
+    type: text("REGEX"),
+    split: false,
+    examples: ["STALE"],
+    summary: "No line of the program's output may match this",
+  }),
+  recoverWithin: option({
+    group: properties,
+    type: duration(),
+    whenAbsent: "30 s beyond the program's own timeouts",
+    summary: "How soon work must resume after a fault has healed",
+  }),
+  answerWithin: option({
+    group: properties,
+    type: duration(),
+    examples: ["2s"],
+    summary: "How soon each request to APP_URL must be answered, also during a fault",
   }),
 
   start: option({
@@ -54,17 +99,35 @@ export const appOptions = {
     summary: "Command that adds all jobs. If it contains {id}, it runs once for each job",
   }),
   bullmq: option({ group: work, type: text("QUEUE"), summary: "Add jobs to this queue of BullMQ" }),
+  http: flag({
+    group: work,
+    summary: "The program serves HTTP. Each worker gets a free PORT, and APP_URL balances over them",
+  }),
+  request: option({
+    group: work,
+    type: text("REQUEST"),
+    examples: ["POST /orders/{id}"],
+    summary: "Send this request for each job, with the retries of a usual client. Implies --http",
+  }),
+  header: listOption({
+    group: work,
+    type: text("HEADER"),
+    split: false,
+    examples: ["Authorization: Bearer test"],
+    summary: "A header for --request",
+  }),
   data: option({
     group: work,
     type: text("JSON"),
     default: '{"id":"{id}"}',
-    summary: "Data of the jobs for --bullmq. {id} is the number of the job",
+    summary: "Data of the jobs for --bullmq, or the body for --request. {id} is the number of the job",
   }),
   jobs: option({
     group: work,
     type: whole({ max: 100_000 }),
     default: "100",
-    summary: "How many jobs --bullmq, or --start with {id}, adds",
+    summary:
+      "How many jobs --bullmq, --request, or --start with {id} adds. The default faults add more where they need them",
   }),
   rate: option({ group: work, type: rate, default: "20/s", summary: "How fast these jobs are added" }),
 
@@ -72,9 +135,15 @@ export const appOptions = {
     group: trouble,
     type: text("PLAN"),
     split: false,
-    whenAbsent: "faults that fit the locks of the program",
+    whenAbsent: "the faults of production, fitted to the program",
     examples: ["none", "worker-stop(at=1s, for=35s)"],
     summary: "What goes wrong: faults with parameters, or a file",
+  }),
+  skipFaults: listOption({
+    group: trouble,
+    type: oneOf(...DEFAULT_FAULTS),
+    examples: ["managed-failover"],
+    summary: "Leave out these default faults",
   }),
   duration: option({
     group: trouble,
@@ -89,6 +158,18 @@ export const appOptions = {
     summary: "Seed of everything random in the faults",
   }),
 
+  topology: option({
+    group: servers,
+    type: oneOf(...topologyNames),
+    default: "single",
+    summary: "The Redis servers that the run starts",
+  }),
+  sentinelName: option({
+    group: servers,
+    type: text("NAME"),
+    default: "mymaster",
+    summary: "The name by which the sentinels know the primary",
+  }),
   redis: option({
     group: servers,
     type: redisUrl,

@@ -12,6 +12,15 @@ const workSchema = z.discriminatedUnion("from", [
   z.object({ from: z.literal("command for each job"), command: z.string(), ...addedOneByOne }),
   /** Jobs that are added to a queue of BullMQ. */
   z.object({ from: z.literal("bullmq"), queue: z.string(), data: z.string(), ...addedOneByOne }),
+  /** An HTTP request for each job. */
+  z.object({
+    from: z.literal("requests"),
+    method: z.string(),
+    path: z.string(),
+    headers: z.record(z.string(), z.string()),
+    data: z.string(),
+    ...addedOneByOne,
+  }),
 ]);
 export type Work = z.infer<typeof workSchema>;
 
@@ -26,11 +35,32 @@ export type RequestIdentity = z.infer<typeof requestIdentitySchema>;
 const effectSourceSchema = z.discriminatedUnion("in", [
   z.object({ in: z.literal("output"), pattern: z.string() }),
   z.object({ in: z.literal("file"), path: z.string(), pattern: z.string() }),
+  z.object({ in: z.literal("command"), command: z.string(), pattern: z.string() }),
   z.object({ in: z.literal("requests"), identity: requestIdentitySchema }),
 ]);
 export type EffectSource = z.infer<typeof effectSourceSchema>;
 
-/** The plan of `harness app`. The faults are made later, when the first round has shown how the program works. */
+export const GUARANTEES = ["exactly-once", "at-least-once", "at-most-once"] as const;
+
+/** The default faults, as `--skip-faults` names them. */
+export const DEFAULT_FAULTS = [
+  "refuse",
+  "redis-restart",
+  "drop-idle",
+  "delay-request",
+  "receiver-hang",
+  "managed-failover",
+  "redis-failover",
+  "worker-clock",
+  "worker-terminate",
+  "worker-stop",
+  "worker-kill",
+  "reset",
+  "partition",
+  "redis-pause",
+] as const;
+
+/** The plan of `harness app`. The default faults are made later, when the first round has shown how the program works. */
 export const appPlanSchema = z.object({
   schema: z.literal("harness.plan/1"),
   kind: z.literal("app"),
@@ -38,12 +68,27 @@ export const appPlanSchema = z.object({
   workers: z.int(),
   /** The program and its arguments. */
   command: z.array(z.string()).readonly(),
-  /** Further environment of the program. In it and in the arguments, `{url}`, `{host}`, `{port}`, `{worker}` and `{effects}` are filled in. */
+  /** Further environment of every command of the run. In it and in the program's arguments, `{url}` and the like are filled in. */
   env: z.record(z.string(), z.string()),
   work: workSchema,
-  effects: effectSourceSchema,
+  /** Absent: the run sees no effects, and only other properties are judged. */
+  effects: effectSourceSchema.optional(),
+  /** Absent: exactly once. */
+  guarantee: z.enum(GUARANTEES).optional(),
+  /** The user's command that says whether the data is right. */
+  check: z.string().optional(),
+  /** Patterns that no line of the output may match. */
+  never: z.array(z.string()).optional(),
+  /** True: each worker serves HTTP, behind a balancer. */
+  http: z.boolean().optional(),
+  answerWithinMs: z.number().optional(),
+  /** Absent: the bound follows from the program's own timeouts. */
+  recoverWithinMs: z.number().optional(),
 });
 export type AppPlan = z.infer<typeof appPlanSchema>;
 
 /** How many jobs the run adds one by one. 0: they are added all at once, or the program finds them by itself. */
 export const jobsOf = (work: Work): number => ("jobs" in work ? work.jobs : 0);
+
+/** Whether the workers listen for requests, behind the balancer or at ports that the user chose. */
+export const servesHttp = ({ http, env }: AppPlan): boolean => http === true || "PORT" in env;

@@ -19,7 +19,7 @@ export interface ProgramOptions {
   cwd: string;
   env: Readonly<Record<string, string | undefined>>;
   /** A line of its standard output or standard error. */
-  onLine(line: string): void;
+  onLine(line: string, isError: boolean): void;
 }
 
 export interface ProgramExit {
@@ -59,7 +59,7 @@ export function startProgram({ supervisor, command, cwd, env, onLine }: ProgramO
   });
   const { pid } = child;
   const outputs = [child.stdout, child.stderr].flatMap((stream) => (stream ? [stream] : []));
-  const ends = outputs.map((output) => readLines(output, onLine));
+  const ends = outputs.map((output) => readLines(output, (line) => onLine(line, output === child.stderr)));
   const exited = new Promise<ProgramExit>((resolve) => {
     child.once("error", (error) => resolve({ code: null, signal: null, error }));
     child.once("exit", (code, signal) => {

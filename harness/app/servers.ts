@@ -1,24 +1,27 @@
 import type { Redis } from "ioredis";
+import type { TopologyName } from "../contracts/fault.ts";
 import { messageOf, UnavailableError, UsageError } from "../core/errors.ts";
 import type { NodeAddress } from "../core/redis-url.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
 import type { Exchange } from "../faults/proxy/connection/connection.ts";
 import { type FaultProxy, startFaultProxy } from "../faults/proxy/fault-proxy.ts";
-import { sourceEnvironment } from "../faults/proxy/sources.ts";
-import { adminClient } from "../redis/admin-client.ts";
+import { canComeFrom, sourceAddress, sourceEnvironment } from "../faults/proxy/sources.ts";
+import { adminClient, roleOf } from "../redis/admin-client.ts";
 import type { RedisInstallation } from "../redis/find-system.ts";
 import type { NodeNetwork, RedisNodeHandle } from "../redis/node-handle.ts";
 import { connectExternal } from "../redis/topologies/external.ts";
 import { startTopology } from "../redis/topologies/registry.ts";
 import type { RunningTopology } from "../redis/topologies/topology.ts";
 import { unplannedEnd } from "../redis/topologies/topology.ts";
-import type { Entry } from "./job-trail.ts";
-import { lockName } from "./locks.ts";
+import { type StoredWork, storedWork } from "./stored-work.ts";
 
 export interface AppServerOptions {
   /** Undefined: the run uses the server of `externalServer`. */
   redis: RedisInstallation | undefined;
   externalServer: NodeAddress | undefined;
+  topology: TopologyName;
+  /** The name by which sentinels know the primary. */
+  primaryName: string;
   supervisor: Supervisor;
   temporaryFolder: string;
   runId: string;
@@ -26,17 +29,17 @@ export interface AppServerOptions {
   seed: number;
 }
 
-/** The Redis of a run, and a fault proxy that has one address for each copy of the program. */
+/** The Redis of a run, and a fault proxy that knows which worker each connection belongs to. */
 export interface AppServers {
   topology: RunningTopology;
+  /** The server that clients are given first. */
   node: RedisNodeHandle;
+  /** The servers whose commands are read. */
+  watched: readonly RedisNodeHandle[];
   proxy: FaultProxy;
-  /** The address of Redis for a copy. */
-  addressOf(worker: number): NodeAddress;
-  /**
-   * The variables by which the proxy recognises the connections of a copy. Worker 0 is the command that adds the jobs.
-   */
-  sourceOf(worker: number): Record<string, string>;
+  stored: StoredWork;
+  /** The variables that lead a worker to Redis. Worker 0, the producer and the check, goes around the proxy if the topology allows it. */
+  variablesOf(worker: number): Record<string, string>;
   /** Also serves Redis at this port, for programs with a hard-coded port. */
   serveAt(port: number): Promise<void>;
   /**
@@ -46,63 +49,52 @@ export interface AppServers {
   serveUsualPort(): Promise<void>;
   /** True: another program listens at port 6379. */
   readonly isUsualPortTaken: boolean;
-  /** The copy whose connection has this client address at the server. 0: not known. */
+  /** The worker whose connection has this client address at the server. 0: not known. */
   workerAt(address: string): number;
-  /** The copies that have connected since the last `empty`. */
+  /** The workers that have connected since the last `empty`. 0: the producer, or a worker that this system cannot tell from it. */
   connected: ReadonlySet<number>;
-  /** Calls back for each command of a copy, when the server has replied. Returns a function that stops this. */
+  /** Calls back for each command of a worker, when the server has replied. Returns a function that stops this. */
   onReply(onExchange: (worker: number, exchange: Exchange) => void): () => void;
-  /** Removes all keys from the server, but only if the run started it. */
+  /** Removes all keys from the servers, but only if the run started them. */
   empty(): Promise<void>;
-  /**
-   * The number of waiting and running jobs, by key: in lists, in consumer groups, and among delayed jobs. While jobs
-   * are missing, sets that did not exist at `noteAllDone` count too, because an unknown queue may use them.
-   */
-  work(options: { areJobsMissing: boolean }): Promise<ReadonlyMap<string, number>>;
-  /** Remembers which sets exist now, when all work is done. */
-  noteAllDone(): Promise<void>;
-  /** The keys where queues put jobs that they have given up. */
-  givenUp(): Promise<string[]>;
-  /** What sets, sorted sets and hashes have now, without the jobs that were given up. */
-  entries(): Promise<readonly Entry[]>;
-  /**
-   * The sorted sets where queues keep jobs until a certain time, such as an hour after a worker took them. `left` has the keys with work.
-   */
-  keptUntilLater(left: readonly string[]): Promise<string[]>;
-  /** Makes Redis look as it will in an hour: such jobs are due earlier, and what expires within the hour is gone. */
-  letAnHourPass(kept: readonly string[]): Promise<void>;
-  /** Rejects if the server or the proxy ends, and the run did not end it. */
+  /** Rejects if a server or the proxy ends, and the run did not end it. */
   broken: Promise<never>;
   close(): Promise<void>;
 }
 
+/** In these topologies, the servers tell clients where to connect. So all workers share the addresses of the proxy. */
+export const announcesAddresses = (topology: string): boolean => topology === "sentinel" || topology === "cluster";
+
 export async function openAppServers(options: AppServerOptions): Promise<AppServers> {
-  const { redis, externalServer, supervisor, temporaryFolder, runId, workers, seed } = options;
+  const { supervisor, runId, workers, seed } = options;
   const proxy = await startFaultProxy({ supervisor, seed });
-  const network: NodeNetwork = { addNode: (node) => proxy.addNode(node) };
-  const topology = await (redis
-    ? startTopology.single({ redis, supervisor, folder: temporaryFolder, network })
-    : connectExternal({ addresses: externalServer ? [externalServer] : [], keyPrefix: `${runId}:`, network })
-  ).catch(async (error: unknown) => {
+  const topology = await openTopology(options, proxy).catch(async (error: unknown) => {
     await proxy.close();
     throw error;
   });
-  const [node] = topology.clientNodes as [RedisNodeHandle];
-  const { direct } = node;
-  const upstream = direct.path === undefined ? { host: direct.host, port: direct.port } : { path: direct.path };
-  const sources = Array.from({ length: workers }, (_, index) => `client:${index + 1}`);
-  const own = await Promise.all(
-    sources.map((source) => proxy.addNode({ name: node.name, upstream, source, reportsCommands: true })),
+  const { nodes, clientNodes, sentinelGroup } = topology;
+  const [node] = clientNodes as [RedisNodeHandle];
+  const isShared = announcesAddresses(options.topology);
+  const sources = Array.from({ length: workers + 1 }, (_, worker) => `client:${worker}`);
+  const addressesOf = await Promise.all(
+    sources.map((source, worker) =>
+      Promise.all(
+        clientNodes.map(async ({ name, address, direct }) => {
+          if (isShared) return address;
+          if (worker === 0) return direct;
+          const own = await proxy.addNode({ name, upstream: upstreamOf(direct), source, reportsCommands: true });
+          return { ...address, ...own };
+        }),
+      ),
+    ),
   );
 
   const owners = new Map<string, number>();
-  const workerOf = (source: string) => sources.indexOf(source) + 1;
-  let usualSets: ReadonlySet<string> | undefined;
   const connected = new Set<number>();
   proxy.on("connected", (source, address) => {
-    const worker = workerOf(source);
-    owners.set(address, worker);
-    connected.add(worker);
+    const worker = sources.indexOf(source);
+    owners.set(address, Math.max(0, worker));
+    if (worker >= 0) connected.add(worker);
   });
   const died = new Promise<never>((_, reject) => {
     proxy.once("died", (cause) => {
@@ -114,29 +106,42 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
   let isUsualPortTaken = false;
   /** Resolves with false if something else listens at the port. */
   const listenAt = async (port: number): Promise<boolean> => {
-    const listen = { host: "127.0.0.1", port };
+    const shared = { source: "client:0", sharedIn: runId, reportsCommands: true };
     try {
-      await proxy.addNode({
-        name: node.name,
-        upstream,
-        listen,
-        source: "client:0",
-        sharedIn: runId,
-        reportsCommands: true,
-      });
+      const listen = { host: "127.0.0.1", port };
+      await proxy.addNode({ name: node.name, upstream: upstreamOf(node.direct), listen, ...shared });
       return true;
     } catch (error) {
       if (/EADDRINUSE/.test(messageOf(error))) return false;
       throw error;
     }
   };
+  // The members of a quorum all get the same commands.
+  const watched = options.topology === "redlock" ? [node] : nodes;
   return {
     topology,
     node,
+    watched,
     proxy,
     connected,
-    addressOf: (worker) => ({ ...node.address, ...own[worker - 1] }),
-    sourceOf: (worker) => sourceEnvironment(runId, `client:${worker}`),
+    stored: storedWork(() => primariesOf(watched)),
+    variablesOf(worker) {
+      const addresses = addressesOf[worker] as [NodeAddress];
+      const { host, port } = sentinelGroup?.sentinels[0] ?? addresses[0];
+      const { password } = addresses[0];
+      return {
+        REDIS_URL: urlOf(addresses[0]),
+        REDIS_HOST: host,
+        REDIS_PORT: String(port),
+        ...(password === undefined ? {} : { REDIS_PASSWORD: password }),
+        ...(addresses.length > 1 && { REDIS_URLS: addresses.map(urlOf).join(",") }),
+        ...(sentinelGroup && {
+          REDIS_SENTINELS: sentinelGroup.sentinels.map((each) => `${each.host}:${each.port}`).join(","),
+          REDIS_SENTINEL_NAME: sentinelGroup.primaryName,
+        }),
+        ...sourceEnvironment(runId, `client:${worker}`),
+      };
+    },
     async serveAt(port) {
       if (await listenAt(port)) return;
       throw new UnavailableError(`Port ${port} is taken. End the Redis that listens there, or leave --listen out.`, {
@@ -158,46 +163,15 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
     },
     workerAt: (address) => owners.get(address) ?? 0,
     onReply(onExchange) {
-      const listener = (exchange: Exchange) => onExchange(workerOf(exchange.source), exchange);
+      const listener = (exchange: Exchange) => onExchange(Math.max(0, sources.indexOf(exchange.source)), exchange);
       proxy.on("replied", listener);
       return () => proxy.off("replied", listener);
     },
     async empty() {
       connected.clear();
-      if (node.owned) await topology.reset();
-    },
-    work: async ({ areJobsMissing }) =>
-      node.owned ? await workIn(node.admin, areJobsMissing ? usualSets : undefined) : new Map(),
-    async noteAllDone() {
-      usualSets = new Set((await setsIn(node.admin)).map(({ key }) => lockName(key)));
-    },
-    givenUp: async () =>
-      (await Promise.all((["list", "set", "zset"] as const).map((type) => keysIn(node.admin, type))))
-        .flat()
-        .filter((key) => GIVEN_UP.test(key)),
-    entries: () => entriesIn(node.admin),
-    async keptUntilLater(left) {
-      if (!node.owned) return [];
-      const kept = await Promise.all(
-        (await keysIn(node.admin, "zset")).map(async (key) => {
-          if (KEPT_UNTIL.test(key)) return [key];
-          const [, score] = left.includes(key) ? await node.admin.zrange(key, "0", "0", "WITHSCORES") : [];
-          return hourOn(Number(score)) === undefined ? [] : [key];
-        }),
-      );
-      return kept.flat();
-    },
-    async letAnHourPass(kept) {
-      for (const key of kept) {
-        const jobs = await node.admin.zrange(key, "0", "-1", "WITHSCORES");
-        for (let at = 0; at < jobs.length; at += 2) {
-          await node.admin.zincrby(key, -(hourOn(Number(jobs[at + 1])) ?? 0), jobs[at] ?? "");
-        }
-      }
-      for (const key of await keysIn(node.admin)) {
-        const leftMs = await node.admin.pttl(key);
-        if (leftMs >= 0 && leftMs <= HOUR_S * 1000) await node.admin.del(key);
-      }
+      if (!node.owned) return;
+      await Promise.all(nodes.map(({ name }) => proxy.redirect(name, name)));
+      await topology.reset();
     },
     broken: unplannedEnd([topology.unplannedExit], { died }),
     async close() {
@@ -205,6 +179,31 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
       await proxy.close();
     },
   };
+}
+
+async function openTopology(options: AppServerOptions, proxy: FaultProxy): Promise<RunningTopology> {
+  const { redis, externalServer, topology, primaryName, supervisor, temporaryFolder, runId } = options;
+  const shared = announcesAddresses(topology) ? { sharedIn: runId, reportsCommands: true } : {};
+  const network: NodeNetwork = {
+    addNode: (node) => proxy.addNode({ ...node, ...shared }),
+    ...(topology !== "single" && (await canComeFrom([sourceAddress("node:1")])) && { sourceAddress }),
+  };
+  if (redis && topology !== "external")
+    return await startTopology[topology]({ redis, supervisor, folder: temporaryFolder, network, primaryName });
+  return await connectExternal({ addresses: externalServer ? [externalServer] : [], keyPrefix: `${runId}:`, network });
+}
+
+const upstreamOf = ({ host, port, path }: NodeAddress) => (path === undefined ? { host, port } : { path });
+
+function urlOf({ host, port, username, password, db }: NodeAddress): string {
+  const login = password === undefined ? "" : `${username ?? ""}:${encodeURIComponent(password)}@`;
+  return `redis://${login}${host}:${port}${db === 0 ? "" : `/${db}`}`;
+}
+
+async function primariesOf(nodes: readonly RedisNodeHandle[]): Promise<Redis[]> {
+  const running = nodes.filter(({ server }) => server?.alive).map(({ admin }) => admin);
+  const roles = nodes.length === 1 ? ["master"] : await Promise.all(running.map(roleOf));
+  return running.filter((_, index) => roles[index] === "master");
 }
 
 const USUAL_PORT = 6_379;
@@ -224,91 +223,4 @@ async function hasKeys(port: number): Promise<boolean> {
   } finally {
     client.disconnect();
   }
-}
-
-/** Keys in which queues keep jobs for later: BullMQ, Bull, Bee-Queue, Sidekiq, RQ, and Celery (jobs that are not acknowledged). */
-const KEPT_FOR_LATER = /(^|:)(delayed|prioritized|retry|schedule|unacked|wip:[^:]+)$/;
-
-/** Failed and dead jobs, which only a person gives to a worker again: those of BullMQ, Bee-Queue and Resque; RQ; Sidekiq. */
-const GIVEN_UP = /(^|:)(failed|dead|failed:[^:]+)$/;
-/** Keys in which Celery lists its queues. They contain no jobs. */
-const NO_JOBS = /^_kombu\.binding\./;
-/** Sorted sets whose scores are times. RQ: the deadline of a job. Celery: when it was taken. Sidekiq: its next try. */
-const KEPT_UNTIL = /(^rq:wip:[^:]+|unacked_index|^retry)$/;
-const HOUR_S = 3_600;
-
-/** An hour in the unit of this score: s or ms. Undefined: the score is not a time within two days of now. */
-function hourOn(score: number): number | undefined {
-  const isNear = (now: number, hour: number) => Math.abs(score - now) < 48 * hour;
-  const nowMs = Date.now();
-  if (isNear(nowMs, 1000 * HOUR_S)) return 1000 * HOUR_S;
-  return isNear(nowMs / 1000, HOUR_S) ? HOUR_S : undefined;
-}
-
-/**
- * Whether this set or sorted set may contain open jobs.
- * @param usualSets the sets that existed when all jobs were done; undefined: only sets of known queues count
- */
-export function mayHaveWork(key: string, usualSets?: ReadonlySet<string>): boolean {
-  if (GIVEN_UP.test(key) || NO_JOBS.test(key)) return false;
-  return KEPT_FOR_LATER.test(key) || KEPT_UNTIL.test(key) || usualSets?.has(lockName(key)) === false;
-}
-
-async function setsIn(admin: Redis): Promise<{ key: string; count(): Promise<number> }[]> {
-  const sets = (await keysIn(admin, "set")).map((key) => ({ key, count: () => admin.scard(key) }));
-  const sorted = (await keysIn(admin, "zset")).map((key) => ({ key, count: () => admin.zcard(key) }));
-  return [...sets, ...sorted];
-}
-
-async function workIn(admin: Redis, usualSets?: ReadonlySet<string>): Promise<Map<string, number>> {
-  const work = new Map<string, number>();
-  const note = (key: string, count: number) => {
-    if (count > 0) work.set(key, count);
-  };
-  for (const key of await keysIn(admin, "list")) if (!GIVEN_UP.test(key)) note(key, await admin.llen(key));
-  for (const { key, count } of await setsIn(admin)) if (mayHaveWork(key, usualSets)) note(key, await count());
-  for (const key of await keysIn(admin, "hash")) if (KEPT_FOR_LATER.test(key)) note(key, await admin.hlen(key));
-  for (const key of await keysIn(admin, "stream")) {
-    const groups = (await admin.xinfo("GROUPS", key)) as unknown[][];
-    note(
-      key,
-      groups.reduce((sum, group) => sum + numberAfter(group, "pending") + numberAfter(group, "lag"), 0),
-    );
-  }
-  return work;
-}
-
-/** The greatest number of entries that are read. */
-const MAX_ENTRIES = 100_000;
-
-async function entriesIn(admin: Redis): Promise<Entry[]> {
-  const entries: Entry[] = [];
-  const read = async (type: "set" | "zset" | "hash", entriesOf: (key: string) => Promise<Omit<Entry, "key">[]>) => {
-    for (const key of await keysIn(admin, type)) {
-      if (entries.length > MAX_ENTRIES) return;
-      if (!GIVEN_UP.test(key)) entries.push(...(await entriesOf(key)).map((entry) => ({ key, ...entry })));
-    }
-  };
-  await read("set", async (key) => (await admin.smembers(key)).map((name) => ({ name })));
-  await read("zset", async (key) => (await admin.zrange(key, "0", "-1")).map((name) => ({ name })));
-  await read("hash", async (key) => Object.entries(await admin.hgetall(key)).map(([name, value]) => ({ name, value })));
-  return entries;
-}
-
-async function keysIn(admin: Redis, type?: "hash" | "list" | "set" | "stream" | "zset"): Promise<string[]> {
-  const found: string[] = [];
-  let cursor = "0";
-  do {
-    const [next, keys] = await (type === undefined
-      ? admin.scan(cursor, "COUNT", 1_000)
-      : admin.scan(cursor, "COUNT", 1_000, "TYPE", type));
-    cursor = next;
-    found.push(...keys);
-  } while (cursor !== "0");
-  return found;
-}
-
-/** The number after this name. XINFO answers with a list of names and values. */
-function numberAfter(fields: readonly unknown[], name: string): number {
-  return Number(fields[fields.indexOf(name) + 1] ?? 0) || 0;
 }

@@ -39,7 +39,7 @@ export async function faketimeEnvironment(
   const libc = await libcOf(redis, system);
   if (libc === undefined) throw unavailable(`${redis.server} does not use glibc`);
   try {
-    const library = installed() ?? (await privateCopy({ ...options, system }));
+    const library = installedFaketime() ?? (await privateCopy({ ...options, system }));
     return {
       LD_PRELOAD: `${library}:${libc}`,
       FAKETIME_TIMESTAMP_FILE: CLOCK_FILE,
@@ -57,7 +57,7 @@ async function libcOf({ server, env }: RedisInstallation, system: FindSystem): P
 }
 
 /** Finds libfaketime where the usual distributions install it. */
-function installed(): string | undefined {
+export function installedFaketime(): string | undefined {
   const folders = ["/usr/lib", "/usr/lib64", "/usr/local/lib"].flatMap((folder) =>
     existsSync(folder) ? [folder, ...readdirSync(folder).map((name) => join(folder, name))] : [],
   );

@@ -2,6 +2,22 @@ import { z } from "zod";
 import { envelopeShape } from "./common-schema.ts";
 import { faultRecordSchema, seriesPointSchema } from "./lock-schema.ts";
 
+/** What the program did during one fault, and how soon it worked again. */
+const faultOutcomeSchema = z.object({
+  round: z.int(),
+  /** As in `faults`. */
+  id: z.string(),
+  name: z.string(),
+  target: z.string(),
+  did: z.enum(["went on", "returned errors", "hung", "crashed"]),
+  /** From the end of the fault to the next work, or until other workers had the jobs that it took. null: it did not recover. Absent: no work came after the fault. */
+  recoveredAfterMs: z.number().nullable().optional(),
+  /** The requests that were sent in this time: how many had each status ("0": no answer), and how long they took. */
+  requests: z.object({ statuses: z.record(z.string(), z.int()), p50Ms: z.number(), p99Ms: z.number() }).optional(),
+});
+
+export type FaultOutcome = z.infer<typeof faultOutcomeSchema>;
+
 /** The result of `harness app`: what the program of a user did during the faults. */
 export const appResultSchema = z.object({
   ...envelopeShape,
@@ -39,18 +55,22 @@ export const appResultSchema = z.object({
       refused: z.int(),
       extended: z.int(),
       released: z.int(),
-      /** True: a copy holds it while it does a job. */
+      /** True: a worker holds it while it does a job. */
       ofJobs: z.boolean(),
     }),
   ),
-  /** How often another copy got a lock because its holder had lost it. */
+  /** How often another worker got a lock because its holder had lost it. */
   takeOvers: z.int(),
   faults: z.array(faultRecordSchema),
-  /** Why the faults lasted as long as they did. null: the user chose the faults, or there were none. */
+  /** Absent in results of version 0.1, as is `output`. */
+  outcomes: z.array(faultOutcomeSchema).optional(),
+  /** The files with the output of the workers and commands, relative to the folder of the run. */
+  output: z.array(z.string()).optional(),
+  /** Why the faults lasted as long as they did. null: there were none. */
   faultsReason: z.string().nullable(),
   /** The length of one step of `series`. */
   seriesStepMs: z.number(),
-  /** The jobs that were done over time, in the round with faults. */
+  /** The jobs that were done over time, in the round of the first finding, or else in the last round. */
   series: z.array(seriesPointSchema),
   /** When the work of this round began, in ns since the start of the run. The times of faults are counted from here. */
   loadStartNs: z.int(),

@@ -16,7 +16,8 @@ export function causesOf(findings: readonly ShownFinding[]): Cause[] {
 
 /** What a finding means, why it happens and what helps. Undefined if only an older version has this kind of finding. */
 export function textOfFinding(finding: { check: string; class: string }): FindingClass | undefined {
-  return classOf(finding) ?? appFindingTexts[finding.class];
+  // A class without a proven cause has no fix, and then a cause has none.
+  return classOf(finding) ?? (appFindingTexts[finding.class] as FindingClass | undefined);
 }
 
 /** Explains the name of a check in a report: its rule, and the title of the finding. */
@@ -108,6 +109,7 @@ export function describeEvent(event: Evidence): string {
         "may have added the job",
       );
     case "deliver":
+      if (event.detail?.request !== undefined) return describeAnswer(event.detail);
       return event.attempt !== undefined && event.attempt > 1
         ? `gets the job, delivery ${event.attempt}`
         : "gets the job";
@@ -169,24 +171,36 @@ export function describeEvent(event: Evidence): string {
     case "fault":
       return describeFault(event, outcome);
     case "worker":
+      if (typeof event.detail?.text === "string") {
+        const { command, text } = event.detail;
+        return visible(command === undefined ? `prints: ${text}` : `${command} → ${text}`, 200);
+      }
       return outcome === "" ? `process: ${event.phase}` : `process ${outcome}`;
     case "round":
+      if (outcome === "stuck") return "stops waiting";
       return outcome === "" ? "round" : `round: ${outcome}`;
     case "sample":
       return "reports on its process";
     case "witness":
       return "records an effect";
     case "trace":
-      return visible(describeTrace(event.detail as TraceDetail | undefined), 200);
+      return visible(`${describeTrace(event.detail as TraceDetail | undefined)}${replyOf(event)}`, 200);
     default:
       return `${visible(String(event.op), 40)} ${event.phase}${suffix(outcome)}`;
   }
 }
 
+const replyOf = ({ detail }: Evidence): string => (typeof detail?.reply === "string" ? ` → ${detail.reply}` : "");
+
+function describeAnswer({ request, status, tookMs }: Record<string, unknown>): string {
+  const answer = status === 0 ? "no answer" : `status ${status}`;
+  return visible(`${request}: ${answer} after ${formatDuration(Number(tookMs))}`, 200);
+}
+
 function describeTrace(detail: TraceDetail | undefined): string {
   switch (detail?.kind) {
     case "command":
-      return `${detail.worker === undefined ? "" : `← worker ${detail.worker}: `}${withoutRun(commandText(detail))}${detail.client === "lua" ? " (called by a script)" : ""}`;
+      return `${detail.worker === undefined ? "" : `← ${detail.worker === 0 ? "producer" : `worker ${detail.worker}`}: `}${withoutRun(commandText(detail))}${detail.client === "lua" ? " (called by a script)" : ""}`;
     case "expired":
     case "evicted":
       return `${withoutRun(detail.physicalKey)} is ${detail.kind}`;

@@ -1,12 +1,11 @@
 import { randomInt } from "node:crypto";
-import { effectPattern } from "../../app/effects.ts";
 import { appOptions } from "../../app/options.ts";
 import type { AppPlan, EffectSource, RequestIdentity, Work } from "../../app/plan.ts";
+import { faultContext } from "../../app/stage.ts";
 import { type Resolved, shellQuote } from "../../core/config/option.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
-import { expandFaults, type PlanContext } from "../../faults/plan-language/fault-plan.ts";
-import { faultRegistry } from "../../faults/registry.ts";
+import { expandFaults } from "../../faults/plan-language/fault-plan.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
 import { readFaults } from "../lock/request.ts";
@@ -36,37 +35,40 @@ export async function makeAppRequest(
     command,
     env: Object.fromEntries(values.env.map(readVariable)),
     work: readWork(values),
-    effects: readEffects(values, pathOf(values.effectFile, origins.effectFile, context), command),
+    effects: readEffects(values, pathOf(values.effectFile, origins.effectFile, context)),
+    guarantee: values.guarantee,
+    check: values.check,
+    never: values.never.map((pattern) => readPattern("never", pattern).source),
+    http: values.http || values.request !== undefined,
+    answerWithinMs: values.answerWithin,
+    recoverWithinMs: values.recoverWithin,
   };
+  refuseContradictions(values, plan);
   if (values.redis?.tls) {
     throw impossible(
       "--redis: this does not work with a server that needs TLS. Use a server without TLS for the test.",
     );
   }
-  const expand = async (texts: readonly string[], roundMs: number) => {
-    const planContext: PlanContext = {
-      faults: faultRegistry,
-      counts: { nodes: 1, workers: values.workers, sentinels: 0 },
-      roundMs,
-      rounds: 1,
-      topology: values.redis === undefined ? "single" : "external",
-      refusesHarmfulFaults: true,
-      hasForeignWorkers: true,
-    };
-    const faults = await readFaults(texts, baseFolder(origins.faults, context), planContext, context.cwd);
-    return expandFaults(faults, planContext, (entry) => randomStream(seed, "faults", 1, entry));
-  };
+  const topology = values.redis === undefined ? values.topology : "external";
+  const planContext = faultContext(values.workers, topology, values.duration);
+  const faults =
+    values.faults.length > 0 &&
+    (await readFaults(values.faults, baseFolder(origins.faults, context), planContext, context.cwd));
   const request = await resolveRequest("app", appTable, options, context, { seed });
   return {
     ...request,
     plan,
     config: { ...request.config, program: [...command] },
     replay: `${request.replay} -- ${command.map(shellQuote).join(" ")}`,
-    given:
-      values.faults.length === 0
-        ? undefined
-        : { faults: await expand(values.faults, values.duration), lastsMs: values.duration },
-    expand: ({ faults, lastsMs }) => expand([faults], lastsMs),
+    given: faults
+      ? {
+          faults: expandFaults(faults, planContext, (entry) => randomStream(seed, "faults", 1, entry)),
+          lastsMs: values.duration,
+        }
+      : undefined,
+    skipped: values.skipFaults,
+    topology,
+    primaryName: values.sentinelName,
     showOutput: values.showOutput,
     externalServer: values.redis,
     listen: values.listen,
@@ -75,6 +77,46 @@ export async function makeAppRequest(
 }
 
 type AppValues = AppOptions["values"];
+
+function refuseContradictions(values: AppValues, { effects, check, never = [], http, command }: AppPlan): void {
+  const rules: readonly (readonly [isBroken: unknown, message: string])[] = [
+    [
+      values.redis && values.topology !== "single",
+      "--topology starts servers, and --redis uses yours. Leave one of them out.",
+    ],
+    [
+      values.faults.length > 0 && values.skipFaults.length > 0,
+      "--skip-faults leaves out default faults, and --faults replaces them. Leave one of them out.",
+    ],
+    [
+      values.answerWithin !== undefined && !http,
+      "--answer-within measures the requests to APP_URL. Add --request, or --http with --start.",
+    ],
+    [
+      values.header.length > 0 && values.request === undefined,
+      "--header belongs to --request. Add this, or leave the header out.",
+    ],
+    [
+      values.http && values.request === undefined && values.start === undefined,
+      "--http needs requests: add --request 'GET /', or --start with a command that sends them to $APP_URL.",
+    ],
+    [
+      !effects && values.guarantee !== "exactly-once",
+      "--guarantee counts the effects of jobs. Add --effect, --effect-file, --effect-command or --effect-http.",
+    ],
+  ];
+  for (const [isBroken, message] of rules) if (isBroken) throw impossible(message);
+  if (effects || check !== undefined || never.length > 0 || http || values.recoverWithin !== undefined) return;
+  const misplaced = command.find((word) => /^--(effect|check|never|request)/.test(word));
+  throw new UsageError(
+    misplaced
+      ? `${misplaced} stands after \`--\`, where the command of your program is. Put it before.`
+      : "Say which line of the program's output shows that a job was done: --effect 'sent invoice (\\S+)'. " +
+          "If a file, a database or an HTTP request shows it, use --effect-file, --effect-command or --effect-http. " +
+          "Or say what else must hold, with --check, --never or --request.",
+    { code: "NO_EFFECT" },
+  );
+}
 
 function readVariable(written: string): [string, string] {
   const [, name, value] = /^([A-Za-z_]\w*)=(.*)$/s.exec(written) ?? [];
@@ -86,11 +128,26 @@ function readVariable(written: string): [string, string] {
 /** The plan is stored as JSON, which has no infinity. */
 const MAX_PER_SECOND = 1e9;
 
-function readWork({ start, bullmq, data, jobs, rate }: AppValues): Work {
-  if (start !== undefined && bullmq !== undefined) {
-    throw impossible("--start and --bullmq both add jobs. Leave one of them out.");
-  }
+function readWork({ start, bullmq, request, header, data, jobs, rate }: AppValues): Work {
+  const [one, other] = Object.entries({ start, bullmq, request }).flatMap(([flag, value]) =>
+    value === undefined ? [] : [flag],
+  );
+  if (other !== undefined) throw impossible(`--${one} and --${other} both add jobs. Leave one of them out.`);
   const perSecond = rate === "max" ? MAX_PER_SECOND : rate.perMinute / 60;
+  if (request !== undefined) {
+    const [, method = "GET", path] = /^(?:([A-Za-z]+) +)?(\/[!-~]*)$/.exec(request) ?? [];
+    if (path === undefined)
+      throw badValue("request", request, "write a method and a path, such as 'POST /orders/{id}'");
+    return {
+      from: "requests",
+      method: method.toUpperCase(),
+      path,
+      headers: Object.fromEntries(header.map(readHeader)),
+      data,
+      jobs,
+      perSecond,
+    };
+  }
   if (bullmq !== undefined) {
     try {
       JSON.parse(data.replaceAll("{id}", "1"));
@@ -104,49 +161,48 @@ function readWork({ start, bullmq, data, jobs, rate }: AppValues): Work {
   return { from: "command for each job", command: start, jobs, perSecond };
 }
 
+function readHeader(written: string): [string, string] {
+  const [, name, value] = /^([\w-]+): *([ -~]*)$/.exec(written) ?? [];
+  if (name === undefined || value === undefined)
+    throw badValue("header", written, "write NAME: VALUE, such as 'X-Customer: {id}'");
+  return [name, value];
+}
+
 function readEffects(
-  { effect, effectHttp }: AppValues,
+  { effect, effectHttp, effectCommand }: AppValues,
   effectFile: string | undefined,
-  command: readonly string[],
-): EffectSource {
+): EffectSource | undefined {
   if (effectHttp !== undefined) {
-    if (effect ?? effectFile) {
+    if (effect ?? effectFile ?? effectCommand) {
       throw impossible(
-        "With --effect-http, HTTP requests show which jobs were done: leave out --effect and --effect-file.",
+        "With --effect-http, HTTP requests show which jobs were done: leave out --effect, --effect-file and --effect-command.",
       );
     }
     return { in: "requests", identity: readIdentity(effectHttp) };
   }
-  if (effect === undefined && effectFile === undefined) {
-    const misplaced = command.find((word) => word.startsWith("--effect"));
-    if (misplaced) {
-      throw new UsageError(`${misplaced} stands after \`--\`, where the command of your program is. Put it before.`, {
-        code: "NO_EFFECT",
-      });
-    }
-    throw new UsageError(
-      "Say which line of the program's output shows that a job was done: --effect 'sent invoice (\\S+)'. " +
-        "If a file or an HTTP request shows it, use --effect-file or --effect-http.",
-      { code: "NO_EFFECT" },
-    );
-  }
+  if (effectFile !== undefined && effectCommand !== undefined)
+    throw impossible("--effect-file and --effect-command both show which jobs were done. Leave one of them out.");
   const pattern = effect ?? "^.+$";
-  let groups = 0;
-  try {
-    if (effectPattern(pattern).test("")) throw new Error("it matches every line");
-    // With an empty alternative, the pattern matches the empty text. The match has one entry for each group, plus one.
-    groups = (effectPattern(`${pattern}|`).exec("")?.length ?? 1) - 1;
-  } catch (error) {
-    throw badValue("effect", pattern, messageOf(error));
-  }
-  if (effect !== undefined && groups === 0) {
+  // With an empty alternative, the pattern matches the empty text. The match has one entry for each group, plus one.
+  if (effect !== undefined && new RegExp(`${readPattern("effect", effect).source}|`).exec("")?.length === 1)
     throw badValue(
       "effect",
       pattern,
       "put the part that identifies the job in parentheses, as in 'sent invoice (\\S+)'",
     );
+  if (effectCommand !== undefined) return { in: "command", command: effectCommand, pattern };
+  if (effectFile !== undefined) return { in: "file", path: effectFile, pattern };
+  return effect === undefined ? undefined : { in: "output", pattern };
+}
+
+function readPattern(flag: string, pattern: string): RegExp {
+  try {
+    const expression = new RegExp(pattern);
+    if (expression.test("")) throw new Error("it matches every line");
+    return expression;
+  } catch (error) {
+    throw badValue(flag, pattern, messageOf(error));
   }
-  return effectFile === undefined ? { in: "output", pattern } : { in: "file", path: effectFile, pattern };
 }
 
 function readIdentity(written: string): RequestIdentity {

@@ -1,15 +1,11 @@
-import { existsSync } from "node:fs";
-import { join } from "node:path";
+import { existsSync, renameSync } from "node:fs";
+import { dirname, join, relative } from "node:path";
 import { assembleAppResult } from "../../app/assemble-result.ts";
-import { runAppExperiment } from "../../app/experiment.ts";
-import { troubleRound } from "../../app/judge.ts";
-import type { AppPlan } from "../../app/plan.ts";
+import { type ExperimentOptions, runAppExperiment } from "../../app/experiment.ts";
 import type { RoundPhase } from "../../app/round.ts";
-import type { Trouble } from "../../app/trouble.ts";
 import type { ArmRound } from "../../contracts/check.ts";
 import type { PlannedFault } from "../../contracts/fault.ts";
 import { HarnessError } from "../../core/errors.ts";
-import type { NodeAddress } from "../../core/redis-url.ts";
 import { JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
 import { readStoredHistory } from "../../history/read.ts";
 import { faultRecordsOf } from "../../lock/result/fault-records.ts";
@@ -20,14 +16,10 @@ import type { ResolvedRequest } from "../request.ts";
 import { NOT_JUDGED, type RecordedRun, type Run, recordRun } from "../run.ts";
 
 /** The checked options of `harness app`. */
-export interface AppRequest extends ResolvedRequest {
-  plan: AppPlan;
-  /** The faults that the user chose. Undefined: the first round decides them. */
-  given: { faults: readonly PlannedFault[]; lastsMs: number } | undefined;
-  expand(trouble: Trouble): Promise<readonly PlannedFault[]>;
+export interface AppRequest
+  extends ResolvedRequest,
+    Pick<ExperimentOptions, "plan" | "given" | "skipped" | "topology" | "primaryName" | "externalServer" | "listen"> {
   showOutput: boolean;
-  externalServer: NodeAddress | undefined;
-  listen: number | undefined;
   redisBin?: string | undefined;
 }
 
@@ -37,30 +29,32 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
     const { plan, externalServer, config, replay } = request;
     const redis = externalServer === undefined ? await run.findRedis(request) : undefined;
     const { folder } = run;
-    let faults: readonly PlannedFault[] = [];
-    let faultsReason: string | null = null;
+    let decided: Pick<AppResult, "faultsReason" | "leftOut"> = { faultsReason: null };
     const resultOf = (armRounds: readonly ArmRound[], interrupted: string | undefined) =>
       assembleAppResult({
         plan,
         armRounds,
-        meta: { ...run.envelope(), config, replay, faults: faultRecords(armRounds, faults), faultsReason, interrupted },
+        meta: {
+          ...run.envelope(),
+          config,
+          replay,
+          faults: faultRecords(armRounds, request.given?.faults ?? []),
+          ...decided,
+          interrupted,
+        },
       });
     folder.writePlan(plan);
     run.begin((reason) => resultOf([], reason));
     const startedAtMonotonicNs = String(process.hrtime.bigint());
-    const shown = showProgress(io);
+    const shown = showProgress(io, !plan.effects || plan.guarantee === "at-least-once");
     try {
-      const outcome = await runAppExperiment({
-        plan,
+      decided = await runAppExperiment({
+        ...request,
         redis,
-        externalServer,
         startedAtMonotonicNs,
         cwd: io.cwd,
         environment: io.environment,
         signal: io.signal,
-        given: request.given,
-        expand: request.expand,
-        listen: request.listen,
         runId: folder.id,
         folder: folder.path,
         temporaryFolder: await run.temporaryFolder(),
@@ -69,11 +63,11 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
         tell: (sentence) => io.progress.note(sentence),
         onPhase: shown.at,
       });
-      faults = outcome.faults;
-      faultsReason = outcome.reason;
     } catch (error) {
       if (error instanceof HarnessError && !io.signal.aborted) {
-        // The program could not be tested. The message says why, so the folder is not needed.
+        // The program could not be tested. The message says why, and has its last lines. The whole output of a producer may say more.
+        const kept = error.code === "START_FAILED" ? keepProducerOutput(folder.path) : undefined;
+        if (kept) error.message += `\nIts whole output is in ${relative(io.cwd, kept)}.`;
         folder.discard();
         throw error;
       }
@@ -88,12 +82,16 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
   });
 }
 
-function faultRecords(armRounds: readonly ArmRound[], faults: readonly PlannedFault[]): FaultRecord[] {
-  const trouble = troubleRound(armRounds);
-  if (!trouble) return [];
-  const rounds = [{ round: trouble.round, faults }];
-  return faultRecordsOf([trouble], { rounds, arms: [{ name: "app", role: "lock" }] });
+function keepProducerOutput(folder: string): string | undefined {
+  const [from, to] = [join(folder, "output", "calm-start.log"), join(dirname(folder), "failed-start.log")];
+  if (!existsSync(from)) return undefined;
+  renameSync(from, to);
+  return to;
 }
+
+/** @param given the user's faults, which the second round has */
+const faultRecords = (armRounds: readonly ArmRound[], given: readonly PlannedFault[]): FaultRecord[] =>
+  faultRecordsOf(armRounds, { rounds: [{ round: 2, faults: given }], arms: [{ name: "app", role: "lock" }] });
 
 async function mergeHistory({ folder, startedAt }: Run<"app">, startedAtMonotonicNs: string): Promise<void> {
   if (!existsSync(join(folder.path, JOURNALS_FOLDER))) return;
@@ -103,24 +101,26 @@ async function mergeHistory({ folder, startedAt }: Run<"app">, startedAtMonotoni
 const EVERY_MS = 500;
 
 /** Shows the progress of a run. */
-function showProgress({ progress }: CommandIo) {
+function showProgress({ progress }: CommandIo, mayRepeat: boolean) {
   const startedMs = performance.now();
-  let latest: { round: number; phase: RoundPhase } | undefined;
+  let latest: { phase: RoundPhase; endsAtMs: (() => number) | undefined } | undefined;
   const draw = () => {
     if (!latest) return;
-    const { round, phase } = latest;
+    const { phase, endsAtMs } = latest;
+    const elapsedMs = performance.now() - startedMs;
     progress.update({
-      phase: `${round === 1 ? "calm" : "trouble"}: ${phase.phase}`,
-      done: `${phase.effects()} effects`,
-      elapsedMs: performance.now() - startedMs,
-      violations: phase.repeated(),
+      phase: `${phase.step.name}: ${phase.activity}`,
+      done: endsAtMs === undefined ? `${phase.effects()} effects` : undefined,
+      elapsedMs,
+      totalMs: endsAtMs === undefined ? undefined : endsAtMs() - startedMs,
+      violations: mayRepeat ? undefined : phase.repeated(),
       faults: phase.activeFaults(),
     });
   };
   const timer = setInterval(draw, EVERY_MS);
   return {
-    at(round: number, phase: RoundPhase): void {
-      latest = { round, phase };
+    at(phase: RoundPhase, endsAtMs: (() => number) | undefined): void {
+      latest = { phase, endsAtMs };
       draw();
     },
     end(): void {

@@ -16,11 +16,15 @@ export const command = defineCommand({
   examples: [
     {
       command: "app --effect 'sent invoice (\\S+)' --start 'node enqueue.js' -- node worker.js",
-      does: "tests three copies of a worker, with the jobs that your script adds",
+      does: "tests three processes of a worker, with the jobs that your script adds",
     },
     {
       command: `app --effect 'sent invoice (\\S+)' --bullmq invoices --data '{"invoice":"{id}"}' -- node worker.js`,
       does: "adds the jobs to a BullMQ queue itself",
+    },
+    {
+      command: "app --request 'POST /orders/{id}' --answer-within 2s --check 'node check.js' -- node server.js",
+      does: "sends requests to an HTTP service, and lets your script check the data",
     },
   ],
   async run({ options, file, positionals }, io) {

@@ -89,7 +89,16 @@ async function recheckAny(folder: string, io: CommandIo): Promise<AppResult | Lo
     const history = await readStoredHistory(folder);
     const interrupted = stored.status === "interrupted" ? stored.statusReason : undefined;
     const gap = interrupted === undefined ? whatIsMissing(history) : undefined;
-    if (gap !== undefined) return { ...stored, status: "unknown", statusReason: `${gap}.`, findings: [], help: null };
+    if (gap !== undefined)
+      return {
+        ...stored,
+        status: "unknown",
+        statusReason: `${gap}.`,
+        findings: [],
+        properties: [],
+        limits: [],
+        help: null,
+      };
     return assembleAppResult({ plan, armRounds: history.armRounds, meta: { ...stored, interrupted } });
   }
   const { result, run } = await recheck(folder, scenarioRegistry);

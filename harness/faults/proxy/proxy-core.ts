@@ -244,8 +244,11 @@ export class ProxyCore {
 
   private accept(node: ProxiedNode, client: Socket): void {
     const ports = { from: client.remotePort ?? 0, to: client.localPort ?? 0 };
-    const ofProcess = node.sharedIn === undefined ? undefined : sourceOfProcess(ports, node.sharedIn);
     const ofAddress = sourceAt(client.remoteAddress);
+    const owner =
+      node.sharedIn === undefined || ofAddress !== UNNAMED ? undefined : sourceOfProcess(ports, node.sharedIn);
+    // A listener without a source is also that of replicas and sentinels.
+    const ofProcess = owner === STRANGER && node.source === undefined ? undefined : owner;
     const source = ofProcess ?? node.source ?? (ofAddress === UNNAMED ? node.defaultSource : undefined) ?? ofAddress;
     const link = { source, node: node.name };
     const faults = [...this.faults.values()].filter((fault) => fault.appliesTo(link));

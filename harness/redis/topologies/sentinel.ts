@@ -32,6 +32,8 @@ export const SETTINGS = {
 
 interface Sentinel {
   name: string;
+  /** The name by which it knows the primary. */
+  primaryName: string;
   host: string;
   port: number;
   server: RedisServer;
@@ -63,7 +65,7 @@ function running(nodes: readonly RedisNodeHandle[], sentinels: readonly Sentinel
     nodes,
     clientNodes: [primary],
     sentinelGroup: {
-      primaryName: PRIMARY_NAME,
+      primaryName: sentinels[0]?.primaryName ?? PRIMARY_NAME,
       sentinels,
       primary: () => primaryIndex(nodes, sentinels),
       onFailover: (listener) => watchFailovers(nodes, sentinels, listener),
@@ -72,7 +74,8 @@ function running(nodes: readonly RedisNodeHandle[], sentinels: readonly Sentinel
       await Promise.all(all.map(revive));
       if (!(await hasInitialRoles(nodes, sentinels))) {
         // Running sentinels would undo the change of roles.
-        for (const { server } of sentinels) await server.admin.call("SENTINEL", "REMOVE", PRIMARY_NAME).catch(() => {});
+        for (const { server, primaryName } of sentinels)
+          await server.admin.call("SENTINEL", "REMOVE", primaryName).catch(() => {});
         await arrangeReplication(primary, replicas);
         await watchPrimary(sentinels, primary);
       }
@@ -86,7 +89,7 @@ function running(nodes: readonly RedisNodeHandle[], sentinels: readonly Sentinel
 }
 
 async function startSentinels(context: TopologyContext): Promise<Sentinel[]> {
-  const { redis, supervisor, folder, network } = context;
+  const { redis, supervisor, folder, network, primaryName = PRIMARY_NAME } = context;
   const names = numbered("sentinel", SENTINELS);
   const start = (name: string) =>
     startRedisServer({
@@ -104,16 +107,16 @@ async function startSentinels(context: TopologyContext): Promise<Sentinel[]> {
       const address = network ? await network.addNode({ name, upstream: { host, port } }) : { host, port };
       await server.admin.call("SENTINEL", "CONFIG", "SET", "announce-ip", address.host);
       await server.admin.call("SENTINEL", "CONFIG", "SET", "announce-port", String(address.port));
-      return { name, ...address, server };
+      return { name, primaryName, ...address, server };
     }),
   );
 }
 
 async function watchPrimary(sentinels: readonly Sentinel[], { address }: RedisNodeHandle): Promise<void> {
   const settings = Object.entries(SETTINGS).flat();
-  for (const { server } of sentinels) {
-    await server.admin.call("SENTINEL", "MONITOR", PRIMARY_NAME, address.host, String(address.port), String(QUORUM));
-    await server.admin.call("SENTINEL", "SET", PRIMARY_NAME, ...settings);
+  for (const { server, primaryName } of sentinels) {
+    await server.admin.call("SENTINEL", "MONITOR", primaryName, address.host, String(address.port), String(QUORUM));
+    await server.admin.call("SENTINEL", "SET", primaryName, ...settings);
   }
 }
 
@@ -166,15 +169,15 @@ function promotedIn(channel: string, message: string): { ip: string; port: strin
 /** Waits until every sentinel knows the primary, all replicas and all other sentinels, and sees none of them as down. */
 async function untilAgreed(sentinels: readonly Sentinel[], nodes: readonly RedisNodeHandle[]): Promise<void> {
   const deadline = performance.now() + AGREE_TIMEOUT_MS;
-  for (const { name, server } of sentinels) {
+  for (const sentinel of sentinels) {
     for (;;) {
-      const seen = await viewOf(server);
+      const seen = await viewOf(sentinel);
       const knowsAll =
         Number(seen["num-slaves"]) === nodes.length - 1 && Number(seen["num-other-sentinels"]) === SENTINELS - 1;
-      if (knowsAll && seen.flags === "master" && (await seesAll(server))) break;
+      if (knowsAll && seen.flags === "master" && (await seesAll(sentinel))) break;
       if (performance.now() > deadline) {
         throw new Error(
-          `${name} does not know all servers after ${AGREE_TIMEOUT_MS / 1000} s: ${JSON.stringify(seen)}`,
+          `${sentinel.name} does not know all servers after ${AGREE_TIMEOUT_MS / 1000} s: ${JSON.stringify(seen)}`,
         );
       }
       await sleep(20);
@@ -182,17 +185,17 @@ async function untilAgreed(sentinels: readonly Sentinel[], nodes: readonly Redis
   }
 }
 
-async function seesAll({ admin }: RedisServer): Promise<boolean> {
+async function seesAll({ server: { admin }, primaryName }: Sentinel): Promise<boolean> {
   for (const kind of ["REPLICAS", "SENTINELS"]) {
-    const others = ((await admin.call("SENTINEL", kind, PRIMARY_NAME)) as string[][]).map(pairs);
+    const others = ((await admin.call("SENTINEL", kind, primaryName)) as string[][]).map(pairs);
     if (others.some(({ flags = "" }) => /down|disconnected/.test(flags))) return false;
   }
   return true;
 }
 
-async function viewOf({ admin }: RedisServer): Promise<Record<string, string>> {
+async function viewOf({ server: { admin }, primaryName }: Sentinel): Promise<Record<string, string>> {
   try {
-    return pairs((await admin.call("SENTINEL", "MASTER", PRIMARY_NAME)) as string[]);
+    return pairs((await admin.call("SENTINEL", "MASTER", primaryName)) as string[]);
   } catch {
     return {};
   }
@@ -200,7 +203,7 @@ async function viewOf({ admin }: RedisServer): Promise<Record<string, string>> {
 
 /** The node that a majority of the sentinels see as the primary. */
 async function primaryIndex(nodes: readonly RedisNodeHandle[], sentinels: readonly Sentinel[]): Promise<number> {
-  const views = await Promise.all(sentinels.map(({ server }) => viewOf(server)));
+  const views = await Promise.all(sentinels.map(viewOf));
   const index = nodes.findIndex((node) => views.filter((view) => hasAddressOf(view, node)).length >= QUORUM);
   if (index < 0) throw new Error("The sentinels do not agree on a primary.");
   return index;
@@ -208,7 +211,7 @@ async function primaryIndex(nodes: readonly RedisNodeHandle[], sentinels: readon
 
 async function hasInitialRoles(nodes: readonly RedisNodeHandle[], sentinels: readonly Sentinel[]): Promise<boolean> {
   const [primary] = nodes as [RedisNodeHandle];
-  const views = await Promise.all(sentinels.map(({ server }) => viewOf(server)));
+  const views = await Promise.all(sentinels.map(viewOf));
   if (!views.every((view) => hasAddressOf(view, primary))) return false;
   const roles = await Promise.all(nodes.map(({ admin }) => roleOf(admin)));
   return roles.every((role, index) => role === (index === 0 ? "master" : "slave"));

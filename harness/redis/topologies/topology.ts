@@ -15,6 +15,8 @@ export interface TopologyContext {
   network?: NodeNetwork | undefined;
   /** How many nodes, where a topology can have more or fewer. */
   nodes?: number;
+  /** The name by which sentinels know the primary. Default: `holdfast`. */
+  primaryName?: string;
   /** Further directives for every node. */
   config?: Directives;
   /** Further environment for every node, such as LD_PRELOAD for a faked clock. */

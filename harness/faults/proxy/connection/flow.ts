@@ -501,6 +501,8 @@ export interface Answer {
   texts: readonly string[];
   /** Set if the reply is a number, an error, or nothing: a null or an empty list. */
   value?: number | "null" | "error" | undefined;
+  /** The text of an error. */
+  error?: string | undefined;
 }
 
 const LONGEST_TEXT = 1_000;
@@ -520,7 +522,9 @@ export function readAnswer(frame: Buffer): Answer {
     texts.push(frame.toString("utf8", at, at + Math.min(length, LONGEST_TEXT)));
     at += length + 2;
   }
-  return { atNs: process.hrtime.bigint(), texts, value: kindOf(frame) };
+  const value = kindOf(frame);
+  const error = value === "error" ? (texts[0] ?? frame.toString("utf8", 1, LONGEST_TEXT).trimEnd()) : undefined;
+  return { atNs: process.hrtime.bigint(), texts, value, error };
 }
 
 function kindOf(frame: Buffer): Answer["value"] {

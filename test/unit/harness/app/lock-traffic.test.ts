@@ -74,3 +74,15 @@ test("a script that reads the lock before it deletes it knows whose lock it is",
   send(true, "GET lock");
   expect(send(true, "DEL lock")).toMatchObject([{ step: "released", checked: true }]);
 });
+
+test("a counter has no holder, and a script that fills a cache without a look at it takes no lock", () => {
+  expect(
+    stepsOf([
+      [0, 1, "SET hits:7 0 NX PX 1000"],
+      [1, 1, "INCR hits:7"],
+      [2, 2, "PEXPIRE hits:7 1000"],
+      [3, 1, "GET generation", "script"],
+      [4, 1, "SET price 5 EX 600", "script"],
+    ]),
+  ).toEqual(["1 granted hits:7 1000"]);
+});

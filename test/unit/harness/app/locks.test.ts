@@ -16,7 +16,7 @@ const release = (atMs: number, worker: number, key: string) => event(atMs, worke
 const effect = (atMs: number, worker: number) => event(atMs, worker, { job: String(atMs) });
 const ofJobs = (events: readonly HistoryEvent[]) => seenLocks(events).map((lock) => [lock.name, lock.ofJobs]);
 
-/** Ten jobs, each second one of which the second copy does. */
+/** Ten jobs, each second one of which the second worker does. */
 const tenJobs = Array.from({ length: 10 }, (_, index) => ({ atMs: 1_000 * (index + 1), worker: 1 + (index % 2) }));
 
 test("a lock that is taken for each job is one of jobs", () => {
@@ -28,9 +28,19 @@ test("a lock that is taken for each job is one of jobs", () => {
   expect(ofJobs(events)).toEqual([["lock:*", true]]);
 });
 
-test("a copy that leads the others and does half of the jobs holds no lock of jobs; one that does them all does", () => {
+test("a worker that leads the others and does half of the jobs holds no lock of jobs; one that does them all does", () => {
   const led = (jobs: readonly HistoryEvent[]) =>
     ofJobs([acquire(1, 1, "scheduler:leader"), ...jobs, release(99_000, 1, "scheduler:leader")]);
   expect(led(tenJobs.map(({ atMs, worker }) => effect(atMs, worker)))).toEqual([["scheduler:leader", false]]);
   expect(led(tenJobs.map(({ atMs }) => effect(atMs, 1)))).toEqual([["scheduler:leader", true]]);
+});
+
+test("a key that others delete, and a marker that nobody deletes, are no locks", () => {
+  const events = tenJobs.flatMap(({ atMs, worker }) => [
+    acquire(atMs - 10, worker, "price"),
+    acquire(atMs - 5, worker, `answer:${atMs}`),
+    effect(atMs, worker),
+    release(atMs + 10, 3, "price"),
+  ]);
+  expect(ofJobs(events)).toEqual([]);
 });

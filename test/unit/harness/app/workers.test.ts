@@ -2,7 +2,8 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { keepLine, quotedLines, startCopies } from "../../../../harness/app/copies.ts";
+import { keepLine, quotedLines } from "../../../../harness/app/shell.ts";
+import { startWorkers } from "../../../../harness/app/workers.ts";
 import { keepSecret } from "../../../../harness/core/secrets.ts";
 import type { Supervisor } from "../../../../harness/core/supervisor/parent.ts";
 import type { Journal, JournalEntry } from "../../../../harness/history/journal.ts";
@@ -14,51 +15,51 @@ test("of an error with a long stack trace, its message is quoted", () => {
   expect(quotedLines(lines)).toBe(" Its last lines:\n  Error: the package ioredis is not installed\n  Node.js v20");
 });
 
-/** Starts `sh -c SCRIPT` as each copy. `told` has what is recorded. */
-function startScript(script: string, workers: number) {
-  const folder = mkdtempSync(join(tmpdir(), "holdfast-copies-"));
+/** Starts `sh -c SCRIPT` as each worker. `told` has what is recorded. */
+function startScript(script: string, count: number) {
+  const folder = mkdtempSync(join(tmpdir(), "holdfast-workers-"));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const told: JournalEntry[] = [];
-  const copies = startCopies({
-    supervisor: { runId: "copies-test", childEnv: {}, own() {}, disown() {} } as Partial<Supervisor> as Supervisor,
+  const workers = startWorkers({
+    supervisor: { runId: "workers-test", childEnv: {}, own() {}, disown() {} } as Partial<Supervisor> as Supervisor,
     journal: { record: (entry) => told.push(entry) } as Partial<Journal> as Journal,
     cwd: folder,
-    workers,
+    workers: count,
     logOf: (worker) => join(folder, `${worker}`),
     onLine() {},
     hasWorked: () => true,
-    programOf: (worker) => ({ command: ["sh", "-c", script], env: { ...process.env, COPY: `${worker}` } }),
+    programOf: (worker) => ({ command: ["sh", "-c", script], env: { ...process.env, WORKER: `${worker}` } }),
   });
-  onTestFinished(() => void copies.kill());
-  return { copies, told, outputOf: (worker: number) => readFileSync(join(folder, `${worker}`), "utf8") };
+  onTestFinished(() => workers.close());
+  return { workers, told, outputOf: (worker: number) => readFileSync(join(folder, `${worker}`), "utf8") };
 }
 
 test("a program may write the password of its Redis: neither its output nor its last error keeps it", async () => {
   keepSecret("hunter-2");
-  const { copies, told, outputOf } = startScript('echo "Error: redis://:hunter-2@host"; exit 3', 1);
+  const { workers, told, outputOf } = startScript('echo "Error: redis://:hunter-2@host"; exit 3', 1);
   await vi.waitFor(() => expect(told.some(({ outcome }) => outcome === "crashed")).toBe(true), 10_000);
   expect(told.find(({ outcome }) => outcome === "crashed")?.detail?.lastError).toBe("Error: redis://:***@host");
   await vi.waitFor(() => expect(outputOf(1)).toContain("redis://:***@host"), 10_000);
   expect(outputOf(1)).not.toContain("hunter-2");
-  await copies.end(1_000);
+  await workers.end(1_000);
 });
 
-test("a copy that two faults kill at the same time is started again once", async () => {
-  const { copies, told } = startScript("exec sleep 60", 1);
-  const [copy] = copies.workers;
-  await Promise.all([copy?.kill(), copy?.kill()]);
+test("a worker that two faults kill at the same time is started again once", async () => {
+  const { workers, told } = startScript("exec sleep 60", 1);
+  const [worker] = workers.all;
+  await Promise.all([worker?.kill(), worker?.kill()]);
   expect(told.filter(({ outcome }) => outcome === "started")).toHaveLength(2);
-  await copies.end(1_000);
+  await workers.end(1_000);
 });
 
-test("a copy that ends by itself is told with its last error, and not with that of another copy", async () => {
-  const script = 'echo "Error: no queue for $COPY"; [ $COPY = 2 ] || exec sleep 60; echo bye; exit 3';
-  const { copies, told } = startScript(script, 2);
+test("a worker that ends by itself is told with its last error, and not with that of another worker", async () => {
+  const script = 'echo "Error: no queue for $WORKER"; [ $WORKER = 2 ] || exec sleep 60; echo bye; exit 3';
+  const { workers, told } = startScript(script, 2);
   await vi.waitFor(() => expect(told.some(({ outcome }) => outcome === "crashed")).toBe(true), 10_000);
   expect(told.find(({ outcome }) => outcome === "crashed")).toMatchObject({
     worker: 2,
     detail: { code: 3, lastError: "Error: no queue for 2" },
   });
-  expect(copies.lastLines().filter((line) => line.startsWith("Error"))).toHaveLength(1);
-  await copies.end(1_000);
+  expect(workers.lastLines().filter((line) => line.startsWith("Error"))).toHaveLength(1);
+  await workers.end(1_000);
 });

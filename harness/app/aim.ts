@@ -1,0 +1,236 @@
+import { setMaxListeners } from "node:events";
+import { sleepUnlessAborted } from "../core/waiting.ts";
+import type { FaultWorker } from "../faults/fault.ts";
+import type { LiveHold } from "./live-state.ts";
+import { lockName } from "./locks.ts";
+import type { Profile } from "./profile.ts";
+import { countOf, isQuiet } from "./recovery.ts";
+import { kindOf, type Request, wordsOf } from "./redis-commands.ts";
+import { type Injected, inject, planned, type Stage, slowdown, until } from "./stage.ts";
+
+/**
+ * A fault that must hit a worker in a job. A signal from outside would come too late for a short job. So the proxy holds back each reply to the
+ * worker until the run has read it. If the reply begins a job, the fault comes before the worker knows.
+ */
+export interface Aim {
+  /** The fault in the fault language, for this worker. */
+  fault(worker: number): string;
+  /**
+   * `take`: Redis has just given the worker a job or its lock. `last read`: the worker has read what it is about to act on.
+   * `effect`: the job has had its effect, and Redis does not know yet. `in the job`: the worker runs, and has begun a job.
+   */
+  at: "take" | "last read" | "effect" | "in the job";
+  /** The pattern of the lock that the job must have. Absent: any. */
+  lock?: string;
+  /** True: the fault ends as soon as other workers have done the jobs of this one. */
+  endsWhenTakenOver?: boolean;
+}
+
+/** The detail of the mark `aimed`. */
+export interface Aimed {
+  /** The id of the fault. */
+  fault: string;
+  /** The worker got none of the replies from this time on, ns. */
+  heldSinceNs: number;
+  /** The locks of jobs that it had. */
+  keys: string[];
+}
+
+const STEP_MS = 20;
+/** How long a worker may take to start and to get a job, in ms. */
+const AIM_LIMIT_MS = 15_000;
+/** A job may need this many round trips to Redis before its effect. */
+const MAX_ROUND_TRIPS = 12;
+/** How long the output of an effect may be under way, in ms. */
+const OUTPUT_MS = 300;
+
+/** Whether the commands of the program show when a worker has a job. If not, a fault comes at any command. */
+export const showsJobs = ({ jobLocks, takes }: Profile): boolean => jobLocks.length + takes.size > 0;
+
+/** Holds back the bytes between a worker and Redis in one direction. */
+function gate({ servers: { proxy }, startedAtMonotonicNs }: Stage, worker: number, direction: "requests" | "replies") {
+  const id = `gate-${worker}-${direction}`;
+  let isClosed = false;
+  return {
+    /** Lets pass what is held, and holds everything from now on. Resolves with this time, ns. */
+    async close(): Promise<number> {
+      isClosed = true;
+      const parameters = { direction, mode: "hold", way: "both", toxicity: 1 };
+      const { atNs } = await proxy.setFault(id, { name: "partition", targets: [`client:${worker}`], parameters });
+      return Number(atNs - BigInt(startedAtMonotonicNs));
+    },
+    async open(): Promise<void> {
+      if (!isClosed) return;
+      isClosed = false;
+      await proxy.clearFault(id);
+    },
+  };
+}
+
+export interface Aiming {
+  /** Resolves when each fault has begun, or has found no job to hit. Gives the number of those that hit. */
+  fired: Promise<number>;
+  /** Resolves when all of them are over. */
+  over: Promise<void>;
+}
+
+/** Lets each fault hit the first worker that fits. Resolves when the run is ready for the jobs. */
+export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aiming> {
+  const { plan, live, load, workers, journal, observation } = stage;
+  const profile = stage.profile as Profile;
+  const waiting = [...aims];
+  const injected: Promise<void>[] = [];
+  const leaders = new Set(profile.jobLocks.filter(({ ofLeader }) => ofLeader).map(({ name }) => name));
+  const lockedJobs = profile.jobLocks.length > leaders.size;
+  /** The locks that faults have taken. Many queues give a job up when it loses its second worker, and no usual incident does that. */
+  const hit = new Set<string>();
+  const noMore = new AbortController();
+  const ending = AbortSignal.any([stage.signal, noMore.signal]);
+  setMaxListeners(0, ending);
+  const holdsOf = (worker: number) =>
+    live.holds().filter((hold) => hold.worker === worker && hold.incarnation === workers.incarnationOf(worker));
+
+  function fits({ at, lock }: Aim, held: readonly Request[], holds: readonly LiveHold[], sinceNs: number): boolean {
+    if (profile.jobLocks.length > 0 && holds.length === 0) return false;
+    if (at === "last read" && profile.lastRead !== undefined)
+      return held.some((one) => kindOf(one) === profile.lastRead);
+    if (lockedJobs)
+      return holds.some((hold) => hold.sinceNs > sinceNs && (lock ?? lockName(hold.key)) === lockName(hold.key));
+    if (profile.takes.size === 0) return live.workedNs() > 0;
+    return held.some(
+      (one) => profile.takes.get(kindOf(one)) === false || (profile.takes.has(kindOf(one)) && one.texts.length > 0),
+    );
+  }
+
+  /** Aborts when other workers have acquired these locks, and have done their jobs. */
+  function takenOver(holds: readonly LiveHold[], held: readonly Request[]): AbortSignal {
+    const taken = new AbortController();
+    const [sinceNs, doneBefore] = [journal.now(), new Set(live.done)];
+    const words = held
+      .flatMap(({ texts, commands }) => [...texts, ...commands.flatMap(({ keys }) => keys)])
+      .flatMap(wordsOf);
+    const isDone = ({ key }: LiveHold) =>
+      live.grantedNs(key) > sinceNs &&
+      (leaders.has(lockName(key))
+        ? live.workedNs() > live.grantedNs(key)
+        : !live.holds().some((hold) => hold.key === key && hold.sinceNs <= firstGrantNs(key)));
+    const firstGrants = new Map<string, number>();
+    const firstGrantNs = (key: string) =>
+      firstGrants.get(key) ?? firstGrants.set(key, live.grantedNs(key)).get(key) ?? 0;
+    const isOver = () =>
+      holds.length > 0
+        ? holds.every(isDone)
+        : words.some((word) => !/^\d*$/.test(word) && live.done.has(word) && !doneBefore.has(word));
+    until(stage.signal, isOver, Number.POSITIVE_INFINITY).then(
+      () => taken.abort(),
+      () => {},
+    );
+    return taken.signal;
+  }
+
+  /** Aims faults at one worker, one after the other. */
+  async function watch(worker: number, replies: ReturnType<typeof gate>, closedNs: number): Promise<void> {
+    const target = workers.all[worker - 1] as FaultWorker;
+    const requests = gate(stage, worker, "requests");
+    let held: Request[] = [];
+    let heldSinceNs = closedNs;
+    const pass = async () => {
+      heldSinceNs = await replies.close();
+      held = held.filter(({ atNs }) => atNs > heldSinceNs);
+    };
+
+    /** Lets the job run to its effect, but holds back what the worker then tells Redis. */
+    async function untilEffect(): Promise<void> {
+      const sinceNs = journal.now();
+      const isSeen = plan.effects?.in === "output" || plan.effects?.in === "requests";
+      for (let trips = 0; trips < (isSeen ? MAX_ROUND_TRIPS : 1); trips++) {
+        await requests.close();
+        await replies.open();
+        const limitMs = (2 * profile.jobMs + OUTPUT_MS) * slowdown();
+        if (await until(stage.signal, () => live.workedNs(worker) > sinceNs, limitMs, STEP_MS)) break;
+      }
+      heldSinceNs = journal.now();
+    }
+
+    async function fire(aim: Aim): Promise<Injected> {
+      const fault = planned(stage, aim.fault(worker));
+      const isKill = fault.name === "worker-kill";
+      if (aim.at === "effect") await untilEffect();
+      else if (aim.at === "in the job" && profile.jobMs > OUTPUT_MS) {
+        await replies.open();
+        await sleepUnlessAborted(Math.min(profile.jobMs / 4, 1_000), stage.signal);
+      } else if (isKill) await sleepUnlessAborted(Math.min(2 * profile.jobMs, 500) + 100, stage.signal);
+      if (isKill) {
+        // What the worker has sent must not reach Redis after its death.
+        await target.stop().catch(() => {});
+        await stage.servers.proxy.setFault(`drop-${worker}`, planned(stage, `reset(target=client:${worker})`));
+        await stage.servers.proxy.clearFault(`drop-${worker}`);
+        await requests.open();
+      }
+      await observation.caughtUp();
+      const holds = holdsOf(worker);
+      for (const { key } of holds) if (!leaders.has(lockName(key))) hit.add(key);
+      const one = inject(stage, fault, aim.endsWhenTakenOver ? takenOver(holds, held) : undefined);
+      stage.mark("aimed", { fault: one.id, heldSinceNs, keys: holds.map(({ key }) => key) } satisfies Aimed);
+      injected.push(one.over);
+      // A worker that is told to end needs its replies to do so.
+      await (fault.name === "worker-terminate" ? sleepUnlessAborted(5 * STEP_MS, stage.signal) : one.begun);
+      return one;
+    }
+
+    const stopListening = observation.onRequest((request) => {
+      if (request.worker === worker && request.value !== "error") held.push(request);
+    });
+    try {
+      const limitNs =
+        (AIM_LIMIT_MS * slowdown() + 2 * profile.paceMs + (leaders.size > 0 ? profile.timeoutsMs : 0)) * 1e6;
+      for (let freeNs = journal.now(); waiting.length > 0 && !ending.aborted; ) {
+        if (journal.now() - Math.max(freeNs, lastHitNs) > limitNs) break;
+        await sleepUnlessAborted(STEP_MS, ending);
+        if (held.length > 0) await observation.caughtUp();
+        const holds = holdsOf(worker);
+        for (const key of hit) if (!live.holds().some((hold) => hold.key === key)) hit.delete(key);
+        const isFree = held.length > 0 && !holds.some(({ key }) => hit.has(key));
+        const aim = isFree ? waiting.find((each) => fits(each, held, holds, heldSinceNs)) : undefined;
+        if (aim) {
+          waiting.splice(waiting.indexOf(aim), 1);
+          const firing = fire(aim);
+          firings.push(firing);
+          const { over } = await firing;
+          lastHitNs = journal.now();
+          await replies.open();
+          await Promise.race([
+            over,
+            until(ending, () => waiting.length === 0, Number.POSITIVE_INFINITY).catch(() => {}),
+          ]);
+          freeNs = journal.now();
+        }
+        await pass();
+      }
+    } finally {
+      stopListening();
+      await Promise.all([requests.open(), replies.open()]);
+    }
+  }
+
+  let lastHitNs = 0;
+  const firings: Promise<Injected>[] = [];
+  const gates = workers.all.map((_, index) => gate(stage, index + 1, "replies"));
+  const closedNs = await Promise.all(gates.map((each) => each.close()));
+  const watching = Promise.all(gates.map((each, index) => watch(index + 1, each, closedNs[index] ?? 0)));
+  // When all jobs are done and no more can be added, nothing is left to hit.
+  const isUsedUp = () =>
+    load.calls > 0 &&
+    !stage.canAdd() &&
+    load.pending() === 0 &&
+    countOf(stage)?.missing === 0 &&
+    isQuiet(stage, 0, profile.paceMs);
+  until(ending, isUsedUp, Number.POSITIVE_INFINITY).then(
+    () => noMore.abort(),
+    () => {},
+  );
+  const fired = watching.finally(() => noMore.abort()).then(() => firings.length);
+  const over = fired.then(async () => void (await Promise.all(injected)));
+  over.catch(() => {});
+  return { fired, over };
+}

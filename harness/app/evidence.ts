@@ -1,0 +1,171 @@
+import type { ArmRound, Evidence } from "../contracts/check.ts";
+import type { HistoryEvent } from "../contracts/history.ts";
+import { duration } from "../core/words.ts";
+import { type FaultWindow, faultWindows } from "../history/fault-windows.ts";
+import { indexRound } from "../history/round-index.ts";
+import { commandsByJob, jobCommandOf, lockName, partsOf, processOf, type SeenHold, seenHolds } from "./locks.ts";
+import { wordsOf } from "./redis-commands.ts";
+
+/** A fault as it happened. */
+export interface AppFault extends FaultWindow {
+  /** The process that it hit, such as `2.1`. Undefined: it is no fault of a worker. */
+  process: string | undefined;
+}
+
+/** A round, read once for all properties. */
+export interface JudgedRound extends ArmRound {
+  faults: readonly AppFault[];
+  /** The holds of the locks of jobs. */
+  holds: readonly SeenHold[];
+  commands: ReadonlyMap<string, readonly HistoryEvent[]>;
+  /** The marks of the run with this outcome. */
+  marks(outcome: string): HistoryEvent[];
+  /** What happened to workers, with this outcome. */
+  ofWorkers(outcome: string): HistoryEvent[];
+  /** The end of a process: the signal if the run ended it. */
+  endOf(process: string): HistoryEvent | undefined;
+  /** For how long the machine gave the run no time between two moments, ns. */
+  stalledNs(fromNs: number, toNs: number): number;
+}
+
+export function judgedRound(armRound: ArmRound, jobLocks: ReadonlySet<string>): JudgedRound {
+  const { events } = armRound;
+  const [marks, ofWorkers, stalls] = ["round", "worker", "sample"].map((kind) =>
+    events.filter(({ op }) => op === kind),
+  ) as [HistoryEvent[], HistoryEvent[], HistoryEvent[]];
+  const processAt = (worker: number, atNs: number) =>
+    processOf(
+      ofWorkers.findLast((one) => one.outcome === "started" && one.worker === worker && one.atNs <= atNs) ?? { worker },
+    );
+  return {
+    ...armRound,
+    faults: faultWindows(indexRound(armRound)).map((window) => ({
+      ...window,
+      process: window.effects.worker === undefined ? undefined : processAt(window.workers[0] ?? 0, window.startNs),
+    })),
+    holds: seenHolds(events).filter(({ key }) => jobLocks.has(lockName(key))),
+    commands: commandsByJob(events),
+    marks: (outcome) => marks.filter((one) => one.outcome === outcome),
+    ofWorkers: (outcome) => ofWorkers.filter((one) => one.outcome === outcome),
+    endOf: (process) =>
+      ofWorkers.find((one) => processOf(one) === process && /^(killed|stopping|crashed)$/.test(`${one.outcome}`)),
+    stalledNs: (fromNs, toNs) =>
+      stalls.reduce((sum, { atNs, detail }) => {
+        const startNs = atNs - Number(detail?.loopDelayMaxMs) * 1e6;
+        return sum + Math.max(0, Math.min(atNs, toNs) - Math.max(startNs, fromNs));
+      }, 0),
+  };
+}
+
+export const who = ({ worker }: Pick<HistoryEvent, "worker">): string =>
+  worker === 0 ? "a worker" : `worker ${worker}`;
+
+/** A fault as a part of a sentence: `the test paused worker 1 for 31 s`. */
+export function whatHappened({ name, effects, workers: [worker], startNs, endNs }: FaultWindow): string {
+  const lasted = duration(endNs - startNs);
+  if (effects.worker === "stopped") return `the test paused worker ${worker} for ${lasted}`;
+  if (effects.worker === "killed") return `the test killed worker ${worker}`;
+  if (effects.worker !== undefined) return `the test told worker ${worker} to end`;
+  if (name === "redis-restart") return "the test restarted Redis";
+  if (name.endsWith("failover")) return "the test made Redis fail over";
+  if (effects.server !== undefined) return `the test stopped Redis for ${lasted}`;
+  return `the test injected ${name}${endNs - startNs > 1e8 ? ` for ${lasted}` : ""}`;
+}
+
+/** The end of a process as a part of a sentence. */
+export function howEnded({ worker, outcome, detail = {} }: HistoryEvent): string {
+  if (outcome === "killed") return `the test killed worker ${worker}`;
+  if (outcome === "stopping") return `the test told worker ${worker} to end`;
+  return `worker ${worker} ended by itself (${detail.signal ?? `exit code ${detail.code}`})`;
+}
+
+/** The output of a worker and its commands are read separately, so that their times differ by up to this much, ns. */
+export const READ_LATE_NS = 500e6;
+
+/**
+ * The holds of a job's locks, by whichever worker. A lock belongs to the job if its key has the job's name, or an id that came with the job. Any other
+ * lock belongs to it only if it is the only one that a worker had during the effect.
+ */
+export function holdsOfJob(
+  { holds, commands }: JudgedRound,
+  job: string,
+  effects: readonly HistoryEvent[],
+): SeenHold[] {
+  const ofJob = commands.get(job) ?? [];
+  const isNear = (hold: SeenHold, event: HistoryEvent) =>
+    processOf(hold) === processOf(event) && Math.abs(hold.grant.atNs - event.atNs) < READ_LATE_NS;
+  const byId = ofJob.flatMap((command) => {
+    const { ids = [] } = jobCommandOf(command);
+    const near = holds.filter((hold) => isNear(hold, command) && partsOf(hold.key).some((part) => ids.includes(part)));
+    // The id comes first in a reply. Later numbers are counts and options.
+    const rank = ({ key }: SeenHold) => ids.findLastIndex((id) => partsOf(key).includes(id));
+    const distance = ({ grant }: SeenHold) => Math.abs(grant.atNs - command.atNs);
+    return near.toSorted((a, b) => distance(a) - distance(b) || rank(a) - rank(b)).slice(0, 1);
+  });
+  const words = wordsOf(job).filter((word) => /\d/.test(word));
+  const byName = () =>
+    holds.filter(({ key }) => partsOf(key).some((part) => part === job || (words.length === 1 && part === words[0])));
+  const alone = () =>
+    effects.flatMap((effect) => {
+      const during = holds.filter(
+        ({ grant, release, ...hold }) =>
+          processOf(hold) === processOf(effect) &&
+          grant.atNs <= effect.atNs &&
+          (release?.atNs ?? effect.atNs) >= effect.atNs - READ_LATE_NS / 50,
+      );
+      return during.length === 1 ? during : [];
+    });
+  const own = [() => byId, byName, alone].reduce<SeenHold[]>((found, find) => (found.length > 0 ? found : find()), []);
+  // The worker that got a lock next shows when it was lost.
+  const all = own.flatMap((hold) => (hold.next && hold.release?.worker !== hold.worker ? [hold, hold.next] : [hold]));
+  return [...new Set(all)].sort((a, b) => a.grant.atNs - b.grant.atNs);
+}
+
+const MAX_EVENTS = 48;
+
+/**
+ * The story of a job in the order of time: its commands, its locks with the ends of their leases, its effects, and the faults and
+ * ends of processes in this time.
+ */
+export function storyOf(round: JudgedRound, own: readonly Evidence[], holds: readonly SeenHold[]): Evidence[] {
+  const events = [...own, ...holds.flatMap(eventsOfHold)].sort((a, b) => a.atNs - b.atNs);
+  const ofWorkers = events.filter(({ worker, op }) => worker > 0 || op === "effect");
+  const fromNs = (ofWorkers[0] ?? events[0])?.atNs ?? 0;
+  const toNs = ofWorkers.some(({ op }) => op === "effect") ? (events.at(-1)?.atNs ?? 0) : fromNs + 60e9;
+  const processes = new Set(ofWorkers.map(processOf));
+  const workers = new Set(ofWorkers.map(({ worker }) => worker));
+  const faults = round.faults.filter(
+    ({ startNs, endNs, process, workers: hit }) =>
+      startNs <= toNs &&
+      endNs >= fromNs &&
+      (process === undefined ? hit.length === 0 || hit.some((one) => workers.has(one)) : processes.has(process)),
+  );
+  const crashes = round.ofWorkers("crashed").filter((crash) => processes.has(processOf(crash)) && crash.atNs <= toNs);
+  const all = [...events, ...crashes, ...faults.flatMap(eventsOfFault)].sort((a, b) => a.atNs - b.atNs);
+  all.splice(MAX_EVENTS / 2, all.length - MAX_EVENTS);
+  return all;
+}
+
+export const eventsOfFault = ({ injected, healed }: FaultWindow): HistoryEvent[] =>
+  [injected, healed].filter((event) => event !== undefined);
+
+export function eventsOfHold({ key, grant, renewal, release, leaseEndNs, next }: SeenHold): Evidence[] {
+  const hasLease = Number.isFinite(leaseEndNs);
+  const hasExpired = hasLease && !release && (next === undefined || next.grant.atNs >= leaseEndNs - READ_LATE_NS);
+  const { round, arm } = grant;
+  const expiry = { kind: "expired", node: 1, physicalKey: key };
+  const atNs = Math.round(Math.min(leaseEndNs, next?.grant.atNs ?? leaseEndNs)) - 1;
+  return [
+    { ...grant, promiseEndsAtNs: hasLease ? Math.round(leaseEndNs) : undefined },
+    ...(renewal ? [renewal] : []),
+    ...(release
+      ? [
+          {
+            ...release,
+            note: release.worker === grant.worker ? undefined : `deletes the lock of worker ${grant.worker}`,
+          },
+        ]
+      : []),
+    ...(hasExpired ? [{ atNs, round, arm, op: "trace", phase: "info", worker: 0, detail: expiry } as const] : []),
+  ];
+}

@@ -1,0 +1,244 @@
+import { setMaxListeners } from "node:events";
+import { existsSync } from "node:fs";
+import { createRequire } from "node:module";
+import { join } from "node:path";
+import { Cluster, Redis } from "ioredis";
+import { messageOf, UnavailableError, UsageError } from "../core/errors.ts";
+import { sleepUnlessAborted } from "../core/waiting.ts";
+import type { Journal } from "../history/journal.ts";
+import { clientOptions } from "../redis/topologies/external.ts";
+import { sendRequest } from "./http.ts";
+import type { Tally } from "./jobs.ts";
+import type { Work } from "./plan.ts";
+import type { AppServers } from "./servers.ts";
+import { quotedLines, runCommand, type Shell } from "./shell.ts";
+
+interface LoadOptions {
+  work: Work;
+  /** All jobs of a run have different numbers. */
+  nextId(): number;
+  isCalm: boolean;
+  shell: Shell;
+  /** A line of the producer's output. */
+  onLine(line: string): void;
+  journal: Journal;
+  servers: AppServers;
+  /** The address of the balancer, and how long a request of the run waits for its answer. */
+  http: { url: string; timeoutMs: number };
+  /** How many requests have failed at the balancer so far. */
+  failedRequests(): number;
+  /** True: the producer sends requests to the workers, and does not write to Redis. */
+  isClient(): boolean;
+  /** When the producer last wrote to Redis, ns. */
+  producedNs(): number;
+  signal: AbortSignal;
+}
+
+/** Gives the workers their jobs. */
+export interface Load extends Omit<Tally, "done"> {
+  /**
+   * Adds this many jobs one by one, at the user's rate or spread over `overMs`, without waiting for answers. A command that adds all jobs is
+   * started once instead.
+   */
+  add(jobs: number, overMs?: number): Promise<void>;
+  /** How often `add` was called. */
+  readonly calls: number;
+  /** How many commands and requests may still add a job. */
+  pending(): number;
+  /** Rejects if the producer fails in the calm round. Under faults, this is a finding. */
+  readonly broken: Promise<never>;
+  close(): Promise<void>;
+}
+
+/** Many scripts do not close their queue, so they never end. After this time without a write, in ms, their jobs count as added. */
+const STAYS_AFTER_MS = 15_000;
+
+export function createLoad(options: LoadOptions): Load {
+  const { work, nextId, isCalm, shell, onLine, journal, http, failedRequests, isClient, producedNs } = options;
+  const over = new AbortController();
+  const signal = AbortSignal.any([options.signal, over.signal]);
+  setMaxListeners(0, signal);
+  const [added, unconfirmed] = [new Set<string>(), new Set<string>()];
+  const running = new Set<Promise<unknown>>();
+  const commands = new Set<Promise<unknown>>();
+  const queue = work.from === "bullmq" ? openQueue(work.queue, { ...options, signal }) : undefined;
+  let [calls, batches] = [0, 0];
+  let breakWith: (error: unknown) => void = () => {};
+  const broken = new Promise<never>((_, reject) => {
+    breakWith = reject;
+  });
+  broken.catch(() => {});
+
+  function track(all: Set<Promise<unknown>>, one: Promise<unknown>): void {
+    all.add(one);
+    void one.catch(breakWith).finally(() => all.delete(one));
+  }
+
+  /** Resolves with true when the command has succeeded, or when it has added its jobs and stays. */
+  async function produce(command: string): Promise<boolean> {
+    const startedNs = journal.now();
+    const ending = runCommand(command, shell, { signal, onLine }).then(({ failure, wasEnded, lastLines }) => {
+      if (failure === undefined || wasEnded) return !wasEnded;
+      if (isCalm)
+        throw new UsageError(`--start ${command} ${failure}.${quotedLines(lastLines)}`, { code: "START_FAILED" });
+      journal.record({
+        op: "round",
+        phase: "fail",
+        outcome: "producer",
+        detail: { command, failure, lines: lastLines },
+      });
+      return false;
+    });
+    track(commands, ending);
+    while (
+      isClient() ||
+      journal.now() - Math.max(startedNs, work.from === "command" ? producedNs() : 0) < STAYS_AFTER_MS * 1e6
+    ) {
+      const outcome = await Promise.race([ending, sleepUnlessAborted(1_000, signal)]);
+      if (typeof outcome === "boolean" || signal.aborted) return outcome === true;
+    }
+    return true;
+  }
+
+  /** Resolves with true if the job was accepted. */
+  async function addOne(id: string): Promise<boolean> {
+    if (work.from === "bullmq") return (await queue?.add(JSON.parse(work.data.replaceAll("{id}", id)))) === true;
+    if (work.from === "requests") {
+      const status = await sendRequest(work, id, { ...http, signal });
+      return status >= 200 && status < 300;
+    }
+    const failedBefore = failedRequests();
+    // A client such as curl ends with code 0 after an error status, too.
+    return (
+      "command" in work && (await produce(work.command.replaceAll("{id}", id))) && failedRequests() === failedBefore
+    );
+  }
+
+  async function addJob(): Promise<void> {
+    const job = String(nextId());
+    unconfirmed.add(job);
+    journal.record({ op: "arrive", phase: "invoke", job });
+    const isAdded = await addOne(job);
+    if (isAdded) {
+      unconfirmed.delete(job);
+      added.add(job);
+    }
+    journal.record({ op: "arrive", phase: isAdded ? "ok" : "info", job });
+  }
+
+  async function addBatch(command: string): Promise<void> {
+    journal.record({ op: "arrive", phase: "invoke" });
+    // Which requests of a client were accepted is not known.
+    const isBatch = (await produce(command)) && !isClient();
+    if (isBatch) batches += 1;
+    journal.record({ op: "round", phase: "info", outcome: "load-end", detail: { isBatch } });
+  }
+
+  return {
+    added,
+    unconfirmed,
+    broken,
+    get batches() {
+      return batches;
+    },
+    get calls() {
+      return calls;
+    },
+    async add(jobs, overMs = 0) {
+      calls += 1;
+      if (work.from === "command") track(running, addBatch(work.command));
+      if (!("perSecond" in work)) return;
+      const startedMs = performance.now();
+      const everyMs = Math.max(1000 / work.perSecond, overMs / jobs);
+      for (let index = 0; index < jobs; index++) {
+        await sleepUnlessAborted(startedMs + index * everyMs - performance.now(), signal);
+        if (!signal.aborted) track(running, addJob());
+      }
+    },
+    pending: () => running.size,
+    async close() {
+      over.abort();
+      queue?.close();
+      await Promise.allSettled([...running, ...commands]);
+    },
+  };
+}
+
+/** The part of BullMQ that is used here. */
+interface Bullmq {
+  Queue: new (
+    name: string,
+    options: { connection: object },
+  ) => {
+    add(name: string, data: unknown): Promise<unknown>;
+    on(event: "error", listener: () => void): void;
+  };
+}
+
+interface Ioredis {
+  default: typeof Redis;
+  Cluster: typeof Cluster;
+}
+
+const RETRY_MS = 200;
+
+/**
+ * Opens a queue with the same BullMQ package as the program, so that both write jobs in the same way. The run itself must never add a job twice. So
+ * it sends a job again only if Redis has refused it. If the reply is lost, `add` resolves with false.
+ * @throws UnavailableError if the package is not there
+ */
+function openQueue(name: string, { servers, shell, signal, isCalm }: LoadOptions) {
+  const { Queue, ioredis } = loadBullmq(shell.cwd);
+  const { sentinelGroup: group, cluster } = servers.topology;
+  const once = { maxRetriesPerRequest: 0, autoResendUnfulfilledCommands: false };
+  const sentinels = group && {
+    name: group.primaryName,
+    sentinels: group.sentinels.map(({ host, port }) => ({ host, port })),
+  };
+  const connection = cluster
+    ? new ioredis.Cluster([servers.node.address], { redisOptions: once })
+    : new ioredis.default({
+        ...(sentinels ?? clientOptions(servers.node.direct)),
+        ...once,
+        retryStrategy: () => RETRY_MS,
+      });
+  connection.on("error", () => {});
+  const queue = new Queue(name, { connection });
+  queue.on("error", () => {});
+  const givenUp = new Promise<never>((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
+  givenUp.catch(() => {});
+  return {
+    async add(data: unknown): Promise<boolean> {
+      while (!signal.aborted) {
+        try {
+          if (connection.status === "ready") return Boolean(await Promise.race([queue.add(name, data), givenUp]));
+        } catch (error) {
+          if (isCalm && !signal.aborted)
+            throw new UsageError(`--bullmq ${name}: a job cannot be added: ${messageOf(error)}`, {
+              code: "START_FAILED",
+            });
+          if (!/READONLY|LOADING|OOM|MISCONF|BUSY|CLUSTERDOWN/.test(messageOf(error))) return false;
+        }
+        await sleepUnlessAborted(RETRY_MS, signal);
+      }
+      return false;
+    },
+    close: () => connection.disconnect(),
+  };
+}
+
+/** BullMQ, and the version of ioredis that it uses. */
+function loadBullmq(cwd: string): Bullmq & { ioredis: Ioredis } {
+  try {
+    const load = createRequire(createRequire(join(cwd, "package.json")).resolve("bullmq"));
+    const hasIoredis = load.resolve.paths("ioredis")?.some((folder) => existsSync(join(folder, "ioredis")));
+    const { Queue } = createRequire(join(cwd, "package.json"))("bullmq") as Bullmq;
+    return { Queue, ioredis: hasIoredis ? load("ioredis") : { default: Redis, Cluster } };
+  } catch (error) {
+    throw new UnavailableError(
+      `--bullmq needs the package bullmq of your project, but it cannot be loaded from ${cwd}: ${messageOf(error).split("\n")[0]}. ` +
+        "Install it there, start the run in the folder of your program, or add the jobs with --start.",
+      { code: "MISSING_PACKAGE", cause: error },
+    );
+  }
+}

@@ -1,0 +1,172 @@
+import type { HistoryEvent } from "../contracts/history.ts";
+import { groupBy } from "../core/collections.ts";
+import { type Tally, tallyOf } from "./jobs.ts";
+import {
+  commandsByJob,
+  effectsOf,
+  jobCommandOf,
+  lockName,
+  processOf,
+  type SeenLock,
+  seenHolds,
+  seenLocks,
+} from "./locks.ts";
+import { hasRole } from "./queues.ts";
+import { type Command, isScript, kindOf, onlyReads, type Request } from "./redis-commands.ts";
+
+/** What the calm round shows about a program. The default faults, and the time that the run waits, follow from it. */
+export interface Profile {
+  tally: Tally;
+  /** The locks that workers hold while they do jobs. */
+  jobLocks: readonly SeenLock[];
+  /** The longest lease of these locks that a run can wait for, in ms. null: there is none. */
+  leaseMs: number | null;
+  /** How long the program may wait until it gives the job of a dead worker to another, in ms: its lease or timeout, and two searches. */
+  timeoutsMs: number;
+  /** A timeout of the program that is too long to wait for, in ms. */
+  longTimeoutMs: number | undefined;
+  /** The usual time from taking a job to its effect, in ms. */
+  jobMs: number;
+  /** The longest job, or the longest time between two effects, in ms. */
+  paceMs: number;
+  /** The kinds of requests by which a worker begins a job. True: the reply has the job. */
+  takes: ReadonlyMap<string, boolean>;
+  /** Those of them that an idle worker sends, too. */
+  asks: ReadonlySet<string>;
+  /** The kind of the last read before a worker acts on what it has read. */
+  lastRead: string | undefined;
+  /** The write that most often follows a read, in the words of the fault language. */
+  lateWrite: { command: string; key: string } | undefined;
+  /** The locks that are acquired again and again under the same key. */
+  recurring: readonly string[];
+  /** True: each worker had a part in the work. */
+  isSpread: boolean;
+}
+
+/** The run does not wait for a timeout that is longer than this, in ms. */
+export const MAX_WAIT_MS = 120_000;
+/** What happens less often than this in the calm round may be chance. */
+const OFTEN = 3;
+
+/** Counts what the history does not keep of the calm round's commands. */
+export interface Study {
+  noteRequest(request: Request, hasLock: boolean): void;
+  noteEffect(worker: number): void;
+  /** @param idleKinds the kinds of requests that workers sent before there was work */
+  profileOf(events: readonly HistoryEvent[], facts: { workers: number; idleKinds: ReadonlySet<string> }): Profile;
+}
+
+export function createStudy(): Study {
+  const previous = new Map<number, { kind: string; hasLock: boolean }>();
+  const [reads, lockedReads, writes] = [
+    new Map<string, number>(),
+    new Map<string, number>(),
+    new Map<string, number>(),
+  ];
+  const timeouts = new Set<number>();
+  const count = (counts: Map<string, number>, name: string) => counts.set(name, (counts.get(name) ?? 0) + 1);
+  const acts = (worker: number): boolean => {
+    const read = previous.get(worker);
+    if (read) count(read.hasLock ? lockedReads : reads, read.kind);
+    return read !== undefined;
+  };
+  const mostOften = (counts: ReadonlyMap<string, number>, least: number) =>
+    [...counts].filter(([, times]) => times >= Math.max(OFTEN, least)).sort((a, b) => b[1] - a[1])[0]?.[0];
+  return {
+    noteRequest(request, hasLock) {
+      const { worker, commands, value } = request;
+      for (const command of commands) timeouts.add(Math.ceil(timeoutIn(command) / 1000) * 1000);
+      if (onlyReads(request)) previous.set(worker, { kind: kindOf(request), hasLock });
+      else if (value !== "null" && value !== "error") {
+        const { name, keys } = commands.find(({ does }) => does !== "reads") as Command;
+        const pattern = lockName((keys[0] ?? "").replace(/[*?[\]\\]/g, "\\$&"));
+        if (acts(worker)) count(writes, `${isScript(name) ? name.replace("SHA", "") : name} ${pattern}`);
+        previous.delete(worker);
+      }
+    },
+    noteEffect: (worker) => void acts(worker),
+    profileOf(events, { workers, idleKinds }) {
+      const effects = effectsOf(events);
+      const jobLocks = seenLocks(events).filter(({ ofJobs }) => ofJobs);
+      const perJob = new Set(jobLocks.filter(({ ofLeader }) => !ofLeader).map(({ name }) => name));
+      const allHolds = seenHolds(events);
+      const holds = allHolds.filter(({ key }) => perJob.has(lockName(key)));
+      const taken = takesIn(events);
+      const takes = new Map(taken.map(({ take }) => [`${jobCommandOf(take).kindOfRequest}`, jobCommandOf(take).gets]));
+      const durationsMs = [
+        ...holds.flatMap(({ grant, release }) => (release ? [release.atNs - grant.atNs] : [])),
+        ...taken.map(({ take, effect }) => effect.atNs - take.atNs),
+        ...events.flatMap(({ op, detail }) => (op === "deliver" ? [Number(detail?.tookMs) * 1e6] : [])),
+      ]
+        .map((ns) => ns / 1e6)
+        .sort((a, b) => a - b);
+      const gapsMs = effects.slice(1).map(({ atNs }, index) => (atNs - (effects[index]?.atNs ?? 0)) / 1e6);
+      const leases = jobLocks.flatMap(({ leaseMs }) => leaseMs ?? []);
+      const leaseMs = largest(leases.filter((ms) => ms <= MAX_WAIT_MS));
+      const rechecks = allHolds
+        .filter(({ key }) => hasRole("recheck", key))
+        .map(({ grant }) => Number(grant.detail?.leaseMs));
+      const waits = [leaseMs, ...timeouts].filter((ms) => ms <= MAX_WAIT_MS);
+      const [command, key] = mostOften(writes, 0)?.split(/ (.*)/s) ?? [];
+      const working = [
+        ...effects,
+        ...events.filter(({ op }) => op === "deliver"),
+        ...holds,
+        ...taken.map(({ take }) => take),
+      ];
+      return {
+        tally: tallyOf(events),
+        jobLocks,
+        leaseMs: leaseMs === 0 ? null : leaseMs,
+        timeoutsMs: largest(waits) + 2 * largest(rechecks.filter((ms) => ms <= MAX_WAIT_MS)),
+        longTimeoutMs: largest([...leases, ...timeouts].filter((ms) => ms > MAX_WAIT_MS)) || undefined,
+        jobMs: durationsMs[durationsMs.length >> 1] ?? 0,
+        paceMs: largest([...durationsMs.slice(-1), ...gapsMs]),
+        takes,
+        asks: new Set([...takes.keys()].filter((kind) => idleKinds.has(kind))),
+        lastRead: mostOften(jobLocks.length > 0 ? lockedReads : reads, effects.length / 2),
+        lateWrite: command === undefined || key === undefined ? undefined : { command, key },
+        // A key with a longer number in it may belong to one minute, or to one job.
+        recurring: [...groupBy(holds, (hold) => hold.key)].flatMap(([name, { length }]) =>
+          length >= OFTEN && !/\d\d/.test(name) ? [name] : [],
+        ),
+        isSpread:
+          !jobLocks.some(({ ofLeader }) => ofLeader) &&
+          new Set(working.map(({ worker }) => worker).filter((worker) => worker > 0)).size === workers,
+      };
+    },
+  };
+}
+
+const largest = (numbers: readonly number[]): number => numbers.reduce((most, one) => Math.max(most, one), 0);
+
+/** For each effect, the command by which its worker began the job. */
+function takesIn(events: readonly HistoryEvent[]): { effect: HistoryEvent; take: HistoryEvent }[] {
+  const commands = commandsByJob(events);
+  return effectsOf(events).flatMap((effect) => {
+    const own = (commands.get(`${effect.job}`) ?? []).filter(
+      (one) =>
+        one.worker > 0 && one.atNs < effect.atNs && (effect.worker === 0 || processOf(one) === processOf(effect)),
+    );
+    const changing = own.filter((one) => jobCommandOf(one).does !== "reads");
+    const take =
+      changing.find((one) => jobCommandOf(one).gets) ?? own.findLast((one) => jobCommandOf(one).gets) ?? own[0];
+    return take ? [{ effect, take }] : [];
+  });
+}
+
+/** How long a command says that a job or a worker may be silent, in ms. 0: it does not say. */
+function timeoutIn({ name, args }: Command): number {
+  const fromNow = (word = "") => {
+    const time = Number(word.replace("(", ""));
+    const ms = (time < 1e11 ? time * 1000 : time) - Date.now();
+    return Math.abs(ms) < 86_400_000 ? ms : 0;
+  };
+  const after = (option: string) => Number(args[args.findIndex((arg) => arg.toUpperCase() === option) + 1 || -1]) || 0;
+  if (name === "XCLAIM" || name === "XAUTOCLAIM") return Number(args[3]) || 0;
+  if (name === "XPENDING") return after("IDLE");
+  if (/^Z(REV|REM)?RANGEBYSCORE$/.test(name)) return Math.max(0, -fromNow(args[name.includes("REV") ? 1 : 2]));
+  if (name === "ZADD") return Math.max(0, fromNow(args.at(-2)));
+  const ttlMs = name === "SET" ? after("PX") + 1000 * after("EX") : 0;
+  return /alive|heartbeat/i.test(args[0] ?? "") ? ttlMs : 0;
+}

@@ -1,0 +1,50 @@
+/** What is known of a queue library: the meaning of its keys. Any other program is read by the types of its keys alone. */
+interface KnownQueue {
+  name: string;
+  /** The locks of its jobs. */
+  locks?: RegExp;
+  /** Sets and hashes with jobs that are still to be done. Lists and consumer groups always count. */
+  open?: RegExp;
+  /** Sorted sets of open jobs whose scores are times, such as the deadline of a job. */
+  timed?: RegExp;
+  /** Failed and dead jobs, which only a person gives to a worker again. */
+  givenUp?: RegExp;
+  /** Lists and sets without open jobs. */
+  noJobs?: RegExp;
+  /** A key whose TTL is the time between two searches for the jobs of dead workers. */
+  recheck?: RegExp;
+  /** Where the npm package has its Lua scripts, by the name of the package. */
+  scripts?: Readonly<Record<string, string>>;
+}
+
+export const QUEUES: readonly KnownQueue[] = [
+  {
+    name: "BullMQ or Bull",
+    locks: /^bull:[^:]+:[^:]+:lock$/,
+    open: /:(delayed|prioritized|waiting-children)$/,
+    givenUp: /:failed$/,
+    noJobs: /:(stalled|marker|completed|logs)$/,
+    recheck: /:stalled-check$/,
+    scripts: { bullmq: "dist/cjs/scripts/index.js", bull: "lib/scripts/index.js" },
+  },
+  {
+    name: "Bee-Queue",
+    locks: /^bq:[^:]+:/,
+    open: /^bq:.+:delayed$/,
+    givenUp: /^bq:.+:failed$/,
+    recheck: /:stallBlock$/,
+  },
+  { name: "Resque", locks: /^resque:/, givenUp: /^resque:failed$/ },
+  { name: "RQ", locks: /^rq:/, timed: /^rq:wip:[^:]+$/, givenUp: /^rq:failed:[^:]+$/ },
+  { name: "Sidekiq", open: /(^|:)(retry|schedule)$/, timed: /^retry$/, givenUp: /(^|:)dead$/ },
+  { name: "Celery", open: /(^|:)unacked$/, timed: /unacked_index$/, noJobs: /^_kombu\.binding\./ },
+  { name: "a queue with the usual names", open: /(^|:)(delayed|wip:[^:]+)$/, givenUp: /(^|:)failed(:[^:]+)?$/ },
+];
+
+type Role = Exclude<keyof KnownQueue, "name" | "scripts">;
+
+/** The queue that uses this key in this role. */
+export const queueWith = (role: Role, key: string): string | undefined =>
+  QUEUES.find((queue) => queue[role]?.test(key))?.name;
+
+export const hasRole = (role: Role, key: string): boolean => queueWith(role, key) !== undefined;

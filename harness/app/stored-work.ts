@@ -1,0 +1,111 @@
+import type { Redis } from "ioredis";
+import { lockName } from "./locks.ts";
+import { hasRole } from "./queues.ts";
+
+/** The jobs that Redis has. A server of the user has data of others, too, so nothing is read there. */
+export interface StoredWork {
+  /**
+   * The number of waiting and running jobs, by key: in lists, in consumer groups, and in the sets of known queues. While jobs
+   * are missing, all other sets count too, because an unknown queue may use them.
+   */
+  open(options: { areJobsMissing: boolean }): Promise<ReadonlyMap<string, number>>;
+  /** All work is done now. So keys like those that still have entries hold something else than jobs. */
+  noteAllDone(): Promise<void>;
+  /** The keys where queues put jobs that they have given up. */
+  givenUp(): Promise<string[]>;
+  /** The sorted sets where queues keep jobs until a certain time, such as an hour after a worker took them. `left` has the keys with work. */
+  keptUntilLater(left: readonly string[]): Promise<string[]>;
+  /** Makes Redis look as it will in an hour: such jobs are due earlier, and what expires within the hour is gone. */
+  letAnHourPass(kept: readonly string[]): Promise<void>;
+}
+
+const HOUR_S = 3_600;
+
+/** @param primaries the servers of the run that take writes now */
+export function storedWork(primaries: () => Promise<readonly Redis[]>): StoredWork {
+  let usual: ReadonlySet<string> | undefined;
+  const onEach = async <Found>(read: (admin: Redis) => Promise<Found[]>) =>
+    (await Promise.all((await primaries()).map(read))).flat();
+  return {
+    async open({ areJobsMissing }) {
+      const found = await onEach((admin) => workIn(admin, areJobsMissing && usual !== undefined));
+      return new Map(found.filter(([key]) => !usual?.has(lockName(key))));
+    },
+    async noteAllDone() {
+      usual = new Set((await onEach((admin) => workIn(admin, true))).map(([key]) => lockName(key)));
+    },
+    givenUp: () =>
+      onEach(async (admin) => (await keysIn(admin, "list", "set", "zset")).filter((key) => hasRole("givenUp", key))),
+    keptUntilLater: (left) =>
+      onEach(async (admin) => {
+        const kept: string[] = [];
+        for (const key of await keysIn(admin, "zset")) {
+          const [, score] = left.includes(key) ? await admin.zrange(key, "0", "0", "WITHSCORES") : [];
+          if (hasRole("timed", key) || hourOn(Number(score)) !== undefined) kept.push(key);
+        }
+        return kept;
+      }),
+    async letAnHourPass(kept) {
+      for (const admin of await primaries()) {
+        for (const key of await keysIn(admin)) {
+          const jobs = kept.includes(key) ? await admin.zrange(key, "0", "-1", "WITHSCORES").catch(() => []) : [];
+          for (let at = 0; at < jobs.length; at += 2) {
+            await admin.zincrby(key, -(hourOn(Number(jobs[at + 1])) ?? 0), jobs[at] ?? "");
+          }
+          const leftMs = await admin.pttl(key);
+          if (leftMs >= 0 && leftMs <= HOUR_S * 1000) await admin.del(key);
+        }
+      }
+    },
+  };
+}
+
+/** An hour in the unit of this score: s or ms. Undefined: the score is not a time within two days of now. */
+function hourOn(score: number): number | undefined {
+  const isNear = (now: number, hour: number) => Math.abs(score - now) < 48 * hour;
+  const nowMs = Date.now();
+  if (isNear(nowMs, 1000 * HOUR_S)) return 1000 * HOUR_S;
+  return isNear(nowMs / 1000, HOUR_S) ? HOUR_S : undefined;
+}
+
+async function workIn(admin: Redis, countsAllSets: boolean): Promise<(readonly [string, number])[]> {
+  const isOpen = (key: string) => hasRole("open", key) || hasRole("timed", key);
+  const isSetOfJobs = (key: string) => countsAllSets || isOpen(key);
+  const count = async (type: KeyType, counts: (key: string) => boolean, sizeOf: (key: string) => Promise<number>) => {
+    const keys = (await keysIn(admin, type)).filter(
+      (key) => counts(key) && !hasRole("givenUp", key) && !hasRole("noJobs", key),
+    );
+    return await Promise.all(keys.map(async (key) => [key, await sizeOf(key)] as const));
+  };
+  const unread = async (key: string) =>
+    ((await admin.xinfo("GROUPS", key)) as unknown[][]).reduce(
+      (sum, group) => sum + numberAfter(group, "pending") + numberAfter(group, "lag"),
+      0,
+    );
+  const found = await Promise.all([
+    count("list", Boolean, (key) => admin.llen(key)),
+    count("set", isSetOfJobs, (key) => admin.scard(key)),
+    count("zset", isSetOfJobs, (key) => admin.zcard(key)),
+    count("hash", isOpen, (key) => admin.hlen(key)),
+    count("stream", Boolean, unread),
+  ]);
+  return found.flat().filter(([, size]) => size > 0);
+}
+
+type KeyType = "hash" | "list" | "set" | "stream" | "zset";
+
+/** The keys of these types. No type: all keys. */
+async function keysIn(admin: Redis, ...types: KeyType[]): Promise<string[]> {
+  const found = new Set<string>();
+  for (const type of types.length === 0 ? [undefined] : types) {
+    for await (const keys of admin.scanStream({ count: 1_000, ...(type && { type }) })) {
+      for (const key of keys as string[]) found.add(key);
+    }
+  }
+  return [...found];
+}
+
+/** The number after this name. XINFO answers with a list of names and values. */
+function numberAfter(fields: readonly unknown[], name: string): number {
+  return Number(fields[fields.indexOf(name) + 1] ?? 0) || 0;
+}

@@ -1,0 +1,93 @@
+import { createJobTrail } from "../../../../harness/app/job-trail.ts";
+import { readCommands } from "../../../../harness/app/redis-commands.ts";
+import { faultNamed } from "../../../../harness/faults/registry.ts";
+
+/**
+ * A round of a history, written as lines `ms process what`. A process is `2`, or `2.3` for the third process of worker 2. What it does:
+ * `does JOB [KEY]`, `locks KEY MS`, `renews KEY MS`, `unlocks KEY`, `deletes KEY` (unchecked), `is OUTCOME {detail}`, `answers STATUS MS`, or
+ * a Redis command with its reply after `->`. For process 0 also `adds JOB`, `mark OUTCOME {detail}`, `stalls MS` and `fault NAME TARGET MS`.
+ */
+export function roundOf(
+  round: number,
+  story: string,
+  nameOfScript = (hash: string) => (/^[a-z]+[A-Z]/.test(hash) ? hash : undefined),
+) {
+  const trail = createJobTrail(nameOfScript);
+  const events = [];
+  const jobs = new Set<string>();
+  for (const line of story.split(/\n|;;/).filter((each) => each.trim() !== "")) {
+    const [ms, process, verb, ...rest] = line.trim().split(/ +/) as [string, string, string, ...string[]];
+    const [worker = 0, incarnation = 1] = process.split(".").map(Number);
+    const at = { atNs: Number(ms) * 1e6, round, arm: "app", worker, incarnation, phase: "ok" };
+    const [first = "", second, third] = rest;
+    const detail = () => JSON.parse(rest.slice(1).join(" ") || "{}");
+    const lock = { ...at, key: first, token: `token-${process}`, detail: { leaseMs: second && Number(second) } };
+    if (verb === "does" || verb === "adds") jobs.add(first);
+    if (verb === "does") {
+      const isKnown = second !== undefined && events.some((one) => one.op === "effect" && one.detail.key === second);
+      events.push({
+        ...at,
+        op: "effect",
+        job: first,
+        outcome: isKnown ? "fenced" : "first",
+        detail: { text: `sent ${first}`, key: second },
+      });
+    } else if (verb === "adds") events.push({ ...at, op: "arrive", job: first });
+    else if (verb === "locks" || verb === "renews")
+      events.push({ ...lock, op: verb === "locks" ? "acquire" : "extend" });
+    else if (verb === "unlocks" || verb === "deletes")
+      events.push({ ...lock, op: "release", detail: { checked: verb === "unlocks" } });
+    else if (verb === "is" || verb === "mark")
+      events.push({ ...at, op: verb === "is" ? "worker" : "round", outcome: first, detail: detail() });
+    else if (verb === "stalls") events.push({ ...at, op: "sample", detail: { loopDelayMaxMs: Number(first) } });
+    else if (verb === "answers") {
+      const answer = { request: "GET /", status: Number(first), tookMs: Number(second) };
+      events.push({ ...at, op: "deliver", phase: first === "200" ? "ok" : "fail", detail: answer });
+    } else if (verb === "fault") {
+      const effects = faultNamed(first)?.effects(first === "redis-restart" ? { emptied: "no" } : {});
+      const fault = (action: string) => ({
+        id: `f${ms}`,
+        name: first,
+        target: second,
+        params: {},
+        effects,
+        action,
+        plannedAtMs: null,
+      });
+      events.push({ ...at, op: "fault", outcome: "inject", detail: fault("inject") });
+      if (third)
+        events.push({
+          ...at,
+          atNs: at.atNs + Number(third) * 1e6,
+          op: "fault",
+          outcome: "heal",
+          detail: fault("heal"),
+        });
+    } else {
+      const [asked = "", reply = ""] = [verb, ...rest].join(" ").split(" -> ");
+      const value = reply.startsWith(":") ? Number(reply.slice(1)) : reply === "nil" ? "null" : undefined;
+      const texts = value === undefined && reply !== "" ? reply.split(" ") : [];
+      trail.note({
+        atNs: at.atNs,
+        worker,
+        incarnation,
+        commands: readCommands([asked.split(" ")], worker),
+        texts,
+        value,
+      });
+    }
+  }
+  const effects = events.filter(({ op }) => op === "effect");
+  const followed = [...jobs].flatMap((job) =>
+    trail.follow(
+      { round, arm: "app", job },
+      effects.filter((one) => one.job === job),
+    ),
+  );
+  return {
+    arm: "app",
+    round,
+    events: [...events, ...followed].sort((a, b) => a.atNs - b.atNs),
+    undone: trail.undone(effects),
+  };
+}
