@@ -14,6 +14,8 @@ export interface CommandIo {
   colour: { stdout: boolean; stderr: boolean };
   /** The width of the terminal in columns, or 100 if there is no terminal. */
   width: number;
+  /** True: stdout is a terminal. */
+  isTerminal?: boolean;
   /** Is aborted by the first SIGINT, SIGTERM or SIGHUP. The command then stops the load, undoes the faults, and stores what it has. */
   signal: AbortSignal;
   /** Sets the folder into which the stack of an internal error is written. */

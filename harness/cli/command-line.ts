@@ -82,6 +82,7 @@ export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr
         argv,
         colour,
         width,
+        isTerminal: process.stdout.isTTY === true,
         signal: watch.signal,
         setRunFolder(folder) {
           runFolder = folder;

@@ -230,6 +230,8 @@ const exploredLockSchema = z.object({
   mistakes: z.array(z.string()),
   /** What the search says of each property. It is part of the result's table. */
   properties: z.array(propertySchema).optional(),
+  /** The violations, and one example of each limit. Their events have the round 0. */
+  findings: z.array(findingSchema).optional(),
   /** The command that searches for longer. */
   command: z.string(),
 });
@@ -267,6 +269,8 @@ export const lockResultSchema = z.object({
   /** Absent: the run had no trials, for example because the user chose the faults. */
   trials: z.array(trialSchema).optional(),
   explored: z.array(exploredLockSchema).optional(),
+  /** How many jobs a second each arm did with a queue that never ran dry, jobs that take no time, and no faults. */
+  fullLoad: z.array(z.object({ arm: z.string(), jobsPerSecond: z.number() })).optional(),
   /** What looks wrong, and did no harm. */
   suspicions: z.array(findingSchema).optional(),
   warnings: z.array(z.string()),

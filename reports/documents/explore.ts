@@ -14,20 +14,22 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
   const others = defects.filter((defect) => defect !== worst);
   return {
     kind: "search for defects",
-    setting: `${visible(lock, 60)} in virtual time, with a lease of ${formatDuration(ttlMs)} and a simulated Redis. ${formatDuration(durationMs)} in all.`,
+    setting: `${visible(lock, 60)} in virtual time, lease ${formatDuration(ttlMs)}, seed ${result.seed}, ${formatDuration(durationMs)} in all.`,
     causes: causesOfSearch(result),
     evidence: worst ? [{ causes: [causeOfDefect(result, worst)] }] : [],
     sections: [
       {
         id: "defects",
         title: worst ? "Other findings" : "What was found",
+        // The terminal has a line for each limit.
+        notInTerminal: result.properties !== undefined && others.every(({ inherent }) => inherent),
         lead: worst && "The first defect is not in this list. It stands with the verdict.",
         blocks: [{ causes: others.map((defect) => causeOfDefect(result, defect)) }],
       },
       {
         id: "suspicions",
-        title: "What looks wrong",
-        lead: "No harm came of it in any schedule. So it does not fail the run.",
+        title: "Warnings",
+        lead: "This looks wrong, but did no harm in any schedule.",
         blocks: [
           {
             list: suspicions.map(({ steps, message, replay }) =>
@@ -38,13 +40,14 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
       },
       {
         id: "margins",
-        title: "What the lock tolerates",
-        lead: `One fault at a time, with a lease of ${formatDuration(ttlMs)}. Beyond these times, something breaks. If your lock derives its times from the TTL, they grow with it: for a TTL of 30 s, multiply them by ${formatNumber(30_000 / ttlMs)}.`,
+        title: "Margins",
+        lead: `One fault at a time, at its worst moment, with a lease of ${formatDuration(ttlMs)}.`,
         blocks: [{ list: margins.map(({ told }) => told) }],
       },
       {
         id: "tried",
         title: "What was tried",
+        notInTerminal: result.properties !== undefined,
         blocks: [result.status === "interrupted" ? result.statusReason : triedSentence(result)],
       },
     ],
@@ -61,6 +64,8 @@ function causesOfSearch(result: ExploreResult): ShownCause[] {
 export function exploreHeadline(result: ExploreResult): string {
   if (result.status === "interrupted") return interruptedHeadline;
   if (result.status === "unknown") return result.statusReason;
+  if (result.status === "passed" && result.properties)
+    return `${visible(result.lock, 60)} violated no property in ${plural(result.tried.schedules, "schedule")}.`;
   const worst = worstDefect(result);
   const limits = result.defects.length > 0 ? " The findings are limits that every lock with a lease has." : "";
   if (worst === undefined) return `Nothing was found that speaks against ${visible(result.lock, 60)}.${limits}`;
@@ -77,7 +82,7 @@ export const worstDefect = ({ defects }: ExploreResult): ExploredDefect | undefi
 function triedSentence({ tried }: ExploreResult): string {
   const { schedules, takeOverOrders, lastNewOrder } = tried;
   return (
-    `${plural(schedules, "schedule")} played, with ${plural(takeOverOrders, "different order")} of who got the lock after whom; ` +
+    `${plural(schedules, "schedule")} ran, with ${plural(takeOverOrders, "different order")} of who got the lock after whom; ` +
     `the last new one came with schedule ${formatNumber(lastNewOrder)}.`
   );
 }
@@ -137,10 +142,11 @@ function foundSentence({
   foundAfter,
   foundAfterMs,
   needsExactTiming,
+  inherent,
 }: ExploredDefect): string {
   const needed = neededFaults(faults?.length === 0 ? 0 : steps.length, faultsBefore);
   const timing = needsExactTiming ? " It needs exact timing, so a run on a real Redis may miss it." : "";
-  return `${needed} Found after ${plural(foundAfter, "schedule")} (${formatDuration(foundAfterMs)}), and again in a fresh process.${timing}`;
+  return `${needed} Found after ${plural(foundAfter, "schedule")} (${formatDuration(foundAfterMs)})${inherent ? "" : ", and again in a fresh process"}.${timing}`;
 }
 
 function neededFaults(needed: number, injected: number): string {

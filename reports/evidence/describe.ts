@@ -68,7 +68,10 @@ export function describeEvidence(evidence: readonly Evidence[]): DescribedEviden
     note: event.note === undefined ? undefined : visible(event.note, 400),
   }));
   const named = Object.entries(common).flatMap(([name, value]) =>
-    value === undefined || (name === "job" && value === common.key) ? [] : [`${name} ${visible(String(value), 80)}`],
+    // The round 0 is a schedule of a search.
+    value === undefined || value === 0 || (name === "job" && value === common.key)
+      ? []
+      : [`${name} ${visible(String(value), 80)}`],
   );
   return { common: named, events };
 }

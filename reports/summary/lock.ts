@@ -11,6 +11,7 @@ import {
   plural,
   visible,
 } from "../format.ts";
+import { namesIn } from "./properties.ts";
 
 /** The result in one line. */
 export function headline(result: LockResult): string {
@@ -20,23 +21,29 @@ export function headline(result: LockResult): string {
   if (result.status === "interrupted") return interruptedHeadline;
   if (result.status === "failed") return failure(result);
   if (result.status === "unknown") {
-    const { power, doubts = [] } = result;
+    const { power, doubts = [], properties = [] } = result;
+    const untested = namesIn("not tested", properties);
     return power !== null && !power.enough && doubts.length === 0
       ? "No verdict: this run had too little power to see a lock break."
-      : "No verdict.";
+      : untested === ""
+        ? "No verdict."
+        : `Not tested: ${untested}.`;
   }
   if (control === undefined || result.power === null || control.jobs.offered === 0) {
     return `The cost of ${names || "the lock"} was measured.`;
   }
-  const rate = `${formatNumber(control.jobs.duplicated)} of ${formatNumber(control.jobs.offered)} jobs (${formatShare(control.jobs.duplicateRate)})`;
+  const share = `${formatNumber(control.jobs.duplicated)} of ${formatNumber(control.jobs.offered)}`;
   if (isIncident(result)) {
-    return `${names} held: no job ran twice. Without the lock, one job ran ${formatNumber(control.jobs.maxExecutionsOfOneJob)} times, and ${rate} more than once.`;
+    return `No job ran twice with ${names}. Without a lock, one job ran ${formatNumber(control.jobs.maxExecutionsOfOneJob)} times, and ${share} more than once.`;
   }
   const twice = locks.reduce((sum, { jobs }) => sum + jobs.duplicated, 0);
-  const where = result.trials?.some(({ ranTwice }) => ranTwice > 0) ? " in the comparison" : "";
+  // With a table of properties, the line of the limit says what happened in the trials.
+  const where = !result.properties && result.trials?.some(({ ranTwice }) => ranTwice > 0) ? " in the comparison" : "";
   const held =
-    twice === 0 ? `no job ran twice${where}` : `${plural(twice, "job")} ran twice, which no lock could prevent`;
-  return `${names} held: ${held}. Without the lock, ${rate} did.`;
+    twice === 0
+      ? `No job ran twice with ${names}${where}`
+      : `${plural(twice, "job")} ran twice with ${names}, which no lock could prevent`;
+  return `${held}. Without a lock, ${share} did.`;
 }
 
 /** With `--preset incident` several workers get the same job, and the headline says how often it ran. */
@@ -48,7 +55,8 @@ function isIncident({ config }: LockResult): boolean {
 function failure(result: LockResult): string {
   const causes = failuresOf(result);
   const [worst] = causes;
-  if (worst === undefined) return "Failed.";
+  if (worst === undefined)
+    return result.properties ? `Violated: ${namesIn("violated", result.properties)}.` : "Failed.";
   const broken = new Set(causes.map(({ arm }) => arm)).size;
   const jobs = result.arms.find(({ name }) => name === worst.arm)?.jobs;
   // The duplicates of the trials are no part of the jobs that are counted here.
@@ -62,7 +70,7 @@ function failure(result: LockResult): string {
     .map(({ name }) => visible(name, 60));
   const others = [
     ...(broken > 1 ? [` ${broken} of ${locks.length} locks failed; ${visible(worst.arm, 60)} is shown here.`] : []),
-    ...(sound.length > 0 ? [` Nothing was found against ${enumerate(sound)}.`] : []),
+    ...(sound.length > 0 && !result.properties ? [` Nothing was found against ${enumerate(sound)}.`] : []),
   ].join("");
   const { arm, told } = worst;
   const trial = result.trials?.find((one) => one.arm === arm && one.round === told.evidence[0]?.round);
@@ -95,7 +103,15 @@ export function explainFailure(result: LockResult): { why: string; fix: string |
 /** As the command line takes it, in whole tenths of a second: `5.7s`. */
 const ttlOption = (ms: number): string => `${Math.ceil(ms / 100) / 10}s`;
 
-/** What was found only in virtual time, which the verdict does not count. */
+/** What stands below the headline of a run without a violation. */
+export function lockReason(result: LockResult): string | undefined {
+  const { properties, status, power, statusReason } = result;
+  // Results of version 0.1 have no table that shows limits and the search.
+  if (!properties) return [...exploredSentences(result), ...limitSentences(result), statusReason].join(" ");
+  return status === "passed" && power !== null ? undefined : statusReason;
+}
+
+/** What was found only in virtual time, which the verdict of version 0.1 did not count. */
 export function exploredSentences({ explored = [], trials = [] }: LockResult): string[] {
   return explored.flatMap(({ arm, mistakes }) => {
     const trialOf = (title: string) => trials.find((trial) => trial.arm === arm && trial.defect?.title === title);
@@ -109,14 +125,14 @@ export function exploredSentences({ explored = [], trials = [] }: LockResult): s
   });
 }
 
-/** Warns of the limit of locks that passed the short-lease trial without fencing tokens. */
+/** For results of version 0.1: the limit of locks that passed the short-lease trial without fencing tokens. */
 export function limitSentences({ status, trials = [] }: LockResult): string[] {
   const limited = trials.filter(({ scenario, fenced }) => scenario === "short-lease" && !fenced);
   if (status !== "passed" || limited.length === 0) return [];
   const names = enumerate(limited.map(({ arm }) => visible(arm, 60)));
   const use = limited.every(({ renewed }) => renewed) ? "Use" : "Renew the lock while the job runs, and use";
   return [
-    `With ${names}, a job can still run twice if its lease ends while the worker stands still. A pause shorter than the TTL can be enough. ${use} fencing tokens.`,
+    `With ${names}, a job can still run twice if its lease ends while the worker is paused. A pause shorter than the TTL can be enough. ${use} fencing tokens.`,
   ];
 }
 
@@ -134,8 +150,7 @@ export function trialSentences(result: LockResult): string[] {
 
 function exploredSentence({ arm, schedules, mistakes, command }: ExploredLock): string {
   const found = mistakes.length === 0 ? "Nothing was found" : `Found: ${visible(mistakes.join(". "), 600)}`;
-  const said =
-    schedules === 0 ? "no schedule was played in the time" : `${plural(schedules, "schedule")} played. ${found}`;
+  const said = schedules === 0 ? "no schedule ran in the time" : `${plural(schedules, "schedule")}. ${found}`;
   return `Virtual time, ${visible(arm, 60)}: ${said}. For more: ${visible(command, 600)}`;
 }
 
@@ -154,7 +169,7 @@ function isSeenElsewhere({ findings }: LockResult, { arm, defect }: TrialResult)
 const onRealProcesses = {
   broke: "It happened on real processes, too.",
   held: "It was not seen on real processes.",
-  unknown: "It could not be played on real processes.",
+  unknown: "It could not be replayed on real processes.",
 };
 
 function realTrialSentences(result: LockResult): string[] {
@@ -180,7 +195,7 @@ function realTrialSentences(result: LockResult): string[] {
     const late =
       outlivedLeases === 0
         ? ""
-        : ` ${plural(outlivedLeases, "time")}, a worker stood still for longer than its lease${twice(trial)}.`;
+        : ` ${plural(outlivedLeases, "time")}, a worker paused for longer than its lease${twice(trial)}.`;
     const lease =
       givenTtlMs === undefined
         ? ""

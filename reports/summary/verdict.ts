@@ -8,7 +8,7 @@ import { causeOfDefect, exploreHeadline, worstDefect } from "../documents/explor
 import { visible } from "../format.ts";
 import { compareHeadline, settleSentence, verdictWord, whatChanged } from "./compare.ts";
 import { convergeHeadline, explainExample, worstExample } from "./converge.ts";
-import { explainFailure, exploredSentences, limitSentences, headline as lockHeadline } from "./lock.ts";
+import { explainFailure, headline as lockHeadline, lockReason } from "./lock.ts";
 import { mainCause, matrixSentences, matrixWord } from "./matrix.ts";
 
 export function spokenVerdict(result: Result): SpokenVerdict {
@@ -21,7 +21,7 @@ export function spokenVerdict(result: Result): SpokenVerdict {
       return {
         word: undefined,
         headline: lockHeadline(result),
-        reason: failure?.why ?? [...exploredSentences(result), ...limitSentences(result), reason].join(" "),
+        reason: failure?.why ?? lockReason(result),
         fix: failure?.fix,
       };
     }

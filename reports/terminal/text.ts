@@ -84,7 +84,8 @@ export function renderTable({ head, align, rows }: Table, paint: Paint, width: n
       const heads = above.some((text) => text !== "")
         ? [paint.quiet(line(above)), paint.strong(line(head))]
         : [paint.quiet(line(head))];
-      return [...heads, paint.quiet(rule), ...rows.map(line)].join("\n");
+      // A table without a heading for its first column is a short list of figures.
+      return [...heads, ...(cellText(head[0]) === "" ? [] : [paint.quiet(rule)]), ...rows.map(line)].join("\n");
     })
     .join("\n\n");
 }

@@ -52,7 +52,7 @@ export const killBetween: Scenario = {
       name: "a worker was killed while it waited for the answer to an acquire that took the key",
       reached(round) {
         const calls = callsOf(round, "acquire").filter(({ worker, outcome }) => worker === 1 && outcome === undefined);
-        const others = holdWindowsOf(round).filter(({ worker, key }) => worker !== 1 && key === "k1");
+        const others = holdWindowsOf(round).filter(({ worker, key }) => worker !== 1 && key.endsWith("k1"));
         return windowsOf(round, "worker-kill").some((kill) =>
           calls.some(({ startNs }) => startNs < kill.startNs && !others.some((hold) => hold.startNs < kill.startNs)),
         );

@@ -62,6 +62,7 @@ export async function makeLockRequest(options: LockOptions, context: RequestCont
     virtual: values.virtual,
     parts,
     ownLocks: values.virtual ? [] : tried.filter(({ family }) => family === "own"),
+    measuresFullLoad: hasTrials(options),
     externalServers: values.redis,
     toxiproxyUrl: values.toxiproxy,
     redisBin: pathOf(values.redisBin, origins.redisBin, context),

@@ -1,6 +1,5 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { armTitle } from "../../../reports/summary/lock.ts";
 import { scenarioRegistry } from "../../../workloads/scenarios/registry.ts";
 import type { HistoryHeader } from "../../contracts/history.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
@@ -15,7 +14,7 @@ import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { faultsText, planNotes } from "../../lock/plan/make-lock-plan.ts";
 import type { RemoteHosts } from "../../lock/remote/hosts.ts";
 import { newToken } from "../../lock/remote/wire.ts";
-import { type LockProgress, startServersAndRun, turnsOf } from "../../lock/run/run.ts";
+import { startServersAndRun, turnsOf } from "../../lock/run/run.ts";
 import { prepareServerEnvironment, type ServerEnvironment } from "../../lock/run/run-servers.ts";
 import { WorkerRefusal } from "../../lock/run/worker-process.ts";
 import type { PlannedParts } from "../../lock/virtual/long-run.ts";
@@ -29,6 +28,7 @@ import type { ResolvedRequest } from "../request.ts";
 import { NOT_JUDGED, type RecordedRun, type Run, recordRun, withFullStop } from "../run.ts";
 import type { Progress } from "../terminal.ts";
 import { buildName } from "../version.ts";
+import { showLockProgress } from "./progress.ts";
 import type { Search } from "./search.ts";
 
 /** The checked options of `harness lock`, and the plan. */
@@ -40,6 +40,8 @@ export interface LockRequest extends ResolvedRequest {
   parts?: PlannedParts | undefined;
   /** The user's own locks. They are also searched in virtual time, beside the rounds. */
   ownLocks: readonly MatrixLock[];
+  /** True: the run ends with a short measurement at full load. */
+  measuresFullLoad?: boolean;
   /** The servers of --redis. Empty: the run starts its own. */
   externalServers: readonly NodeAddress[];
   /** A Toxiproxy server, which is used instead of the built-in fault proxy. */
@@ -77,7 +79,8 @@ async function recordOnServers(request: LockRequest, run: Run<"lock">, io: Comma
   const { ownLocks, plan } = request;
   const search =
     ownLocks.length === 0 ? undefined : (await import("./search.ts")).searchOwnLocks(ownLocks, plan, run, io);
-  const { error, hadServers } = await runAndStoreHistory(request, { run, redis, environment, io, search });
+  const fullLoad: FullLoad = [];
+  const { error, hadServers } = await runAndStoreHistory(request, { run, redis, environment, io, search, fullLoad });
   const { explored = [], trials = [], warnings = [], doubts = [] } = (await search?.end()) ?? {};
   if (error instanceof HarnessError && !io.signal.aborted && !(hadServers && (await hasBegun(folder.path, error)))) {
     // Nothing was recorded, and the message says why. So the folder is not needed.
@@ -91,7 +94,7 @@ async function recordOnServers(request: LockRequest, run: Run<"lock">, io: Comma
   run.save(meta.interrupted ?? NOT_JUDGED);
   const allWarnings = [...(meta.warnings ?? []), ...warnings];
   const result = await judge(played, folder, { ...meta, warnings: allWarnings, unknown: doubts }, explored);
-  return explored.length === 0 ? result : { ...result, explored };
+  return { ...result, ...(explored.length > 0 && { explored }), ...(fullLoad.length > 0 && { fullLoad }) };
 }
 
 const withTrials = (plan: LockPlan, more: readonly PlannedTrial[]): LockPlan =>
@@ -204,18 +207,22 @@ function metaOf({ plan, config, replay }: LockRequest, storedPlan: { file: strin
 const unfinished = ({ plan }: LockRequest, meta: LockRunMeta): LockResult =>
   assembleLockResult({ plan, armRounds: [] }, {}, meta);
 
+type FullLoad = NonNullable<LockResult["fullLoad"]>;
+
 interface ExperimentOptions {
   run: Run<"lock">;
   redis: RedisInstallation;
   environment: ServerEnvironment;
   io: CommandIo;
   search: Search | undefined;
+  /** Gets the figures of the measurement at full load. */
+  fullLoad: FullLoad;
 }
 
 /** Runs the plan, and merges the journals into the history. Returns the error that ended the run early. */
 async function runAndStoreHistory(
   request: LockRequest,
-  { run, redis, environment, io, search }: ExperimentOptions,
+  { run, redis, environment, io, search, fullLoad }: ExperimentOptions,
 ): Promise<{ error?: unknown; hadServers: boolean }> {
   const { plan, externalServers, toxiproxyUrl } = request;
   const { folder, startedAt } = run;
@@ -239,6 +246,9 @@ async function runAndStoreHistory(
       signal: io.signal,
       moreTrials: search?.trials,
       onProgress: shown.at,
+      fullLoad: request.measuresFullLoad
+        ? { onBegin: shown.atFullLoad, onMeasured: (arm, jobsPerSecond) => fullLoad.push({ arm, jobsPerSecond }) }
+        : undefined,
     });
   } catch (error) {
     brokeOff =
@@ -300,63 +310,4 @@ async function judge(
     { ...meta, warnings },
     { scenarios: scenarioRegistry, explored },
   );
-}
-
-const EVERY_MS = 500;
-
-/** The time that a round needs besides its load, in ms: to connect, to empty the queue, and to end. The first rounds correct this value. */
-const FIRST_GUESS_MS = 4_000;
-
-/** Shows the progress of a lock run. */
-function showLockProgress(plan: LockPlan, progress: Progress) {
-  const startedMs = performance.now();
-  let latest: LockProgress | undefined;
-  let turnStartedMs = startedMs;
-  let perTurnMs = plan.roundMs + FIRST_GUESS_MS;
-  let violations = 0;
-  // The names of the controls, such as none-literal, say nothing to most users.
-  const titles = new Map(
-    plan.arms.map(({ name, role, lock }) => {
-      const title = armTitle({ name, role, lock: lock.name });
-      return [name, role === "lock" ? title.name : title.role];
-    }),
-  );
-
-  async function draw(): Promise<void> {
-    const elapsedMs = performance.now() - startedMs;
-    if (!latest) {
-      progress.update({ phase: "starting servers and workers", elapsedMs });
-      return;
-    }
-    const { phase, arm, round, rounds } = latest;
-    const jobs = latest.jobsSent();
-    const seconds = Math.max(1, (performance.now() - turnStartedMs) / 1_000);
-    // If the witness is busy, the last count is shown.
-    violations = await latest.surplusEffects().catch(() => violations);
-    progress.update({
-      phase: `round ${round} of ${rounds}, ${titles.get(arm)}: ${phase}`,
-      elapsedMs,
-      totalMs: Math.max(elapsedMs, perTurnMs * latest.of),
-      rate: phase === "load" && jobs > 0 ? { perSecond: jobs / seconds, unit: "jobs" } : undefined,
-      violations,
-      faults: latest.activeFaults(),
-    });
-  }
-
-  const timer = setInterval(() => void draw(), EVERY_MS);
-  void draw();
-  return {
-    at(next: LockProgress): void {
-      if (next.phase === "load") {
-        turnStartedMs = performance.now();
-        if (next.done > 0) perTurnMs = (turnStartedMs - startedMs) / next.done;
-      }
-      latest = next;
-      void draw();
-    },
-    end(): void {
-      clearInterval(timer);
-      progress.end();
-    },
-  };
 }

@@ -1,5 +1,6 @@
 import { appTable, makeAppRequest } from "../../api/app/request.ts";
 import { defineCommand } from "../command.ts";
+import { printPlan } from "../dry-run.ts";
 
 export const command = defineCommand({
   name: "app",
@@ -30,7 +31,7 @@ export const command = defineCommand({
   async run({ options, file, positionals }, io) {
     const request = await makeAppRequest(options, positionals, { cwd: io.cwd, argv: io.argv, file });
     if (options.values.dryRun) {
-      io.stdout(`${JSON.stringify({ ...request.plan, faults: request.given?.faults }, null, 2)}\n`);
+      printPlan(`${JSON.stringify({ ...request.plan, faults: request.given?.faults }, null, 2)}\n`, request.json, io);
       return 0;
     }
     const { recordAppRun } = await import("../../api/app/run.ts");

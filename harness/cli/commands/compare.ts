@@ -2,6 +2,7 @@ import { compareTable, makeCompareRequest, makeTurnsRequest } from "../../api/co
 import { UsageError } from "../../core/errors.ts";
 import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
+import { printPlan } from "../dry-run.ts";
 
 export const command = defineCommand({
   name: "compare",
@@ -49,7 +50,7 @@ export const command = defineCommand({
       const turns = await makeTurnsRequest(options, positionals, context);
       if (values.dryRun) {
         await refusePlans(turns, io);
-        io.stdout(serializePlan(planOf(turns)));
+        printPlan(serializePlan(planOf(turns)), values.json, io);
         return 0;
       }
       return await reportRun(await compareRun(turns, io), turns, io);

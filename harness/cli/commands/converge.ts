@@ -1,6 +1,7 @@
 import { convergeTable, makeConvergeRequest } from "../../api/converge/request.ts";
 import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
+import { printPlan } from "../dry-run.ts";
 
 export const command = defineCommand({
   name: "converge",
@@ -16,7 +17,7 @@ export const command = defineCommand({
   async run({ options, file }, io) {
     const request = await makeConvergeRequest(options, { cwd: io.cwd, argv: io.argv, file });
     if (options.values.dryRun) {
-      io.stdout(serializePlan(request.plan));
+      printPlan(serializePlan(request.plan), request.json, io);
       return 0;
     }
     const { recordConvergeRun } = await import("../../api/converge/run.ts");

@@ -1,6 +1,7 @@
 import { exploreTable, makeExploreRequest, recordExploreRun } from "../../api/explore/explore.ts";
 import { reportRun } from "../../api/run.ts";
 import { defineCommand } from "../command.ts";
+import { printPlan } from "../dry-run.ts";
 
 export const command = defineCommand({
   name: "explore",
@@ -13,7 +14,7 @@ export const command = defineCommand({
     const request = await makeExploreRequest(options, { cwd: io.cwd, argv: io.argv, file });
     const { subject, seed, budget } = request;
     if (options.values.dryRun) {
-      io.stdout(`${JSON.stringify({ lock: subject.lock.name, seed, ...budget }, null, 2)}\n`);
+      printPlan(`${JSON.stringify({ lock: subject.lock.name, seed, ...budget }, null, 2)}\n`, request.json, io);
       return 0;
     }
     return await reportRun(await recordExploreRun(request, io), request, io);

@@ -1,6 +1,7 @@
 import { makeReplay, replayTable } from "../../api/replay/request.ts";
 import { reportRun } from "../../api/run.ts";
 import { defineCommand } from "../command.ts";
+import { printPlan } from "../dry-run.ts";
 
 export const command = defineCommand({
   name: "replay",
@@ -22,7 +23,10 @@ export const command = defineCommand({
   async run({ options, positionals: [named], file }, io) {
     const replay = await makeReplay(options, named, { cwd: io.cwd, argv: io.argv, file });
     if (options.values.dryRun) {
-      io.stdout(replay.planText());
+      // A plan of a lock is text already.
+      const text = replay.planText();
+      if (text.startsWith("{")) printPlan(text, options.values.json, io);
+      else io.stdout(text);
       return 0;
     }
     const recorded = await replay.record(io);

@@ -39,6 +39,9 @@ export function planOf(schedule: Schedule, subject: Subject): LockPlan {
 }
 
 function planIfPossible(schedule: Schedule, subject: Subject): LockPlan | undefined {
+  // A failover ends the primary for good. Another fault of this server would wait for it for ever.
+  const ofRedis = schedule.faults.map(({ name }) => name).filter((name) => name.startsWith("redis-"));
+  if (ofRedis.length > 1 && ofRedis.includes("redis-failover")) return undefined;
   try {
     return planOf(schedule, subject);
   } catch (error) {

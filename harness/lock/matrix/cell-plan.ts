@@ -5,6 +5,7 @@ import { randomStream } from "../../core/random-stream.ts";
 import { expandFaults, type PlanContext, readFaultPlan } from "../../faults/plan-language/fault-plan.ts";
 import { faultRegistry } from "../../faults/registry.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
+import { lockName } from "../plan/lock-name.ts";
 import { defaultClaimIntervalMs, planArrivals } from "../plan/make-lock-plan.ts";
 import type { Cell, MatrixLock, MatrixWorkloads } from "./cells.ts";
 
@@ -92,7 +93,7 @@ function arrivalsOf({ load, roundMs }: ScenarioPlan, seed: number): PlannedArriv
   return load.jobs
     .map(({ key, atMs, forMs }, index) => ({
       job: `j${index + 1}`,
-      key,
+      key: lockName(key),
       atUs: Math.round(atMs * 1_000),
       durationUs: Math.round(forMs * 1_000),
     }))

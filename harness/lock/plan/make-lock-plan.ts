@@ -9,6 +9,7 @@ import { expandFaults, type FaultPlan, type PlanContext } from "../../faults/pla
 import { formatFaults } from "../../faults/plan-language/parse.ts";
 import type { LockValues } from "../options.ts";
 import { formatJobTime } from "./job-time.ts";
+import { lockName } from "./lock-name.ts";
 
 /** How often a worker looks for jobs that other workers have left, by default. */
 export const defaultClaimIntervalMs = (visibilityMs: number): number => Math.max(10, Math.round(visibilityMs / 10));
@@ -154,7 +155,7 @@ export function planArrivals(shape: ArrivalShape, streamOf: Streams): PlannedArr
   const keyStream = streamOf("keys");
   return arrivalTimesUs(shape, streamOf("arrivals")).map((atUs, index) => {
     const job = `r${round}-j${index + 1}`;
-    const key = keys === "per-job" ? job : `k${keyStream.whole(1, keys)}`;
+    const key = lockName(keys === "per-job" ? job : `k${keyStream.whole(1, keys)}`);
     return { job, key, atUs, durationUs: drawDurationUs() };
   });
 }

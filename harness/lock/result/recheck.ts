@@ -50,7 +50,7 @@ export async function recheck(folder: string, scenarios: readonly Scenario[]): P
     unknown: gap === undefined ? doubts : [gap, ...doubts],
     interrupted,
   });
-  return { run, result: { ...result, explored: stored.explored } };
+  return { run, result: { ...result, explored: stored.explored, fullLoad: stored.fullLoad } };
 }
 
 export function readPlan(folder: string): LockPlan {

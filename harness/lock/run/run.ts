@@ -18,6 +18,7 @@ import type { WorkerAssignment } from "../messages.ts";
 import type { RemoteHosts } from "../remote/hosts.ts";
 import { startTrace, type TraceRecorder } from "../trace/node-trace.ts";
 import { type ArmRoundPhase, type ArmRoundTrace, runArmRound } from "./arm-round.ts";
+import { jobsPerSecond } from "./full-load.ts";
 import { type RunServers, type ServerEnvironment, startRunServers } from "./run-servers.ts";
 import { readWitness, type WitnessReader } from "./witness.ts";
 import {
@@ -33,10 +34,8 @@ export interface LockProgress {
   phase: "starting" | "load" | "drain" | "end";
   arm: string;
   round: number;
-  rounds: number;
-  /** How many rounds of arms are over, and how many there are. */
+  /** How many rounds of arms are over. */
   done: number;
-  of: number;
   /** Jobs sent in this round so far. */
   jobsSent(): number;
   /** Effects in this round so far, without the first one of each job. */
@@ -68,6 +67,8 @@ interface LockRunOptions {
   /** Further trials, which are not known when the run begins. Asked for when the others are over. */
   moreTrials?: (() => Promise<readonly PlannedTrial[]>) | undefined;
   onProgress(progress: LockProgress): void;
+  /** If set, the run ends with a short measurement at full load. It is not recorded in the history. */
+  fullLoad?: { onBegin(): void; onMeasured(arm: string, jobsPerSecond: number): void } | undefined;
 }
 
 /** One round of one arm. */
@@ -98,8 +99,37 @@ export async function startServersAndRun(options: LockRunOptions): Promise<void>
   const [servers, spareServers] = opened as [RunServers, RunServers?];
   try {
     await playTurns({ ...options, servers, spareServers, triesLocksFirst: true });
+    if (options.fullLoad) await measureFullLoad({ ...options, servers, triesLocksFirst: false }, options.fullLoad);
   } finally {
     await Promise.all(opened.map((one) => one.close()));
+  }
+}
+
+/** Measures the baseline and each lock, one after the other. The workers reach Redis directly, because the proxy would be measured, too. */
+async function measureFullLoad(
+  options: PlayTurnsOptions,
+  { onBegin, onMeasured }: NonNullable<LockRunOptions["fullLoad"]>,
+): Promise<void> {
+  const { plan, servers, signal } = options;
+  if (signal.aborted) return;
+  onBegin();
+  const lockNodes = servers.topology.clientNodes.map(({ direct: { host, port, db } }) => ({ host, port, db }));
+  const direct = { ...options, servers: { ...servers, lockNodes, markOf: () => ({}) } };
+  const baseline = plan.arms.findLast(({ role }) => role === "control");
+  const turns = turnsOfPart({ ...plan, trace: false, rounds: plan.rounds.slice(0, 1) });
+  for (const turn of turns.filter(({ arm }) => arm.role === "lock" || arm === baseline)) {
+    const workers = workersFor(turn, direct, "full-load");
+    const queue = (await loadProducer(plan))(servers.queueNodeDirect, keyPrefixOf(options.runId));
+    try {
+      await unlessAborted(signal, Promise.all([workers.load(), servers.empty()]));
+      onMeasured(turn.arm.name, await Promise.race([jobsPerSecond(queue, workers, signal), workers.broken]));
+    } catch {
+      // The rounds have decided the verdict. Without this figure, the report shows a dash.
+      if (signal.aborted) return;
+    } finally {
+      workers.kill();
+      await queue.close();
+    }
   }
 }
 
@@ -240,8 +270,10 @@ class TurnPlayer {
     return new Promise((nextMayBegin) => {
       const onPhase = (phase: ArmRoundPhase) => {
         // Once the next turn has begun, only that one reports its progress.
-        if (index === this.next - 1) options.onProgress(progressOf(turn, index, turns, phase, serverSet.witness));
-        if (phase.phase !== "drain") return;
+        if (index === this.next - 1) options.onProgress(progressOf(turn, index, phase, serverSet.witness));
+        // No lock is measured in the two baselines, and their workers mostly wait. So they run side by side.
+        const isBeside = this.serverSets.length > 1 && isBaseline(turn) && isBaseline(turns[index + 1]);
+        if (phase.phase !== (isBeside ? "load" : "drain")) return;
         this.startNextWorkers();
         if (this.serverSets.length > 1) nextMayBegin();
       };
@@ -251,6 +283,8 @@ class TurnPlayer {
     });
   }
 }
+
+const isBaseline = (turn: Turn | undefined): boolean => turn?.arm.role === "control";
 
 /** How long createLock may take before the first fault, ms. */
 const FIRST_CREATION_MS = 10_000;
@@ -266,7 +300,7 @@ async function tryLocks(turns: readonly Turn[], options: PlayTurnsOptions): Prom
   await Promise.all(
     locks.map(async (turn) => {
       const alone = { ...turn, plan: { ...turn.plan, workers: 1 } };
-      const workers = workersFor(alone, options, "first try");
+      const workers = workersFor(alone, options, "first-try");
       try {
         await workers.load();
         await workers.connect(undefined, FIRST_CREATION_MS);
@@ -389,7 +423,7 @@ function workersFor(
     startedAtMonotonicNs,
     startProcess = startWorkerProcess,
   }: PlayTurnsOptions,
-  purpose: "round" | "first try" = "round",
+  purpose: "round" | "first-try" | "full-load" = "round",
 ): RoundWorkers {
   const { rounds: _, trials: __, ...settings } = plan;
   const assign = (worker: number, incarnation: number): WorkerAssignment => ({
@@ -402,7 +436,7 @@ function workersFor(
     journalFile:
       purpose === "round"
         ? journalPath(folder, round.round, armIndex, `worker${worker}.${incarnation}`)
-        : join(temporaryFolder, `first-try-${armIndex}.ndjson`),
+        : join(temporaryFolder, `${purpose}-${armIndex}-${worker}.ndjson`),
     lockNodes: servers.lockNodes,
     queueNode: servers.queueNode,
     witnessNode: servers.witnessNode,
@@ -429,20 +463,12 @@ function withMutexServer(arm: PlannedArm, { mutexAddress }: RunServers): Planned
   return { ...arm, lock: { ...lock, options: { ...lock.options, address: mutexAddress } } };
 }
 
-function progressOf(
-  turn: Turn,
-  done: number,
-  turns: readonly Turn[],
-  phase: ArmRoundPhase,
-  witness: WitnessReader,
-): LockProgress {
+function progressOf(turn: Turn, done: number, phase: ArmRoundPhase, witness: WitnessReader): LockProgress {
   return {
     phase: phase.phase,
     arm: turn.arm.name,
     round: turn.round.round,
-    rounds: turns.at(-1)!.round.round,
     done,
-    of: turns.length,
     surplusEffects: witness.surplus,
     jobsSent: phase.phase === "load" ? phase.jobsSent : () => turn.round.arrivals.length,
     activeFaults: phase.phase === "load" ? phase.activeFaults : () => [],

@@ -36,8 +36,10 @@ describe.each(examples)("a result: $name", ({ name, make }) => {
 });
 
 describe.each(hostile)("hostile texts in a result: $name", ({ make }) => {
+  const result = make();
+
   it.each(builtInReporters)("do no harm in $name", async ({ name: reporter }) => {
-    const output = await findReporter(reporter)?.onResult?.(make(), context);
+    const output = await findReporter(reporter)?.onResult?.(result, context);
     const text = [output?.stdout, ...Object.values(output?.files ?? {})].join("");
     expect(text.length).toBeLessThan(700_000);
     if (reporter !== "benchmark") {

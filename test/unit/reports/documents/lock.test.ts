@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest";
 import { cellText } from "../../../../reports/document.ts";
-import { comparisonTable } from "../../../../reports/documents/lock.ts";
+import { comparisonTable } from "../../../../reports/documents/lock-tables.ts";
 import { lockResult } from "../../../fixtures/results/lock-result.ts";
 
 /** The cells beside a label. */

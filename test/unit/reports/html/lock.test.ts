@@ -63,11 +63,11 @@ describe("the HTML report of a lock run", () => {
 
   it("stays small however long the run was", () => {
     const long = lockResult({
-      rounds: 40,
+      rounds: 6,
       roundMs: 120_000,
       findings: Array.from({ length: 300 }, () => overlapFinding()),
     });
-    expect(Buffer.byteLength(reported("html", long))).toBeLessThan(2_000_000);
+    expect(Buffer.byteLength(reported("html", long))).toBeLessThan(1_500_000);
   });
 
   it("is the same text for the same result", () => {

@@ -22,7 +22,7 @@ it("gives the reason where the headline does not have it", () => {
 
 it("a lock that passed is told with its limit, and a lock with fencing tokens has none", () => {
   const reasonOf = (fenced: boolean) => spokenVerdict({ ...lockResult(), trials: [{ ...trial, fenced }] }).reason;
-  const limit = "a job can still run twice if its lease ends while the worker stands still";
+  const limit = "a job can still run twice if its lease ends while the worker is paused";
   expect(reasonOf(false)).toContain(limit);
   expect(reasonOf(true)).not.toContain(limit);
 });

@@ -3,6 +3,7 @@ import { describe, expect, it } from "vitest";
 import { columns } from "../../../../reports/terminal/text.ts";
 import { reported } from "../../../fixtures/results/context.ts";
 import { hostileLockResult, lockResult, overlapFinding } from "../../../fixtures/results/lock-result.ts";
+import { passedLock } from "../../../fixtures/results/with-properties.ts";
 
 const options = { width: 110 };
 
@@ -32,7 +33,17 @@ describe("the terminal report of a lock run", () => {
     expect(text).toContain("FAILED  Two workers held the same lock, because a lease had ended");
     expect(text).toContain("One worker went on working after its lease had ended");
     expect(text).toMatch(/Fix: +Renew the lock while the job runs[\s\S]+Report: .*report\.html\n$/);
-    expect(window(lockResult())).toMatch(/PASSED {2}set-nx held: no job ran twice[\s\S]+Report: /);
+    expect(window(lockResult())).toMatch(/PASSED {2}No job ran twice with set-nx[\s\S]+Report: /);
+  });
+
+  it("shows the whole first screen of a run that passed in a window of 80 by 24", () => {
+    const lines = reported("terminal", passedLock(), { width: 80 }).split("\n");
+    expect(lines.length).toBeLessThanOrEqual(24);
+    expect(lines).toContainEqual(
+      expect.stringMatching(/^Acquire P50 \/ P99 +– +[\d.]+ \/ [\d.]+ ms +up to .* in pauses$/),
+    );
+    expect(lines).toContainEqual(expect.stringMatching(/^Jobs\/s at full load +9,800 +7,100$/));
+    expect(lines.join("\n")).not.toMatch(/✗|Fix/);
   });
 
   it("claims nothing about safety when there were no faults", () => {

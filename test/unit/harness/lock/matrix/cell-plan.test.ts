@@ -11,7 +11,9 @@ describe("the plan of a cell", () => {
   test("is a lock plan of one arm, the lock, and one round, that can be stored and read again", () => {
     expect(plan.arms.map(({ name, role }) => [name, role])).toEqual([["a", "lock"]]);
     expect(plan.rounds).toHaveLength(1);
-    expect(plan.rounds[0]?.arrivals).toEqual([{ job: "j1", key: "k1", atUs: 10_000, durationUs: 50_000 }]);
+    expect(plan.rounds[0]?.arrivals).toEqual([
+      { job: "j1", key: expect.stringMatching(/:k1$/), atUs: 10_000, durationUs: 50_000 },
+    ]);
     expect(parseLockPlan(JSON.parse(JSON.stringify(plan)))).toEqual(plan);
   });
 

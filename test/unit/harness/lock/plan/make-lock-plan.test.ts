@@ -4,6 +4,7 @@ import { resolveOptions } from "../../../../../harness/core/config/option.ts";
 import { type PlanContext, readFaultPlan } from "../../../../../harness/faults/plan-language/fault-plan.ts";
 import { formatFaults } from "../../../../../harness/faults/plan-language/parse.ts";
 import { lockOptions } from "../../../../../harness/lock/options.ts";
+import { lockName } from "../../../../../harness/lock/plan/lock-name.ts";
 import {
   describePlan,
   faultsText,
@@ -59,7 +60,7 @@ describe("the plan of a lock experiment", () => {
     }
     const lines = serializePlan(makeLockPlan(experiment())).split("\n");
     expect(lines).toContainEqual(
-      expect.stringMatching(/^ {3}\{"job":"r1-j1","key":"r1-j1","atUs":\d+,"durationUs":\d+\},$/),
+      expect.stringMatching(/^ {3}\{"job":"r1-j1","key":"billing:[\w:-]+:r1-j1","atUs":\d+,"durationUs":\d+\},$/),
     );
   });
 
@@ -121,7 +122,7 @@ describe("the plan of a lock experiment", () => {
     expect(keyed.map((round) => round.map(({ durationUs }) => durationUs))).toEqual(
       base.map((round) => round.map(({ durationUs }) => durationUs)),
     );
-    expect(new Set(keyed.flat().map(({ key }) => key))).toEqual(new Set(["k1", "k2", "k3", "k4", "k5"]));
+    expect(new Set(keyed.flat().map(({ key }) => key))).toEqual(new Set(["k1", "k2", "k3", "k4", "k5"].map(lockName)));
   });
 
   test("arrivals come at the rate, in order, within the round, and each job is named once", () => {

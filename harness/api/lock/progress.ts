@@ -1,0 +1,72 @@
+import { plural } from "../../../reports/format.ts";
+import { armTitle } from "../../../reports/summary/lock.ts";
+import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { type LockProgress, turnsOf } from "../../lock/run/run.ts";
+import type { Progress } from "../terminal.ts";
+
+const EVERY_MS = 500;
+/** What a round needs besides its load: to start workers, and to connect. */
+const BETWEEN_ROUNDS_MS = 700;
+
+/** Shows the progress of a lock run. */
+export function showLockProgress(plan: LockPlan, progress: Progress) {
+  const startedMs = performance.now();
+  const turns = turnsOf(plan);
+  let latest: LockProgress | "starting servers and workers" | "measuring at full load" = "starting servers and workers";
+  let turnStartedMs = startedMs;
+  let twice = 0;
+
+  async function draw(): Promise<void> {
+    const [now, elapsedMs] = [latest, performance.now() - startedMs];
+    if (typeof now === "string") {
+      progress.update({ phase: now, elapsedMs });
+      return;
+    }
+    const jobs = now.jobsSent();
+    const seconds = Math.max(1, (performance.now() - turnStartedMs) / 1_000);
+    const leftMs = turns.slice(now.done).reduce((sum, turn) => sum + turn.plan.roundMs + BETWEEN_ROUNDS_MS, 0);
+    // If the effect log is busy, the last count is shown.
+    twice = await now.surplusEffects().catch(() => twice);
+    if (now !== latest) return;
+    progress.update({
+      phase: `${nameOfTurn(plan, now)}: ${now.phase}`,
+      done: twice > 0 ? plural(twice, "duplicate") : undefined,
+      elapsedMs,
+      totalMs: Math.max(elapsedMs, turnStartedMs - startedMs + leftMs),
+      rate: now.phase === "load" && jobs > 0 ? { perSecond: jobs / seconds, unit: "jobs" } : undefined,
+      faults: now.activeFaults(),
+    });
+  }
+
+  const timer = setInterval(() => void draw(), EVERY_MS);
+  void draw();
+  return {
+    at(next: LockProgress): void {
+      if (next.phase === "load") turnStartedMs = performance.now();
+      latest = next;
+      void draw();
+    },
+    atFullLoad(): void {
+      latest = "measuring at full load";
+    },
+    end(): void {
+      clearInterval(timer);
+      progress.end();
+    },
+  };
+}
+
+/** `round 2 of 3, no lock`. The rounds are those that the report counts, and trials are counted apart. */
+export function nameOfTurn(
+  { arms, rounds, trials = [] }: LockPlan,
+  { arm, round }: Pick<LockProgress, "arm" | "round">,
+): string {
+  if (rounds.some((one) => one.round === round)) {
+    const { name, role, lock } = arms.find((one) => one.name === arm)!;
+    const title = armTitle({ name, role, lock: lock.name });
+    return `round ${round} of ${rounds.length}, ${role === "lock" ? title.name : title.role}`;
+  }
+  const index = trials.findIndex(({ plan }) => plan.rounds[0]?.round === round);
+  if (index < 0) return `replaying a defect of the search, ${arm}`;
+  return `trial ${index + 1} of ${trials.length} (${trials[index]!.scenario}), ${arm}`;
+}

@@ -1,0 +1,44 @@
+import type { CommandIo } from "../api/io.ts";
+import { table } from "../api/terminal.ts";
+import { formatDurationMs } from "../core/config/units.ts";
+
+/** Prints the plan of `--dry-run`, which is JSON. A person at a terminal gets its fields as a table instead. */
+export function printPlan(
+  json: string,
+  wantsJson: boolean,
+  io: Pick<CommandIo, "stdout" | "width" | "isTerminal">,
+): void {
+  if (wantsJson || !io.isTerminal) {
+    io.stdout(json);
+    return;
+  }
+  const { schema: _, kind: __, ...plan } = JSON.parse(json) as Record<string, unknown>;
+  const lines = table(fieldsOf(plan, "\n"), io.width);
+  io.stdout(["The plan. Nothing was started, and --json prints all of it.", "", ...lines, ""].join("\n"));
+}
+
+const MAX_ITEMS = 20;
+
+/** The fields that are set, with `roundMs: 5000` as `round` and `5s`. @param between what separates the objects of a list */
+function fieldsOf(fields: object, between = "; "): [name: string, text: string][] {
+  return Object.entries(fields).flatMap(([key, value]): [string, string][] => {
+    const isTime = key.endsWith("Ms") && typeof value === "number";
+    const text = isTime ? formatDurationMs(value) : textOf(value, between);
+    const name = (isTime ? key.slice(0, -2) : key).replace(/(?<=[a-z])[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
+    return text === "" ? [] : [[name, text]];
+  });
+}
+
+function textOf(value: unknown, between: string): string {
+  if (value === null) return "";
+  if (typeof value === "boolean") return value ? "yes" : "no";
+  // JSON escapes the control characters.
+  if (typeof value !== "object") return /\p{Cc}/u.test(String(value)) ? JSON.stringify(value) : String(value);
+  if (!Array.isArray(value))
+    return fieldsOf(value)
+      .map((field) => field.join(" "))
+      .join(", ");
+  const items = value.slice(0, MAX_ITEMS).map((item) => textOf(item, "; "));
+  if (value.length > MAX_ITEMS) items.push(`${value.length - MAX_ITEMS} more`);
+  return items.join(typeof value[0] === "object" ? between : ", ");
+}

@@ -1,0 +1,22 @@
+import { expect, test } from "vitest";
+import { printPlan } from "../../../../harness/cli/dry-run.ts";
+
+const plan = { schema: "harness.plan/1", seed: 7, roundMs: 5_000, check: null, crdts: [{ name: "a" }, { name: "b" }] };
+const json = JSON.stringify(plan);
+
+function printed(wantsJson, isTerminal) {
+  let text = "";
+  printPlan(json, wantsJson, { stdout: (more) => (text += more), width: 80, isTerminal });
+  return text;
+}
+
+test("a terminal gets the plan as a table", () => {
+  expect(printed(false, true).split("\n").slice(2)).toEqual([
+    ...["  seed   7", "  round  5s", "  crdts  name a", "         name b"],
+    "",
+  ]);
+});
+
+test("a pipe, and a terminal with --json, get the JSON", () => {
+  expect([printed(false, false), printed(true, true)]).toEqual([json, json]);
+});
