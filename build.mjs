@@ -53,6 +53,9 @@ const bundledPackages = new Set([
 const exported = ["harness/api/library", "harness/api/assert", "harness/api/vitest"];
 const alsoByRequire = exported.filter((entry) => !entry.endsWith("vitest"));
 
+/** The shipped simulations stay sources: `harness init` copies them, and `harness explore` runs them as it runs those of users. */
+const SIMULATIONS = join("workloads", "simulations");
+
 const packageName = (specifier) => specifier.split("/", specifier.startsWith("@") ? 2 : 1).join("/");
 
 const onlyListedPackages = {
@@ -88,7 +91,7 @@ async function bundle(esbuild, outdir) {
     entryPoints: [
       ...["harness/cli/bin", ...exported].map((entry) => `${entry}.ts`),
       ...sourceFiles("harness", (name) => name === "entry.ts"),
-      ...sourceFiles("workloads", () => true),
+      ...sourceFiles("workloads", () => true).filter((file) => !file.startsWith(SIMULATIONS)),
     ],
     outdir,
     outbase: ".",
@@ -111,6 +114,7 @@ async function bundle(esbuild, outdir) {
   chmodSync(join(outdir, "harness/cli/bin.js"), 0o755);
   writeFileSync(join(outdir, "THIRD-PARTY-LICENCES.txt"), thirdPartyLicences(metafile, root));
   copyLua(outdir);
+  cpSync(join(root, SIMULATIONS), join(outdir, SIMULATIONS), { recursive: true });
   return Object.fromEntries(Object.values(metafile.outputs).map(({ entryPoint, exports }) => [entryPoint, exports]));
 }
 

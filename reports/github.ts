@@ -53,6 +53,7 @@ function annotationsByKind(result: Result): Annotation[] {
     case "compare":
       return compareAnnotations(result);
     case "bench":
+    case "simulation":
       return [];
   }
 }

@@ -62,6 +62,7 @@ function suitesByKind(result: Result): TestSuite[] {
     case "bench":
       return benchSuites(result);
     case "explore":
+    case "simulation":
       return [];
   }
 }

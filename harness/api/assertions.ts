@@ -6,7 +6,7 @@ import { shownFolder } from "../../reports/format.ts";
 import { headline } from "../../reports/summary/lock.ts";
 import { namesIn, propertyTableOf } from "../../reports/summary/properties.ts";
 import { renderProperties } from "../../reports/terminal/properties.ts";
-import { renderCauses } from "../../reports/terminal/reporter.ts";
+import { renderBlock, renderCauses } from "../../reports/terminal/reporter.ts";
 import { createPaint } from "../../reports/terminal/text.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
 import type { ShownFinding } from "../results/causes.ts";
@@ -15,6 +15,7 @@ import type { ExploreResult } from "../results/explore-schema.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import type { MatrixResult } from "../results/matrix-schema.ts";
 import { type Result, resultSchema } from "../results/result-schema.ts";
+import type { SimulationResult } from "../results/simulation-schema.ts";
 import { verdictOf } from "../verdict/verdict.ts";
 import { whatThisIs } from "./code-options.ts";
 import { runFolder } from "./run-folder.ts";
@@ -39,6 +40,7 @@ const maxCounterexamples = 3;
 export function judgeHold(result: HoldResult, name?: string): Judgement {
   if (result.kind === "matrix") return judgeMatrix(result, name);
   if (result.properties?.length) return judgeProperties(result, name);
+  if (result.kind === "simulation") return unknown(result, result.statusReason);
   // Results of version 0.1 have no properties.
   return result.kind === "lock" ? judgeLock(result, name) : judgeExplored(result, name);
 }
@@ -46,7 +48,7 @@ export function judgeHold(result: HoldResult, name?: string): Judgement {
 /** Judges the properties of one subject, or of all. The message has their table, and the evidence of each violation. */
 function judgeProperties(result: Result, name: string | undefined): Judgement {
   const { properties: all = [], limits = [] } = result;
-  const subject = "lock" in result ? result.lock : "The run";
+  const subject = "lock" in result ? result.lock : "simulation" in result ? result.simulation : "The run";
   const names = [...new Set(all.map(({ arm = subject }) => arm))];
   if (name !== undefined && !names.includes(name)) return unknown(result, notTested(name, names));
   const isAsked = ({ arm }: { arm?: string | undefined }) => name === undefined || (arm ?? name) === name;
@@ -60,7 +62,9 @@ function judgeProperties(result: Result, name: string | undefined): Judgement {
     const causes = table.groups.flatMap(({ rows }) => rows.flatMap((row) => row.causes));
     const onceEach = causes.filter(({ root }, index) => causes.findIndex((one) => one.root === root) === index);
     const words = `${list([...broken])} did not hold: ${namesIn("violated", properties)} violated.`;
-    return no(result, words, [shown, renderCauses(onceEach, paint, width)].filter(Boolean));
+    const lanes =
+      result.kind === "simulation" ? documentOf(result).evidence.map((block) => renderBlock(block, paint, width)) : [];
+    return no(result, words, [shown, ...lanes, renderCauses(onceEach, paint, width)].filter(Boolean));
   }
   if (result.status === "interrupted") return unknown(result, result.statusReason);
   if (verdict === "unknown") return unknown(result, `not tested: ${namesIn("not tested", properties)}`, [shown]);
@@ -71,10 +75,13 @@ function judgeProperties(result: Result, name: string | undefined): Judgement {
 const ONLY_COST = "a run without faults measures cost, and cannot show that a lock holds";
 
 /** Results that say whether a lock holds. */
-export type HoldResult = LockResult | MatrixResult | ExploreResult;
+export type HoldResult = LockResult | MatrixResult | ExploreResult | SimulationResult;
 
 /** The arguments of `resultOf` for a `HoldResult`. */
-export const holdResults = { kinds: ["lock", "matrix", "explore"], makers: "runLock, runMatrix or explore" } as const;
+export const holdResults = {
+  kinds: ["lock", "matrix", "explore", "simulation"],
+  makers: "runLock, runMatrix or explore",
+} as const;
 
 /**
  * Did the replicas converge, and to the right thing?

@@ -22,6 +22,8 @@ export { defineLock, ioredisOptions } from "../contracts/lock-adapter.ts";
 export type { LockPlan } from "../contracts/lock-plan.ts";
 export type * from "../contracts/queue.ts";
 export type { Reporter, ReporterContext, ReporterOutput, RunBegin } from "../contracts/reporter.ts";
+export type * from "../contracts/simulation.ts";
+export { defineSimulation } from "../contracts/simulation.ts";
 export type { ReplayFile } from "../converge/replay-file.ts";
 export { HarnessError, UnavailableError, UsageError } from "../core/errors.ts";
 export type { AppResult } from "../results/app-schema.ts";
@@ -31,6 +33,7 @@ export type { ExploreResult } from "../results/explore-schema.ts";
 export type { LockResult } from "../results/lock-schema.ts";
 export type { MatrixResult } from "../results/matrix-schema.ts";
 export type { Result } from "../results/result-schema.ts";
+export type { SimulationResult } from "../results/simulation-schema.ts";
 export { testRedis } from "../test-redis/test-redis.ts";
 export type * from "../test-redis/types.ts";
 export type { Limit, Property } from "../verdict/property.ts";
@@ -46,6 +49,7 @@ export type {
   MatrixRunOptions,
   Replayed,
   ReplayOptions,
+  SimulationRunOptions,
 } from "./runs.ts";
 export type { Config, ProcessAdapterOptions };
 
@@ -69,8 +73,8 @@ export const merge: typeof import("./runs.ts").merge = async (shards, options) =
 export const runMatrix: typeof import("./runs.ts").runMatrix = async (options) =>
   (await import("./runs.ts")).runMatrix(options);
 
-export const explore: typeof import("./runs.ts").explore = async (options) =>
-  (await import("./runs.ts")).explore(options);
+export const explore = (async (options: never) =>
+  (await import("./runs.ts")).explore(options)) as unknown as typeof import("./runs.ts").explore;
 
 export const converge: typeof import("./runs.ts").converge = async (options) =>
   (await import("./runs.ts")).converge(options);

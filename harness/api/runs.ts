@@ -19,6 +19,7 @@ import type { ExploreResult } from "../results/explore-schema.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import type { MatrixResult } from "../results/matrix-schema.ts";
 import type { Result } from "../results/result-schema.ts";
+import type { SimulationResult } from "../results/simulation-schema.ts";
 import { resultText } from "../results/store.ts";
 import { appTable, makeAppRequest } from "./app/request.ts";
 import { recordAppRun } from "./app/run.ts";
@@ -38,6 +39,9 @@ import { mergeResults, readMergeInputs } from "./merge/merge.ts";
 import { outputRequest } from "./request.ts";
 import { type RecordedRun, type RunRequest, reportRun } from "./run.ts";
 import { runFolder, storedIn } from "./run-folder.ts";
+import type { KnownCounterexample } from "./simulation/counterexample.ts";
+import { makeSimulationRequest, simulationTable } from "./simulation/request.ts";
+import { recordSimulationRun } from "./simulation/run.ts";
 import { crdtOfCounterexample } from "./workloads.ts";
 
 /** The options of `harness lock`. */
@@ -78,16 +82,38 @@ export interface ExploreRunOptions extends RunOptions, CodeSection<typeof explor
   readonly defect?: KnownDefect | undefined;
 }
 
+/** The options of `harness explore FILE`. */
+export interface SimulationRunOptions extends RunOptions, Omit<CodeSection<typeof exploreOptions>, "lock"> {
+  /** The file of a simulation, or the name of a shipped one. */
+  readonly simulation: string | URL;
+  /** From the test that `harness explore` wrote. It is run first. If it passes, the search follows. */
+  readonly counterexample?: KnownCounterexample | undefined;
+}
+
 /**
- * Runs `harness explore`: searches in virtual time for what breaks a lock. Needs no Redis.
- * Resolves with the result, even if the lock failed. Rejects with a `UsageError` if an option is wrong.
+ * Runs `harness explore`: searches in virtual time for what breaks a simulation or a lock. Needs no Redis.
+ * Resolves with the result, even if it failed. Rejects with a `UsageError` if an option is wrong.
  */
-export async function explore(given: ExploreRunOptions = {}): Promise<ExploreResult> {
+export function explore(given: SimulationRunOptions): Promise<SimulationResult>;
+export function explore(given?: ExploreRunOptions): Promise<ExploreResult>;
+export async function explore(given: ExploreRunOptions | SimulationRunOptions = {}): Promise<Result> {
   const { cwd } = givenOptions(given, "explore");
+  if ("simulation" in given) return await exploreSimulation(given, cwd);
   const { schedule, defect, ...rest } = given;
   const { options, file } = await resolveCode(exploreTable, rest, { caller: "explore", section: "explore", cwd });
   const request = await makeExploreRequest(options, { cwd, argv: ["explore"], file }, { schedule, defect });
   return await runFromCode(recordExploreRun, request, codeIo(rest, { cwd, argv: request.argv }));
+}
+
+async function exploreSimulation({ simulation, counterexample, ...rest }: SimulationRunOptions, cwd: string) {
+  const named = simulation instanceof URL ? fileURLToPath(simulation) + simulation.hash : simulation;
+  if (typeof named !== "string")
+    throw new UsageError(`explore: simulation is the path of a file; this is ${whatThisIs(named)}.`, {
+      code: "BAD_VALUE",
+    });
+  const { options, file } = await resolveCode(simulationTable, rest, { caller: "explore", section: "explore", cwd });
+  const request = await makeSimulationRequest(named, options, { cwd, argv: ["explore", named], file }, counterexample);
+  return await runFromCode(recordSimulationRun, request, codeIo(rest, { cwd, argv: request.argv }));
 }
 
 /** Records a run, makes its reports, and returns its result. */

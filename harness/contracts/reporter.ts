@@ -14,7 +14,7 @@ export interface Reporter<Result> {
 
 /** What is known when a run begins. */
 export interface RunBegin {
-  kind: "app" | "lock" | "converge" | "matrix" | "explore" | "bench" | "compare";
+  kind: "app" | "lock" | "converge" | "matrix" | "explore" | "simulation" | "bench" | "compare";
   /** The id of the run, which is also the name of its folder. */
   id: string;
   seed: number;

@@ -79,7 +79,7 @@ export const compareResultSchema = z.object({
   ...envelopeShape,
   kind: z.literal("compare"),
   /** The kind of the two results. */
-  of: z.enum(["app", "lock", "converge", "matrix", "bench", "explore"]),
+  of: z.enum(["app", "lock", "converge", "matrix", "bench", "explore", "simulation"]),
   base: comparedSideSchema,
   head: comparedSideSchema,
   comparable: z.boolean(),

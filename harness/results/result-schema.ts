@@ -8,6 +8,7 @@ import { convergeResultSchema, withGenerator } from "./converge-schema.ts";
 import { exploreResultSchema } from "./explore-schema.ts";
 import { lockResultSchema } from "./lock-schema.ts";
 import { matrixResultSchema } from "./matrix-schema.ts";
+import { simulationResultSchema } from "./simulation-schema.ts";
 import { whatIs } from "./stored-document.ts";
 
 /** A result of any kind. `harness schema` prints the JSON Schema of each. */
@@ -19,6 +20,7 @@ export const resultSchema = z.discriminatedUnion("kind", [
   benchResultSchema,
   compareResultSchema,
   appResultSchema,
+  simulationResultSchema,
 ]);
 
 export type Result = z.infer<typeof resultSchema>;

@@ -30,6 +30,7 @@ function unite(runs: readonly [RunResult, ...RunResult[]]): RunResult {
       return uniteBench(runs as never);
     case "app":
     case "explore":
+    case "simulation":
     case "matrix":
       return first;
   }

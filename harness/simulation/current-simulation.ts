@@ -7,6 +7,8 @@ export interface Simulation {
   network: VirtualNetwork;
   /** From 0 to 1, 1 excluded. */
   random(): number;
+  /** The same for `node:crypto`. Default: `random`. */
+  randomForBytes?(): number;
 }
 
 let current: Simulation | undefined;

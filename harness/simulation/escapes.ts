@@ -1,7 +1,7 @@
 import crypto from "node:crypto";
 import dns from "node:dns";
 import fs from "node:fs";
-import { isIP } from "node:net";
+import net, { isIP } from "node:net";
 import { buffer } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import workerThreads from "node:worker_threads";
@@ -16,14 +16,30 @@ type Call = (...args: unknown[]) => unknown;
  * Makes each function of Node that uses another thread, another process or the real network run on this thread, or
  * throw. Virtual time does not wait for them, so every time limit of a lock would end before their answer.
  */
-export function closeEscapes(): void {
-  for (const [path, pattern] of Object.entries(REFUSED)) refuse(path, pattern);
+export function closeEscapes(options?: EscapeOptions): void {
+  usualAdvice = options?.advice ?? usualAdvice;
+  for (const [path, pattern] of Object.entries(REFUSED)) refuse(path, pattern, options?.allowed);
   refuseWaits();
   useSynchronousTwins();
   useSynchronousFilePromises();
   replace(crypto.webcrypto.subtle, "digest", (args) => (digest as Call)(...args));
   lookUpLocalNames();
   waitForImports();
+}
+
+export interface EscapeOptions {
+  /** The functions that stay, such as `http.request`, because the caller makes them work. */
+  allowed: RegExp;
+  /** What a user can do about a refused function. */
+  advice: string;
+}
+
+let usualAdvice = "Run it on real processes: without --virtual";
+
+/** Code that has kept a true class of `node:net` must not reach a real socket. Call it before these classes are replaced. */
+export function refuseRealSockets(): void {
+  replace(net.Socket.prototype, "connect", (_, real) => onlyForHarness("connect of a real socket", real));
+  replace(net.Server.prototype, "listen", (_, real) => onlyForHarness("listen of a real socket", real));
 }
 
 const DNS_QUERIES = /^(lookup|resolve|reverse|Resolver)/;
@@ -36,9 +52,9 @@ const REFUSED: Readonly<Record<string, RegExp>> = {
   globalThis: /^fetch$/,
   // The ids of simulated processes may be those of real ones.
   process: /^kill$/,
-  child_process: /^(spawn|exec|fork)/,
+  child_process: /^(spawn|exec|fork|ChildProcess)/,
   worker_threads: /^Worker$/,
-  dgram: /^createSocket$/,
+  dgram: /^(createSocket|Socket)$/,
   tls: /^(connect|createServer)$/,
   http: /^(request|get|createServer)$/,
   https: /^(request|get|createServer)$/,
@@ -54,13 +70,13 @@ const REFUSED: Readonly<Record<string, RegExp>> = {
 
 const isRefused = (path: string, name: string): boolean => REFUSED[path]?.test(name) ?? false;
 
-function refuse(path: string, pattern: RegExp): void {
+function refuse(path: string, pattern: RegExp, allowed: RegExp | undefined): void {
   const [module = "", member] = path.split(".");
   const whole = process.getBuiltinModule(module) ?? globalThis;
   const owner: object = member === undefined ? whole : Reflect.get(whole, member);
   for (const name in owner) {
-    if (!pattern.test(name)) continue;
-    replace(owner, name, (_, real) => onlyForHarness(owner === globalThis ? name : `${path}.${name}`, real));
+    const called = owner === globalThis ? name : `${path}.${name}`;
+    if (pattern.test(name) && !allowed?.test(called)) replace(owner, name, (_, real) => onlyForHarness(called, real));
   }
 }
 
@@ -76,13 +92,18 @@ function refuseWaits(): void {
 }
 
 function onlyForHarness(called: string, real: () => unknown): unknown {
-  const { time } = currentSimulation();
-  if (time.current.name === ORCHESTRATOR) return real();
-  const error = new UnavailableError(
-    `${callerIn(new Error().stack ?? "")} calls ${called}, which cannot be simulated. Use a real Redis: harness lock`,
-  );
+  return currentSimulation().time.current.name === ORCHESTRATOR ? real() : refuseCall(called);
+}
+
+/** Ends the simulation, because its code calls something that cannot be simulated. */
+export function refuseCall(called: string, advice = usualAdvice): never {
+  // The caller may be many frames away.
+  Error.stackTraceLimit += 20;
+  const { stack = "" } = new Error();
+  Error.stackTraceLimit -= 20;
+  const error = new UnavailableError(`${callerIn(stack)} calls ${called}, which cannot be simulated. ${advice}`);
   // The simulation ends even if the caller catches the error.
-  time.fail(error);
+  currentSimulation().time.fail(error);
   throw error;
 }
 
@@ -90,14 +111,14 @@ function onlyForHarness(called: string, real: () => unknown): unknown {
 export function callerIn(stack: string): string {
   const frames = [...stack.matchAll(/^ +at (?:.*? \()?((?:file:|\/).*?)(?:\?.*)?:\d+:\d+\)?$/gm)];
   const files = frames.map(([, place = ""]) => (place.startsWith("file:") ? fileURLToPath(place) : place));
-  const file = files.find((one) => one !== files[0]);
-  if (file === undefined) return "The lock";
+  const file = files.find((one) => one !== files[0] && !/[/\\]dist[/\\](chunks|harness)[/\\]/.test(one));
+  if (file === undefined) return "The code under test";
   const name = /.*\/node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(file)?.[1];
   return name === undefined ? `The file ${file}` : `The package ${name}`;
 }
 
 /** Replaces a function or a class. It keeps its properties, which `promisify` needs. `real` makes the original call. */
-function replace(owner: object, name: string, instead: (args: unknown[], real: () => unknown) => unknown): void {
+export function replace(owner: object, name: string, instead: (args: unknown[], real: () => unknown) => unknown): void {
   const value = new Proxy(Reflect.get(owner, name) as Call, {
     apply: (target, self, args) => instead(args, () => Reflect.apply(target, self, args)),
     construct: (target, args, newTarget) => instead(args, () => Reflect.construct(target, args, newTarget)) as object,

@@ -29,6 +29,17 @@ export class VirtualNetwork {
     this.random = random;
   }
 
+  /** Who takes a connection to this address. Undefined: it is refused. */
+  listenerAt(_host: string, port: number, _from: VirtualProcess): Listener | undefined {
+    return this.listeners.get(port);
+  }
+
+  /** Returns the function that frees the port. */
+  listen(port: number, listener: Listener): () => void {
+    this.listeners.set(port, listener);
+    return () => this.listeners.delete(port);
+  }
+
   freePort(): number {
     return ++this.lastPort;
   }

@@ -7,7 +7,7 @@ import timers from "node:timers";
 import timersPromises from "node:timers/promises";
 import { promisify } from "node:util";
 import { currentSimulation, setSimulation } from "./current-simulation.ts";
-import { closeEscapes } from "./escapes.ts";
+import { closeEscapes, type EscapeOptions, refuseRealSockets } from "./escapes.ts";
 import { VirtualNetwork } from "./network.ts";
 import { speedUpNodeRedis } from "./node-redis.ts";
 import { loadLua } from "./redis/lua.ts";
@@ -20,14 +20,14 @@ const virtualTime = () => currentSimulation().time;
  * Replaces all functions of this thread that tell the time, draw random numbers or use the network. Call it before
  * any library loads, since libraries keep the functions that they find.
  */
-function replaceGlobals(): void {
+function replaceGlobals(escapes: EscapeOptions | undefined): void {
   replaceDate();
   replaceMonotonicClocks();
   replaceTimers();
   replaceRandomNumbers();
   replaceNetwork();
   replaceExit();
-  closeEscapes();
+  closeEscapes(escapes);
   trackAsyncStorages();
   Object.assign(process, { getActiveResourcesInfo: openResources });
   Object.defineProperty(process, "pid", { configurable: true, get: () => virtualTime().current.pid });
@@ -147,6 +147,7 @@ class VirtualTimer {
   }
 
   clear(): void {
+    if (this.event && !this.repeats) this.process.onTimeout?.(this.delayNs / 1e6);
     this.isCleared = true;
     this.disarm();
   }
@@ -313,7 +314,10 @@ const abortError = (signal: AbortSignal | undefined) =>
   });
 
 function replaceRandomNumbers(): void {
-  const random = () => currentSimulation().random();
+  const random = () => {
+    const simulation = currentSimulation();
+    return simulation.randomForBytes?.() ?? simulation.random();
+  };
   const fill = <Bytes extends NodeJS.ArrayBufferView>(view: Bytes, offset = 0, size?: number): Bytes => {
     const bytes = new Uint8Array(view.buffer, view.byteOffset, view.byteLength);
     const end = size === undefined ? bytes.length : offset + size;
@@ -345,13 +349,15 @@ function replaceRandomNumbers(): void {
     const hex = bytes.toString("hex");
     return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-${hex.slice(12, 16)}-${hex.slice(16, 20)}-${hex.slice(20)}`;
   };
-  Math.random = random;
+  Math.random = () => currentSimulation().random();
   Object.assign(crypto, {
     randomBytes,
     pseudoRandomBytes: randomBytes,
     randomInt,
     randomUUID,
     randomFillSync: fill,
+    randomFill: (view: NodeJS.ArrayBufferView, ...rest: unknown[]) =>
+      answer(fill(view, ...(rest.slice(0, -1) as number[])), rest.at(-1) as Done<unknown>),
   });
   const { webcrypto } = crypto;
   for (const [name, value] of Object.entries({ randomUUID, getRandomValues: fill })) {
@@ -362,13 +368,18 @@ function replaceRandomNumbers(): void {
 function replaceNetwork(): void {
   const connect = (...args: unknown[]) => new VirtualSocket().connect(...args);
   const createServer = (...args: unknown[]) => new VirtualServer(...args);
+  // `http.Server` calls its parent without `new`.
+  const Server = new Proxy(VirtualServer, {
+    apply: (_, self, args) => (self instanceof VirtualServer ? self.prepare(args) : createServer(...args)),
+  });
+  refuseRealSockets();
   Object.assign(net, {
     connect,
     createConnection: connect,
     Socket: VirtualSocket,
     Stream: VirtualSocket,
     createServer,
-    Server: VirtualServer,
+    Server,
   });
 }
 
@@ -382,13 +393,13 @@ function openResources(): string[] {
  * Makes this thread a thread of simulations, until it ends. Call it before any library loads. `simulate.ts` loads
  * libraries, so import it dynamically afterwards.
  */
-export async function prepareThread(): Promise<void> {
+export async function prepareThread(escapes?: EscapeOptions): Promise<void> {
   // Node creates these streams when they are first used. On a terminal they are sockets, and need the real functions.
   void [process.stdout, process.stderr];
   // Modules may ask for the time while they load. It stands still then.
   const time = new VirtualTime();
   setSimulation({ time, network: new VirtualNetwork(time, () => 0), random: () => 0.5 });
-  replaceGlobals();
+  replaceGlobals(escapes);
   speedUpNodeRedis();
   loadLua();
 }

@@ -67,7 +67,7 @@ export class VirtualSocket extends Duplex implements Side {
   private reach(): void {
     if (this.destroyed) return;
     this.connecting = false;
-    const listener = this.network.listeners.get(this.remotePort as number);
+    const listener = this.network.listenerAt(this.remoteAddress!, this.remotePort!, this.process);
     if (!listener || listener.process.state === "ended") {
       const error = new Error(`connect ECONNREFUSED ${this.remoteAddress}:${this.remotePort}`);
       this.destroy(Object.assign(error, { code: "ECONNREFUSED", syscall: "connect" }));
@@ -112,6 +112,8 @@ export class VirtualSocket extends Duplex implements Side {
       this.once("connect", () => this._write(bytes, encoding, done));
       return;
     }
+    // After `process.exit`, a `catch` or a `finally` may still run.
+    if (this.process.state === "ended") return;
     this.idle?.refresh();
     // The sender may use the memory of these bytes again at once.
     const copy = Buffer.from(bytes);
@@ -216,13 +218,22 @@ function readInto({ buffer: given, callback }: OnReadOpts, bytes: Buffer): void 
 
 /** A `net.Server` of the simulation. */
 export class VirtualServer extends EventEmitter implements Listener {
-  readonly process: VirtualProcess;
-  private readonly network: VirtualNetwork;
-  private readonly options: SocketOptions;
-  private port = 0;
+  declare process: VirtualProcess;
+  declare private network: VirtualNetwork;
+  declare private options: SocketOptions;
+  declare private port: number;
+  declare private sockets: number;
+  declare private freePort: (() => void) | undefined;
 
   constructor(...args: unknown[]) {
     super();
+    this.prepare(args);
+  }
+
+  /** Does the work of the constructor, which the servers of `node:http` do not run. */
+  prepare(args: unknown[]): void {
+    Reflect.apply(EventEmitter, this, []);
+    this.sockets = 0;
     const { time, network } = currentSimulation();
     this.process = time.current;
     this.network = network;
@@ -238,7 +249,7 @@ export class VirtualServer extends EventEmitter implements Listener {
     const listener = args.find((arg) => typeof arg === "function");
     if (listener) this.once("listening", listener as () => void);
     this.port = Number(port) || this.network.freePort();
-    this.network.listeners.set(this.port, this);
+    this.freePort = this.network.listen(this.port, this);
     process.nextTick(() => this.emit("listening"));
     return this;
   }
@@ -246,13 +257,37 @@ export class VirtualServer extends EventEmitter implements Listener {
   accept(client: Side): Side {
     const { time } = this.process;
     const socket = time.as(this.process, () => new VirtualSocket(this.options).join(client));
+    this.sockets += 1;
+    socket.once("close", () => {
+      this.sockets -= 1;
+      this.closeIfEmpty();
+    });
     time.at(time.nowNs, () => this.emit("connection", socket), this.process);
     return socket;
   }
 
+  get listening(): boolean {
+    return this.freePort !== undefined;
+  }
+
+  /** As in Node, the server is closed when its last connection is. */
   close(done?: () => void): this {
-    this.network.listeners.delete(this.port);
-    if (done) process.nextTick(done);
+    this.freePort?.();
+    this.freePort = undefined;
+    if (done) this.once("close", done);
+    this.closeIfEmpty();
+    return this;
+  }
+
+  private closeIfEmpty(): void {
+    if (!this.listening && this.sockets === 0) process.nextTick(() => this.emit("close"));
+  }
+
+  ref(): this {
+    return this;
+  }
+
+  unref(): this {
     return this;
   }
 

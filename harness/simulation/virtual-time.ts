@@ -145,7 +145,8 @@ export class VirtualTime {
   async run(isOver?: () => boolean): Promise<void> {
     // Node reports an unhandled rejection, or an error in a `nextTick`, before the next event.
     const crash = (error: unknown) => this.current.crash(error);
-    process.on("unhandledRejection", crash).on("uncaughtException", crash);
+    const reject = (error: unknown) => this.current.crash(error, true);
+    process.on("unhandledRejection", reject).on("uncaughtException", crash);
     try {
       for (let waits = 0; waits <= MOST_WAITS; waits += 1) {
         await this.runEvents(isOver);
@@ -153,7 +154,7 @@ export class VirtualTime {
         await new Promise((resolve) => realSetTimeout(resolve, WAIT_MS));
       }
     } finally {
-      process.off("unhandledRejection", crash).off("uncaughtException", crash);
+      process.off("unhandledRejection", reject).off("uncaughtException", crash);
       for (const storage of this.asyncStorages) storage.disable();
     }
     pulse(false);
@@ -265,6 +266,8 @@ export class VirtualProcess {
   readonly onEnd = new Set<() => void>();
   /** Called for an uncaught error in the process. */
   onCrash: (error: unknown) => void;
+  /** Called when its code clears a timer that has not fired, as it does with a timeout. */
+  onTimeout: ((ms: number) => void) | undefined;
   private readonly whenResumed: (() => void)[] = [];
   private offsetMs = 0;
   private speed = 1;
@@ -320,7 +323,7 @@ export class VirtualProcess {
     for (const listener of this.onEnd) listener();
   }
 
-  crash(error: unknown): void {
+  crash(error: unknown, _isRejection = false): void {
     this.onCrash(error);
   }
 

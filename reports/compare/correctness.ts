@@ -6,6 +6,7 @@ import type { ExploreResult } from "../../harness/results/explore-schema.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { MatrixCell, MatrixResult } from "../../harness/results/matrix-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
+import type { SimulationResult } from "../../harness/results/simulation-schema.ts";
 import { causeOfDefect } from "../documents/explore.ts";
 import { textOfFinding } from "../evidence/describe.ts";
 import { formatNumber } from "../format.ts";
@@ -33,6 +34,7 @@ export function compareCorrectness(base: RunResult, head: RunResult): Correctnes
   if (base.kind === "matrix" && head.kind === "matrix") return compareCells(base, head);
   if (base.kind === "explore" && head.kind === "explore")
     return [...compareFailures(base, head, exploreFailures), ...compareMargins(base, head)];
+  if (base.kind === "simulation" && head.kind === "simulation") return compareFailures(base, head, simulationFailures);
   return [];
 }
 
@@ -114,6 +116,14 @@ function appFailures({ findings }: AppResult): Map<string, Failure<AppResult>> {
       { group: "app", what: `${check}: ${kind}`, shown: `${formatNumber(count)} ×`, isReachedBy: () => true },
     ]),
   );
+}
+
+function simulationFailures({ simulation, counterexample }: SimulationResult): Map<string, Failure<SimulationResult>> {
+  if (!counterexample) return new Map();
+  const { property } = counterexample;
+  // A search ends at its first violation.
+  const isReachedBy = ({ status }: SimulationResult) => status === "passed";
+  return new Map([[property, { group: simulation, what: property, shown: "violated", isReachedBy }]]);
 }
 
 export function exploreFailures(result: ExploreResult): Map<string, Failure<ExploreResult>> {

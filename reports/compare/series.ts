@@ -35,6 +35,7 @@ export function seriesOf(result: RunResult): MetricSeries[] {
       return benchSeries(result);
     case "app":
     case "explore":
+    case "simulation":
     case "matrix":
       return [];
   }

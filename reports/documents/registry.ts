@@ -7,6 +7,7 @@ import { convergeDocument } from "./converge.ts";
 import { exploreDocument } from "./explore.ts";
 import { lockDocument } from "./lock.ts";
 import { matrixDocument } from "./matrix.ts";
+import { simulationDocument } from "./simulation.ts";
 
 /** What the report on a result says. */
 export function documentOf(result: Result): ReportDocument {
@@ -23,6 +24,8 @@ export function documentOf(result: Result): ReportDocument {
       return exploreDocument(result);
     case "lock":
       return lockDocument(result);
+    case "simulation":
+      return simulationDocument(result);
     case "matrix":
       return matrixDocument(result);
   }

@@ -5,6 +5,7 @@ import type { SpokenVerdict } from "../document.ts";
 import { appHeadline } from "../documents/app.ts";
 import { benchHeadline } from "../documents/bench.ts";
 import { causeOfDefect, exploreHeadline, worstDefect } from "../documents/explore.ts";
+import { simulationVerdict } from "../documents/simulation.ts";
 import { visible } from "../format.ts";
 import { compareHeadline, settleSentence, verdictWord, whatChanged } from "./compare.ts";
 import { convergeHeadline, explainExample, worstExample } from "./converge.ts";
@@ -65,6 +66,8 @@ export function spokenVerdict(result: Result): SpokenVerdict {
         fix: cause?.fix,
       };
     }
+    case "simulation":
+      return simulationVerdict(result);
     case "bench":
       return {
         word:

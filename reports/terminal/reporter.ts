@@ -64,7 +64,7 @@ function renderSection({ title, lead, blocks }: Section, paint: Paint, width: nu
 }
 
 /** @param verdictText the text of the verdict, if the block is shown beside it */
-function renderBlock(block: Block, paint: Paint, width: number, verdictText?: string): string {
+export function renderBlock(block: Block, paint: Paint, width: number, verdictText?: string): string {
   if (typeof block === "string") return paragraph(visible(block, 1500), width);
   if ("list" in block) return block.list.map((text) => paragraph(visible(text, 1500), width, "  ", "")).join("\n");
   if ("table" in block) return renderTable(block.table, paint, width);

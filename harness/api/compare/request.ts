@@ -111,6 +111,7 @@ const optionsOf: Readonly<Record<RunResult["kind"], OptionTable>> = {
   matrix: matrixOptions,
   bench: benchOptions,
   explore: exploreOptions,
+  simulation: exploreOptions,
 };
 
 /** Whether an option has the same value on both sides. 1200 and 1200/min are the same rate, and a missing option has its default. */

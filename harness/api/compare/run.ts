@@ -324,7 +324,7 @@ async function* playPairs(
           },
           context,
         );
-        if (result.kind === "compare" || result.kind === "explore")
+        if (result.kind === "compare" || result.kind === "explore" || result.kind === "simulation")
           throw new UsageError(`${side.label} is a run of the kind ${result.kind}, which has no figures to compare.`);
         results[name] = result;
       }

@@ -1,3 +1,4 @@
+import { COMMAND_FAULTS } from "../../contracts/command-fault.ts";
 import {
   duration,
   flag,
@@ -112,7 +113,8 @@ export const exploreOptions = {
     group: "Search",
     type: duration(),
     default: "10s",
-    summary: "Processor time for the search, of all cores together. The aimed schedules run in full in any case",
+    summary:
+      "Processor time for the search, of all cores together. For a lock, the aimed schedules run in full in any case",
   }),
   schedules: option({
     group: "Search",
@@ -127,6 +129,12 @@ export const exploreOptions = {
     summary: "Number of processes that run schedules",
   }),
   seed: option({ group: "Search", type: seed, whenAbsent: "random", summary: "Seed of everything random" }),
+  faults: listOption({
+    group: "Search",
+    type: { ...oneOf("none", ...COMMAND_FAULTS), argument: "NAME" },
+    whenAbsent: "those that the simulation names, or all",
+    summary: "For a simulation: the faults to aim at its commands",
+  }),
 } as const;
 
 const tested = "Under test";

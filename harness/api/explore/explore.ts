@@ -73,6 +73,8 @@ export async function makeExploreRequest(
   if (!defect !== !schedule)
     throw impossible("The options schedule and defect need each other. `harness explore` writes a test that has both.");
   if (schedule) planOf(schedule, subject);
+  if (origins.faults?.kind === "flag" || origins.faults?.kind === "code")
+    throw impossible("--faults is for a simulation. The search of a lock always tries all its faults.");
   if (values.schedules !== undefined && isGiven(origins.time))
     throw impossible("--schedules and --time both say when the search ends: give one of the two.");
   const seed = values.seed ?? randomInt(2 ** 32);

@@ -14,6 +14,7 @@ import { pathOf } from "../config/config-file.ts";
 import { recordConvergeRun } from "../converge/run.ts";
 import { outputRequest, type RequestContext } from "../request.ts";
 import type { PreparedRun } from "../run.ts";
+import { counterexamplePath, simulationReplay } from "../simulation/replay.ts";
 import { counterexampleReplay } from "./counterexample.ts";
 import { aboutDefect, defectOf, outcomeOf } from "./defect.ts";
 import { isConvergePlan, planPath, readConvergePlan, readLockPlan } from "./stored-plan.ts";
@@ -51,6 +52,12 @@ export async function makeReplay(
   const converge = { ...output, emitTest: pathOf(values.emitTest, origins.emitTest, context) };
   checkTestFile(converge.emitTest);
   if (values.real && values.virtual) throw impossible("--real and --virtual exclude each other: give one.");
+  const ofSimulation = counterexamplePath(named, cwd);
+  if (ofSimulation !== undefined) {
+    if (values.redis.length > 0) throw impossible("A simulation starts its own Redis: leave out --redis.");
+    const servers = { redisBin: pathOf(values.redisBin, origins.redisBin, context), runtime: values.runtime };
+    return simulationReplay({ ...output, path: ofSimulation, real: values.real ? servers : undefined }, cwd);
+  }
   const counterexample = named !== undefined && isCounterexample(resolve(cwd, named)) ? named : undefined;
   const path = counterexample === undefined ? planPath(named, cwd) : resolve(cwd, counterexample);
   const defect = defectOf(path);

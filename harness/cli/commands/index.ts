@@ -35,7 +35,7 @@ export const commandIndex: readonly CommandEntry[] = [
   },
   {
     name: "explore",
-    summary: "What breaks a lock? Searches hundreds of situations in virtual time, without a Redis",
+    summary: "What breaks a lock, or any code on Redis? Searches schedules in virtual time, without a server",
     group: "Run",
     load: () => loaded(import("./explore.ts")),
   },

@@ -1,7 +1,9 @@
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
-import { flag, option, text } from "../../core/config/option.ts";
+import { simulationRegistry } from "../../../workloads/simulations/registry.ts";
+import { shippedFolder } from "../../api/simulation/find.ts";
+import { flag, option, shellQuote, text } from "../../core/config/option.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { defineCommand } from "../command.ts";
 
@@ -9,6 +11,13 @@ const group = "Files";
 
 export const command = defineCommand({
   name: "init",
+  positionals: [
+    {
+      name: "SIMULATION",
+      summary: "Write this shipped simulation, and nothing else",
+      choices: simulationRegistry.map(({ name }) => name),
+    },
+  ],
   options: {
     dir: option({ group, type: text("DIR"), default: ".", summary: "Folder to write to" }),
     force: flag({ group, summary: "Replace existing files" }),
@@ -16,11 +25,12 @@ export const command = defineCommand({
   examples: [
     { command: "init", does: "writes into this folder; existing files do not change" },
     { command: "init --dir locks-under-test", does: "into another" },
+    { command: "init rate-limiter", does: "writes a simulation and its program, to begin your own with" },
   ],
-  run({ options: { values } }, io) {
+  run({ options: { values }, positionals: [simulation] }, io) {
     const folder = join(io.cwd, values.dir);
     const application = applicationCommand(manifestOf(folder));
-    for (const { path, does, contents } of filesFor(application)) {
+    for (const { path, does, contents } of simulation ? filesOfSimulation(simulation) : filesFor(application)) {
       const file = join(folder, path);
       if (existsSync(file) && !values.force) {
         io.stdout(`kept   ${path} (exists already; --force replaces it)\n`);
@@ -37,6 +47,11 @@ export const command = defineCommand({
       if (canResolve(name, folder) && isNamed(name, folder)) continue;
       io.stdout(`\nThe examples import ${name}, which this package does not name: npm i -D ${source}\n`);
     }
+    if (simulation) {
+      const file = shellQuote(`./${join(values.dir, "simulations", simulation, `${simulation}.sim.ts`)}`);
+      io.stdout(`\nNext: npx harness explore ${file}\nIts broken version: npx harness explore ${file}#broken\n`);
+      return 0;
+    }
     io.stdout("\nNext: npx harness lock, and npx harness converge\n");
     if (application !== undefined) {
       io.stdout(`Your package has workers of a queue. Can they do a job twice? ${application}\n`);
@@ -44,6 +59,13 @@ export const command = defineCommand({
     return 0;
   },
 });
+
+const filesOfSimulation = (name: string): Template[] =>
+  readdirSync(shippedFolder(name)).map((file) => ({
+    path: `simulations/${name}/${file}`,
+    does: file.endsWith(".sim.ts") ? "the simulation" : "the program that it tests",
+    contents: readFileSync(join(shippedFolder(name), file), "utf8"),
+  }));
 
 interface Manifest {
   dependencies?: Readonly<Record<string, string>>;

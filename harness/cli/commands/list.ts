@@ -61,6 +61,14 @@ const listings: Readonly<Record<string, Listing>> = {
     summary: "Replicated data types (CRDTs) for --crdt",
     load: async () => (await import("../../../workloads/crdts/registry.ts")).crdtRegistry,
   },
+  simulations: {
+    summary: "Simulations for harness explore and harness init",
+    load: async () =>
+      (await import("../../../workloads/simulations/registry.ts")).simulationRegistry.flatMap(({ bug, ...correct }) => [
+        correct,
+        { ...correct, name: `broken/${correct.name}`, summary: bug },
+      ]),
+  },
   oracles: {
     summary: "Oracles that judge replicas",
     load: async () => (await import("../../converge/oracles/registry.ts")).ORACLES,

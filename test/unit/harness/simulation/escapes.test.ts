@@ -2,9 +2,11 @@ import childProcess from "node:child_process";
 import crypto from "node:crypto";
 import dgram from "node:dgram";
 import dns from "node:dns";
+import { once } from "node:events";
 import fs from "node:fs";
 import https from "node:https";
 import { createRequire, register } from "node:module";
+import net from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
@@ -18,6 +20,13 @@ import { callerIn } from "../../../../harness/simulation/escapes.ts";
 import { VirtualNetwork } from "../../../../harness/simulation/network.ts";
 import { prepareThread } from "../../../../harness/simulation/replace-globals.ts";
 import { useImmediates, VirtualProcess, VirtualTime } from "../../../../harness/simulation/virtual-time.ts";
+
+// A library may keep the true functions before they are replaced. This listener shows whether they still reach a real socket.
+const { connect: trueConnect, createServer: trueCreateServer } = net;
+let connections = 0;
+const listener = trueCreateServer(() => connections++).listen(0, "127.0.0.1");
+await once(listener, "listening");
+afterAll(() => listener.close());
 
 // Every test file runs in a process of its own, so that this harms no other.
 await prepareThread();
@@ -41,6 +50,14 @@ async function inWorker(act: () => unknown): Promise<unknown> {
   await time.run();
   return result;
 }
+
+test("the true functions of node:net open no real socket", async () => {
+  await expect(inWorker(() => trueConnect(listener.address().port, "127.0.0.1"))).rejects.toThrow(
+    /connect of a real socket/,
+  );
+  await expect(inWorker(() => trueCreateServer().listen(0, "127.0.0.1"))).rejects.toThrow(/listen of a real socket/);
+  expect(connections).toBe(0);
+});
 
 test("a logger appends to a file in each way, and no virtual time passes", async () => {
   const log = join(folder, "logs/log");
@@ -102,7 +119,7 @@ test("the error names the package that makes the call", async () => {
 test.each([
   ["send (/app/node_modules/a/node_modules/@b/c/index.js:1:2)", "The package @b/c"],
   ["file:///my%20app/lock.mjs?copy=1&start=2:3:4", "The file /my app/lock.mjs"],
-  ["node:internal/util:1:2", "The lock"],
+  ["node:internal/util:1:2", "The code under test"],
 ])("the caller at %s", (frame, caller) => {
   expect(callerIn(`Error\n    at /escapes.js:1:1\n    at ${frame}`)).toBe(caller);
 });

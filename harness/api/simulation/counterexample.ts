@@ -1,0 +1,106 @@
+import { existsSync, readFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { dirname, join, resolve } from "node:path";
+import { z } from "zod";
+import { messageOf, UsageError } from "../../core/errors.ts";
+import { faultScheduleSchema } from "../../results/simulation-schema.ts";
+import { findSimulation, type NamedSimulation } from "./find.ts";
+
+export const COUNTEREXAMPLE_FILE = "counterexample.json";
+export const TIMELINE_FILE = "timeline.txt";
+/** With this name, no test runner runs it until the user copies it. */
+export const TEST_FILE = "counterexample.regression.mjs";
+const SCHEMA = "harness.simulation-counterexample/1";
+
+const knownSchema = faultScheduleSchema.extend({ property: z.string() });
+const storedSchema = knownSchema.extend({ schema: z.literal(SCHEMA), simulation: z.string() });
+
+/** A schedule that once violated a property of a simulation. */
+export type KnownCounterexample = z.infer<typeof knownSchema>;
+
+export const counterexampleText = (simulation: string, known: KnownCounterexample): string =>
+  `${JSON.stringify({ schema: SCHEMA, simulation, ...known }, null, 2)}\n`;
+
+/** @throws UsageError */
+export function parseKnown(given: unknown): KnownCounterexample {
+  const parsed = knownSchema.safeParse(given);
+  if (parsed.success) return parsed.data;
+  throw new UsageError(`This is no counterexample of a simulation: ${messageOf(parsed.error)}.`, {
+    code: "BAD_SCHEDULE",
+  });
+}
+
+/** Whether a file is the counterexample of a simulation, of whichever version. */
+export function isOfSimulation(path: string): boolean {
+  try {
+    return /"schema":\s*"harness\.simulation-counterexample\//.test(readFileSync(path, "utf8"));
+  } catch {
+    return false;
+  }
+}
+
+/** @throws UsageError if the file is damaged, or its simulation is gone */
+export function readCounterexample(
+  path: string,
+  cwd: string,
+): { simulation: NamedSimulation; known: KnownCounterexample } {
+  let stored: z.infer<typeof storedSchema>;
+  try {
+    stored = storedSchema.parse(JSON.parse(readFileSync(path, "utf8")));
+  } catch (error) {
+    throw new UsageError(
+      `${path} cannot be read as a counterexample: ${messageOf(error)}. Perhaps a newer version of Holdfast wrote it.`,
+      {
+        code: "BAD_SCHEDULE",
+      },
+    );
+  }
+  const { schema: _, simulation, ...known } = stored;
+  // The path begins in the folder of the search. That is this one, or one above the file.
+  const has = (folder: string) => existsSync(resolve(folder, simulation.replace(/#[\w$]+$/, "")));
+  let base = has(cwd) ? cwd : dirname(path);
+  while (!has(base) && dirname(base) !== base) base = dirname(base);
+  return {
+    simulation: findSimulation(has(base) && simulation.startsWith(".") ? resolve(base, simulation) : simulation, cwd),
+    known,
+  };
+}
+
+const ASSERT = 'import { explore } from "holdfast";\nimport { assertHolds } from "holdfast/assert";';
+const RUNNERS = {
+  vitest: { imports: `${ASSERT}\nimport { test } from "vitest";`, options: "{ timeout: 600_000 }, ", after: "" },
+  jest: { imports: ASSERT, options: "", after: ", 600_000" },
+  "node:test": {
+    imports: `import { test } from "node:test";\n${ASSERT}`,
+    options: "{ timeout: 600_000 }, ",
+    after: "",
+  },
+};
+
+function runnerOf(cwd: string): keyof typeof RUNNERS {
+  const isInstalled = (name: string) => {
+    try {
+      return Boolean(createRequire(join(cwd, "package.json")).resolve(`${name}/package.json`));
+    } catch {
+      return false;
+    }
+  };
+  return (["vitest", "jest"] as const).find(isInstalled) ?? "node:test";
+}
+
+/** A test that fails while the simulation has this violation, for the test runner of the project. */
+export function regressionTest(simulation: string, { faults, ...known }: KnownCounterexample, cwd: string): string {
+  const { imports, options, after } = RUNNERS[runnerOf(cwd)];
+  return `${imports}
+
+// This runs one schedule. If it passes, a search follows, because the code may send other commands now.
+test(${JSON.stringify(known.property)}, ${options}async () => {
+  const counterexample = {
+    property: ${JSON.stringify(known.property)},
+    seed: ${known.seed},
+    faults: [${faults.map((fault) => `\n      ${JSON.stringify(fault)},`).join("")}${faults.length > 0 ? "\n    " : ""}],
+  };
+  assertHolds(await explore({ simulation: ${JSON.stringify(simulation)}, counterexample }));
+}${after});
+`;
+}

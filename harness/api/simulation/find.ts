@@ -1,0 +1,42 @@
+import { existsSync, realpathSync, statSync } from "node:fs";
+import { join, relative, resolve, sep } from "node:path";
+import { simulationRegistry } from "../../../workloads/simulations/registry.ts";
+import { didYouMean } from "../../core/config/nearest.ts";
+import { UsageError } from "../../core/errors.ts";
+import { builtFile } from "../../core/folders.ts";
+import type { SimulationRef } from "../../simulation/scene/definition.ts";
+
+export interface NamedSimulation extends SimulationRef {
+  /** Its name in commands and tests: that of a shipped simulation, or the path from the working folder. */
+  name: string;
+}
+
+/** The sources of a shipped simulation. They are not compiled, because `harness init` copies them. */
+export const shippedFolder = (name: string): string => builtFile(`workloads/simulations/${name}`);
+
+/** @param text `rate-limiter`, `broken/rate-limiter`, `./mail.sim.ts`, or `./mail.sim.ts#name` for a named export */
+export function findSimulation(text: string, cwd: string): NamedSimulation {
+  const names = simulationRegistry.flatMap(({ name }) => [name, `broken/${name}`]);
+  if (names.includes(text)) {
+    const name = text.replace("broken/", "");
+    return {
+      name: text,
+      file: join(shippedFolder(name), `${name}.sim.ts`),
+      member: name === text ? "default" : "broken",
+    };
+  }
+  const [, path = text, member] = (existsSync(resolve(cwd, text)) ? null : /^(.+)#([\w$]+)$/.exec(text)) ?? [];
+  const file = resolve(cwd, path);
+  if (!statSync(file, { throwIfNoEntry: false })?.isFile()) {
+    const hint = /[.]/.test(text) ? "" : didYouMean(text, names);
+    throw new UsageError(
+      `There is no simulation "${text}": ${file} is not a file.${hint} \`harness list simulations\` shows the shipped ones.`,
+      {
+        code: "NO_FILE",
+      },
+    );
+  }
+  const way = relative(cwd, file).replaceAll(sep, "/");
+  const name = `${way.startsWith("../") ? "" : "./"}${way}${member ? `#${member}` : ""}`;
+  return { name, file: realpathSync(file), member: member ?? "default" };
+}

@@ -1,0 +1,65 @@
+import { existsSync } from "node:fs";
+import { join, relative, resolve } from "node:path";
+import { shellQuote } from "../../core/config/option.ts";
+import type { FindRedisOptions } from "../../redis/find.ts";
+import { runOnRealStage } from "../../simulation/explore/real-process.ts";
+import { judgeReplay, runOnce } from "../../simulation/explore/replay.ts";
+import type { CommandIo } from "../io.ts";
+import type { PreparedRun, RunRequest } from "../run.ts";
+import { findRunFolder, lastingPath, namesFile } from "../stored-run.ts";
+import { COUNTEREXAMPLE_FILE, counterexampleText, isOfSimulation, readCounterexample } from "./counterexample.ts";
+import { recordExplored } from "./run.ts";
+
+/** The counterexample of a simulation that the user means by a file or a run. Undefined: it is something else. */
+export function counterexamplePath(named: string | undefined, cwd: string): string | undefined {
+  const path =
+    named !== undefined && (namesFile(named) || isOfSimulation(resolve(cwd, named)))
+      ? resolve(cwd, lastingPath(named, cwd))
+      : join(findRunFolder(named, { cwd }), COUNTEREXAMPLE_FILE);
+  return existsSync(path) && isOfSimulation(path) ? path : undefined;
+}
+
+export interface ReplayRequest extends RunRequest {
+  path: string;
+  /** Undefined: in virtual time. */
+  real: Pick<FindRedisOptions, "redisBin" | "runtime"> | undefined;
+}
+
+/** Reads the counterexample of a simulation for `harness replay`. Starts nothing. */
+export function simulationReplay({ path, real, ...output }: ReplayRequest, cwd: string): PreparedRun {
+  const { simulation, known } = readCounterexample(path, cwd);
+  const { property, ...schedule } = known;
+  const shown = relative(cwd, path);
+  const request = {
+    ...output,
+    simulation,
+    seed: known.seed,
+    mode: real ? "real" : "replay",
+    config: { replay: shown },
+    replay: `npx harness replay ${shellQuote(shown)}${real ? " --real" : ""}`,
+  } as const;
+  const record = (io: CommandIo) =>
+    recordExplored(request, io, async (owner, run) => {
+      const virtual = await runOnce(simulation, schedule, owner);
+      if (!real || virtual.gap !== undefined) return judgeReplay(schedule, virtual, property);
+      const redis = await run.findRedis(real);
+      io.progress.note(
+        `Running on real processes. This takes about ${Math.ceil(virtual.endMs / 1_000)} s, as long as the simulation says.`,
+      );
+      const observed = await runOnRealStage({ simulation, schedule, virtual, redis }, owner);
+      const why = virtual.violation
+        ? "It happens in virtual time. Real delays vary, so another run may show it."
+        : "It no longer happens in virtual time either.";
+      // Another violation in a real run may come from a slow machine, and does not confirm this one.
+      const other = observed.violation?.property === property ? undefined : observed.violation;
+      const before = other ? `The run stopped before, at "${other.property}": ${other.message} ` : "";
+      const checked = observed.checked.filter((name) => name !== other?.property);
+      return judgeReplay(
+        schedule,
+        other ? { ...observed, checked, violation: undefined, gap: before.trim() } : observed,
+        property,
+        why,
+      );
+    });
+  return { request, record, planText: () => counterexampleText(simulation.name, known) };
+}

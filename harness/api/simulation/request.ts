@@ -1,0 +1,50 @@
+import { randomInt } from "node:crypto";
+import { isGiven, type Resolved, shellQuote } from "../../core/config/option.ts";
+import { impossible } from "../../core/errors.ts";
+import type { SearchOptions } from "../../simulation/explore/search.ts";
+import { exploreOptions } from "../config/command-options.ts";
+import { commonOptions } from "../config/common-options.ts";
+import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
+import { type KnownCounterexample, parseKnown } from "./counterexample.ts";
+import { findSimulation, type NamedSimulation } from "./find.ts";
+
+const { lock: _, ...searchOptions } = exploreOptions;
+export const simulationTable = { ...searchOptions, ...commonOptions } as const;
+
+export interface SimulationRequest extends ResolvedRequest {
+  simulation: NamedSimulation;
+  search: Pick<SearchOptions, "seed" | "timeMs" | "isTimeGiven" | "schedules" | "faults" | "cores">;
+  /** It is run first. Only if it passes, the search follows. */
+  known?: KnownCounterexample | undefined;
+}
+
+/** @param counterexample as a regression test gives it @throws UsageError */
+export async function makeSimulationRequest(
+  named: string,
+  options: Resolved<typeof simulationTable>,
+  context: RequestContext,
+  counterexample?: unknown,
+): Promise<SimulationRequest> {
+  const { values, origins } = options;
+  if (Reflect.get(origins, "lock")?.kind === "flag")
+    throw impossible(`Give either the simulation ${named} or --lock, not both.`);
+  const simulation = findSimulation(named, context.cwd);
+  const known = counterexample === undefined ? undefined : parseKnown(counterexample);
+  const seed = values.seed ?? known?.seed ?? randomInt(2 ** 32);
+  const faults = values.faults.filter((name) => name !== "none");
+  if (faults.length > 0 && faults.length < values.faults.length)
+    throw impossible("--faults none stands alone: leave it out, or the others.");
+  return {
+    ...(await resolveRequest(`explore ${shellQuote(simulation.name)}`, simulationTable, options, context, { seed })),
+    simulation,
+    known,
+    search: {
+      seed,
+      timeMs: values.time,
+      isTimeGiven: isGiven(origins.time),
+      schedules: values.schedules,
+      faults: values.faults.length > 0 ? faults : undefined,
+      cores: values.cores,
+    },
+  };
+}

@@ -1,0 +1,143 @@
+import { join, relative } from "node:path";
+import { timelineText } from "../../../reports/documents/simulation.ts";
+import { plural } from "../../../reports/format.ts";
+import { shellQuote } from "../../core/config/option.ts";
+import type { SimulationCounterexample, SimulationResult } from "../../results/simulation-schema.ts";
+import { excerptOf, withReplies } from "../../simulation/explore/excerpt.ts";
+import { judgeReplay, runOnce } from "../../simulation/explore/replay.ts";
+import { type Confirmed, type Explored, searchSimulation } from "../../simulation/explore/search.ts";
+import type { ProcessOwner } from "../../simulation/simulation-process.ts";
+import { verdictOf } from "../../verdict/verdict.ts";
+import type { CommandIo } from "../io.ts";
+import type { ResolvedRequest } from "../request.ts";
+import { type RecordedRun, type Run, recordRun } from "../run.ts";
+import { COUNTEREXAMPLE_FILE, counterexampleText, regressionTest, TEST_FILE, TIMELINE_FILE } from "./counterexample.ts";
+import type { NamedSimulation } from "./find.ts";
+import type { SimulationRequest } from "./request.ts";
+
+/** Runs `harness explore FILE` without its reports. */
+export function recordSimulationRun(request: SimulationRequest, io: CommandIo): Promise<RecordedRun<SimulationResult>> {
+  const { simulation, search, known } = request;
+  return recordExplored({ ...request, seed: search.seed, mode: "search" }, io, async (owner, run, soFar) => {
+    if (known) {
+      const schedule = { seed: known.seed, faults: known.faults };
+      const observed = await runOnce(simulation, schedule, owner);
+      if (observed.violation) return judgeReplay(schedule, observed, known.property);
+    }
+    return await searchSimulation(simulation, {
+      ...search,
+      ...owner,
+      onFound({ property }) {
+        soFar.found = property;
+        io.progress.announce(`Found: "${property}" is violated. Shrinking the schedule.`);
+      },
+      onProgress({ schedules, cpuMs }) {
+        soFar.schedules = schedules;
+        const totalMs = search.schedules === undefined ? Math.max(search.timeMs, cpuMs) : undefined;
+        run.showAndSave({
+          phase: "searching",
+          done: plural(schedules, "schedule"),
+          elapsedMs: cpuMs,
+          totalMs,
+          violations: 0,
+        });
+      },
+    });
+  });
+}
+
+interface Recording extends ResolvedRequest {
+  simulation: NamedSimulation;
+  seed: number;
+  mode: SimulationResult["mode"];
+}
+
+/** What an interrupted search has to say. */
+interface SoFar {
+  schedules: number;
+  found?: string;
+}
+
+/** Makes the result of a search or a replay, and stores the files of its counterexample. */
+export function recordExplored(
+  request: Recording,
+  io: CommandIo,
+  work: (owner: ProcessOwner, run: Run<"simulation">, soFar: SoFar) => Promise<Explored>,
+): Promise<RecordedRun<SimulationResult>> {
+  const { simulation, seed, mode, config, replay } = request;
+  return recordRun({ kind: "simulation", request, io }, async (run) => {
+    const soFar: SoFar = { schedules: 0 };
+    const unfinished = (statusReason: string): SimulationResult => ({
+      schema: "harness.result/1",
+      kind: "simulation",
+      ...run.envelope(),
+      status: "interrupted",
+      statusReason,
+      seed,
+      config,
+      replay,
+      findings: [],
+      simulation: simulation.name,
+      mode,
+      schedules: soFar.schedules,
+      warnings: soFar.found ? [`The search saw "${soFar.found}" violated, and had not yet confirmed it.`] : [],
+    });
+    run.begin(unfinished);
+    const { confirmed, ...explored } = await work(
+      { supervisor: await run.supervisor(), signal: io.signal },
+      run,
+      soFar,
+    );
+    const counterexample = confirmed && store(confirmed, request, run, io.cwd);
+    return {
+      ...unfinished(reasonOf(explored, mode)),
+      ...explored,
+      status: verdictOf(explored.properties),
+      counterexample,
+      replay: mode === "search" && counterexample ? counterexample.replay : replay,
+    };
+  });
+}
+
+function reasonOf({ properties, schedules }: Explored, mode: SimulationResult["mode"]): string {
+  const [violated, open] = ["violated", "not tested"].map((wanted) => properties.find(({ state }) => state === wanted));
+  if (violated) {
+    const where = { search: "", replay: " again", real: " on real processes and a real Redis, too" }[mode];
+    return `"${violated.name}" is violated${where}.`;
+  }
+  if (open)
+    return mode === "real" ? "It did not happen on real processes and a real Redis." : `"${open.name}" was not tested.`;
+  return mode === "search"
+    ? `Every property held in ${plural(schedules, "schedule")}.`
+    : "This schedule no longer violates a property.";
+}
+
+function store(
+  confirmed: Confirmed,
+  { simulation, mode }: Recording,
+  run: Run<"simulation">,
+  cwd: string,
+): SimulationCounterexample {
+  const { schedule, violation, timeline, foundAfter, needsExactTiming } = confirmed;
+  const { property, message, place } = violation;
+  const entries = withReplies(timeline.entries);
+  const known = { property, ...schedule };
+  const test = mode === "real" ? undefined : TEST_FILE;
+  run.storing(() => {
+    run.folder.writeFile(COUNTEREXAMPLE_FILE, counterexampleText(simulation.name, known));
+    run.folder.writeFile(TIMELINE_FILE, timelineText(entries));
+    if (test) run.folder.writeFile(test, regressionTest(simulation.name, known, cwd));
+  });
+  return {
+    property,
+    message,
+    place: place && relative(cwd, place),
+    schedule,
+    steps: timeline.steps,
+    timeline: excerptOf(entries),
+    foundAfter,
+    needsExactTiming,
+    replay: `npx harness replay ${shellQuote(relative(cwd, join(run.folder.path, COUNTEREXAMPLE_FILE)))}`,
+    test,
+  };
+}

@@ -1,0 +1,70 @@
+import { z } from "zod";
+import { commandFaultSchema } from "../contracts/command-fault.ts";
+import { envelopeShape } from "./common-schema.ts";
+
+const timelineEntrySchema = z.object({
+  atMs: z.number(),
+  /** The lane: the name of a process, or `test` for the simulation's own code. */
+  process: z.string(),
+  /** `command`: the server carries it out. `reply`: the process reads it. `life`: a start or an end. */
+  kind: z.enum(["command", "reply", "output", "fault", "life", "violation"]),
+  text: z.string(),
+  reply: z.string().optional(),
+  /** How many entries before this one are left out. */
+  skipped: z.int().optional(),
+});
+
+/** What decides a run of a simulation. */
+export const faultScheduleSchema = z.strictObject({ seed: z.int().nonnegative(), faults: z.array(commandFaultSchema) });
+
+/** The smallest schedule that violates a property, as a fresh process ran it. */
+const counterexampleSchema = z.object({
+  property: z.string(),
+  message: z.string(),
+  /** `file:line` of the assertion or the error. */
+  place: z.string().optional(),
+  schedule: faultScheduleSchema,
+  /** Its faults, one sentence each. */
+  steps: z.array(z.string()),
+  /** The entries that explain most. `timeline.txt` in the run folder has all. */
+  timeline: z.array(timelineEntrySchema),
+  /** The number of the schedule that first showed it. Absent: it was given. */
+  foundAfter: z.int().optional(),
+  /** True: with packets as slow as real ones, it did not happen. So a real run may miss it. */
+  needsExactTiming: z.boolean().optional(),
+  /** The command that runs it again. */
+  replay: z.string(),
+  /** The file name of its regression test in the run folder. */
+  test: z.string().optional(),
+});
+
+/** The result of `harness explore FILE`, and of a replay of its counterexample. */
+export const simulationResultSchema = z.object({
+  ...envelopeShape,
+  kind: z.literal("simulation"),
+  /** Its name, or the path of its file. */
+  simulation: z.string(),
+  mode: z.enum(["search", "replay", "real"]),
+  schedules: z.int(),
+  /** What the search covered. The commands are those of the run without faults. */
+  covered: z
+    .object({
+      /** The kinds of faults, each with all its lengths. */
+      variants: z.int(),
+      commands: z.int(),
+      /** How many commands have had every variant. */
+      commandsCovered: z.int(),
+      /** Commands are of one kind if they differ only in ids and values. */
+      kinds: z.int(),
+      kindsCovered: z.int(),
+      /** The different pairs of successive commands, in all schedules. */
+      branches: z.int(),
+    })
+    .optional(),
+  counterexample: counterexampleSchema.optional(),
+  warnings: z.array(z.string()),
+});
+
+export type TimelineEntry = z.infer<typeof timelineEntrySchema>;
+export type SimulationCounterexample = z.infer<typeof counterexampleSchema>;
+export type SimulationResult = z.infer<typeof simulationResultSchema>;

@@ -1,0 +1,268 @@
+import { availableParallelism } from "node:os";
+import { COMMAND_FAULTS, type CommandFaultName, describeFault } from "../../contracts/command-fault.ts";
+import type { Limit, Property } from "../../verdict/property.ts";
+import type { SimulationRef } from "../scene/definition.ts";
+import type { Observed, RecordedTimeline } from "../scene/observed.ts";
+import type { Violation } from "../scene/properties.ts";
+import { AHEAD, runInOrder } from "../search/pool.ts";
+import { onceEach, shrink, smallerFaults } from "../search/shrink.ts";
+import { type Covered, type FaultSchedule, lengthsOf, Strategy, variantsOf } from "../search/strategy.ts";
+import type { ProcessOwner } from "../simulation-process.ts";
+import type { VirtualRun } from "../virtual/runner.ts";
+import { Tally } from "./tally.ts";
+import { type SimulationProcess, startSimulationProcess } from "./virtual-process.ts";
+
+export interface SearchOptions extends ProcessOwner {
+  seed: number;
+  /** Processor time of all cores together. */
+  timeMs: number;
+  /** False: the time is only a default, and gives way to `schedules` and to the first pass of the search. */
+  isTimeGiven: boolean;
+  /** These two override the options of the simulation. */
+  schedules?: number | undefined;
+  faults?: readonly CommandFaultName[] | undefined;
+  cores?: number | undefined;
+  onProgress?(progress: { schedules: number; cpuMs: number }): void;
+  /** Called for a violation before it is shrunk. */
+  onFound?(violation: Violation): void;
+}
+
+/** A violation as a fresh process showed it. */
+export interface Confirmed {
+  schedule: FaultSchedule;
+  violation: Violation;
+  timeline: RecordedTimeline;
+  foundAfter?: number | undefined;
+  needsExactTiming?: boolean | undefined;
+}
+
+export interface Explored {
+  properties: Property[];
+  leftOut: string[];
+  limits: Limit[];
+  warnings: string[];
+  schedules: number;
+  covered?: Covered | undefined;
+  confirmed?: Confirmed | undefined;
+}
+
+/** Without `--time`, the first pass may take this much processor time. */
+const LONGEST_FIRST_PASS_MS = 120_000;
+/** A search that is over sooner gains nothing from further processes. */
+const MORE_CORES_AFTER_MS = 300;
+const DETERMINISTIC = "the same schedule gives the same run";
+const FIRST_PASS = "each fault at each kind of command";
+
+/** Searches for a schedule that violates a property of a simulation, shrinks it, and runs it again in a fresh process. */
+export async function searchSimulation(simulation: SimulationRef, options: SearchOptions): Promise<Explored> {
+  const started: SimulationProcess[] = [];
+  const start = () => started[started.push(startSimulationProcess(simulation, options)) - 1]!;
+  try {
+    const quick = new Search(start, options, false);
+    const explored = await quick.run();
+    if (!quick.needsFreshPackages) return explored;
+    for (const process of started.splice(0)) process.end();
+    return await new Search(start, options, true).run();
+  } finally {
+    for (const process of started) process.end();
+  }
+}
+
+interface Found {
+  schedule: FaultSchedule;
+  violation: Violation;
+}
+
+class Search {
+  /** True: packages that the processes shared have changed a run. The search must begin again without sharing. */
+  needsFreshPackages = false;
+  private readonly tally = new Tally();
+  private readonly leftOut: string[] = [];
+  private readonly limits: Limit[] = [];
+  private readonly start: () => SimulationProcess;
+  private readonly options: SearchOptions;
+  private readonly isFresh: boolean;
+  private readonly first: SimulationProcess;
+  private strategy: Strategy | undefined;
+  private freshProcess: SimulationProcess | undefined;
+
+  constructor(start: () => SimulationProcess, options: SearchOptions, isFresh: boolean) {
+    this.start = start;
+    this.options = options;
+    this.isFresh = isFresh;
+    this.first = start();
+  }
+
+  async run(): Promise<Explored> {
+    const { tally, isFresh } = this;
+    const calm = { seed: this.options.seed, faults: [] };
+    const plain = await this.first.run({ schedule: calm, isFresh, keeps: "commands" });
+    tally.add(plain);
+    const found = plain.violation ? { schedule: calm, violation: plain.violation } : await this.search(plain);
+    const confirmed = found && (await this.confirm(found));
+    if (!found && tally.schedules > 1) await this.checkDeterminism(calm, plain);
+    return {
+      properties: tally.properties(confirmed?.violation),
+      leftOut: confirmed ? [] : this.leftOut,
+      limits: this.limits,
+      warnings: tally.warnings(),
+      schedules: tally.schedules,
+      covered: this.strategy?.covered,
+      confirmed,
+    };
+  }
+
+  private async search(plain: VirtualRun): Promise<Found | undefined> {
+    const { tally, options } = this;
+    const { seed, timeMs, isTimeGiven, schedules = plain.options?.schedules } = options;
+    const chosen = options.faults ?? plain.options?.faults;
+    const names = chosen === "none" ? [] : (chosen ?? COMMAND_FAULTS);
+    if (schedules === 1 || names.length === 0) this.leftOut.push("faults at commands");
+    if (schedules === 1 || plain.gap !== undefined) return undefined;
+    if (names.length > 0 && plain.commands.length === 0) return void tally.doubt(FIRST_PASS, NO_COMMANDS);
+    const strategy = new Strategy(seed, plain.commands, variantsOf(names, lengthsOf(plain.times!)));
+    this.strategy = names.length > 0 ? strategy : undefined;
+    const isFirstPassOver = () => names.length === 0 || strategy.covered.kindsCovered === strategy.covered.kinds;
+    const isTimeOver = (cpuMs: number) =>
+      isTimeGiven
+        ? cpuMs >= timeMs
+        : schedules === undefined && cpuMs >= (isFirstPassOver() ? timeMs : LONGEST_FIRST_PASS_MS);
+    const { runners, addCores } = this.runners({ seed, faults: [] });
+    let [drawn, cpuMs] = [1, 0];
+    let found: Found | undefined;
+    await runInOrder<FaultSchedule, VirtualRun>(runners, {
+      next: () => (drawn++ < (schedules ?? Number.POSITIVE_INFINITY) ? strategy.next() : undefined),
+      consume: async (schedule, run) => {
+        tally.add(run);
+        cpuMs += run.cpuMs;
+        if (cpuMs >= MORE_CORES_AFTER_MS) addCores();
+        options.onProgress?.({ schedules: tally.schedules, cpuMs });
+        const struck = { seed: schedule.seed, faults: run.struck };
+        const isLimit = chosen === undefined && losesWrites(struck);
+        const isSound = !run.violation && !isLimit && run.struck.length === schedule.faults.length;
+        strategy.learn(schedule, isSound ? run.commands : []);
+        if (run.violation) {
+          const failed = { schedule: struck, violation: run.violation };
+          found = isLimit ? await this.unlessLimit(failed) : failed;
+        }
+        return found !== undefined || isTimeOver(cpuMs);
+      },
+    });
+    if (found || isFirstPassOver()) return found;
+    const { kinds, kindsCovered } = strategy.covered;
+    const missed = `${kinds - kindsCovered} of ${kinds} kinds of commands did not get each fault`;
+    if (tally.schedules === schedules) this.leftOut.push(`with ${schedules} schedules, ${missed}`);
+    else
+      tally.doubt(
+        FIRST_PASS,
+        `The time was over, and ${missed}. Give the search more --time, or shorten the simulation.`,
+      );
+    return undefined;
+  }
+
+  /** One runner for each core. All but the first start when `addCores` is called, and take part when they have loaded the code. */
+  private runners(calm: FaultSchedule) {
+    const { isFresh } = this;
+    const runnerOf = (process: SimulationProcess) => (schedule: FaultSchedule) => process.run({ schedule, isFresh });
+    let addCores = () => {};
+    const wanted = new Promise<void>((resolve) => {
+      addCores = resolve;
+    });
+    const cores = Math.min(this.options.cores ?? availableParallelism(), AHEAD / 2);
+    const others = Array.from({ length: cores - 1 }, async () => {
+      await wanted;
+      const runner = runnerOf(this.start());
+      await runner(calm);
+      return runner;
+    });
+    return { runners: [runnerOf(this.first), ...others], addCores };
+  }
+
+  /** No code can keep a write that Redis has acknowledged and lost. The first violation that needs such a loss is noted as a limit. */
+  private async unlessLimit(found: Found): Promise<Found | undefined> {
+    const { property } = found.violation;
+    if (this.limits.some((limit) => limit.property === property)) return undefined;
+    const small = await this.shrunk(found);
+    if (!losesWrites(small.schedule)) return small;
+    const steps = small.schedule.faults.map((fault) => describeFault(fault)).join(" ");
+    this.limits.push({
+      property,
+      message: `"${property}" breaks if Redis loses a write that it has acknowledged: ${steps}`,
+    });
+    return undefined;
+  }
+
+  private shrunk(found: Found): Promise<Found> {
+    const findAgain = onceEach(async (schedule: FaultSchedule): Promise<Found | undefined> => {
+      const { violation, struck } = await this.first.run({ schedule, isFresh: this.isFresh });
+      const isSame = violation?.property === found.violation.property;
+      return isSame ? { schedule: { seed: schedule.seed, faults: struck }, violation } : undefined;
+    });
+    return shrink(
+      found,
+      ({ seed, faults }) => [...smallerFaults(faults)].map((fewer) => ({ seed, faults: fewer })),
+      findAgain,
+    );
+  }
+
+  private async confirm(found: Found): Promise<Confirmed | undefined> {
+    this.options.onFound?.(found.violation);
+    this.freshProcess ??= this.start();
+    const { schedule } = await this.shrunk(found);
+    const run = await this.recorded(schedule, this.freshProcess);
+    const { violation, timeline } = run;
+    if (violation) {
+      // Without faults, the run may be a long one.
+      const slower =
+        schedule.faults.length > 0
+          ? await this.first.run({ schedule, isFresh: this.isFresh, follows: timeline.order })
+          : run;
+      const needsExactTiming = slower.violation?.property !== violation.property;
+      return { schedule, violation, timeline, foundAfter: this.tally.schedules, needsExactTiming };
+    }
+    const difference = firstDifference(timeline, (await this.recorded(schedule, this.first)).timeline);
+    this.needsFreshPackages = difference === undefined && !this.isFresh;
+    this.tally.doubt(
+      found.violation.property,
+      `The search saw it violated, but a fresh process did not. ${run.gap ?? difference ?? KEEPS_STATE}`,
+    );
+    return undefined;
+  }
+
+  /** Runs a schedule in two processes with fresh packages. They must agree to the byte, and must send what the search has seen. */
+  private async checkDeterminism(schedule: FaultSchedule, searched: Observed): Promise<void> {
+    const [one, other] = await Promise.all([
+      this.recorded(schedule, this.start()),
+      this.recorded(schedule, this.first),
+    ]);
+    const difference = one.gap ?? firstDifference(one.timeline, other.timeline);
+    if (difference === undefined && one.shape === searched.shape && !one.violation) return;
+    this.needsFreshPackages = difference === undefined && !this.isFresh;
+    this.tally.doubt(DETERMINISTIC, difference ?? KEEPS_STATE);
+  }
+
+  private async recorded(schedule: FaultSchedule, process: SimulationProcess) {
+    const run = await process.run({ schedule, isFresh: true, keeps: "timeline" });
+    return { ...run, timeline: run.timeline! };
+  }
+}
+
+const NO_COMMANDS =
+  'No process sent a command during sim.run, so no fault could strike. For a run without faults, give defineSimulation { faults: "none" }.';
+const KEEPS_STATE =
+  "The code keeps state from one schedule to the next, such as in a module of Node or a built-in object.";
+
+const losesWrites = ({ faults }: FaultSchedule): boolean => faults.some(({ name }) => name === "redis-failover");
+
+/** Names the first entry in which two runs of one schedule differ. */
+function firstDifference(one: RecordedTimeline, other: RecordedTimeline): string | undefined {
+  const longer = one.hashes.length >= other.hashes.length ? one : other;
+  const index = longer.hashes.findIndex((_, at) => one.hashes[at] !== other.hashes[at]);
+  if (index < 0) return undefined;
+  const [first, second] = [one, other].map(({ entries }) => {
+    const entry = entries[index];
+    return entry ? `${entry.process} at ${entry.atMs.toFixed(1)} ms: ${entry.text}` : "nothing more";
+  });
+  const again = first === second ? "it had other bytes" : `it was ${second}`;
+  return `The code is not deterministic. The first difference was ${first}. In another run of the same schedule, ${again}. Look for values from outside, such as memory use, the load of the machine, or a file.`;
+}

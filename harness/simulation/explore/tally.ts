@@ -1,0 +1,65 @@
+import type { Property } from "../../verdict/property.ts";
+import type { Observed } from "../scene/observed.ts";
+import { ENDS, NO_CRASH, type Violation } from "../scene/properties.ts";
+
+const MOST_CRASHES = 3;
+
+/** Makes the table of properties from the runs of one simulation. */
+export class Tally {
+  schedules = 0;
+  private readonly held = new Map<string, number>();
+  private readonly situations = new Map<string, number>();
+  private readonly doubts = new Map<string, string>();
+  private readonly crashes = new Set<string>();
+
+  add({ checked, situations, violation, gap, crashes }: Observed): void {
+    this.schedules += 1;
+    if (gap !== undefined) {
+      this.doubt(ENDS, gap);
+      return;
+    }
+    for (const name of checked) {
+      // A run that stopped at a violation did not get to its end.
+      const isCutShort = violation !== undefined && (name === violation.property || name === ENDS);
+      if (!isCutShort) this.held.set(name, (this.held.get(name) ?? 0) + 1);
+    }
+    for (const [name, wasReached] of Object.entries(situations))
+      this.situations.set(name, (this.situations.get(name) ?? 0) + Number(wasReached));
+    for (const crash of crashes) if (this.crashes.size < MOST_CRASHES) this.crashes.add(crash);
+  }
+
+  /** Marks a property as not tested. The first reason stays. */
+  doubt(name: string, message: string): void {
+    if (!this.doubts.has(name)) this.doubts.set(name, message);
+  }
+
+  /** The violated property comes first, and those that every simulation has come last. */
+  properties(violation?: Violation): Property[] {
+    const rows = new Map<string, Property>();
+    for (const [name, schedules] of [...this.held, ...this.situations]) {
+      if (schedules > 0) rows.set(name, { name, state: "held", tested: { schedules } });
+      else if (!violation) rows.set(name, { name, state: "not tested", message: NOT_REACHED });
+    }
+    for (const [name, message] of this.doubts) rows.set(name, { name, state: "not tested", message });
+    if (violation) {
+      const [message = "", ...evidence] = violation.message.split("\n").filter((line) => line.trim() !== "");
+      rows.set(violation.property, { name: violation.property, state: "violated", message, evidence });
+    }
+    const rank = ({ name, state }: Property) => (state === "violated" ? -1 : Number(isBuiltIn(name)));
+    return [...rows.values()].sort((a, b) => rank(a) - rank(b));
+  }
+
+  warnings(): string[] {
+    const assertsNothing = this.held.has(ENDS) && [...this.held.keys()].every(isBuiltIn);
+    return [
+      ...(assertsNothing
+        ? ["The simulation used neither sim.always nor node:assert, so only an error that it throws can fail it."]
+        : []),
+      ...[...this.crashes].map((crash) => `After a fault, ${crash}`),
+    ];
+  }
+}
+
+const isBuiltIn = (name: string): boolean => name === ENDS || name === NO_CRASH;
+const NOT_REACHED =
+  "No schedule reached this situation. Give the search more --time, or let the simulation bring it about.";

@@ -1,0 +1,69 @@
+import type { ChildProcess } from "node:child_process";
+import { createInterface } from "node:readline";
+import type { Readable } from "node:stream";
+import { builtFile } from "../../core/folders.ts";
+import { type Supervisor, spawnForeign } from "../../core/supervisor/parent.ts";
+import type { ClockChange } from "../../faults/fault.ts";
+import type { Accept, Launch, ProcessEvents, StagedProcess } from "../scene/stage.ts";
+import { NOTICES, type Notice, type Order } from "./program/messages.ts";
+
+/** A real process that waits for its file. */
+export class RealProcess implements StagedProcess {
+  /** Resolves when it has loaded its packages, or has ended. */
+  readonly ready: Promise<void>;
+  private readonly child: ChildProcess;
+  private onNotice: (notice: Notice) => void = () => {};
+
+  constructor(supervisor: Supervisor, gatewayPort: number, files: readonly string[]) {
+    const entry = builtFile("harness/simulation/real/program/entry.js");
+    this.child = spawnForeign(supervisor, process.execPath, ["--no-warnings", entry], {
+      stdio: ["pipe", "pipe", "pipe", "pipe", "ipc"],
+    });
+    this.child.stdin!.on("error", () => {});
+    this.ready = new Promise((resolve) => {
+      this.child.on("exit", () => resolve()).on("error", () => resolve());
+      createInterface({ input: this.child.stdio[NOTICES] as Readable })
+        .on("error", () => {})
+        .on("line", (line) => {
+          resolve();
+          this.onNotice(JSON.parse(line) as Notice);
+        });
+    });
+    this.order({ type: "prepare", gatewayPort, files });
+  }
+
+  /** @param dial leads to a port of this machine */
+  launch(launch: Launch, events: ProcessEvents, dial: (port: number) => Accept): void {
+    const { child } = this;
+    let error: Error | undefined;
+    this.onNotice = (notice) => {
+      if (notice.type === "listens")
+        events.listens(notice.port, notice.actual === undefined ? undefined : dial(notice.actual));
+      if (notice.type === "crashed") error = Object.assign(new Error(), notice);
+    };
+    child.stdout!.setEncoding("utf8").on("data", events.printed);
+    // Node prints an uncaught error, which the timeline has already.
+    child.stderr!.setEncoding("utf8").on("data", (text: string) => setImmediate(() => error || events.printed(text)));
+    child.on("message", events.sent);
+    child.on("close", (code, signal) =>
+      events.ended(signal ? { signal } : { code: code ?? 1, error: error?.message }, error),
+    );
+    void this.ready.then(() => this.order({ type: "launch", launch }));
+  }
+
+  private order(order: Order): void {
+    this.child.stdin!.write(`${JSON.stringify(order)}\n`);
+  }
+
+  signal(signal: NodeJS.Signals): void {
+    this.child.kill(signal);
+  }
+
+  send(data: unknown): void {
+    this.child.send(data as object, () => {});
+  }
+
+  changeClock(change: ClockChange): void {
+    this.order({ type: "clock", change });
+  }
+}

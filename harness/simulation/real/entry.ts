@@ -1,0 +1,14 @@
+// The process in which the code of a simulation runs in real time. Its own supervisor ends the processes that it starts.
+import { Channel, parentProcessPort } from "../../core/channel.ts";
+import { startSupervisor } from "../../core/supervisor/parent.ts";
+import { type RealOrder, runReal } from "./stage.ts";
+
+async function run(order: RealOrder) {
+  const supervisor = await startSupervisor({ runId: `real-${process.pid}-${Date.now().toString(36)}` });
+  return await runReal(order, supervisor).finally(() => supervisor.close());
+}
+
+export type RealRunner = { run: typeof run };
+
+new Channel<Record<never, never>, RealRunner>(parentProcessPort(), { run });
+process.on("disconnect", () => process.exit());

@@ -1,0 +1,58 @@
+// A process of a simulation in a real run. It is started early, and waits until the stage says which file it runs.
+import { writeSync } from "node:fs";
+import type { Socket } from "node:net";
+import { createInterface } from "node:readline";
+import { messageOf } from "../../../core/errors.ts";
+import { Random } from "../../../core/random-stream.ts";
+import type { ClockChange } from "../../../faults/fault.ts";
+import { Loader } from "../../scene/loader.ts";
+import type { Launch } from "../../scene/stage.ts";
+import { realHost, warmUp } from "../host.ts";
+import { redirectSockets } from "../redirect.ts";
+import { NOTICES, type Notice, type Order } from "./messages.ts";
+
+const tell = (notice: Notice) => void writeSync(NOTICES, `${JSON.stringify(notice)}\n`);
+let name = "";
+
+const TrueDate = Date;
+let clock = { offsetMs: 0, speed: 1, sinceMs: 0 };
+const distanceMs = () => clock.offsetMs + (TrueDate.now() - clock.sinceMs) * (clock.speed - 1);
+const wallMs = () => Math.floor(TrueDate.now() + distanceMs());
+globalThis.Date = new Proxy(TrueDate, {
+  construct: (target, args, newTarget) => Reflect.construct(target, args.length === 0 ? [wallMs()] : args, newTarget),
+  get: (target, key) => (key === "now" ? wallMs : Reflect.get(target, key)),
+});
+
+function changeClock({ offsetMs = distanceMs(), stepMs = 0, speed = clock.speed }: ClockChange): void {
+  clock = { offsetMs: offsetMs + stepMs, speed, sinceMs: TrueDate.now() };
+}
+
+async function launch({ file, args, env, seed, ...rest }: Launch): Promise<void> {
+  name = rest.name;
+  for (const [key, value] of Object.entries(env)) {
+    if (value === undefined) delete process.env[key];
+    else process.env[key] = value;
+  }
+  process.argv = [process.execPath, file, ...args];
+  // The same jitter as in virtual time.
+  const numbers = new Random().seed(seed, 1);
+  Math.random = () => numbers.fraction();
+  process.on("uncaughtExceptionMonitor", (error) => {
+    if (process.listenerCount("uncaughtException") === 0)
+      tell({ type: "crashed", name: error?.name, message: messageOf(error), stack: error?.stack });
+  });
+  (process.stdin as Socket).unref();
+  await new Loader(realHost).start(file);
+}
+
+createInterface({ input: process.stdin }).on("line", async (line) => {
+  const order = JSON.parse(line) as Order;
+  if (order.type === "clock") changeClock(order.change);
+  else if (order.type === "launch") await launch(order.launch);
+  else {
+    const listens = (port: number, actual?: number) => tell({ type: "listens", port, actual });
+    redirectSockets({ gatewayPort: order.gatewayPort, name: () => name, isDirect: () => false, listens });
+    await warmUp(order.files);
+    tell({ type: "ready" });
+  }
+});

@@ -1,0 +1,18 @@
+import type { ClockChange } from "../../../faults/fault.ts";
+import type { Launch } from "../../scene/stage.ts";
+
+// Lines of JSON between the stage and a real process. Node's IPC channel is left to the program.
+
+/** On stdin. */
+export type Order =
+  | { type: "prepare"; gatewayPort: number; files: readonly string[] }
+  | { type: "launch"; launch: Launch }
+  | { type: "clock"; change: ClockChange };
+
+/** On the descriptor `NOTICES`. */
+export type Notice =
+  | { type: "ready" }
+  | { type: "listens"; port: number; actual?: number | undefined }
+  | { type: "crashed"; name: string; message: string; stack: string | undefined };
+
+export const NOTICES = 3;

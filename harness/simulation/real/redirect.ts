@@ -1,0 +1,52 @@
+import { syncBuiltinESMExports } from "node:module";
+import net from "node:net";
+import { withoutEncryption } from "../scene/tls.ts";
+
+export const LOOPBACK = "127.0.0.1";
+
+/** The first line of each connection to the gateway: who connects, and where to. */
+export type Greeting = [from: string, host: string, port: number];
+
+interface Redirection {
+  gatewayPort: number;
+  name(): string;
+  /** True: this is a connection of Holdfast itself. */
+  isDirect(host: string, port: number): boolean;
+  /** A server listens on `actual` in place of `port`. Without `actual`, it has stopped. */
+  listens(port: number, actual?: number): void;
+}
+
+type Address = { host?: string; port?: number | string };
+
+function addressIn(args: readonly unknown[]): { host: string; port: number; listeners: unknown[] } {
+  const [first, second] = args;
+  const { host, port } = (
+    typeof first === "object" && first !== null ? first : { port: first, host: second }
+  ) as Address;
+  const listeners = args.filter((arg) => typeof arg === "function");
+  return { host: typeof host === "string" ? host : "localhost", port: Number(port) || 0, listeners };
+}
+
+/** Leads every TCP connection of this process to the gateway of the run, so that none reaches the servers that the user's configuration names. */
+export function redirectSockets({ gatewayPort, name, isDirect, listens }: Redirection): void {
+  const { connect } = net.Socket.prototype;
+  const { listen } = net.Server.prototype;
+  net.Socket.prototype.connect = function (this: net.Socket, ...args: unknown[]) {
+    const { host, port, listeners } = addressIn(args.flat());
+    if (isDirect(host, port)) return Reflect.apply(connect, this, args);
+    Reflect.apply(connect, this, [{ host: LOOPBACK, port: gatewayPort }, ...listeners]);
+    this.setNoDelay().write(`${JSON.stringify([name(), host, port] satisfies Greeting)}\n`);
+    return this;
+  };
+  net.Server.prototype.listen = function (this: net.Server, ...args: unknown[]) {
+    const { port, listeners } = addressIn(args);
+    this.prependOnceListener("listening", () => {
+      const actual = (this.address() as net.AddressInfo).port;
+      listens(port || actual, actual);
+      this.once("close", () => listens(port || actual));
+    });
+    return Reflect.apply(listen, this, [{ host: LOOPBACK, port: 0 }, ...listeners]);
+  };
+  withoutEncryption();
+  syncBuiltinESMExports();
+}

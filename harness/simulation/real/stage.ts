@@ -1,0 +1,200 @@
+import { once } from "node:events";
+import net from "node:net";
+import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
+import { startFaultProxy } from "../../faults/proxy/fault-proxy.ts";
+import { canComeFrom, sourceAddress } from "../../faults/proxy/sources.ts";
+import type { RedisInstallation } from "../../redis/find-system.ts";
+import { startNodes } from "../../redis/topologies/topology.ts";
+import { loadDefinition, type SimulationRef } from "../scene/definition.ts";
+import { type InjectionTarget, injectFaults } from "../scene/injection.ts";
+import type { Observed } from "../scene/observed.ts";
+import { Scene } from "../scene/scene.ts";
+import { ENVIRONMENT, perform } from "../scene/sim.ts";
+import type { Accept, InjectedWorker, Launch, ProcessEvents, Stage, Wire } from "../scene/stage.ts";
+import { TEST } from "../scene/traffic.ts";
+import type { FaultSchedule } from "../search/strategy.ts";
+import type { VirtualRun } from "../virtual/runner.ts";
+import { RealProcess } from "./child.ts";
+import { realHost, warmUp } from "./host.ts";
+import { type Greeting, LOOPBACK, redirectSockets } from "./redirect.ts";
+
+export interface RealOrder {
+  simulation: SimulationRef;
+  schedule: FaultSchedule;
+  /** The same schedule in virtual time, with its timeline. */
+  virtual: VirtualRun;
+  redis: RedisInstallation;
+}
+
+/** Further processes start when they are needed, and so a little late. */
+const MOST_STARTED_EARLY = 16;
+const CHECK_EVERY_MS = 2;
+
+/** Runs a schedule on real processes and a real Redis. It changes this process for good, and leaves the cleaning up to the supervisor. */
+export async function runReal(
+  { simulation, schedule, virtual, redis }: RealOrder,
+  supervisor: Supervisor,
+): Promise<Observed> {
+  const gateway = net.createServer({ noDelay: true, allowHalfOpen: true }).listen(0, LOOPBACK);
+  await once(gateway, "listening");
+  const gatewayPort = (gateway.address() as net.AddressInfo).port;
+  const files = virtual.files ?? [];
+  const startProcess = () => new RealProcess(supervisor, gatewayPort, files);
+  const spares = Array.from({ length: Math.min(virtual.timeline!.starts, MOST_STARTED_EARLY) }, startProcess);
+  const network = virtual.injects ? await startFaultProxy({ supervisor, seed: schedule.seed }) : undefined;
+  const nodes = await startNodes({ redis, supervisor, folder: makeOwnedFolder(supervisor), network }, 1);
+  const topology = {
+    nodes,
+    clientNodes: nodes,
+    unplannedExit: nodes[0]!.server!.unplannedExit,
+    async reset() {},
+    async stop() {},
+  };
+  const hasAddresses = network !== undefined && (await canComeFrom([sourceAddress("client:1")]));
+  const stage = new RealStage({ nodes, topology, network }, () => spares.shift() ?? startProcess(), hasAddresses);
+  const scene = new Scene(stage, { schedule, keeps: "timeline", follows: virtual.timeline!.order });
+  stage.scene = scene;
+  const { ownPorts } = scene.switchboard;
+  redirectSockets({
+    gatewayPort,
+    name: () => TEST,
+    isDirect: (host, port) => host === LOOPBACK && stage.directPorts.has(port),
+    listens: (port, actual) => (actual === undefined ? ownPorts.delete(port) : ownPorts.set(port, stage.dial(actual))),
+  });
+  gateway.on("connection", (socket) => takeCall(socket, scene));
+  Object.assign(process.env, ENVIRONMENT);
+  process
+    .on("uncaughtException", (error) => scene.threw(error))
+    .on("unhandledRejection", (error) => scene.threw(error));
+  await Promise.all([warmUp(files), ...spares.map(({ ready }) => ready)]);
+  const definition = await loadDefinition(simulation, scene, realHost);
+  stage.startMs = performance.now();
+  void perform(scene, simulation.file, definition);
+  while (!scene.isOver) {
+    await new Promise((resolve) => setTimeout(resolve, CHECK_EVERY_MS));
+    scene.check();
+  }
+  return scene.observed();
+}
+
+/** Reads the greeting of a connection to the gateway, and puts it through. */
+function takeCall(socket: net.Socket, { switchboard }: Scene): void {
+  socket.on("error", () => {});
+  socket.once("data", (bytes: Buffer) => {
+    const end = bytes.indexOf("\n");
+    let greeting: Greeting;
+    try {
+      greeting = JSON.parse(bytes.toString("utf8", 0, end));
+    } catch {
+      // Some other program of this machine.
+      return void socket.destroy();
+    }
+    const [from, host, port] = greeting;
+    const accept = switchboard.route(
+      switchboard.actors.find(({ name }) => name === from),
+      host,
+      port,
+    );
+    if (!accept) return void socket.resetAndDestroy();
+    const server = accept(wireOf(socket));
+    pipe(socket, server);
+    if (end + 1 < bytes.length) server.receive(bytes.subarray(end + 1));
+  });
+}
+
+const wireOf = (socket: net.Socket): Wire => ({
+  receive: (bytes) => void socket.write(bytes),
+  finished: () => void socket.end(),
+  // A reset would discard what the other end has not read yet.
+  lost: () => socket.destroySoon(),
+});
+
+function pipe(socket: net.Socket, to: Wire): void {
+  socket.on("data", (bytes) => to.receive(bytes));
+  socket.on("end", () => to.finished());
+  socket.on("error", () => to.lost());
+}
+
+class RealStage implements Stage {
+  scene: Scene | undefined;
+  startMs = 0;
+  /** The ports of the run's own servers. */
+  readonly directPorts = new Set<number>();
+  private readonly target: InjectionTarget;
+  private readonly nextProcess: () => RealProcess;
+  private readonly hasAddresses: boolean;
+
+  /** @param hasAddresses true: the fault proxy can tell the processes apart by their addresses */
+  constructor(target: InjectionTarget, nextProcess: () => RealProcess, hasAddresses: boolean) {
+    this.target = target;
+    this.nextProcess = nextProcess;
+    this.hasAddresses = hasAddresses;
+    this.directPorts.add(target.nodes[0]!.direct.port);
+  }
+
+  nowMs(): number {
+    return performance.now() - this.startMs;
+  }
+
+  after(ms: number, act: () => void): () => void {
+    const timer = setTimeout(act, Math.min(ms, 2 ** 31 - 1));
+    return () => clearTimeout(timer);
+  }
+
+  inTest(ms: number, act: () => void): void {
+    this.after(ms, act);
+  }
+
+  start(launch: Launch, events: ProcessEvents): RealProcess {
+    const process = this.nextProcess();
+    process.launch(launch, events, (port) => this.dial(port));
+    return process;
+  }
+
+  dial(port: number, localAddress = LOOPBACK): Accept {
+    this.directPorts.add(port);
+    return (client) => {
+      const socket = net.connect({ host: LOOPBACK, port, localAddress, noDelay: true, allowHalfOpen: true });
+      pipe(socket, client);
+      return wireOf(socket);
+    };
+  }
+
+  dialRedis(client: Wire, from: number): Wire {
+    const { direct, address } = this.target.nodes[0]!;
+    if (from === 0) return this.dial(direct.port)(client);
+    return this.dial(address.port, this.hasAddresses ? sourceAddress(`client:${from}`) : LOOPBACK)(client);
+  }
+
+  async flushScripts(): Promise<void> {
+    await this.target.nodes[0]!.admin.script("FLUSH");
+  }
+
+  async snapshot(): Promise<() => Promise<void>> {
+    const { admin } = this.target.nodes[0]!;
+    const copy = (await admin.callBuffer("EVAL", COPY_KEYS, 0)) as Buffer[];
+    const copiedMs = Date.now();
+    return async () => void (await admin.call("EVAL", RESTORE_KEYS, 0, copiedMs, ...copy));
+  }
+
+  inject(faults: string, workers: readonly InjectedWorker[]): Promise<() => Promise<void>> {
+    return injectFaults(faults, workers, this.target, this.scene!);
+  }
+}
+
+/** Gives the database, the name, the TTL and the value of each key, in one list. */
+const COPY_KEYS = `local all = {}
+for db = 0, 15 do
+  redis.call("SELECT", db)
+  for _, key in ipairs(redis.call("KEYS", "*")) do
+    for _, part in ipairs({ db, key, redis.call("PTTL", key), redis.call("DUMP", key) }) do all[#all + 1] = part end
+  end
+end
+return all`;
+
+const RESTORE_KEYS = `redis.call("FLUSHALL")
+for at = 2, #ARGV, 4 do
+  local ttl = tonumber(ARGV[at + 2])
+  redis.call("SELECT", ARGV[at])
+  redis.call("RESTORE", ARGV[at + 1], ttl < 0 and 0 or string.format("%d", ARGV[1] + ttl), ARGV[at + 3], "ABSTTL")
+end`;

@@ -1,0 +1,136 @@
+import type { ProcessExit } from "../../contracts/simulation.ts";
+import type { ClockChange } from "../../faults/fault.ts";
+import type { Accept, InjectedWorker, Launch, Stage, StagedProcess } from "./stage.ts";
+
+const RESTART_MS = 500;
+/** After SIGTERM, a process has this long before SIGKILL, as in Docker. */
+export const GRACE_MS = 10_000;
+
+export interface ActorEvents {
+  started(actor: Actor): void;
+  printed(actor: Actor, text: string): void;
+  sent(actor: Actor, data: unknown): void;
+  listens(actor: Actor): void;
+  ended(actor: Actor, exit: ProcessExit, error: unknown): void;
+}
+
+/** A process of a simulation through all its restarts. */
+export class Actor implements InjectedWorker {
+  readonly name: string;
+  readonly group: string;
+  /** 1 for the first process of the simulation. */
+  readonly number: number;
+  /** The ports on which it listens now. */
+  readonly ports = new Map<number, Accept>();
+  starts = 0;
+  private readonly launch: Launch;
+  private readonly restarts: boolean;
+  private readonly stage: Stage;
+  private readonly events: ActorEvents;
+  private process: StagedProcess | undefined;
+  private pauses = 0;
+  private wasSignalled = false;
+  private cancelRestart: (() => void) | undefined;
+
+  constructor(
+    launch: Launch,
+    { group, number, restarts }: { group: string; number: number; restarts: boolean },
+    stage: Stage,
+    events: ActorEvents,
+  ) {
+    this.name = launch.name;
+    this.group = group;
+    this.number = number;
+    this.launch = launch;
+    this.restarts = restarts;
+    this.stage = stage;
+    this.events = events;
+  }
+
+  /** True: it runs, or is about to start again. */
+  get isExpected(): boolean {
+    return this.process !== undefined || this.cancelRestart !== undefined;
+  }
+
+  start(): void {
+    const start = ++this.starts;
+    this.pauses = 0;
+    this.wasSignalled = false;
+    this.cancelRestart = undefined;
+    const isCurrent = () => this.starts === start && this.process !== undefined;
+    let unfinished = "";
+    this.process = this.stage.start(
+      { ...this.launch, seed: this.launch.seed + 1_000 * start },
+      {
+        printed: (text) => {
+          const lines = (unfinished + text).split(/\r?\n/);
+          unfinished = lines.pop()!;
+          for (const line of lines) this.events.printed(this, line);
+        },
+        sent: (data) => this.events.sent(this, data),
+        listens: (port, accept) => {
+          if (!isCurrent()) return;
+          if (accept) this.ports.set(port, accept);
+          else this.ports.delete(port);
+          this.events.listens(this);
+        },
+        ended: (how, error) => {
+          if (unfinished !== "") this.events.printed(this, unfinished);
+          if (isCurrent()) this.ended(how, error);
+        },
+      },
+    );
+    this.events.started(this);
+  }
+
+  private ended(how: Omit<ProcessExit, "process" | "atMs">, error?: unknown): void {
+    this.process = undefined;
+    this.ports.clear();
+    // As under a supervisor: only a process that has finished its work stays down.
+    if (this.restarts && (how.code !== 0 || this.wasSignalled))
+      this.cancelRestart = this.stage.after(RESTART_MS, () => this.start());
+    this.events.ended(this, { process: this.name, atMs: this.stage.nowMs(), ...how }, error);
+  }
+
+  /** Does not wait for the rest of the delay before a restart. */
+  restartNow(): void {
+    if (!this.cancelRestart) return;
+    this.cancelRestart();
+    this.start();
+  }
+
+  signal(signal: NodeJS.Signals): void {
+    const { process } = this;
+    this.wasSignalled = true;
+    // A real process ends a little later. Nothing that it sends from now on may count.
+    if (signal === "SIGKILL" && process) this.ended({ signal });
+    process?.signal(signal);
+  }
+
+  kill(): void {
+    this.signal("SIGKILL");
+  }
+
+  terminate(graceMs: number): void {
+    const { process } = this;
+    this.signal("SIGTERM");
+    this.stage.after(graceMs, () => this.process === process && this.kill());
+  }
+
+  /** Returns the function that ends this pause. Pauses may overlap. */
+  pause(): () => void {
+    const { process } = this;
+    if (this.pauses++ === 0) process?.signal("SIGSTOP");
+    return () => {
+      if (this.process === process && --this.pauses === 0) process?.signal("SIGCONT");
+    };
+  }
+
+  changeClock(change: ClockChange): void {
+    this.process?.changeClock(change);
+  }
+
+  send(data: unknown): void {
+    this.process?.send(data);
+  }
+}

@@ -1,0 +1,74 @@
+import assert from "node:assert";
+import { z } from "zod";
+import { COMMAND_FAULTS } from "../../contracts/command-fault.ts";
+import { defineSimulation, type SimulationDefinition } from "../../contracts/simulation.ts";
+import { HarnessError, messageOf, UsageError } from "../../core/errors.ts";
+import { Loader, type LoaderHost } from "./loader.ts";
+import { assertionAt, placeIn, watchedAssert } from "./properties.ts";
+import type { Scene } from "./scene.ts";
+
+/** A simulation: a file, and the name of one of its exports. */
+export interface SimulationRef {
+  file: string;
+  member: string;
+}
+
+const optionsSchema = z.strictObject({
+  faults: z.union([z.literal("none"), z.array(z.enum(COMMAND_FAULTS))]).optional(),
+  schedules: z.int().positive().optional(),
+});
+
+/** What the code of a simulation gets from `import "holdfast"`. The other functions start real processes. */
+export const LIBRARY = { defineSimulation };
+
+let watched: { scene: Scene; provided: LoaderHost["provided"] } | undefined;
+
+/** The modules of the simulation's own code. Its `node:assert` makes a property of each assertion. */
+function providedTo(scene: Scene): LoaderHost["provided"] {
+  const wantsPlace = () => !watched!.scene.isChecking;
+  const called = (place: string) => watched!.scene.checked.add(assertionAt(place));
+  const provided = watched?.provided ?? {
+    assert: watchedAssert(assert, wantsPlace, called),
+    "assert/strict": watchedAssert(assert.strict, wantsPlace, called),
+  };
+  watched = { scene, provided };
+  return provided;
+}
+
+/** Evaluates the file of a simulation anew. @throws UsageError if it is none */
+export async function loadDefinition(
+  { file, member }: SimulationRef,
+  scene: Scene,
+  host: LoaderHost,
+): Promise<SimulationDefinition> {
+  const refused = (message: string) => new UsageError(`${file} ${message}`, { code: "BAD_SIMULATION" });
+  let exports: Record<string, SimulationDefinition | undefined>;
+  try {
+    const provided = { ...host.provided, ...providedTo(scene) };
+    exports = Object(await new Loader({ ...host, provided }).start(file));
+  } catch (error) {
+    if (error instanceof HarnessError) throw error;
+    const place = placeIn((error as Error | undefined)?.stack);
+    throw refused(`could not be loaded: ${messageOf(error)}${place ? ` (${place})` : ""}`);
+  }
+  const definition =
+    member === "default" && "simulate" in exports ? (exports as unknown as SimulationDefinition) : exports[member];
+  if (typeof definition?.simulate === "function") return definition;
+  if (member !== "default") throw refused(`exports no simulation named "${member}".`);
+  throw refused(
+    "is no simulation. Write `export default defineSimulation(async (sim) => { ... })`. For a lock, use --lock FILE.",
+  );
+}
+
+/** @throws UsageError */
+export function optionsOf(
+  { simulate: _, ...options }: SimulationDefinition,
+  { file }: SimulationRef,
+): z.infer<typeof optionsSchema> {
+  const parsed = optionsSchema.safeParse(options);
+  if (parsed.success) return parsed.data;
+  throw new UsageError(
+    `${file}: the options of defineSimulation are wrong: ${messageOf(parsed.error)}. They are schedules (a number) and faults ("none", or a list of ${COMMAND_FAULTS.join(", ")}).`,
+    { code: "BAD_SIMULATION" },
+  );
+}

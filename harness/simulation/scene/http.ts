@@ -1,0 +1,37 @@
+import type { RequestListener } from "node:http";
+import { isAssertion } from "./properties.ts";
+
+export function bodyOf(stream: NodeJS.ReadableStream): Promise<Buffer> {
+  const chunks: Buffer[] = [];
+  return new Promise((resolve, reject) => {
+    stream.on("data", (chunk: Buffer) => chunks.push(chunk));
+    stream.on("end", () => resolve(Buffer.concat(chunks))).on("error", reject);
+  });
+}
+
+export const pairsOf = (raw: readonly string[]): [string, string][] =>
+  raw.flatMap((name, index) => (index % 2 === 0 ? [[name, raw[index + 1]!] as [string, string]] : []));
+
+/** Makes a listener for `node:http` of a stand-in. @param failed gets the assertions that fail in the handler */
+export function answerWith(
+  handler: (request: Request) => Response | Promise<Response>,
+  failed: (error: unknown) => void,
+): RequestListener {
+  return async (incoming, outgoing) => {
+    try {
+      const body = await bodyOf(incoming);
+      const request = new Request(`http://${incoming.headers.host}${incoming.url}`, {
+        method: incoming.method!,
+        headers: pairsOf(incoming.rawHeaders),
+        body: body.length > 0 ? body : null,
+      });
+      const response = await handler(request);
+      const bytes = Buffer.from(await response.arrayBuffer());
+      outgoing.writeHead(response.status, [...response.headers].flat()).end(bytes);
+    } catch (error) {
+      // Any other error is how a stand-in fails, unless it is a mistake in its code.
+      if (isAssertion(error) || error instanceof TypeError || error instanceof ReferenceError) failed(error);
+      outgoing.destroy();
+    }
+  };
+}

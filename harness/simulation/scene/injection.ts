@@ -1,0 +1,91 @@
+import { awaitsCommand, numbered } from "../../contracts/fault.ts";
+import { UsageError } from "../../core/errors.ts";
+import { randomStream } from "../../core/random-stream.ts";
+import { driveFaults } from "../../faults/driver.ts";
+import type { FaultDefinition, FaultWorker, SystemUnderTest } from "../../faults/fault.ts";
+import { expandFaults, readFaultPlan } from "../../faults/plan-language/fault-plan.ts";
+import { faultRegistry } from "../../faults/registry.ts";
+import type { Journal } from "../../history/journal.ts";
+import type { Scene } from "./scene.ts";
+import type { InjectedWorker } from "./stage.ts";
+
+/** A fault without `for` lasts until `sim.settle`, or at most this long. */
+const LONGEST_MS = 6 * 86_400e3;
+/** The faults that act on a thread of one of our own workers. */
+const NEED_A_THREAD = new Set(["worker-block", "worker-slow"]);
+
+let injections = 0;
+
+export interface InjectionTarget extends Omit<SystemUnderTest, "workers"> {
+  definitionOf?: (name: string) => FaultDefinition;
+}
+
+/** Injects faults that are written in the fault language. Returns the function that heals them. */
+export async function injectFaults(
+  text: string,
+  workers: readonly InjectedWorker[],
+  { definitionOf, ...system }: InjectionTarget,
+  scene: Scene,
+): Promise<() => Promise<void>> {
+  const context = {
+    faults: faultRegistry.filter(({ name }) => !NEED_A_THREAD.has(name)),
+    counts: { nodes: 1, workers: workers.length },
+    topology: "single",
+    roundMs: LONGEST_MS,
+    rounds: 1,
+  } as const;
+  const plan = readFaultPlan({ name: "sim.inject", text: String(text) }, context);
+  const refused = (what: string) => new UsageError(`sim.inject("${text}"): ${what}.`, { code: "BAD_FAULT_PLAN" });
+  if (
+    plan.profile !== undefined ||
+    plan.specs.some((spec) => "kind" in spec || ("everyMs" in spec.timing && spec.timing.everyMs))
+  )
+    throw refused("name single faults, and repeat them with a loop");
+  const planned = expandFaults(plan, context, (index) => randomStream(scene.seed, "inject", index));
+  if (planned.some((fault) => fault.trigger.kind === "on" && !awaitsCommand(fault)))
+    throw refused("the only event is on=command(NAME)");
+  // The proxy knows a fault by its id.
+  const faults = planned.map((fault) => ({ ...fault, id: `f${++injections}` }));
+  for (const { name } of faults) definitionOf?.(name);
+  const ending = new AbortController();
+  const now = () => Number(process.hrtime.bigint());
+  const record: Journal["record"] = ({ error }) => {
+    if (error !== undefined && !ending.signal.aborted) scene.giveUp(`sim.inject("${text}") did not work: ${error}.`);
+  };
+  const names = numbered("worker", workers.length);
+  const driver = driveFaults({
+    faults,
+    definitionOf,
+    system: { ...system, workers: workers.map((worker, index) => faultWorker(worker, names[index]!)) },
+    journal: { record, now } as Journal,
+    startNs: 0n,
+    roundMs: LONGEST_MS,
+    signal: ending.signal,
+  });
+  await driver.injectInitial();
+  driver.start(now());
+  return async () => {
+    ending.abort();
+    await driver.healAll();
+  };
+}
+
+function faultWorker(worker: InjectedWorker, name: string): FaultWorker {
+  const resumes: (() => void)[] = [];
+  const timed = async (act: () => void) => {
+    const atNs = process.hrtime.bigint();
+    act();
+    return atNs;
+  };
+  const impossible = () => Promise.reject(new Error("a simulated process has no thread of its own"));
+  return {
+    name,
+    stop: async () => void resumes.push(worker.pause()),
+    resume: async () => resumes.pop()?.(),
+    setClock: async (change) => worker.changeClock(change),
+    kill: () => timed(() => worker.kill()),
+    terminate: (graceMs) => timed(() => worker.terminate(graceMs)),
+    block: impossible,
+    setCpuLoad: impossible,
+  };
+}

@@ -1,0 +1,219 @@
+import type { CommandFault } from "../../contracts/command-fault.ts";
+import { ReplyFramer } from "../../faults/proxy/resp/framers.ts";
+import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import { RequestParser } from "../redis/resp.ts";
+import type { Actor } from "./actor.ts";
+import type { Accept, Wire } from "./stage.ts";
+import { cut, kindOfCommand, shownCommand, shownReply, withoutIds } from "./timeline.ts";
+
+/** One direction of a link. While it is held, everything waits, and keeps its order. */
+class Gate {
+  private holds = 0;
+  private readonly waiting: (() => void)[] = [];
+
+  pass(act: () => void): void {
+    if (this.holds > 0 || this.waiting.length > 0) this.waiting.push(act);
+    else act();
+  }
+
+  /** Returns the function that ends this hold. */
+  hold(): () => void {
+    this.holds += 1;
+    return () => {
+      this.holds -= 1;
+      while (this.holds === 0 && this.waiting.length > 0) this.waiting.shift()!();
+    };
+  }
+}
+
+/** A command to Redis, or an HTTP request. */
+export interface Request {
+  bytes: Buffer;
+  /** Undefined: no fault is aimed at it. */
+  kind: string | undefined;
+  /** Only a command has them. */
+  words?: readonly string[];
+}
+
+/** What a link asks and tells. */
+export interface LinkWatcher {
+  /** Calls `go` when the request may be looked at. */
+  admit(link: Link, kind: string, go: () => void): void;
+  /** The client sends the request now. Returns the fault that has struck at it. */
+  sending(link: Link, kind: string): CommandFault | undefined;
+  /** The server gets the request now. */
+  arriving(link: Link, kind: string): void;
+  /** Undefined: the run keeps no timeline. */
+  record: ((link: Link, kind: TimelineEntry["kind"], text: string, whole?: string) => TimelineEntry) | undefined;
+  closed(link: Link): void;
+}
+
+const HTTP_REQUEST = /^([A-Z]{3,7}) (\/[^ ?]*)\S* HTTP\/1\.[01]\r\n/;
+export const isHttp = (bytes: Buffer): boolean => HTTP_REQUEST.test(bytes.toString("latin1", 0, 2_000));
+export const isResp = (bytes: Buffer): boolean => bytes[0] === 0x2a;
+
+/** A connection between a client and a server. It cuts what the client sends into requests, so that a fault can strike at each one. */
+export class Link implements Wire {
+  /** Undefined: the client is the simulation itself. */
+  readonly actor: Actor | undefined;
+  readonly up = new Gate();
+  readonly down = new Gate();
+  /** Called once, when the next reply has passed. */
+  afterReply: (() => void) | undefined;
+  private readonly incoming = new Gate();
+  private readonly client: Wire;
+  private readonly server: Wire;
+  private readonly watcher: LinkWatcher;
+  /** The host of an HTTP server. Undefined: the server is Redis. */
+  private readonly host: string | undefined;
+  private readonly parser = new RequestParser();
+  private readonly start: number | undefined;
+  private rest: Buffer | undefined;
+  private isCut = false;
+  /** For each request without a reply, its entry in the timeline. */
+  private readonly unanswered: (TimelineEntry | undefined)[] = [];
+  private framer: ReplyFramer | undefined;
+  private isSubscribed = false;
+
+  constructor(client: Wire, accept: Accept, to: { actor: Actor | undefined; host?: string }, watcher: LinkWatcher) {
+    this.actor = to.actor;
+    this.start = to.actor?.starts;
+    this.host = to.host;
+    this.client = client;
+    this.watcher = watcher;
+    this.server = accept({
+      receive: (bytes) => this.down.pass(() => this.reply(bytes)),
+      finished: () => this.down.pass(() => this.isCut || client.finished()),
+      lost: () => this.down.pass(() => this.cut()),
+    });
+  }
+
+  get isToRedis(): boolean {
+    return this.host === undefined;
+  }
+
+  receive(bytes: Buffer): void {
+    for (const request of this.isToRedis ? this.commandsIn(bytes) : [this.httpRequestIn(bytes)]) {
+      const { kind } = request;
+      this.incoming.pass(() => {
+        if (this.isCut) return;
+        if (kind === undefined) return this.forward(request);
+        const release = this.incoming.hold();
+        this.watcher.admit(this, kind, () => {
+          this.send(request, kind);
+          release();
+        });
+      });
+    }
+  }
+
+  private send(request: Request, kind: string): void {
+    if (this.isCut || this.actor?.starts !== this.start) return;
+    const fault = this.watcher.sending(this, kind);
+    const isLost =
+      fault && (fault.isBefore || fault.name === "reset" || (fault.name === "redis-kill" && this.isToRedis));
+    if (!isLost) this.forward(request);
+    if (isLost || fault?.name === "lose-reply" || fault?.name === "worker-kill") this.cut();
+  }
+
+  private forward({ bytes, kind, words }: Request): void {
+    this.up.pass(() => {
+      const { record } = this.watcher;
+      if (kind !== undefined) this.watcher.arriving(this, kind);
+      if (record && (words || kind)) {
+        const text = kind && (words ? shownCommand(words, kind) : this.shownRequest(bytes));
+        this.unanswered.push(text ? record(this, "command", text, bytes.toString("latin1")) : undefined);
+        this.isSubscribed ||= /^[PS]?SUBSCRIBE /.test(kind ?? "");
+      }
+      this.server.receive(bytes);
+    });
+  }
+
+  private commandsIn(chunk: Buffer): Request[] {
+    let bytes = this.rest ? Buffer.concat([this.rest, chunk]) : chunk;
+    const commands: string[][] = [];
+    this.parser.push(chunk, commands);
+    const requests = commands.map((words): Request => {
+      const length = words.reduce((sum, word) => sum + `${word.length}`.length + word.length + 5, 0);
+      const end = length + `${words.length}`.length + 3;
+      const own = end === bytes.length ? bytes : bytes.subarray(0, end);
+      bytes = end === bytes.length ? NO_BYTES : bytes.subarray(end);
+      return { bytes: own, kind: kindOfCommand(words), words };
+    });
+    this.rest = bytes.length > 0 ? bytes : undefined;
+    return requests;
+  }
+
+  private httpRequestIn(bytes: Buffer): Request {
+    const [, method, path = ""] = HTTP_REQUEST.exec(bytes.toString("latin1", 0, 2_000)) ?? [];
+    return { bytes, kind: method && `${method} ${this.host}${withoutIds(path)}` };
+  }
+
+  private shownRequest(bytes: Buffer): string {
+    const [method, path = ""] = bytes.toString("latin1", 0, 2_000).split(" ", 2);
+    return `${method} ${this.host}${cut(path, 40)}`;
+  }
+
+  private reply(bytes: Buffer): void {
+    if (this.isCut) return;
+    if (this.watcher.record) this.recordReply(bytes);
+    this.client.receive(bytes);
+    const { afterReply } = this;
+    this.afterReply = undefined;
+    afterReply?.();
+  }
+
+  private recordReply(bytes: Buffer): void {
+    if (this.isToRedis) {
+      this.framer ??= new ReplyFramer(({ bytes: frame }) => {
+        const isMessage =
+          this.isSubscribed && /^[*>]\d\r\n\$\d\r\n[ps]?message\r/.test(frame.toString("latin1", 0, 20));
+        if (isMessage) this.watcher.record?.(this, "reply", shownReply(frame).slice(1, -1));
+        else this.answered(shownReply(frame));
+      });
+      this.framer.scan(bytes);
+      return;
+    }
+    const status = /^HTTP\/1\.[01] (\d+)/.exec(bytes.toString("latin1", 0, 12))?.[1];
+    if (status) this.answered(status);
+  }
+
+  /** A reply stands with its request, unless something has happened in between. */
+  private answered(reply: string): void {
+    const entry = this.unanswered.shift();
+    if (entry) Object.assign(this.watcher.record!(this, "reply", entry.text, reply), { reply });
+  }
+
+  finished(): void {
+    this.closing(() => this.server.finished());
+  }
+
+  lost(): void {
+    this.closing(() => this.server.lost());
+  }
+
+  private closing(tell: () => void): void {
+    this.watcher.closed(this);
+    this.incoming.pass(() => this.isCut || this.up.pass(tell));
+  }
+
+  /** Breaks the connection. What is on its way to the server still arrives. */
+  cut(): void {
+    if (this.isCut) return;
+    this.isCut = true;
+    this.watcher.closed(this);
+    this.up.pass(() => this.server.lost());
+    this.client.lost();
+  }
+
+  /** Ends the connection after what the client has got so far, as a server does that goes down. */
+  hangUp(): void {
+    if (this.isCut) return;
+    this.isCut = true;
+    this.watcher.closed(this);
+    this.server.lost();
+    this.client.finished();
+  }
+}
+
+const NO_BYTES = Buffer.alloc(0);

@@ -1,0 +1,288 @@
+import { readFileSync, realpathSync } from "node:fs";
+import Module, { createRequire, isBuiltin } from "node:module";
+import { dirname, join } from "node:path";
+import { fileURLToPath, pathToFileURL } from "node:url";
+import { compileFunction } from "node:vm";
+import type { Jiti } from "jiti";
+import { messageOf, UsageError } from "../../core/errors.ts";
+import { typeScriptLoader } from "../../core/load-module.ts";
+import { remembered } from "../remembered.ts";
+
+// Node evaluates a module once in a thread. A simulated process needs its own copy at each start, a thousand times a second. So each file is
+// translated and compiled once, and this loader calls the compiled function anew.
+
+export interface LoaderHost {
+  /** True: Node loads this file, and all processes share it. */
+  isShared(file: string): boolean;
+  /** Runs work that belongs to no process: translating a file, or loading a shared one. */
+  outside<Value>(work: () => Value): Value;
+  /** The modules that are not files: `holdfast`, and those of Node that the stage replaces. */
+  provided: Readonly<Record<string, unknown>>;
+  /** What the user's own files see as `globalThis`. */
+  global: object;
+}
+
+interface LoadedModule {
+  id: string;
+  filename: string;
+  path: string;
+  exports: unknown;
+  loaded: boolean;
+  children: never[];
+  paths: string[];
+  require: NodeJS.Require;
+  /** True: it was written with `import` and `export`. */
+  isEsm: boolean;
+  /** Settles when its top-level `await`s have. */
+  evaluated?: unknown;
+}
+
+type Evaluate = (this: unknown, ...args: unknown[]) => unknown;
+
+const PARAMETERS = "exports require module __filename __dirname jitiImport jitiESMResolve jitiMeta globalThis global";
+const TYPESCRIPT = /\.[cm]?tsx?$/;
+const IN_PACKAGE = /[/\\]node_modules[/\\]/;
+const nodeRequire = createRequire(import.meta.url);
+const resolved = new Map<string, string | Error>();
+const compiled = new Map<string, { evaluate: Evaluate; isEsm: boolean }>();
+const namespaces = new WeakMap<object, object>();
+let jiti: Jiti;
+
+/** Call it once before anything is loaded. */
+export async function prepareLoader(): Promise<void> {
+  jiti = await typeScriptLoader();
+}
+
+/** The file that a module means by a name. Packages are also looked for in the working folder, because a shipped simulation lies elsewhere. */
+export function resolveFile(name: string, from: string, way: "import" | "require" = "import"): string {
+  const file = remembered(resolved, `${way}\0${dirname(from)}\0${name}`, () => {
+    const byRequire = (parent: string) => createRequire(parent).resolve(name);
+    const byImport = (parent: string) => {
+      const url = jiti.esmResolve(name, { parentURL: pathToFileURL(parent).href, conditions: ["node", way] });
+      return realpathSync(fileURLToPath(url));
+    };
+    const parents = /^[./]/.test(name) ? [from] : [from, join(process.cwd(), "package.json")];
+    for (const parent of parents) {
+      for (const find of way === "import" ? [byImport, byRequire] : [byRequire, byImport]) {
+        try {
+          return find(parent);
+        } catch {
+          // The next way may find it.
+        }
+      }
+    }
+    const advice = /^[./]/.test(name) ? "" : " Install it.";
+    const error = new UsageError(`Cannot find module '${name}', which ${from} imports.${advice}`);
+    return Object.assign(error, { code: "MODULE_NOT_FOUND" });
+  });
+  if (file instanceof Error) throw file;
+  return file;
+}
+
+/** @param isAsync true: the module may use `await` at its top level */
+function compile(file: string, isAsync: boolean): { evaluate: Evaluate; isEsm: boolean } {
+  const source = readFileSync(file, "utf8").replace(/^\uFEFF?(#!.*)?/, "");
+  const wrap = (code: string, prefix: string) => {
+    // In the inner function, a module may declare `require` or `__dirname` itself.
+    const body = `return (${prefix}function () {${code}\n}).call(this)`;
+    return compileFunction(body, PARAMETERS.split(" "), { filename: file }) as Evaluate;
+  };
+  if (file.endsWith(".json"))
+    return { evaluate: wrap(`module.exports = JSON.parse(${JSON.stringify(source)})`, ""), isEsm: false };
+  const ts = TYPESCRIPT.test(file);
+  if (!ts && !file.endsWith(".mjs")) {
+    try {
+      return { evaluate: wrap(source.replace(DYNAMIC_IMPORT, "jitiImport("), ""), isEsm: false };
+    } catch {
+      // It is an ES module, or the translation will say what is wrong with it.
+    }
+  }
+  try {
+    const code = jiti.transform({ source, filename: file, ts, async: isAsync, retainLines: true });
+    const problem = /^exports\.__JITI_ERROR__ = (.*)/s.exec(code)?.[1];
+    if (problem) throw new Error(syntaxErrorOf(problem));
+    const isEsm = code.includes('"__esModule"') || !/\b(module\.)?exports\b/.test(source);
+    return { evaluate: wrap(code.replace(/\bimport\.meta\b/g, "jitiMeta"), isAsync ? "async " : ""), isEsm };
+  } catch (error) {
+    throw new UsageError(`${file} could not be loaded: ${messageOf(error)}`, { code: "BAD_SIMULATION" });
+  }
+}
+
+/** A call of `import`, but not a method of this name. */
+const DYNAMIC_IMPORT = /(?<![\w$.#])import\((?![^()]*\)\s*\{)/g;
+
+function syntaxErrorOf(json: string): string {
+  const { message, line } = JSON.parse(json) as { message: string; line: number };
+  return `${message.trim().split("\n")[0]} (line ${line})`;
+}
+
+/** What `import` gives for the exports of a CommonJS module. Only TypeScript takes its default from `exports.default`, as `tsc` does. */
+function namespaceOf(exports: unknown, importer: string): unknown {
+  if (Object(exports) !== exports) return { __esModule: true, default: exports };
+  const object = exports as Record<PropertyKey, unknown>;
+  if (object[Symbol.toStringTag] === "Module" && !("default" in object)) return object;
+  if (
+    object.__esModule &&
+    "default" in object &&
+    (TYPESCRIPT.test(importer) || object[Symbol.toStringTag] === "Module")
+  )
+    return object;
+  return remembered(namespaces, object, () => {
+    const own: Record<PropertyKey, unknown> = { __esModule: true, default: exports };
+    return new Proxy(
+      {},
+      {
+        get: (_, name) => (Object.hasOwn(own, name) ? own[name] : object[name]),
+        has: (_, name) => name in object,
+        ownKeys: () => Object.keys(object),
+        getOwnPropertyDescriptor: (_, name) => ({
+          value: object[name as string],
+          enumerable: true,
+          configurable: true,
+        }),
+      },
+    );
+  });
+}
+
+/**
+ * During a search, all processes share these packages and what they import. They take long to evaluate, and keep their state in the objects
+ * that they make. Every other package is evaluated anew for each process.
+ */
+export const SLOW_TO_LOAD =
+  /[/\\]node_modules[/\\](@?ioredis|iovalkey|@?redis|bull(mq)?|@nestjs|reflect-metadata|rxjs|express|fastify|zod|lodash|luxon|date-fns)[/\\](?!.*node_modules)/;
+
+const loadedFiles = new Set<string>();
+
+/** The user's files and the slow packages that this thread has evaluated. */
+export const filesLoaded = (): string[] => [...loadedFiles];
+
+/** Translates the user's files, and lets Node load the packages. Neither runs any code of the user. */
+export function preload(files: readonly string[]): void {
+  for (const file of files) {
+    try {
+      if (SLOW_TO_LOAD.test(file)) nodeRequire(file);
+      else remembered(compiled, `true ${file}`, () => compile(file, true));
+    } catch {
+      // The process gets this error if it needs the file.
+    }
+  }
+}
+
+/** The modules of one process. */
+export class Loader {
+  private readonly modules = new Map<string, LoadedModule>();
+  private readonly host: LoaderHost;
+  private main: LoadedModule | undefined;
+
+  constructor(host: LoaderHost) {
+    this.host = host;
+  }
+
+  /** Evaluates the first file of the process, and gives its exports. */
+  async start(file: string): Promise<unknown> {
+    const module = this.evaluate(file, true, []);
+    await module.evaluated;
+    return module.exports;
+  }
+
+  private require(name: string, from: string): unknown {
+    const known = this.withoutFile(name);
+    if (known !== undefined) return known;
+    const file = resolveFile(name, from, "require");
+    if (this.isNodes(file)) return this.fromNode(file);
+    return (this.modules.get(file) ?? this.evaluate(file, false, [])).exports;
+  }
+
+  /** @param chain the files that wait for this import */
+  private async import(name: string, chain: readonly string[]): Promise<unknown> {
+    const from = chain.at(-1)!;
+    const known = this.withoutFile(name);
+    if (known !== undefined) return namespaceOf(known, from);
+    const file = resolveFile(name, from);
+    if (this.isNodes(file)) {
+      try {
+        return namespaceOf(this.fromNode(file), from);
+      } catch (error) {
+        if ((error as NodeJS.ErrnoException).code !== "ERR_REQUIRE_ASYNC_MODULE") throw error;
+      }
+    }
+    const module = this.modules.get(file) ?? this.evaluate(file, true, chain);
+    if (!chain.includes(file)) await module.evaluated;
+    return module.isEsm ? module.exports : namespaceOf(module.exports, from);
+  }
+
+  private isNodes(file: string): boolean {
+    return file.endsWith(".node") || (!TYPESCRIPT.test(file) && this.host.isShared(file));
+  }
+
+  private fromNode(file: string): unknown {
+    if (file.endsWith(".node")) return nodeRequire(file);
+    const module = nodeRequire.cache[file];
+    return module?.loaded ? module.exports : this.host.outside(() => nodeRequire(file));
+  }
+
+  private withoutFile(name: string): unknown {
+    const bare = name.replace(/^node:/, "");
+    if (Object.hasOwn(this.host.provided, bare)) return this.host.provided[bare];
+    if (bare !== "module") return isBuiltin(name) ? process.getBuiltinModule(name) : undefined;
+    const ownRequire = (path: string | URL) =>
+      this.requireOf(/^file:/.test(`${path}`) ? fileURLToPath(path) : `${path}`);
+    return new Proxy(Module, {
+      get: (target, key) => (key === "createRequire" ? ownRequire : Reflect.get(target, key)),
+    });
+  }
+
+  private requireOf(file: string): NodeJS.Require {
+    const resolve = (name: string) => (isBuiltin(name) ? name : resolveFile(name, file, "require"));
+    const more = { resolve, main: this.main, cache: {}, extensions: nodeRequire.extensions };
+    return Object.assign((name: string) => this.require(name, file), more) as unknown as NodeJS.Require;
+  }
+
+  private evaluate(file: string, isAsync: boolean, chain: readonly string[]): LoadedModule {
+    const { evaluate, isEsm } = remembered(compiled, `${isAsync} ${file}`, () => {
+      if (SLOW_TO_LOAD.test(file) || TYPESCRIPT.test(file) || !IN_PACKAGE.test(file)) loadedFiles.add(file);
+      return this.host.outside(() => compile(file, isAsync));
+    });
+    const path = dirname(file);
+    const module = {
+      id: file,
+      filename: file,
+      path,
+      exports: {},
+      loaded: false,
+      children: [],
+      paths: [],
+      isEsm,
+    } as unknown as LoadedModule;
+    this.main ??= module;
+    module.require = this.requireOf(file);
+    this.modules.set(file, module);
+    const inner = [...chain, file];
+    const global = IN_PACKAGE.test(file) ? globalThis : this.host.global;
+    const { exports, require } = module;
+    const importer = (name: string) => this.import(String(name), inner);
+    const resolve = (name: string) => pathToFileURL(resolveFile(name, file)).href;
+    const meta = { main: module === this.main };
+    try {
+      module.evaluated = evaluate.call(
+        exports,
+        exports,
+        require,
+        module,
+        file,
+        path,
+        importer,
+        resolve,
+        meta,
+        global,
+        global,
+      );
+    } catch (error) {
+      this.modules.delete(file);
+      throw error;
+    }
+    module.loaded = true;
+    return module;
+  }
+}

@@ -1,0 +1,50 @@
+import type { CommandFault } from "../../contracts/command-fault.ts";
+import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import type { FaultSchedule, SeenCommand, Times } from "../search/strategy.ts";
+import type { Violation } from "./properties.ts";
+import type { TimedCommand } from "./steering.ts";
+
+/** What to run, and how much to keep of it. */
+export interface RunOrder {
+  schedule: FaultSchedule;
+  /** True: every process loads its own copy of every package. */
+  isFresh?: boolean | undefined;
+  /** `commands`: all commands, and the times of the code. `timeline`: also all that happened. Default: only what guides a search. */
+  keeps?: "commands" | "timeline" | undefined;
+  /** The commands of an earlier run, which this one follows. In virtual time, packets then take as long as between real processes. */
+  follows?: readonly TimedCommand[] | undefined;
+}
+
+/** What one run of a simulation showed. */
+export interface Observed {
+  violation?: Violation | undefined;
+  /** Why the run could not go on: the code needs something that is not simulated. */
+  gap?: string | undefined;
+  /** The faults whose commands came. */
+  struck: CommandFault[];
+  /** The properties that were checked. */
+  checked: string[];
+  /** For each `sim.sometimes`, whether it was reached. */
+  situations: Record<string, boolean>;
+  /** The errors that ended a process after a fault. */
+  crashes: string[];
+  /** The commands after the last fault. */
+  commands: SeenCommand[];
+  times?: Times | undefined;
+  /** A hash of who sent which kind of command when. */
+  shape: number;
+  timeline?: RecordedTimeline | undefined;
+  endMs: number;
+}
+
+export interface RecordedTimeline {
+  entries: TimelineEntry[];
+  /** For each entry, a hash of all its bytes. */
+  hashes: string[];
+  /** The faults that struck, as sentences. */
+  steps: string[];
+  /** The commands in the order in which they were sent. */
+  order: TimedCommand[];
+  /** How many processes were started, with restarts. */
+  starts: number;
+}

@@ -1,0 +1,195 @@
+import { inspect } from "node:util";
+import type { OutputLine, ProcessExit, ProcessMessage } from "../../contracts/simulation.ts";
+import { HarnessError, UsageError } from "../../core/errors.ts";
+import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import type { Actor, ActorEvents } from "./actor.ts";
+import { AimedFaults } from "./aimed-faults.ts";
+import type { Observed, RunOrder } from "./observed.ts";
+import { assertionAt, ENDS, isAssertion, NO_CRASH, placeIn, type Violation, violationOf } from "./properties.ts";
+import type { Stage } from "./stage.ts";
+import { Steering } from "./steering.ts";
+import { Switchboard } from "./switchboard.ts";
+import { cut, Timeline } from "./timeline.ts";
+import { TEST, Traffic } from "./traffic.ts";
+
+/** One run of a simulation: its processes, faults and properties. `sim.ts` gives the user a handle on it. */
+export class Scene {
+  readonly stage: Stage;
+  readonly seed: number;
+  readonly switchboard: Switchboard;
+  readonly faults: AimedFaults;
+  readonly traffic: Traffic;
+  readonly steering: Steering | undefined;
+  readonly output: OutputLine[] = [];
+  readonly messages: ProcessMessage[] = [];
+  readonly exits: ProcessExit[] = [];
+  readonly invariants: { name: string; check: () => unknown }[] = [];
+  readonly situations: { name: string; isReached: () => unknown; wasReached: boolean }[] = [];
+  readonly checked = new Set([ENDS]);
+  readonly timeoutsMs = new Set<number>();
+  /** Called when a process begins to listen, or ends. */
+  readonly onListening = new Set<() => void>();
+  /** How many calls of `sim.run` are under way, and how long all of them have lasted. */
+  runs = 0;
+  windowMs = 0;
+  hasSettled = false;
+  /** True: the simulation has injected a fault itself. */
+  hasInjected = false;
+  isChecking = false;
+  isOver = false;
+  /** An error that is not the result of a run, such as a wrong call of `sim`. */
+  error: unknown;
+  private readonly order: RunOrder;
+  private readonly timeline: Timeline | undefined;
+  private readonly crashes = new Set<string>();
+  private violation: Violation | undefined;
+  private gap: string | undefined;
+
+  constructor(stage: Stage, order: RunOrder) {
+    const steering = order.follows && new Steering(order.follows, stage);
+    this.steering = steering;
+    this.stage = stage;
+    this.order = order;
+    this.seed = order.schedule.seed;
+    this.timeline = order.keeps === "timeline" ? new Timeline() : undefined;
+    this.traffic = new Traffic({
+      faults: order.schedule.faults,
+      timeline: this.timeline,
+      nowMs: () => stage.nowMs(),
+      // On real processes, a command may come a little before the `sim.run` in which it came in virtual time.
+      isOpen: () => this.runs > 0 || (steering !== undefined && !this.hasSettled),
+      strike: (...args) => this.faults.strike(...args),
+      closed: (link) => this.switchboard.links.delete(link),
+      admit: steering && ((place, go) => steering.admit(place, go)),
+    });
+    this.switchboard = new Switchboard(stage, this.traffic, (message) => this.giveUp(message));
+    this.faults = new AimedFaults(stage, this.switchboard, (error) => this.fail(error));
+  }
+
+  note(process: string, kind: TimelineEntry["kind"], text: string): void {
+    if (!this.isOver) this.timeline?.add({ atMs: this.stage.nowMs(), process, kind, text: cut(text, 200) }, text);
+  }
+
+  readonly actorEvents: ActorEvents = {
+    started: ({ name, starts }) => {
+      this.checked.add(NO_CRASH);
+      if (starts > 1) this.note(name, "life", "starts again");
+    },
+    printed: ({ name }, text) => {
+      this.output.push({ process: name, text, atMs: this.stage.nowMs() });
+      this.note(name, "output", text);
+    },
+    sent: ({ name }, data) => {
+      this.messages.push({ process: name, data, atMs: this.stage.nowMs() });
+      if (this.timeline) this.note(name, "output", inspect(data, { breakLength: Number.POSITIVE_INFINITY }));
+    },
+    listens: () => this.tellListening(),
+    ended: (actor, exit, error) => {
+      this.exits.push(exit);
+      if (exit.signal !== "SIGKILL") this.note(actor.name, "life", endOf(exit));
+      if (exit.code) this.crashed(actor, exit, error);
+      this.tellListening();
+    },
+  };
+
+  private tellListening(): void {
+    for (const listener of [...this.onListening]) listener();
+  }
+
+  private crashed({ name, group }: Actor, exit: ProcessExit, error: unknown): void {
+    const hasHadFaults = this.hasInjected || this.traffic.struck.length > 0;
+    if (isAssertion(error) || error instanceof HarnessError) this.threw(error);
+    else if (hasHadFaults) this.crashes.add(`${group} ${endOf(exit)}`);
+    else {
+      const last = exit.error === undefined ? this.output.findLast(({ process }) => process === name) : undefined;
+      const message = `${name} ${endOf(exit)}${last ? `, after it printed: ${cut(last.text, 300)}` : ""}`;
+      this.violate({ property: NO_CRASH, message, place: placeIn((error as Error)?.stack), atMs: exit.atMs }, name);
+    }
+  }
+
+  /** Takes an error of the simulation's own code, or an assertion of a process. */
+  threw(error: unknown): void {
+    if (error instanceof UsageError) this.fail(error);
+    else if (error instanceof HarnessError) this.giveUp(error.message);
+    if (this.isOver) return;
+    const violation = violationOf(error, ENDS, this.stage.nowMs());
+    const { place } = violation;
+    this.violate(isAssertion(error) && place ? { ...violation, property: assertionAt(place) } : violation);
+  }
+
+  violate(violation: Violation, process = TEST): void {
+    if (this.isOver) return;
+    this.note(process, "violation", violation.property);
+    this.checked.add(violation.property);
+    this.violation = violation;
+    this.isOver = true;
+  }
+
+  /** The code needs something that is not simulated. */
+  giveUp(reason: string): void {
+    if (!this.isOver) this.gap = reason;
+    this.isOver = true;
+  }
+
+  fail(error: unknown): void {
+    if (!this.isOver) this.error = error;
+    this.isOver = true;
+  }
+
+  /** Checks the properties that hold at all times. */
+  check(): void {
+    this.isChecking = true;
+    let property = "";
+    try {
+      for (const { name, check } of this.invariants) {
+        property = name;
+        if (verdictOf(name, check) === false)
+          this.violate({ property, message: "The check returned false.", atMs: this.stage.nowMs() });
+      }
+      for (const situation of this.situations) {
+        property = situation.name;
+        situation.wasReached ||= Boolean(verdictOf(situation.name, situation.isReached));
+      }
+    } catch (error) {
+      if (error instanceof HarnessError) this.threw(error);
+      else this.violate(violationOf(error, property, this.stage.nowMs()));
+    }
+    this.isChecking = false;
+  }
+
+  /** @throws the error that kept the run from having a result */
+  observed(): Observed {
+    if (this.error !== undefined) throw this.error;
+    const { traffic, timeline, windowMs } = this;
+    const { keeps } = this.order;
+    const starts = this.switchboard.actors.reduce((sum, actor) => sum + actor.starts, 0);
+    return {
+      violation: this.violation,
+      gap: this.gap,
+      struck: traffic.struck,
+      checked: [...this.checked],
+      situations: Object.fromEntries(this.situations.map(({ name, wasReached }) => [name, wasReached])),
+      crashes: [...this.crashes],
+      commands: traffic.commands(keeps === "commands"),
+      times: keeps && { ttlsMs: [...traffic.ttlsMs], timeoutsMs: [...this.timeoutsMs], windowMs },
+      shape: traffic.shape,
+      timeline: timeline && { ...timeline, steps: traffic.steps, order: traffic.order, starts },
+      endMs: this.stage.nowMs(),
+    };
+  }
+}
+
+function verdictOf(name: string, check: () => unknown): unknown {
+  const value = check();
+  if (!(value instanceof Promise)) return value;
+  value.catch(() => {});
+  throw new UsageError(
+    `The check of "${name}" returns a promise, but it runs between two events and cannot wait. Await what it needs in the simulation itself, and assert there.`,
+    { code: "BAD_SIMULATION" },
+  );
+}
+
+function endOf({ code, signal, error }: ProcessExit): string {
+  if (error !== undefined) return `crashed: ${cut(error, 300)}`;
+  return signal === undefined ? `exited with code ${code}` : `was ended by ${signal}`;
+}

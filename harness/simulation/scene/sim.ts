@@ -1,0 +1,194 @@
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { basename, dirname } from "node:path";
+import { fileURLToPath } from "node:url";
+import { inspect } from "node:util";
+import type { ProcessGroup, Sim, SimDuration, SimulationDefinition, SpawnOptions } from "../../contracts/simulation.ts";
+import { parseDurationMs } from "../../core/config/units.ts";
+import { messageOf, UsageError } from "../../core/errors.ts";
+import { Actor } from "./actor.ts";
+import { answerWith } from "./http.ts";
+import { resolveFile } from "./loader.ts";
+import { ENDS } from "./properties.ts";
+import type { Scene } from "./scene.ts";
+import { REDIS_ADDRESS } from "./switchboard.ts";
+import { TEST } from "./traffic.ts";
+
+const REDIS_URL = `redis://${REDIS_ADDRESS.host}:${REDIS_ADDRESS.port}`;
+/** What a simulation and its processes find in their environment. */
+export const ENVIRONMENT = { REDIS_URL, REDIS_HOST: REDIS_ADDRESS.host, REDIS_PORT: String(REDIS_ADDRESS.port) };
+const HTTP_PORT = "3000";
+const MOST_PROCESSES = 1_000;
+/** A simulation that waits this long for something other than `sim` waits for ever. */
+const PATIENCE_MS = 600_000;
+const LISTENS_WITHIN_MS = 60_000;
+/** The longest fault during a function, which takes as long as its faults make it take. */
+const WINDOW_OF_FUNCTION_MS = 60_000;
+
+const mistake = (message: string) => new UsageError(message, { code: "BAD_SIMULATION" });
+
+/**
+ * Runs the function of a simulation until it returns, throws or waits for ever. Call it as code of the simulation.
+ * @param file paths are relative to it
+ */
+export async function perform(scene: Scene, file: string, definition: SimulationDefinition): Promise<void> {
+  const { stage, switchboard } = scene;
+  const heals: (() => Promise<void>)[] = [];
+  let cancelDeadline = () => {};
+  let deadlineMs = 0;
+  const bePatient = (ms: number) => {
+    if (stage.nowMs() + ms + PATIENCE_MS / 2 <= deadlineMs) return;
+    deadlineMs = stage.nowMs() + ms + PATIENCE_MS;
+    cancelDeadline();
+    cancelDeadline = stage.after(ms + PATIENCE_MS, () => {
+      const message =
+        "It has waited for 10 minutes for something that does not happen. To let time pass, use sim.sleep.";
+      scene.violate({ property: ENDS, message, atMs: stage.nowMs() });
+    });
+  };
+  const sleep = (ms: number) => {
+    bePatient(ms);
+    return new Promise<void>((resolve) => {
+      if (scene.steering) scene.steering.after(ms, () => stage.inTest(0, resolve));
+      else stage.inTest(ms, resolve);
+    });
+  };
+  const sim: Sim = {
+    redis: { url: REDIS_URL, ...REDIS_ADDRESS },
+    output: scene.output,
+    messages: scene.messages,
+    exits: scene.exits,
+    get nowMs() {
+      return stage.nowMs();
+    },
+    spawn: (target, options = {}) => spawn(scene, programFile(target, file), options),
+    service(host, handler) {
+      if (!/^[\w.-]+(:\d+)?$/.test(host))
+        throw mistake(`sim.service takes a host such as "pay.example", not "${host}".`);
+      const server = createServer(answerWith(handler, (error) => scene.threw(error))).listen(0);
+      const accept = () => switchboard.ownPorts.get((server.address() as AddressInfo).port)!;
+      switchboard.services.set(host, (client) => accept()(client));
+    },
+    always(name, check) {
+      scene.invariants.push({ name: nameOf("always", name, check), check });
+      scene.checked.add(name);
+    },
+    sometimes(name, isReached) {
+      scene.situations.push({ name: nameOf("sometimes", name, isReached), isReached, wasReached: false });
+    },
+    async run(during) {
+      const ms = typeof during === "function" ? WINDOW_OF_FUNCTION_MS : msOf("run", during);
+      scene.runs += 1;
+      scene.windowMs += ms;
+      scene.hasSettled = false;
+      try {
+        await (typeof during === "function" ? during() : sleep(ms));
+      } finally {
+        scene.runs -= 1;
+      }
+    },
+    async settle(duration = 0) {
+      const ms = msOf("settle", duration);
+      scene.hasSettled = true;
+      scene.faults.healAll();
+      for (const heal of heals.splice(0)) await heal();
+      for (const actor of switchboard.actors) actor.restartNow();
+      await sleep(ms);
+    },
+    sleep: async (duration) => sleep(msOf("sleep", duration)),
+    async inject(faults) {
+      scene.hasInjected = true;
+      scene.note(TEST, "fault", faults);
+      heals.push(await stage.inject(faults, switchboard.actors));
+    },
+  };
+  bePatient(0);
+  try {
+    await definition.simulate(sim);
+    scene.check();
+  } catch (error) {
+    scene.threw(error);
+  }
+  scene.isOver = true;
+}
+
+function programFile(target: string | URL, simulation: string): string {
+  const path = target instanceof URL ? fileURLToPath(target) : String(target);
+  try {
+    return resolveFile(/^[./]/.test(path) ? path : `./${path}`, simulation);
+  } catch {
+    throw mistake(`sim.spawn: there is no file ${path} in ${dirname(simulation)}.`);
+  }
+}
+
+function nameOf(method: string, name: unknown, check: unknown): string {
+  if (typeof name === "string" && name !== "" && typeof check === "function") return name;
+  throw mistake(`sim.${method} takes a name and a function: sim.${method}("a mail is sent", () => ...).`);
+}
+
+function msOf(method: string, duration: SimDuration): number {
+  let ms: number;
+  try {
+    // Only a signed duration may be longer than a real timer.
+    ms = typeof duration === "string" ? parseDurationMs(duration, { signed: true }) : duration;
+  } catch (error) {
+    throw mistake(`sim.${method}: ${messageOf(error).replace("+60s", "15s")}`);
+  }
+  if (Number.isFinite(ms) && ms >= 0) return ms;
+  throw mistake(`sim.${method} takes a length of time such as "15s" or 15000, not ${inspect(duration)}.`);
+}
+
+function spawn(scene: Scene, file: string, options: SpawnOptions): ProcessGroup {
+  const { count = 1, env, args = [], restart = true } = options;
+  if (!Number.isInteger(count) || count < 1 || count > MOST_PROCESSES)
+    throw mistake(`sim.spawn: count is a whole number from 1 to ${MOST_PROCESSES}, not ${inspect(count)}.`);
+  const group = (options.name ?? basename(file).replace(/\..*/, "")).toLowerCase().replace(/[^a-z\d]+/g, "-");
+  const { actors } = scene.switchboard;
+  const started = Array.from({ length: count }, () => {
+    const name = `${group}-${actors.filter((other) => other.group === group).length + 1}`;
+    const number = actors.length + 1;
+    const environment = { HOSTNAME: name, PORT: HTTP_PORT, ...ENVIRONMENT, ...env };
+    const launch = { name, file, args, env: environment, seed: scene.seed + 2 ** 32 * number };
+    const actor = new Actor(launch, { group, number, restarts: restart }, scene.stage, scene.actorEvents);
+    actors.push(actor);
+    actor.start();
+    return actor;
+  });
+  let turn = 0;
+  return {
+    processes: started.map((actor) => ({
+      name: actor.name,
+      target: `worker:${actor.number}`,
+      fetch: (path, init) => fetchFrom(scene, [actor], path, init),
+      send: (data) => actor.send(data),
+      kill(signal = "SIGTERM") {
+        scene.hasInjected = true;
+        scene.note(actor.name, "fault", `gets ${signal}`);
+        actor.signal(signal);
+      },
+    })),
+    fetch(path, init) {
+      const first = turn++ % count;
+      return fetchFrom(scene, [...started.slice(first), ...started.slice(0, first)], path, init);
+    },
+  };
+}
+
+/** Sends a request to the first of these processes that listens. */
+async function fetchFrom(scene: Scene, actors: readonly Actor[], path: string, init?: RequestInit): Promise<Response> {
+  const listening = () => actors.find(({ ports }) => ports.size > 0);
+  if (!listening()) {
+    await new Promise<void>((resolve) => {
+      const goOn = () => {
+        cancel();
+        scene.onListening.delete(look);
+        scene.stage.inTest(0, resolve);
+      };
+      const look = () => (listening() || !actors.some(({ isExpected }) => isExpected)) && goOn();
+      const cancel = scene.stage.after(LISTENS_WITHIN_MS, goOn);
+      scene.onListening.add(look);
+      look();
+    });
+  }
+  return await fetch(new URL(path, `http://${(listening() ?? actors[0]!).name}`), init);
+}

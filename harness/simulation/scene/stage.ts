@@ -1,0 +1,60 @@
+import type { ProcessExit } from "../../contracts/simulation.ts";
+import type { ClockChange } from "../../faults/fault.ts";
+
+/** One end of a connection. The other end calls these functions. */
+export interface Wire {
+  receive(bytes: Buffer): void;
+  finished(): void;
+  lost(): void;
+}
+
+/** Accepts a connection, and returns its own end. */
+export type Accept = (client: Wire) => Wire;
+
+export interface Launch {
+  name: string;
+  file: string;
+  args: readonly string[];
+  env: Readonly<Record<string, string | undefined>>;
+  /** Decides its random numbers. */
+  seed: number;
+}
+
+export interface ProcessEvents {
+  printed(text: string): void;
+  sent(data: unknown): void;
+  /** Without `accept`, it has stopped listening. */
+  listens(port: number, accept?: Accept): void;
+  ended(how: Omit<ProcessExit, "process" | "atMs">, error?: unknown): void;
+}
+
+export interface StagedProcess {
+  signal(signal: NodeJS.Signals): void;
+  send(data: unknown): void;
+  changeClock(change: ClockChange): void;
+}
+
+/** Where a simulation takes place: in virtual time, or on real processes and a real Redis. Everything in this folder works on both. */
+export interface Stage {
+  nowMs(): number;
+  /** Runs a function later, outside all processes. Returns a function that cancels it. */
+  after(ms: number, act: () => void): () => void;
+  /** Runs a function as code of the simulation's own file, in a turn of its own. */
+  inTest(ms: number, act: () => void): void;
+  start(launch: Launch, events: ProcessEvents): StagedProcess;
+  /** @param from the number of the process. 0: the simulation itself */
+  dialRedis(client: Wire, from: number): Wire;
+  flushScripts(): Promise<void>;
+  /** Copies all keys. Returns a function that brings them back. */
+  snapshot(): Promise<() => Promise<void>>;
+  /** Injects faults that are written in the fault language. Returns a function that heals them. */
+  inject(faults: string, workers: readonly InjectedWorker[]): Promise<() => Promise<void>>;
+}
+
+/** What a fault of the fault language can do to a process. */
+export interface InjectedWorker {
+  pause(): () => void;
+  kill(): void;
+  terminate(graceMs: number): void;
+  changeClock(change: ClockChange): void;
+}

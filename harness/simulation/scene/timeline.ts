@@ -1,0 +1,83 @@
+import { createHash } from "node:crypto";
+import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import { remembered } from "../remembered.ts";
+
+/** Commands by which a client opens and closes its connection. No fault is aimed at them. */
+const HANDSHAKE = new Set(["HELLO", "CLIENT", "INFO", "SELECT", "AUTH", "QUIT"]);
+/** The first argument of these is a value, or there is none. */
+const WITHOUT_KEY = new Set(["PING", "ECHO", "SCAN", "WAIT"]);
+
+const hashes = new Map<string, string>();
+const titles = new Map<string, string>();
+
+/** The start of the SHA-1 of a script. */
+function hashOf(script: string): string {
+  return remembered(hashes, script, () => {
+    const hash = createHash("sha1").update(script, "latin1").digest("hex").slice(0, 6);
+    titles.set(hash, titleOf(script));
+    return hash;
+  });
+}
+
+/** The comment with which a script begins, or else the commands that it can send. */
+function titleOf(script: string): string {
+  const comment = /^\s*--(?:\[\[)?\s*([^\n\]]+)/.exec(script)?.[1];
+  const calls = [...script.matchAll(/redis\.p?call\(\s*["'](\w+)/g)].map(([, name = ""]) => name.toUpperCase());
+  return cut(comment?.trim() ?? [...new Set(calls)].join(", "), 32);
+}
+
+/** What a command does, without ids and values: `GET user:*`. Undefined: it belongs to the handshake. */
+export function kindOfCommand([word = "", first = "", second = ""]: readonly string[]): string | undefined {
+  const name = word.toUpperCase();
+  if (HANDSHAKE.has(name)) return undefined;
+  if (name.startsWith("EVALSHA")) return `EVAL ${first.slice(0, 6)}`;
+  if (name.startsWith("EVAL")) return `EVAL ${hashOf(first)}`;
+  if (name === "SCRIPT") hashOf(second);
+  return first === "" || WITHOUT_KEY.has(name) ? name : `${name} ${withoutIds(first)}`;
+}
+
+/** Replaces each part that has a digit, or that is too long for a word. */
+export const withoutIds = (text: string): string => text.replace(/[^:/.]*\d[^:/.]*|[^:/.]{21,}/g, "*").slice(0, 80);
+
+/** A kind of command for a reader: a script has its title in place of its hash. */
+export const shownKind = (kind: string): string =>
+  kind.replace(/^EVAL (\w+)$/, (whole, hash: string) => (titles.get(hash) ? `EVAL "${titles.get(hash)}"` : whole));
+
+export function shownCommand(words: readonly string[], kind: string): string {
+  if (!kind.startsWith("EVAL ")) return [words[0]!.toUpperCase(), ...words.slice(1, 8).map(shownValue)].join(" ");
+  // A script with many keys is one of a library, whose arguments tell a reader nothing.
+  const args = words.length > 8 ? [] : words.slice(3);
+  return [shownKind(kind), ...args.map(shownValue)].join(" ");
+}
+
+/** A reply in RESP, in a few words. */
+export function shownReply(bytes: Buffer): string {
+  const text = bytes.toString("latin1", 0, 400);
+  if (/^([$*]-1|_)\r/.test(text)) return "nil";
+  if (text[0] === "-") return cut(text.slice(1).trim(), 40);
+  const values = text.split("\r\n").filter((line) => !/^([$*%~>=]-?\d+)?$/.test(line));
+  const shown = values.map((line) => shownValue(line.replace(/^[+:,#]/, "")));
+  return /^[*%~>]/.test(text) ? `[${cut(shown.join(" "), 40)}]` : shown.join(" ");
+}
+
+function shownValue(bytes: string): string {
+  const text = Buffer.from(bytes.slice(0, 200), "latin1").toString();
+  if (/[\p{Cc}\uFFFD]/u.test(text)) return `(${bytes.length} bytes)`;
+  return /^[\da-f-]{24,}$/.test(text) ? `${text.slice(0, 6)}…` : cut(text, 32);
+}
+
+export const cut = (text: string, most: number): string => (text.length > most ? `${text.slice(0, most - 1)}…` : text);
+
+/** What happened in a run, for a reader and for the comparison of two runs. */
+export class Timeline {
+  readonly entries: TimelineEntry[] = [];
+  /** For each entry, a hash of all its bytes. */
+  readonly hashes: string[] = [];
+
+  /** @param whole all that the text stands for */
+  add(entry: TimelineEntry, whole = entry.text): TimelineEntry {
+    this.entries.push(entry);
+    this.hashes.push(createHash("sha1").update(`${entry.atMs} ${entry.process} ${whole}`).digest("base64"));
+    return entry;
+  }
+}

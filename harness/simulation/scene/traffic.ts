@@ -1,0 +1,129 @@
+import { type CommandFault, type CommandPlace, describeFault, effectOf } from "../../contracts/command-fault.ts";
+import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import type { SeenCommand } from "../search/strategy.ts";
+import type { Actor } from "./actor.ts";
+import type { Link, LinkWatcher } from "./link.ts";
+import type { TimedCommand } from "./steering.ts";
+import { shownKind, type Timeline } from "./timeline.ts";
+
+/** The lane of the simulation's own code. */
+export const TEST = "test";
+/** Of a longer run, the search aims only at the first commands. */
+const MOST_COMMANDS = 20_000;
+const PLACES_OF_A_BRANCH = 2;
+
+interface Sent {
+  at: CommandPlace;
+  group: string;
+  before: Sent | undefined;
+  /** The names of the commands that its script sent. */
+  inner: string;
+}
+
+export interface TrafficOptions {
+  faults: readonly CommandFault[];
+  timeline: Timeline | undefined;
+  nowMs(): number;
+  /** Whether faults may strike now. */
+  isOpen(): boolean;
+  strike(fault: CommandFault, link: Link, actor: Actor, healed: () => void): void;
+  closed(link: Link): void;
+  /** Calls `go` when the command may be sent. Default: at once. */
+  admit?: ((place: CommandPlace, go: () => void) => void) | undefined;
+}
+
+/** Counts the commands of the processes, and lets each fault strike at its command. */
+export class Traffic implements LinkWatcher {
+  readonly struck: CommandFault[] = [];
+  readonly steps: string[] = [];
+  readonly order: TimedCommand[] = [];
+  readonly ttlsMs = new Set<number>();
+  shape = 0;
+  readonly record: LinkWatcher["record"];
+  readonly closed: LinkWatcher["closed"];
+  private readonly options: TrafficOptions;
+  private readonly counts = new Map<string, number>();
+  private sent: Sent[] = [];
+  private readonly lastOf = new Map<Link | Actor, Sent>();
+  private running: Sent | undefined;
+
+  constructor(options: TrafficOptions) {
+    const { timeline, nowMs } = options;
+    this.options = options;
+    this.closed = options.closed;
+    this.record =
+      timeline &&
+      (({ actor }, kind, text, whole) =>
+        timeline.add({ atMs: nowMs(), process: actor?.name ?? TEST, kind, text }, whole));
+  }
+
+  admit({ actor }: Link, command: string, go: () => void): void {
+    const { admit } = this.options;
+    if (!admit || !actor) go();
+    else admit({ process: actor.name, command, nth: (this.counts.get(actor.name + command) ?? 0) + 1 }, go);
+  }
+
+  sending(link: Link, command: string): CommandFault | undefined {
+    const { actor } = link;
+    if (!actor) return undefined;
+    const { faults, timeline, isOpen, nowMs } = this.options;
+    const nth = (this.counts.get(actor.name + command) ?? 0) + 1;
+    this.counts.set(actor.name + command, nth);
+    const at = { process: actor.name, command, nth };
+    this.shape = (Math.imul(this.shape, 31) + Math.round(nowMs() * 1e3) + actor.number + command.length) | 0;
+    if (timeline) this.order.push({ atMs: nowMs(), ...at });
+    if (!isOpen()) return undefined;
+    const sent = { at, group: actor.group, before: this.lastOf.get(actor), inner: "" };
+    this.lastOf.set(actor, sent).set(link, sent);
+    if (this.sent.length < MOST_COMMANDS) this.sent.push(sent);
+    const fault = faults.find(
+      (one) => one.at.nth === nth && one.at.process === at.process && one.at.command === command,
+    );
+    if (fault) this.strike(fault, link, actor);
+    return fault;
+  }
+
+  private strike(fault: CommandFault, link: Link, actor: Actor): void {
+    const note = (kind: TimelineEntry["kind"], text: string) => this.record?.(link, kind, text);
+    const command = shownKind(fault.at.command);
+    this.struck.push(fault);
+    this.sent = [];
+    if (this.record) this.steps.push(describeFault(fault, command));
+    note("fault", `${command}: ${effectOf(fault)}`);
+    this.options.strike(fault, link, actor, () => note("life", `${fault.name} is over`));
+  }
+
+  arriving(link: Link): void {
+    this.running = this.lastOf.get(link);
+  }
+
+  /** Takes note of a command that Redis carries out. */
+  executed(words: readonly string[], isInScript: boolean): void {
+    const name = words[0]!.toUpperCase();
+    const { running } = this;
+    if (isInScript && running && !running.inner.includes(` ${name},`)) running.inner += ` ${name},`;
+    const ttlMs = ttlOf(name, words);
+    if (ttlMs > 0 && this.ttlsMs.size < 1_000) this.ttlsMs.add(ttlMs);
+  }
+
+  /** The commands since the last fault. @param all false: only the first few of each branch */
+  commands(all: boolean): SeenCommand[] {
+    const counts = new Map<string, number>();
+    const seen: SeenCommand[] = [];
+    for (const { at, group, before, inner } of this.sent) {
+      const kind = `${group} ${at.command}`;
+      const branch = `${kind}${inner} after ${before?.at.command}${before?.inner}`;
+      const count = (counts.get(branch) ?? 0) + 1;
+      counts.set(branch, count);
+      if (all || count <= PLACES_OF_A_BRANCH) seen.push({ at, kind, branch });
+    }
+    return seen;
+  }
+}
+
+/** The lifetime that a command gives to a key, ms. 0 or NaN: none. */
+function ttlOf(name: string, words: readonly string[]): number {
+  if (/^P?(EXPIRE|SETEX)$/.test(name)) return Number(words[2]) * (name[0] === "P" ? 1 : 1e3);
+  const at = name === "SET" ? words.findIndex((word, index) => index > 2 && /^[PE]X$/i.test(word)) : -1;
+  return at < 0 ? 0 : Number(words[at + 1]) * (/^P/i.test(words[at]!) ? 1 : 1e3);
+}

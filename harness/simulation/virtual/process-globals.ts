@@ -1,0 +1,114 @@
+import fs from "node:fs";
+import { currentSimulation } from "../current-simulation.ts";
+import { refuseCall, replace } from "../escapes.ts";
+import { asMessage, Program } from "./program.ts";
+
+/** The program whose code runs now. */
+export function currentProgram(): Program | undefined {
+  const { current } = currentSimulation().time;
+  return current instanceof Program ? current : undefined;
+}
+
+const LISTENING = "on once off addListener prependListener prependOnceListener removeListener removeAllListeners".split(
+  " ",
+);
+
+/** Gives each program its own `process`: environment, arguments, signals, exit, output and messages. */
+export function separateProcesses(): void {
+  for (const name of ["env", "argv"] as const) {
+    const ofThread = name === "env" ? { ...process.env } : process.argv;
+    Object.defineProperty(process, name, {
+      get: () => currentProgram()?.[name] ?? ofThread,
+      set: (value) => Object.assign(currentProgram() ?? {}, { [name]: value }),
+    });
+  }
+  const route = (owner: object, name: string, inProgram: (program: Program, args: never[]) => unknown) =>
+    replace(owner, name, (args, real) => {
+      const program = currentProgram();
+      return program ? inProgram(program, args as never[]) : real();
+    });
+  const listen = (name: string) => (program: Program, args: never[]) =>
+    Reflect.apply(Reflect.get(program.listeners, name), program.listeners, args);
+  for (const name of LISTENING) route(process, name, (...args) => listen(name)(...args) && process);
+  for (const name of ["listeners", "listenerCount"]) route(process, name, listen(name));
+  route(process, "exit", (program, [code]) => {
+    program.exit(code === undefined ? undefined : Number(code));
+    // The code after `process.exit` must not run.
+    throw new Error("process.exit was called");
+  });
+  replace(process, "kill", ([pid, signal = "SIGTERM"], refused) => {
+    const program = currentProgram();
+    if (!program || pid !== program.pid) return refused();
+    if (signal !== 0) program.signal(signal as NodeJS.Signals);
+    return true;
+  });
+  route(process, "send", (program, [data, ...rest]) => {
+    if (program.state !== "ended") program.events.sent(asMessage(data));
+    return calledBack(rest);
+  });
+  route(process, "disconnect", (program) => void program.listeners.removeAllListeners("message"));
+  route(process, "chdir", () => refuseCall("process.chdir"));
+  const print = (program: Program, text: unknown) => {
+    if (program.state !== "ended")
+      program.events.printed(typeof text === "string" ? text : Buffer.from(text as Buffer).toString());
+  };
+  for (const stream of [process.stdout, process.stderr]) {
+    route(stream, "write", (program, [text, ...rest]) => {
+      print(program, text);
+      return calledBack(rest);
+    });
+  }
+  // Loggers such as pino write to the descriptor.
+  replace(fs, "writeSync", ([descriptor, text], real) => {
+    const program = currentProgram();
+    if (!program || (descriptor !== 1 && descriptor !== 2)) return real();
+    print(program, text);
+    return Buffer.byteLength(text as string);
+  });
+  refuseChangesOfFiles();
+  // Node warns only once in a thread, so only the first schedule would print it.
+  process.removeAllListeners("warning");
+}
+
+function calledBack(args: readonly unknown[]): true {
+  const done = args.at(-1);
+  if (typeof done === "function") process.nextTick(done);
+  return true;
+}
+
+const CHANGES =
+  /^(writeFile|appendFile|mkdir|mkdtemp|rm|rmdir|unlink|rename|copyFile|cp|truncate|link|symlink|open)Sync$/;
+
+/** A file would outlive its schedule, and several schedules run at once. The asynchronous functions call these, too (see `escapes.ts`). */
+function refuseChangesOfFiles(): void {
+  for (const name of Object.keys(fs).filter((one) => CHANGES.test(one))) {
+    replace(fs, name, ([path, flags = "r"], real) => {
+      const isRead =
+        name === "openSync" && (typeof flags === "number" ? (flags & 3) === 0 : !/[wa+]/.test(String(flags)));
+      if (isRead || !currentProgram()) return real();
+      return refuseCall(
+        `fs.${name.replace("Sync", "")} on ${path}`,
+        "A file would outlive its schedule: print or send the data instead.",
+      );
+    });
+  }
+}
+
+const separated = new Set<PropertyKey>();
+
+/** `globalThis` for the user's files. A new property, such as a client that is kept there, belongs to the program that sets it. */
+export const ownGlobals: object = new Proxy(globalThis, {
+  get: (target, name) => (name === "globalThis" || name === "global" ? target : Reflect.get(target, name)),
+  has: (target, name) => (separated.has(name) ? (currentProgram()?.globals.has(name) ?? false) : name in target),
+  set(target, name, value) {
+    if (!(name in target)) {
+      separated.add(name);
+      Object.defineProperty(target, name, {
+        get: () => currentProgram()?.globals.get(name),
+        set: (next) => currentProgram()?.globals.set(name, next),
+        configurable: true,
+      });
+    }
+    return Reflect.set(target, name, value);
+  },
+});

@@ -1,0 +1,111 @@
+import { EventEmitter } from "node:events";
+import { messageOf } from "../../core/errors.ts";
+import { Random } from "../../core/random-stream.ts";
+import type { Launch, ProcessEvents, StagedProcess } from "../scene/stage.ts";
+import { VirtualProcess, type VirtualTime } from "../virtual-time.ts";
+
+/** A process with nothing to wait for ends after this time, which is longer than an immediate can take. */
+const IDLE_NS = 1.5e6;
+
+/** A Node program in virtual time, with what `process` and `globalThis` hold for it. See `process-globals.ts`. */
+export class Program extends VirtualProcess implements StagedProcess {
+  readonly env: Record<string, string | undefined>;
+  readonly argv: string[];
+  /** The listeners of its `process`. */
+  readonly listeners = new EventEmitter().setMaxListeners(0);
+  /** What it has added to `globalThis`. */
+  readonly globals = new Map<PropertyKey, unknown>();
+  /** Two streams, so that a package that fills a pool of random bytes now and then does not shift `Math.random`. */
+  readonly numbers: Random;
+  readonly bytes: Random;
+  readonly events: ProcessEvents;
+  /** How many servers of it listen. */
+  servers = 0;
+  private exitCode: number | undefined;
+  private turns = 0;
+  private isWatched = false;
+
+  constructor(
+    { name, file, args, env, seed }: Launch,
+    inherited: Launch["env"],
+    time: VirtualTime,
+    events: ProcessEvents,
+  ) {
+    super(name, time);
+    this.env = { ...inherited, ...env };
+    this.argv = [process.execPath, file, ...args];
+    this.numbers = new Random().seed(seed, 1);
+    this.bytes = new Random().seed(seed, 2);
+    this.events = events;
+  }
+
+  override crash(error: unknown, isRejection = false): void {
+    if (this.state === "ended") return;
+    const event =
+      isRejection && this.listeners.listenerCount("unhandledRejection") > 0
+        ? "unhandledRejection"
+        : "uncaughtException";
+    let uncaught = error;
+    try {
+      if (this.listeners.emit(event, error)) return;
+    } catch (second) {
+      uncaught = second;
+    }
+    this.finish({ code: 1, error: messageOf(uncaught) }, uncaught);
+  }
+
+  exit(code = this.exitCode ?? 0): void {
+    const listeners = this.listeners.listeners("exit");
+    this.listeners.removeAllListeners("exit");
+    for (const listener of listeners) listener(code);
+    this.finish({ code });
+  }
+
+  private finish(...how: Parameters<ProcessEvents["ended"]>): void {
+    if (this.state === "ended") return;
+    this.end();
+    this.events.ended(...how);
+  }
+
+  signal(signal: NodeJS.Signals): void {
+    if (signal === "SIGSTOP") this.stop();
+    else if (signal === "SIGCONT") this.resume();
+    else if (signal === "SIGKILL" || this.listeners.listenerCount(signal) === 0) this.finish({ signal });
+    else this.soon(() => this.listeners.emit(signal, signal));
+  }
+
+  send(data: unknown): void {
+    const copy = asMessage(data);
+    // As in Node, a message waits for the first listener.
+    const deliver = () =>
+      this.listeners.emit("message", copy) || this.listeners.once("newListener", () => this.soon(deliver));
+    this.soon(deliver);
+  }
+
+  soon(act: () => void): void {
+    this.time.at(this.time.nowNs, act, this);
+  }
+
+  /** Call it after each event of this process. It ends the process when nothing keeps it alive. */
+  afterEvent(): void {
+    if (process.exitCode !== undefined) {
+      this.exitCode = Number(process.exitCode);
+      process.exitCode = undefined;
+    }
+    const turn = ++this.turns;
+    if (this.isWatched || !this.isIdle) return;
+    this.isWatched = true;
+    const look = () => {
+      this.isWatched = false;
+      if (this.turns === turn && this.isIdle) this.exit();
+    };
+    this.time.at(this.time.nowNs + IDLE_NS, look, this);
+  }
+
+  private get isIdle(): boolean {
+    return this.open.Timeout + this.open.TCPSocketWrap + this.servers + this.listeners.listenerCount("message") === 0;
+  }
+}
+
+/** The data as the other end of Node's IPC channel gets them. */
+export const asMessage = (data: unknown): unknown => JSON.parse(JSON.stringify(data) ?? "null");

@@ -1,0 +1,215 @@
+import { createRequire } from "node:module";
+import { Random } from "../../core/random-stream.ts";
+import { setSimulation } from "../current-simulation.ts";
+import { type Listener, type Side, VirtualNetwork } from "../network.ts";
+import { NotSimulatedError } from "../redis/commands/server.ts";
+import { LIBRARY } from "../scene/definition.ts";
+import { Loader, type LoaderHost, SLOW_TO_LOAD } from "../scene/loader.ts";
+import type { RunOrder } from "../scene/observed.ts";
+import { Scene } from "../scene/scene.ts";
+import { ENVIRONMENT } from "../scene/sim.ts";
+import type { Accept, InjectedWorker, Launch, ProcessEvents, Stage, Wire } from "../scene/stage.ts";
+import { TEST } from "../scene/traffic.ts";
+import { SimulatedServer } from "../servers.ts";
+import { VirtualProcess, VirtualTime } from "../virtual-time.ts";
+import { resetAgents } from "./node-apis.ts";
+import { currentProgram, ownGlobals } from "./process-globals.ts";
+import { Program } from "./program.ts";
+
+const { cache } = createRequire(import.meta.url);
+
+/** With this factor, a packet takes up to 1.4 ms. */
+const AS_SLOW_AS_REAL = 20;
+
+/** The network of a stage. The switchboard of the scene decides where a connection leads. */
+class StageNetwork extends VirtualNetwork {
+  stage: VirtualStage | undefined;
+
+  override listenerAt(host: string, port: number, from: VirtualProcess): Listener | undefined {
+    return from instanceof Program ? this.stage!.route(from, host, port) : super.listenerAt(host, port, from);
+  }
+
+  override listen(port: number, listener: Listener): () => void {
+    const { process } = listener;
+    return process instanceof Program ? this.stage!.listen(process, port, listener) : super.listen(port, listener);
+  }
+}
+
+/** Faults that a simulation injects itself. */
+export interface Injector {
+  /** Leads a connection of a process through the fault proxy. Undefined: the proxy refuses it. */
+  accept(client: Side, from: number): Side | undefined;
+  inject(faults: string, workers: readonly InjectedWorker[]): Promise<() => Promise<void>>;
+}
+
+/** Thrown by `inject` on a stage without an injector. The run must begin again with one. */
+export const NEEDS_INJECTOR = new Error("This run needs the fault proxy");
+
+/** One run in virtual time. */
+export class VirtualStage implements Stage {
+  readonly time = new VirtualTime();
+  readonly network: StageNetwork;
+  readonly server: SimulatedServer;
+  readonly scene: Scene;
+  readonly host: LoaderHost;
+  injector: Injector | undefined;
+  /** No fault reaches it. It carries the bytes of all links. */
+  private readonly outside = new VirtualProcess("outside", this.time);
+  private readonly test: Program;
+  private readonly inherited = process.env;
+
+  /** @param remembers true: Redis can go back to the keys of an earlier moment */
+  constructor(order: RunOrder, file: string, remembers: boolean) {
+    const { time } = this;
+    const { seed } = order.schedule;
+    const [delays, other] = [new Random().seed(seed, 3), new Random().seed(seed, 4)];
+    this.network = new StageNetwork(time, () => delays.fraction() * (order.follows ? AS_SLOW_AS_REAL : 1));
+    this.network.stage = this;
+    setSimulation({
+      time,
+      network: this.network,
+      random: () => (currentProgram()?.numbers ?? other).fraction(),
+      randomForBytes: () => (currentProgram()?.bytes ?? other).fraction(),
+    });
+    resetAgents();
+    const scene = new Scene(this, order);
+    this.scene = scene;
+    this.server = new SimulatedServer("node:1", time, this.network, { port: 6379, remembers });
+    this.server.onCommand = ({ words, client }) => scene.traffic.executed(words, client === "lua");
+    this.test = new Program({ name: TEST, file, args: [], env: ENVIRONMENT, seed }, this.inherited, time, {
+      printed: (text) => scene.note(TEST, "output", text.trimEnd()),
+      sent() {},
+      listens: (port, accept) =>
+        accept ? scene.switchboard.ownPorts.set(port, accept) : scene.switchboard.ownPorts.delete(port),
+      ended: ({ code }, error) =>
+        scene.threw(error ?? new Error(`The simulation itself called process.exit(${code}).`)),
+    });
+    // A shared package loads only once in a thread. It must not take timers or random numbers from a process.
+    const loading = new VirtualProcess("loader", time);
+    this.host = {
+      isShared: (path) => !order.isFresh && (path in cache || SLOW_TO_LOAD.test(path)),
+      outside: (work) => time.as(loading, work),
+      provided: { holdfast: LIBRARY },
+      global: ownGlobals,
+    };
+  }
+
+  /** Runs events until the scene is over. */
+  async run(): Promise<void> {
+    const { time, scene, test } = this;
+    const check = () => scene.check();
+    try {
+      await time.run(() => {
+        const { current } = time;
+        if (current instanceof Program && current !== test) current.afterEvent();
+        if (!scene.isOver && scene.invariants.length + scene.situations.length > 0) time.as(test, check);
+        return scene.isOver;
+      });
+    } catch (error) {
+      if (error instanceof NotSimulatedError || (error as { code?: string }).code === "UNAVAILABLE")
+        scene.giveUp((error as Error).message);
+      else throw error;
+    }
+  }
+
+  nowMs(): number {
+    return this.time.nowMs;
+  }
+
+  after(ms: number, act: () => void): () => void {
+    const event = this.time.at(this.time.nowNs + ms * 1e6, act, this.outside);
+    return () => this.time.cancel(event);
+  }
+
+  inTest(ms: number, act: () => void): void {
+    this.time.at(this.time.nowNs + ms * 1e6, act, this.test);
+  }
+
+  start(launch: Launch, events: ProcessEvents): Program {
+    const program = new Program(launch, this.inherited, this.time, events);
+    program.onTimeout = (ms) => this.scene.timeoutsMs.add(ms);
+    program.soon(() => new Loader(this.host).start(launch.file).catch((error: unknown) => program.crash(error)));
+    return program;
+  }
+
+  route(from: Program, host: string, port: number): Listener | undefined {
+    const { switchboard } = this.scene;
+    const actor = switchboard.actors.find(({ name }) => name === from.name);
+    const accept = switchboard.route(actor, host, port);
+    if (!accept) return undefined;
+    return { process: this.outside, accept: (client) => sideOf(accept(this.wireOf(client)), this.outside) };
+  }
+
+  listen(program: Program, port: number, listener: Listener): () => void {
+    const accept: Accept = (client) => this.wireOf(listener.accept(sideOf(client, this.outside)));
+    program.servers += 1;
+    program.events.listens(port, accept);
+    return () => {
+      program.servers -= 1;
+      program.events.listens(port);
+    };
+  }
+
+  dialRedis(client: Wire, from: number): Wire {
+    const side = sideOf(client, this.outside);
+    const { injector, server } = this;
+    const isProxied = injector !== undefined && from > 0;
+    const accepted = isProxied ? injector.accept(side, from) : server.isAlive && server.accept(side);
+    if (accepted) return this.wireOf(accepted, !isProxied);
+    this.after(0, side.lost);
+    return { receive: ignore, finished: ignore, lost: ignore };
+  }
+
+  /**
+   * Passes each call on to the process of a side, in order.
+   * @param isPlain true: the side uses no promises, so it needs no event of its own while its process runs
+   */
+  private wireOf(side: Side, isPlain = false): Wire {
+    const { time } = this;
+    let waiting = 0;
+    const pass = (act: () => void) => {
+      if (isPlain && waiting === 0 && side.process.state === "running") return act();
+      waiting += 1;
+      const later = () => {
+        waiting -= 1;
+        act();
+      };
+      time.at(time.nowNs, later, side.process);
+    };
+    return {
+      receive: (bytes) => pass(() => side.receive(bytes)),
+      finished: () => pass(() => side.finished()),
+      lost: () => pass(() => side.lost()),
+    };
+  }
+
+  async flushScripts(): Promise<void> {
+    const connection = this.server.model.connect(ignore, ignore);
+    connection.receive(Buffer.from("SCRIPT FLUSH\r\n"));
+    connection.close();
+  }
+
+  async snapshot(): Promise<() => Promise<void>> {
+    const { model } = this.server;
+    const entries = [...model.entries()];
+    return async () => {
+      model.start(Number.NEGATIVE_INFINITY);
+      model.apply(entries);
+    };
+  }
+
+  inject(faults: string, workers: readonly InjectedWorker[]): Promise<() => Promise<void>> {
+    if (this.injector) return this.injector.inject(faults, workers);
+    this.scene.fail(NEEDS_INJECTOR);
+    return new Promise(ignore);
+  }
+}
+
+const ignore = () => {};
+
+const sideOf = (wire: Wire, process: VirtualProcess): Side => ({
+  process,
+  receive: (bytes) => wire.receive(bytes),
+  finished: () => wire.finished(),
+  lost: () => wire.lost(),
+});

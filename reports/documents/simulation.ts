@@ -1,0 +1,91 @@
+import type {
+  SimulationCounterexample,
+  SimulationResult,
+  TimelineEntry,
+} from "../../harness/results/simulation-schema.ts";
+import type { Block, Cell, ReportDocument, SpokenVerdict, Table, Tone } from "../document.ts";
+import { formatLength, formatNumber, interruptedHeadline, plural, visible } from "../format.ts";
+
+/** The report on a simulation: its counterexample, or what the search covered. */
+export function simulationDocument(result: SimulationResult): ReportDocument {
+  const { simulation, mode, seed, durationMs, counterexample } = result;
+  const where = mode === "real" ? "on real processes and a real Redis" : "in virtual time";
+  return {
+    kind: "simulation",
+    setting: `${visible(simulation, 200)} ${where}, seed ${seed}, ${formatLength(durationMs)}.`,
+    evidence: counterexample ? counterexampleBlocks(counterexample) : [],
+    sections: [],
+  };
+}
+
+export function simulationVerdict(result: SimulationResult): SpokenVerdict {
+  const { status, statusReason, counterexample, mode } = result;
+  if (status === "interrupted") return { word: undefined, headline: interruptedHeadline, reason: statusReason };
+  const reason = counterexample
+    ? mode === "real"
+      ? undefined
+      : foundSentences(counterexample)
+    : coveredSentence(result);
+  return { word: undefined, headline: visible(statusReason, 400), reason };
+}
+
+export function counterexampleBlocks({ steps, timeline, place }: SimulationCounterexample): Block[] {
+  const faults = steps.length === 0 ? ["The search needed no fault for this."] : steps.map((step) => `Fault: ${step}`);
+  return [{ list: faults }, { table: lanesOf(timeline, place) }];
+}
+
+function foundSentences({ foundAfter, needsExactTiming, test }: SimulationCounterexample): string {
+  return [
+    foundAfter && `Found by schedule ${formatNumber(foundAfter)}, and confirmed in a fresh process.`,
+    needsExactTiming
+      ? "It needs exact timing, so a replay with --real may miss it."
+      : "Add --real to replay it on a real Redis.",
+    test && `The run's folder has a regression test, ${test}.`,
+  ]
+    .filter(Boolean)
+    .join(" ");
+}
+
+/** Says how much was tried. Without this, "nothing found" has no meaning. */
+function coveredSentence({ covered }: SimulationResult): string | undefined {
+  if (!covered || covered.kindsCovered === 0) return undefined;
+  const { variants, commands, commandsCovered, kinds, kindsCovered, branches } = covered;
+  const where =
+    commandsCovered === commands
+      ? `each of the ${plural(commands, "command")} of a run without faults`
+      : `${formatNumber(commandsCovered)} of the ${plural(commands, "command")} of a run without faults, which include ${kindsCovered} of its ${plural(kinds, "kind")}`;
+  return `Each of ${plural(variants, "fault")} was tried at ${where}. The schedules reached ${plural(branches, "different pair")} of successive commands.`;
+}
+
+const MARKS: Record<TimelineEntry["kind"], { sign: string; tone: Tone }> = {
+  command: { sign: "", tone: "plain" },
+  reply: { sign: "← ", tone: "plain" },
+  output: { sign: "» ", tone: "strong" },
+  fault: { sign: "! ", tone: "bad" },
+  life: { sign: "· ", tone: "quiet" },
+  violation: { sign: "✗ ", tone: "bad" },
+};
+
+const textOf = ({ kind, text, reply }: TimelineEntry): string =>
+  visible(`${MARKS[kind].sign}${text}${reply === undefined ? "" : ` → ${reply}`}`, 300);
+
+const timeOf = ({ atMs }: TimelineEntry): string => `${(atMs / 1_000).toFixed(3)} s`;
+
+/** A lane for each process. A violation that the simulation's own code sees needs no lane, and stands in that of the last process. */
+function lanesOf(timeline: readonly TimelineEntry[], place: string | undefined): Table {
+  const acting = timeline.filter(({ kind }) => kind !== "violation");
+  const lanes = [...new Set((acting.length > 0 ? acting : timeline).map(({ process }) => process))];
+  lanes.sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
+  const rows = timeline.map((entry): Cell[] => {
+    const isViolation = entry.kind === "violation";
+    const lane = isViolation && !lanes.includes(entry.process) ? acting.at(-1)?.process : entry.process;
+    const text = isViolation ? `✗ violated${place ? ` (${visible(place.replace(/.*\//, ""))})` : ""}` : textOf(entry);
+    const time = `${entry.skipped ? "… " : ""}${timeOf(entry)}`;
+    return [time, ...lanes.map((name) => (name === lane ? { text, tone: MARKS[entry.kind].tone } : ""))];
+  });
+  return { head: ["", ...lanes.map((name) => visible(name, 40))], align: `r${"t".repeat(lanes.length)}`, rows };
+}
+
+/** A whole timeline, one line for each entry. */
+export const timelineText = (entries: readonly TimelineEntry[]): string =>
+  entries.map((entry) => `${timeOf(entry).padStart(12)}  ${entry.process.padEnd(12)}  ${textOf(entry)}\n`).join("");

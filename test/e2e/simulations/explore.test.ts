@@ -1,0 +1,21 @@
+import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { execa } from "execa";
+import { expect, test } from "vitest";
+import { latestRun, startHarness } from "../run-harness.ts";
+import { counter, project } from "./project.ts";
+
+test("a search finds a bug, shrinks it, and writes a test that stays red until the bug is fixed", async () => {
+  const cwd = project(counter(false));
+  const { exitCode, stdout } = await startHarness(["explore", "count.sim.mjs", "--seed", "1", "--cores", "1"], cwd);
+  expect(exitCode).toBe(1);
+  expect(stdout).toContain("Fault: count-1 sent INCR hits, and was killed before the reply came.");
+  expect(stdout).toMatch(/✗ assert\.notEqual\(await redis\.ttl\("hits"\), -1\): violated\. the counter never expires/);
+  expect(readFileSync(join(latestRun(cwd), "timeline.txt"), "utf8")).toMatch(/0\.501 s +count-1 +INCR hits → 2/);
+
+  copyFileSync(join(latestRun(cwd), "counterexample.regression.mjs"), join(cwd, "count.test.mjs"));
+  // The same bug with another command, so that the stored fault misses.
+  writeFileSync(join(cwd, "count.mjs"), counter(false)["count.mjs"].replace('incr("hits")', 'incrby("hits", 1)'));
+  const red = await execa(process.execPath, ["count.test.mjs"], { cwd, reject: false });
+  expect([red.exitCode, red.stdout]).toEqual([1, expect.stringContaining("count-1 sent INCRBY hits")]);
+});

@@ -1,0 +1,242 @@
+import { fork } from "node:child_process";
+import { existsSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { afterAll, describe, expect, test } from "vitest";
+import { Channel, childProcessPort } from "../../../harness/core/channel.ts";
+import { IOREDIS, project, simulationOf } from "./project.ts";
+
+// One process runs all simulations of this file, as it runs all schedules of a search.
+const child = fork(resolve("dist/harness/simulation/virtual/entry.js"), {
+  serialization: "advanced",
+  execArgv: [],
+  stdio: "ignore",
+});
+const channel = new Channel(childProcessPort(child, "The simulation"), { pulse() {} });
+afterAll(() => child.kill("SIGKILL"));
+
+async function run(body, files = {}, faults = []) {
+  const folder = project({ "a.sim.mjs": simulationOf(body), ...files });
+  const simulation = { file: join(folder, "a.sim.mjs"), member: "default" };
+  const observed = await channel.call("run", simulation, { schedule: { seed: 1, faults }, keeps: "timeline" });
+  const printed = observed.timeline.entries.filter(({ kind }) => kind === "output");
+  return {
+    ...observed,
+    folder,
+    lines: printed.map(({ text }) => text),
+    times: printed.map(({ atMs }) => Math.round(atMs / 100) / 10),
+  };
+}
+
+/** What a program prints in a simulation that ends well. */
+async function printedBy(file, text, { body = 'await sim.run("5s");', files = {}, options = {} } = {}) {
+  const { violation, gap, lines } = await run(
+    `const group = sim.spawn("./${file}", ${JSON.stringify(options)});\n${body}`,
+    { [file]: text, ...files },
+  );
+  expect({ violation, gap }).toEqual({});
+  return lines;
+}
+
+describe("a file as a process", () => {
+  test("TypeScript, ES modules and CommonJS import each other", async () => {
+    const files = {
+      "cycle.ts": 'import { name } from "./main.js"; export const greet = (): string => "hello " + name;',
+      "old.cjs": 'module.exports = { isMain: require.main === module, later: () => import("./new.mjs") };',
+      "new.mjs":
+        'import { createRequire } from "node:module"; const require = createRequire(import.meta.url); export default await require("./a.json").a;',
+      "a.json": '{ "a": 7 }',
+    };
+    const main = `import { greet } from "./cycle.ts"; import old from "./old.cjs";
+      enum Kind { A = 3 } export const name = process.argv[2];
+      console.log(greet(), Kind.A, old.isMain, (await old.later()).default);`;
+    expect(await printedBy("main.ts", main, { files, options: { args: ["ada"] } })).toEqual(["hello ada 3 false 7"]);
+  });
+
+  test("no module, package, global or variable of the environment outlives a process, or is seen by another", async () => {
+    const files = { "node_modules/state/index.js": "exports.count = 0;" };
+    const main = `const state = require("state"); globalThis.seen ??= 0; process.env.SEEN = (process.env.SEEN ?? "") + "x";
+      console.log(process.env.HOSTNAME, ++state.count, ++seen, process.env.SEEN); setInterval(() => {}, 1000);`;
+    const body = 'await sim.run("1s"); group.processes[0].kill("SIGKILL"); await sim.run("1s");';
+    expect(await printedBy("a.cjs", main, { files, body, options: { count: 2 } })).toEqual([
+      "a-1 1 1 x",
+      "a-2 1 1 x",
+      "a-1 1 1 x",
+    ]);
+  });
+
+  test.each([
+    ["ends when it has nothing to wait for", "setTimeout(() => setImmediate(() => {}), 100)", "", [{ code: 0 }]],
+    [
+      "handles SIGTERM, and is started again",
+      'process.on("SIGTERM", () => process.exit(0)); setInterval(() => {}, 99)',
+      "kill()",
+      [{ code: 0 }],
+      2,
+    ],
+    ["dies of a signal without a handler", "setInterval(() => {}, 99)", 'kill("SIGINT")', [{ signal: "SIGINT" }], 2],
+    [
+      "survives with a handler for rejections",
+      'process.on("unhandledRejection", () => {}); Promise.reject(1); setInterval(() => {}, 99)',
+      "",
+      [],
+    ],
+    [
+      "ends with its exit code",
+      'process.once("message", (code) => { process.exitCode = code; })',
+      "kill('SIGCONT'); one.send(3)",
+      [{ code: 3 }],
+      2,
+    ],
+  ])("it %s", async (_, code, act, exits, starts = 1) => {
+    const body = `const [one] = group.processes; await sim.run("50ms"); ${act && `one.${act}`}; await sim.run("2s"); console.log(JSON.stringify(sim.exits));`;
+    const lines = await printedBy("a.mjs", `console.log("start"); ${code}`, { body });
+    expect(JSON.parse(lines.pop())).toMatchObject(exits);
+    expect(lines).toHaveLength(starts);
+  });
+
+  test("nothing runs after process.exit, not even in a catch", async () => {
+    const main = `${IOREDIS} await redis.ping(); try { process.exit(0); } catch { console.log("on"); redis.set("a", 1); }`;
+    const { timeline } = await run('sim.spawn("./a.mjs"); await sim.run("1s");', { "a.mjs": main });
+    expect(timeline.entries.map(({ text }) => text)).toEqual(["PING", "PING", "exited with code 0"]);
+  });
+
+  test("any host, port and TLS lead to the model, with both clients", async () => {
+    const main = `import { Redis } from "ioredis"; import { createClient } from "redis";
+      await new Redis("rediss://cache.example:16379").set("a", "1");
+      console.log(await (await createClient({ url: "rediss://other.example" }).connect()).get("a"));`;
+    expect(await printedBy("a.mjs", main)).toEqual(["1"]);
+  });
+
+  test("MessageChannel and WebAssembly answer, and a week passes", async () => {
+    const main = `const { port1, port2 } = new MessageChannel(); port2.onmessage = ({ data }) => console.log(data); port1.postMessage("over");
+      await WebAssembly.instantiate(Uint8Array.of(0, 97, 115, 109, 1, 0, 0, 0));
+      setTimeout(() => console.log(new Date().toISOString().slice(0, 10)), 7 * 86_400_000);`;
+    expect(await printedBy("a.mjs", main, { body: 'await sim.sleep("8d");' })).toEqual(["over", "2026-01-08"]);
+  });
+
+  test("a server takes requests, calls a stand-in by HTTPS, and finishes them before it closes", async () => {
+    const main = `import http from "node:http"; import https from "node:https";
+      const server = http.createServer((request, response) => https.get("https://slow.example" + request.url, (reply) => reply.pipe(response))).listen(8080);
+      process.on("SIGTERM", () => server.close(() => process.exit(0)));`;
+    const body = `sim.service("slow.example", async ({ url }) => { await sim.sleep("2s"); return new Response(new URL(url).pathname); });
+      const answer = group.fetch("/a");
+      await sim.sleep("1s"); group.processes[0].kill();
+      console.log(await (await answer).text());
+      console.log(await group.fetch("/b", { signal: AbortSignal.timeout(1_000) }).catch(({ name }) => name));`;
+    expect(await printedBy("a.mjs", main, { body })).toEqual(["/a", "TimeoutError"]);
+  });
+});
+
+describe("nothing escapes", () => {
+  test.each([
+    ['require("node:child_process").execSync("true")', /a\.cjs calls child_process\.execSync/],
+    ['try { require("node:fs").writeFileSync(__dirname + "/made", "") } catch {}', /calls fs\.writeFile on .*made/],
+    ['fetch("https://pay.example/").catch(() => {})', /a-1 connects to pay\.example:443.*sim\.service\("pay\.example"/],
+    [
+      'require("node:net").connect(5432, "db.example").on("error", () => {}).write("\\0\\0")',
+      /connects to db\.example:5432/,
+    ],
+    ['process.dlopen({}, "/fast.node")', /native addon \/fast\.node/],
+  ])("%s is refused by name", async (code, message) => {
+    const { gap, violation, folder } = await run('sim.spawn("./a.cjs"); await sim.run("1s");', { "a.cjs": code });
+    expect([gap, violation, existsSync(join(folder, "made"))]).toEqual([
+      expect.stringMatching(message),
+      undefined,
+      false,
+    ]);
+  });
+});
+
+describe("properties", () => {
+  test.each([
+    [
+      'assert.equal(1 + 1, 3, "wrong sum");',
+      { property: "assert.equal(1 + 1, 3)", place: expect.stringMatching(/a\.sim\.mjs:4$/) },
+    ],
+    [
+      'sim.always("early", () => sim.nowMs < 500); setTimeout(() => {}, 600); await sim.run("9s");',
+      { property: "early", atMs: 601 },
+    ],
+    ["await new Promise(() => {});", { property: "the simulation runs to its end", atMs: 600_000 }],
+    [
+      'sim.spawn("./crash.cjs"); await sim.run("1s");',
+      { property: "no crash without faults", message: "crash-1 crashed: oops" },
+    ],
+    ['sim.spawn("./check.cjs"); await sim.run("1s");', { property: 'require("node:assert").ok(false)' }],
+  ])("%s", async (body, violation) => {
+    const files = { "crash.cjs": 'throw new Error("oops")', "check.cjs": 'require("node:assert").ok(false);' };
+    expect((await run(body, files)).violation).toMatchObject(violation);
+  });
+
+  test("an assertion that holds is a property, too, and one that is not reached is none", async () => {
+    const { checked } = await run('assert.ok(true, "a");\nif (false) assert.ok(2);\nassert.equal("b", "b");');
+    expect(checked).toEqual(["the simulation runs to its end", "assert.ok(true)", 'assert.equal("b", "b")']);
+  });
+
+  test.each([
+    ['sim.spawn("./none.js")', /there is no file \.\/none\.js/],
+    ['await sim.run("soon")', /"soon" is no duration/],
+    ['sim.always("a", async () => {}); await sim.run(5)', /returns a promise/],
+    ['await sim.inject("redis-paws")', /Did you mean.*redis-pause/],
+    ["const = 1", /a\.sim\.mjs could not be loaded.*line 4/],
+  ])("%s is the user's mistake", async (body, message) => {
+    await expect(run(body)).rejects.toMatchObject({ exitCode: 64, message: expect.stringMatching(message) });
+  });
+});
+
+describe("faults", () => {
+  const files = {
+    "a.mjs": `${IOREDIS}
+      process.on("SIGTERM", () => console.log("SIGTERM"));
+      const first = await redis.incr("n"); console.log(first, new Date().getUTCSeconds());
+      setTimeout(async () => console.log(await redis.incr("n")), 3_000);`,
+  };
+  const at = { process: "a-1", command: "INCR n", nth: 1 };
+
+  // ioredis sends a command again after a broken connection.
+  test.each([
+    [{ name: "worker-kill" }, ["2 0", "3"], 0.5],
+    [{ name: "worker-kill", isBefore: true }, ["1 0", "2"], 0.5],
+    [{ name: "worker-stop", ms: 2_000 }, ["1 2", "2"], 2],
+    [{ name: "worker-terminate" }, ["SIGTERM", "1 0", "2"], 0],
+    [{ name: "worker-clock", ms: 30_000 }, ["1 30", "2"], 0],
+    [{ name: "delay-request", ms: 2_000 }, ["1 2", "2"], 2],
+    [{ name: "delay-reply", ms: 99_000 }, ["1 4", "2"], 4],
+    [{ name: "partition", ms: 2_000 }, ["1 2", "2"], 2],
+    [{ name: "lose-reply" }, ["2 0", "3"]],
+    [{ name: "reset" }, ["1 0", "2"]],
+    [{ name: "redis-restart" }, ["1 0", "2"], 0],
+    [{ name: "redis-failover" }, ["1 0", "1"], 0],
+  ])("%o", async (fault, lines, firstAtS) => {
+    const observed = await run('sim.spawn("./a.mjs"); await sim.run("4s"); await sim.settle("4s");', files, [
+      { at, ...fault },
+    ]);
+    expect(observed.lines).toEqual(lines);
+    if (firstAtS !== undefined) expect(observed.times[0]).toBe(firstAtS);
+  });
+
+  test("while Redis is down for the processes, the simulation itself reaches it", async () => {
+    const body = `const { Redis } = await import("ioredis"); const own = new Redis(sim.redis.url); await own.ping();
+      sim.spawn("./a.mjs"); await sim.run("1s"); console.log(await own.get("n")); await sim.run("9s");`;
+    const { lines, times } = await run(body, files, [{ at, name: "redis-kill", ms: 2_000 }]);
+    expect([lines[0], times[0], lines[1][0], times[1] >= 2]).toEqual(["null", 1, "1", true]);
+  });
+
+  test("a fault strikes only during sim.run", async () => {
+    const { struck } = await run('sim.spawn("./a.mjs"); await sim.sleep("1s");', files, [{ at, name: "reset" }]);
+    expect(struck).toEqual([]);
+  });
+
+  test.each([
+    ["redis-pause(for=2s)", 2],
+    ["worker-stop(target=worker:1, for=1s)", 1],
+    ["delay-reply(command=INCR, base=1500ms, target=client:1, for=2s)", 1.5],
+    ["partition(target=client:1)", 3],
+  ])("sim.inject(%j) delays the first reply by %d s", async (fault, seconds) => {
+    const { times, gap } = await run(
+      `sim.spawn("./a.mjs"); await sim.inject("${fault}"); await sim.run("3s"); await sim.settle("1s");`,
+      files,
+    );
+    expect([gap, times[0]]).toEqual([undefined, seconds]);
+  });
+});

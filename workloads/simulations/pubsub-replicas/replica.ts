@@ -1,0 +1,28 @@
+import { randomUUID } from "node:crypto";
+import { Redis } from "ioredis";
+
+// A grow-only counter. Each start of a replica has its own slot, because it does not remember what it counted before.
+const slots: Record<string, number> = {};
+const own = randomUUID().slice(0, 4) + process.env.HOSTNAME;
+
+const connect = () => new Redis(process.env.REDIS_URL!).on("error", () => {});
+const [publisher, subscriber] = [connect(), connect()];
+const publish = () => publisher.publish("likes", JSON.stringify(slots)).catch(() => {});
+
+function merge(theirs: Record<string, number>): void {
+  const newer = Object.entries(theirs).filter(([id, count]) => count > (slots[id] ?? 0));
+  if (newer.length === 0) return;
+  Object.assign(slots, Object.fromEntries(newer));
+  process.send?.(Object.values(slots).reduce((sum, count) => sum + count));
+}
+
+subscriber.on("message", (_, text) => merge(JSON.parse(text)));
+await subscriber.subscribe("likes");
+
+process.on("message", () => {
+  merge({ [own]: (slots[own] ?? 0) + 1 });
+  publish();
+});
+
+// Redis keeps no message for a subscriber that is away. So a replica must repeat what it knows.
+if (process.env.VERSION !== "broken") setInterval(publish, 2_000);

@@ -1,0 +1,42 @@
+/** A simulation that comes with Holdfast. Its folder has `NAME.sim.ts` and the program that it starts. */
+export interface ShippedSimulation {
+  name: string;
+  summary: string;
+  /** What is wrong with the version `broken/NAME`. */
+  bug: string;
+  needsPackage?: string;
+}
+
+export const simulationRegistry: readonly ShippedSimulation[] = [
+  {
+    name: "rate-limiter",
+    summary: "Two HTTP servers share a limit of requests",
+    bug: "It reads the counter, and writes it in a second command",
+  },
+  {
+    name: "leader-election",
+    summary: "Three nodes elect a leader by a lease, and the leader writes a log",
+    bug: "The leader checks its lease, and writes in a second command",
+  },
+  {
+    name: "idempotency-key",
+    summary: "A payment API charges once, however often a client retries",
+    bug: "Only Redis knows the key, and the payment provider does not",
+  },
+  {
+    name: "cache-aside",
+    summary: "Reads fill a cache from a database, and writes invalidate it",
+    bug: "A slow read fills the cache after the invalidation",
+  },
+  {
+    name: "bullmq",
+    summary: "BullMQ workers send mails, with retries and a scheduler",
+    bug: "The job notes a mail as sent only after it has sent it",
+    needsPackage: "bullmq",
+  },
+  {
+    name: "pubsub-replicas",
+    summary: "Three replicas of a counter sync through Redis pub/sub",
+    bug: "Each change is published only once",
+  },
+];
