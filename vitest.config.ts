@@ -23,7 +23,7 @@ const long = ["test/**/*.long.test.ts"];
 const maxWorkers = 3;
 
 /** The files that take longest. They begin first, so that none of them is still running alone when all others are done. */
-const longest = ["lock", "app", "explore", "sound-locks", "lock-ends", "cli", "converge-trouble", "lock-triggers"];
+const longest = ["lock", "app", "explore", "sound-locks", "lock-ends", "cli", "lock-triggers"];
 
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {

@@ -1,4 +1,5 @@
 import { ORACLES } from "../../harness/converge/oracles/registry.ts";
+import { propertyOfOracle } from "../../harness/converge/properties.ts";
 import { checkRegistry } from "../../harness/lock/checks/registry.ts";
 import { zoo } from "../../workloads/crdts/zoo.ts";
 import { code, page, sentence, table } from "./markdown.ts";
@@ -30,14 +31,14 @@ export function oraclesPage(): string {
     Object.entries(zoo).flatMap(([name, [, , ...oracles]]) => (oracles.some((one) => one === oracle) ? [name] : []));
   return page(
     "Oracles",
-    "What judges replicas, in the order in which they are asked: the first that speaks gives a failure its name. [oracles.md](../oracles.md) says what they compare with.",
+    "What judges replicas, in the order in which they are asked: the first that speaks gives a failure its name. [Replicas](../replicas.md#properties) says what they compare with.",
     [
       table(
-        ["oracle", "it speaks when", "what helps", "asked", "in the zoo it catches"],
-        ORACLES.map(({ name, summary, fix, tier }) => [
+        ["oracle", "it speaks when", "property", "asked", "in the zoo it catches"],
+        ORACLES.map(({ name, summary, tier }) => [
           code(name),
           summary,
-          fix,
+          propertyOfOracle(name),
           tiers[tier] ?? tier,
           mutantsOf(name).map(code).join(", "),
         ]),

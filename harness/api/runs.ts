@@ -8,6 +8,7 @@ import type { convergeOptions } from "../converge/options.ts";
 import { type AnyContent, type Format1File, parseReplayFile, type ReplayFile } from "../converge/replay-file.ts";
 import { type RunReplayOptions, runReplay } from "../converge/run-converge.ts";
 import type { Counterexample } from "../converge/search/counterexample.ts";
+import { REGION_IDS } from "../converge/world/region.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
 import { readTextFile } from "../core/text-file.ts";
 import type { KnownDefect, WrittenSchedule } from "../lock/explore/schedule.ts";
@@ -273,7 +274,9 @@ export async function replay(
   const { cwd: _, ...options } = given;
   const { stored, path } = read(counterexample, cwd);
   const outcome = await runReplay(crdtOfCounterexample(stored.crdt, path, cwd), stored, options);
-  return outcome.oracle === "" ? { failure: undefined } : { failure: outcome, message: exampleSentence(outcome) };
+  return outcome.oracle === ""
+    ? { failure: undefined }
+    : { failure: outcome, message: exampleSentence(outcome, REGION_IDS) };
 }
 
 function read(counterexample: AnyContent | string | URL, cwd: string): { stored: AnyContent; path?: string } {

@@ -10,7 +10,7 @@ import type { Field, Operation } from "./crdt-fields.ts";
  *   such states. If a merge changes nothing, it returns the same object. This is fast, because nothing is copied.
  * - *mutable*: the replica has a document of a library. Messages and saved states are bytes.
  *
- * All functions are synchronous. Load packages and WebAssembly in `createAdapter`, which may be asynchronous.
+ * Load packages and WebAssembly in `createAdapter`. If other functions return promises, the type is `AsyncCrdtAdapter`.
  * @typeParam Message a message over the network, in any encoding
  * @typeParam Saved what a replica saves: bytes, text, or immutable plain data that shares no object with the live state
  * @typeParam Version what a replica has seen, such as a version vector or the heads of a document
@@ -31,6 +31,11 @@ export interface CrdtAdapter<Message = unknown, Saved = unknown, Version = unkno
    * Default: all regions are alike.
    */
   server?: boolean;
+  /**
+   * True: the server may hide, hold back or forget a write that it has not acknowledged yet. False: it saves and passes on each write as
+   * soon as it has received it. Default: a few pushes before the search find out.
+   */
+  writesLate?: boolean;
   /**
    * An operation can depend on earlier operations, its causes. This says what a replica shows while some causes are missing:
    * - `applied` (default): every operation that it received. Also for state-based types, whose messages always have all causes.
@@ -62,9 +67,9 @@ export interface CrdtAdapter<Message = unknown, Saved = unknown, Version = unkno
   canon?: (value: unknown) => unknown;
   /** In schedules of the deep tier, one message in eight is encoded and decoded again. */
   codec?: { encode(message: Message): Uint8Array | string; decode(encoded: Uint8Array | string): Message };
-  /** For types with a hybrid logical clock. The HLC oracles test it. */
+  /** For types with a hybrid logical clock. The HLC oracles test it if the replicas have `stamp`. */
   hlc?: {
-    /** If a received timestamp is further ahead of the wall clock than this, in ms, the replica refuses it with CLOCK_DRIFT. */
+    /** If a received timestamp is further ahead of the wall clock than this, in ms, the replica returns CLOCK_DRIFT or throws. */
     maxDriftMs: number;
     /** The timestamp in a message with which the receiver updates its clock. Undefined: the message has none. */
     messageStamp(message: Message): Stamp | undefined;
@@ -128,6 +133,46 @@ export interface Replica<Message = unknown, Saved = unknown, Version = unknown> 
   rights?(field: string, key: string): number;
   /** Changes a received message before it is passed on to a third region. Absent: it is passed on unchanged. */
   forward?(message: Message): Message;
+}
+
+export type Awaitable<Value> = Value | PromiseLike<Value>;
+
+/**
+ * A `CrdtAdapter` whose functions may return promises. The runner waits for each before it calls the next, so a seed still decides the
+ * whole schedule. A promise must settle only when its work is done.
+ */
+export interface AsyncCrdtAdapter<Message = unknown, Saved = unknown, Version = unknown>
+  extends Omit<CrdtAdapter<Message, Saved, Version>, "genesis" | "codec" | "hlc" | "oracles" | "create" | "load"> {
+  genesis?: () => Awaitable<Saved>;
+  codec?: {
+    encode(message: Message): Awaitable<Uint8Array | string>;
+    decode(encoded: Uint8Array | string): Awaitable<Message>;
+  };
+  hlc?: { maxDriftMs: number; messageStamp(message: Message): Awaitable<Stamp | undefined> };
+  oracles?: readonly (Omit<OwnOracle, "check"> & { check(facts: OracleFacts): Awaitable<string | undefined> })[];
+  create(context: ReplicaContext<Saved>): Awaitable<AsyncReplica<Message, Saved, Version>>;
+  load(
+    saved: Saved,
+    context: ReplicaContext<Saved>,
+    lost: Loss | undefined,
+  ): Awaitable<AsyncReplica<Message, Saved, Version>>;
+}
+
+/** A `Replica` whose functions may return promises. `value`, `state`, `version`, `stamp`, `tombstones` and `rights` do so always or never. */
+export interface AsyncReplica<Message = unknown, Saved = unknown, Version = unknown> {
+  apply(operation: Operation): Awaitable<string | undefined>;
+  export(encoding: string, request: ExportRequest<Version>): Awaitable<Message | undefined>;
+  receive(message: Message): Awaitable<string | undefined>;
+  value(): unknown;
+  save(): Awaitable<Saved>;
+  state?(): unknown;
+  fork?(context: ReplicaContext<Saved>): Awaitable<AsyncReplica<Message, Saved, Version>>;
+  version?(): Awaitable<Version>;
+  collect?(cut: StableCut<Version>): unknown;
+  tombstones?(): Awaitable<number>;
+  stamp?(): Awaitable<Stamp | undefined>;
+  rights?(field: string, key: string): Awaitable<number>;
+  forward?(message: Message): Awaitable<Message>;
 }
 
 /** One way to make a message from the state of a replica. */
@@ -245,12 +290,12 @@ export interface PackageSource {
 }
 
 /** The exports of a CRDT module, by name or in the default export. */
-export interface CrdtModule {
+export interface CrdtModule<Adapter extends AsyncCrdtAdapter = CrdtAdapter> {
   /**
    * @param options the options from `--crdt-args` or the configuration
    * @param source only for built-in adapters: the version of the npm package to use. Absent: the installed one
    */
-  createAdapter(options: Readonly<Record<string, unknown>>, source?: PackageSource): CrdtAdapter | Promise<CrdtAdapter>;
+  createAdapter(options: Readonly<Record<string, unknown>>, source?: PackageSource): Adapter | Promise<Adapter>;
   /**
    * The options of `createAdapter`, with a sentence for each. Other names are then refused. Absent: all options are passed on, or none if
    * `createAdapter` has no parameter.
@@ -259,7 +304,9 @@ export interface CrdtModule {
 }
 
 /** Gives a CRDT module its types: `export default defineCrdt({ createAdapter: () => ({ name: "mine", ... }) })`. */
-export function defineCrdt(module: CrdtModule): CrdtModule {
+export function defineCrdt(module: CrdtModule): CrdtModule;
+export function defineCrdt(module: CrdtModule<AsyncCrdtAdapter>): CrdtModule<AsyncCrdtAdapter>;
+export function defineCrdt(module: CrdtModule<AsyncCrdtAdapter>): CrdtModule<AsyncCrdtAdapter> {
   return module;
 }
 

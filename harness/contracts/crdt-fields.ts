@@ -7,8 +7,7 @@
  *     fields: [{ name: "stock", type: "counter" }]                       value() -> { stock: 7 }
  *     fields: [{ name: "sets", type: "set", keys: ["tags"] }]            value() -> { sets: { tags: ["new", "sale"] } }
  *
- * A field that nobody wrote can be missing. A register without a value must be missing: `{ title: undefined }` means that somebody wrote
- * `undefined`. If the library cannot tell the two apart, say so with `canon`.
+ * A field that nobody wrote can be missing. A register without a value must be missing, or show its `default`.
  */
 export type Field =
   | RegisterField
@@ -49,11 +48,13 @@ export interface RegisterField extends FieldBase {
    * have the same rule: a maximal write must show.
    */
   conflict: "lww" | "any" | "multi-value";
-  /** Special values, which schedules use besides the values from `fresh`. Default: DEFAULT_VALUES. `[]`: only values from `fresh`. */
+  /** What may show while the register has no value: before its first write, and after a deletion. Default: it is missing. */
+  default?: unknown;
+  /** Special values, which schedules use besides the values from `fresh`. Default: those of DEFAULT_VALUES that the type supports. */
   values?: readonly unknown[];
   /** Makes the n-th value of a schedule. All must be different. Default: the number n itself. */
   fresh?: (n: number) => unknown;
-  /** False: the field has no `delete`. Default: true. */
+  /** False: the field has no `delete`. Default: it has, if one replica can delete. */
   deletable?: boolean;
 }
 
@@ -62,6 +63,7 @@ export interface MapField extends FieldBase {
   type: "map";
   keys: readonly string[];
   conflict: "lww" | "any" | "multi-value";
+  default?: unknown;
   values?: readonly unknown[];
   fresh?: (n: number) => unknown;
   deletable?: boolean;
@@ -80,7 +82,7 @@ export interface SetField extends FieldBase {
   conflict: "add-wins" | "remove-wins";
   /** Default: DEFAULT_ELEMENTS. A schedule uses one or two of them. */
   elements?: readonly string[];
-  /** False: the field has no `remove` (a grow-only set). Default: true. */
+  /** False: the field has no `remove` (a grow-only set). Default: it has, if one replica can remove. */
   removable?: boolean;
 }
 
@@ -88,7 +90,7 @@ export interface SetField extends FieldBase {
 export interface CounterField extends FieldBase {
   type: "counter";
   initial?: number;
-  /** False: all increments are positive (a grow-only counter). Default: true. */
+  /** False: all increments are positive (a grow-only counter). Default: they are not, if one replica can subtract. */
   decrements?: boolean;
   /** True: the counter also has the operation `reset`, which undoes exactly the increments that it has seen. Default: false. */
   resets?: boolean;

@@ -1,12 +1,16 @@
 // What the run of each CRDT gets and gives. Random schedules, the exhaustive search and the zoo all use these types.
+
 import type { Status } from "../results/common-schema.ts";
-import type { ConvergeCrdt } from "../results/converge-schema.ts";
+import type { ConvergeCrdt, ConvergeResult } from "../results/converge-schema.ts";
 import type { DecidedPlan } from "./plan.ts";
+import { GARBAGE_COLLECTION } from "./properties.ts";
 import type { CounterexampleFile, ReplayContent } from "./replay-file.ts";
 import type { StartThread } from "./threads/replica-thread.ts";
+import type { AdapterFacts } from "./threads/replica-worker.ts";
+import type { Coverage } from "./world/coverage.ts";
 
 /** What was run and found: the converge part of a result, and the replay files that belong to it. */
-export interface ConvergeRun {
+export interface ConvergeRun extends Pick<ConvergeResult, "properties" | "leftOut" | "limits"> {
   mode: DecidedPlan["mode"];
   seed: number;
   threads: number;
@@ -27,6 +31,21 @@ export interface CrdtRun {
   interrupted: boolean;
   /** True: the machine was too busy for a verdict. */
   wasStarved?: boolean;
+}
+
+/** The fields of a result that say what was tested. */
+export function coverageOf(facts: AdapterFacts, coverage: Coverage) {
+  return {
+    events: coverage.total,
+    histogram: coverage.histogram(),
+    sometimes: coverage.sometimesCounts(facts.sometimes),
+    alwaysRefused: coverage.alwaysRefused().filter((kind) => !facts.knownRefusals.includes(kind)),
+    writesWaitFor: facts.writesWaitFor,
+    untested: [...facts.untested],
+    // Only deep schedules count tombstones, and a single schedule or an exhaustive search may have none.
+    offers: facts.offers.filter((name) => name !== GARBAGE_COLLECTION || coverage.deepSchedules > 0),
+    writesLate: facts.writesLate || undefined,
+  } satisfies Partial<ConvergeCrdt>;
 }
 
 /** What the runs of all CRDTs have in common. */

@@ -1,13 +1,14 @@
 import { z } from "zod";
-import type { CrdtAdapter } from "../contracts/crdt-adapter.ts";
 import { DEFAULT_ELEMENTS, DEFAULT_VALUES, type Field } from "../contracts/crdt-fields.ts";
 import { Random } from "../core/random-stream.ts";
 import { asItems, readView } from "./oracles/views.ts";
 import { KIND } from "./schedule/schedule.ts";
+import { type Task, wait } from "./task.ts";
 import { storeValue } from "./values.ts";
 import { EVENTS } from "./world/events.ts";
 import { type RecordedStep, type Recording, recordStep } from "./world/recorded-steps.ts";
 import { REGION_IDS } from "./world/region.ts";
+import type { PreparedAdapter } from "./world/replica.ts";
 import { Runner } from "./world/runner.ts";
 import type { World } from "./world/world.ts";
 
@@ -55,7 +56,7 @@ export const eventsIn = ({ schedule }: Integers): number => schedule.length / WI
 const NOTHING: RecordedStep = { event: "deliver", message: -1 };
 
 /** The steps of the counterexample, up to the one that fails. */
-export function recordIntegers(adapter: CrdtAdapter, file: Integers, heartbeat?: Int32Array): Recording {
+export function* recordIntegers(adapter: PreparedAdapter, file: Integers, heartbeat?: Int32Array): Task<Recording> {
   const { regions, deep, all, schedule } = file;
   const [pool = 0, finish = 0, , random = 0] = schedule;
   const encodings = ENCODINGS.get(file.crdt.argument)?.split(" ") ?? adapter.encodings.map(({ name }) => name);
@@ -68,19 +69,21 @@ export function recordIntegers(adapter: CrdtAdapter, file: Integers, heartbeat?:
   const steps = Array<RecordedStep>(events).fill({ event: "operation", region: "", kind: "", field: "" });
   const recording = { regions, deep, all, cells, encodings, finish, random, steps };
   let decided = 0;
-  runner.replay(recording, {
-    skipsFinish: true,
-    before(event) {
-      const [kind = 0, a = 0, b = 0, c = 0] = schedule.slice(WIDTH * (event + 1));
-      steps[event] = stepOf(runner.world, operations, KINDS[kind]!, [a, b, c]) ?? NOTHING;
-      decided++;
-    },
-    after(event, didSomething) {
-      const step = steps[event]!;
-      if (!didSomething) steps[event] = NOTHING;
-      else if (step.event === "operation" && runner.world.action.refusal !== undefined) step.refused = true;
-    },
-  });
+  yield* wait(
+    runner.replay(recording, {
+      skipsFinish: true,
+      before(event) {
+        const [kind = 0, a = 0, b = 0, c = 0] = schedule.slice(WIDTH * (event + 1));
+        steps[event] = stepOf(runner.world, operations, KINDS[kind]!, [a, b, c]) ?? NOTHING;
+        decided++;
+      },
+      after(event, didSomething) {
+        const step = steps[event]!;
+        if (!didSomething) steps[event] = NOTHING;
+        else if (step.event === "operation" && runner.world.action.refusal !== undefined) step.refused = true;
+      },
+    }),
+  );
   return { ...recording, steps: steps.slice(0, decided).filter((step) => step !== NOTHING) };
 }
 

@@ -1,6 +1,7 @@
 import { builtFile } from "../core/folders.ts";
 import { installVersions } from "./adapter/load-adapter.ts";
 import type { ConvergeProgress, ConvergeRun, CrdtRun, RunContext } from "./crdt-run.ts";
+import { coverageOf } from "./crdt-run.ts";
 import { eventsIn } from "./format-1.ts";
 import { share } from "./merge-shards.ts";
 import { convergeDefaults } from "./options.ts";
@@ -47,13 +48,11 @@ export async function runConverge(options: ConvergeOptions): Promise<ConvergeRun
   const startedMs = performance.now();
   const context: RunContext = { plan, startThread: startThreadFor(plan, unguarded), signal, onProgress, onDone };
   const runs = plan.mode === "zoo" ? await runZoo(context) : await runOneByOne(context);
-  const { status, statusReason } = judgeOutcome(runs, plan);
   return {
     mode: plan.mode,
     seed: plan.seed,
     threads: plan.threads,
-    status,
-    statusReason,
+    ...judgeOutcome(runs, plan),
     crdts: runs.map(({ crdt }) => crdt),
     warnings: runs.flatMap(({ warnings }) => warnings),
     durationMs: performance.now() - startedMs,
@@ -123,20 +122,19 @@ function crdtRunOf(ref: CrdtRef, plan: DecidedPlan, report: CampaignReport): Crd
       regions,
       regionIds: REGION_IDS.slice(0, regions),
       schedules,
-      events: coverage.total,
+      ...coverageOf(report.facts, coverage),
       schedulesPerSecond: elapsedMs > 0 ? Math.round((schedules / elapsedMs) * 1_000) : 0,
       elapsedMs,
-      histogram: coverage.histogram(),
-      sometimes: coverage.sometimesCounts(report.facts.sometimes),
       failed,
       failures,
-      alwaysRefused: coverage.alwaysRefused(),
       speeds: [...speeds],
-      writesWaitFor: report.facts.writesWaitFor,
-      untested: [...report.facts.untested],
     },
     files,
-    warnings: [...warningsOf(ref, report), ...cutShortWarnings(ref, failures)],
+    warnings: [
+      ...report.facts.warnings.map((warning) => `${ref.name}: ${warning}`),
+      ...warningsOf(ref, report),
+      ...cutShortWarnings(ref, failures),
+    ],
     interrupted: report.interrupted,
     wasStarved: report.wasStarved,
   };

@@ -2,6 +2,7 @@ import { UsageError } from "../core/errors.ts";
 import type { ConvergeCrdt } from "../results/converge-schema.ts";
 import { addCountsByName, sum } from "../statistics/sums.ts";
 import type { CrdtRun, RunContext } from "./crdt-run.ts";
+import { coverageOf } from "./crdt-run.ts";
 import type { CrdtRef } from "./plan.ts";
 import type { Estimate, ExhaustiveOptions, ExhaustiveReport } from "./search/exhaustive-search.ts";
 import { crashOf, MAX_BROKEN } from "./search/found-failures.ts";
@@ -12,7 +13,8 @@ import {
   reportFailures,
   shrinkTimeMs,
 } from "./threads/failures.ts";
-import { type PooledThread, type ReplicaThread, ThreadPool } from "./threads/replica-thread.ts";
+import { withOpenPool } from "./threads/open-pool.ts";
+import type { PooledThread, ThreadPool } from "./threads/replica-thread.ts";
 import type { AdapterFacts } from "./threads/replica-worker.ts";
 import { Coverage } from "./world/coverage.ts";
 import { absoluteNowMs, BrokenThread } from "./world/heartbeat.ts";
@@ -23,19 +25,13 @@ const LONGEST_S = 7 * 24 * 3_600;
 
 /** Runs one CRDT through every schedule up to a depth, or until the time limit. */
 export async function runExhaustive(ref: CrdtRef, number: number, context: RunContext): Promise<CrdtRun> {
-  const { plan, startThread, signal } = context;
+  const { plan, signal } = context;
   const { timeMs } = plan;
   const { depth, symmetry = true, alphabet = "standard" } = plan.exhaustive!;
   const regions = plan.regions!;
   const threads = Math.max(1, plan.threads);
   const search: ExhaustiveOptions = { depth, symmetry, alphabet, regions, allOracles: plan.oracles === "all" };
-  let facts: AdapterFacts | undefined;
-  const open = async (thread: ReplicaThread) => {
-    facts = await thread.call("open", ref, plan);
-  };
-  const pool = new ThreadPool(startThread, open, signal);
-  try {
-    await pool.start(threads);
+  return await withOpenPool(ref, plan, context, async (pool, facts) => {
     const untilMs = timeMs === undefined ? undefined : absoluteNowMs() + timeMs;
     const estimate = await estimated(pool.threads[0]!, search, timeMs);
     if (timeMs === undefined && estimate !== undefined && !signal?.aborted) refuseEndless(estimate, search, threads);
@@ -48,10 +44,8 @@ export async function runExhaustive(ref: CrdtRef, number: number, context: RunCo
       signal,
       untilMs: untilMs === undefined ? undefined : untilMs + shrinkTimeMs(timeMs!),
     });
-    return crdtRunOf(ref, context, search, { facts: facts!, estimate, ...searched, elapsedMs, reported });
-  } finally {
-    await pool.close();
-  }
+    return crdtRunOf(ref, context, search, { facts, estimate, ...searched, elapsedMs, reported });
+  });
 }
 
 /** Estimates the size of the search. Undefined: a schedule hung or ended its thread. Reporting this is left to the search. */
@@ -108,16 +102,11 @@ function crdtRunOf(
     regions: search.regions,
     regionIds: REGION_IDS.slice(0, search.regions),
     schedules,
-    events: coverage.total,
+    ...coverageOf(facts, coverage),
     schedulesPerSecond: elapsedMs > 0 ? Math.round((schedules / elapsedMs) * 1_000) : 0,
     elapsedMs,
-    histogram: coverage.histogram(),
-    sometimes: coverage.sometimesCounts(facts.sometimes),
     failed,
     failures,
-    alwaysRefused: coverage.alwaysRefused(),
-    writesWaitFor: facts.writesWaitFor,
-    untested: [...facts.untested],
     exhaustive: {
       depth: search.depth,
       schedules,
@@ -128,7 +117,11 @@ function crdtRunOf(
       notes: [...(exhausted ? [] : [howFar(partsWhole)]), ...notesOf(search, reports)],
     },
   };
-  const warnings = [...hungWarnings(ref, broken), ...cutShortWarnings(ref, failures)];
+  const warnings = [
+    ...facts.warnings.map((warning) => `${ref.name}: ${warning}`),
+    ...hungWarnings(ref, broken),
+    ...cutShortWarnings(ref, failures),
+  ];
   return { crdt, files, warnings, interrupted: !exhausted && (signal?.aborted ?? false) };
 }
 

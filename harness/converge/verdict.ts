@@ -1,65 +1,65 @@
 import type { Status } from "../results/common-schema.ts";
 import type { ConvergeResult } from "../results/converge-schema.ts";
 import { sum } from "../statistics/sums.ts";
+import { verdictOf } from "../verdict/verdict.ts";
 import type { ConvergeRun, CrdtRun } from "./crdt-run.ts";
-import { ORACLES } from "./oracles/registry.ts";
 import type { DecidedPlan } from "./plan.ts";
+import { classOfOracle, propertiesOf, RIGHT_VALUES } from "./properties.ts";
+
+type Outcome = Pick<ConvergeRun, "status" | "statusReason" | "properties" | "leftOut" | "limits">;
 
 /** The verdict on a whole run, and why. */
 export function judgeOutcome(
   runs: readonly CrdtRun[],
   { mode, crdts, shard }: Pick<DecidedPlan, "mode" | "crdts"> & Partial<Pick<DecidedPlan, "shard">>,
-): { status: Status; statusReason: string } {
+): Outcome {
   const interrupted = runs.some((run) => run.interrupted) || runs.length < crdts.length;
   if (mode === "zoo") return judgeZoo(runs, interrupted);
-  const failed = runs.filter(({ crdt }) => crdt.failures.length > 0);
-  if (failed.length > 0) {
+  const properties = runs.flatMap((run) => propertiesOf(run.crdt, (name) => whyNotTested(run, name)));
+  const table = { properties, leftOut: runs.flatMap(leftOutOf), limits: runs.flatMap(limitsOf) };
+  const status = verdictOf(properties);
+  if (status === "failed") {
+    const failed = runs.filter(({ crdt }) => Object.keys(crdt.failed).length > 0);
     const each = failed.map(({ crdt }) => `${crdt.name}: ${Object.keys(crdt.failed).join(", ")}`);
     const rest = interrupted ? " It was interrupted." : `${endedEarly(runs)}${fewerThanAsked(runs)}`;
-    return { status: "failed", statusReason: `${each.join("; ")}.${rest}` };
+    return { ...table, status, statusReason: `${each.join("; ")}.${rest}` };
   }
   if (interrupted) {
     const ran = sum(runs, ({ crdt }) => crdt.schedules);
     const reason = `Interrupted after ${ran} schedules, none of which failed.${endedEarly(runs)}${fewerThanAsked(runs)}`;
-    return { status: "interrupted", statusReason: reason };
+    return { ...table, status: "interrupted", statusReason: reason };
   }
-  const idle = runs.filter(({ crdt }) => crdt.schedules === 0 || crdt.events === 0).map(({ crdt }) => crdt.name);
-  if (idle.length > 0) {
-    return {
-      status: "unknown",
-      statusReason: `No step of ${idle.join(", ")} ran: give it more time, schedules or operations.`,
-    };
+  if (status === "unknown") {
+    const reasons = properties.flatMap((property) => (property.state === "not tested" ? [property.message] : []));
+    return { ...table, status, statusReason: `${[...new Set(reasons)].join(" ")} Nothing failed.` };
   }
-  const starved = runs.find(({ wasStarved }) => wasStarved)?.crdt;
-  if (starved) {
-    const ran = `Only ${count(starved.schedules)} schedules of ${starved.name} ran, and none failed.`;
-    return { status: "unknown", statusReason: `The machine was too busy. ${ran} Set their number with --schedules.` };
-  }
-  const refusing = runs.find(({ crdt }) => (crdt.alwaysRefused ?? []).length > 0)?.crdt;
-  if (refusing) {
-    const kinds = refusing.alwaysRefused!.map((kind) => `"${kind}"`).join(", ");
-    return {
-      status: "unknown",
-      statusReason: `${refusing.name} refused every operation of the kind ${kinds}. So nothing is known of them. Leave them out of its fields, or let apply() accept them. Nothing else failed.`,
-    };
-  }
-  const early = endedEarly(runs);
-  if (early !== "") return { status: "unknown", statusReason: `${early.trim()} Nothing failed until then.` };
   const part = shard === undefined || shard.count === 1 ? "" : ` This was part ${shard.index + 1} of ${shard.count}.`;
-  return {
-    status: "passed",
-    statusReason: `All checks passed, after every step and at the end.${part}${untested(runs)}${fewerThanAsked(runs)}${tooFew(runs)}`,
-  };
+  const statusReason = `All checks passed, after every step and at the end.${part}${fewerThanAsked(runs)}${tooFew(runs)}`;
+  return { ...table, status, statusReason };
 }
 
-/** What a type declares not to survive. */
-const untested = (runs: readonly Pick<CrdtRun, "crdt">[]): string =>
-  runs
-    .filter(({ crdt }) => (crdt.untested ?? []).length > 0)
-    .map(
-      ({ crdt: { name, untested: declared } }) => ` Not tested, because ${name} declares it: ${declared!.join(", ")}.`,
-    )
-    .join("");
+function whyNotTested(run: CrdtRun, property: string): string | undefined {
+  const { name, schedules, events, alwaysRefused = [] } = run.crdt;
+  if (run.interrupted) return "The run was interrupted.";
+  if (schedules === 0 || (events === 0 && Object.keys(run.crdt.failed).length === 0))
+    return `No step of ${name} ran: give it more time, schedules or operations.`;
+  if (run.wasStarved) {
+    return `The machine was too busy. Only ${count(schedules)} schedules of ${name} ran. Set their number with --schedules.`;
+  }
+  if (property === RIGHT_VALUES && alwaysRefused.length > 0) {
+    const kinds = alwaysRefused.map((kind) => `"${kind}"`).join(", ");
+    return `${name} refused every operation of the kind ${kinds}. So nothing is known of them. Leave them out of its fields, or let apply() accept them.`;
+  }
+  return endedEarly([run]).trim() || undefined;
+}
+
+const leftOutOf = ({ crdt: { name, untested = [] } }: CrdtRun): string[] =>
+  untested.length === 0 ? [] : [`what ${name} rules out with ${untested.join(", ")}`];
+
+const limitsOf = ({ crdt: { name, writesLate } }: CrdtRun) =>
+  writesLate
+    ? [{ arm: name, message: "The server writes late, so it may forget a write that it has not acknowledged." }]
+    : [];
 
 /** For unfinished searches: how much of the space was searched. */
 function endedEarly(runs: readonly Pick<CrdtRun, "crdt">[]): string {
@@ -137,7 +137,7 @@ function brokenOf({ name, failed, failures }: ConvergeRun["crdts"][number]): Fin
     const shown = first ? ` Expected ${first.expected}; it shows ${first.actual}.` : "";
     return {
       check: oracle,
-      class: ORACLES.find((known) => known.name === oracle)?.title ?? "an oracle of its own objects",
+      class: classOfOracle(oracle),
       arm: name,
       count,
       evidence: [],

@@ -38,7 +38,7 @@ const WITH_REASON = ["exclusion: same holder", "exclusion: released early", "exc
 const titleOrder = [...WITH_REASON, ...HARM, "exclusion"];
 
 /** Returns what is known about a class of findings. Undefined: only an older version has this class. */
-type ClassOf = (finding: ShownFinding) => FindingClass | undefined;
+type ClassOf = (finding: ShownFinding) => (Omit<FindingClass, "fix"> & { fix?: string }) | undefined;
 
 /** Groups findings by their cause. Causes that fail the run come first. Otherwise the order of the findings stays. */
 export function groupByCause(findings: readonly ShownFinding[], classOf: ClassOf): Cause[] {

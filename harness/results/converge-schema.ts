@@ -30,6 +30,8 @@ export const convergeStepSchema = z.object({
   value: z.string().optional(),
   /** Why an operation or a message was refused. */
   refused: z.string().optional(),
+  /** For an answer of a server: the index of the step whose write it acknowledges. */
+  acknowledges: z.int().optional(),
 });
 
 const convergeFailureSchema = z.object({
@@ -51,6 +53,8 @@ const convergeFailureSchema = z.object({
   failedAt: z.int(),
   /** The number of the region that failed. */
   region: z.int(),
+  /** The region that shows something else, if each of the two values could be right by itself. */
+  comparedWith: z.int().optional(),
   expected: z.string(),
   actual: z.string(),
   /** What each region shows at the time of the failure. */
@@ -87,6 +91,10 @@ export const convergeCrdtSchema = z.object({
   writesWaitFor: z.string().optional(),
   /** What the type declares not to survive, such as `survivesOldBackups: false`. The run did not test it. */
   untested: z.array(z.string()).optional(),
+  /** The names of the properties that the type has. */
+  offers: z.array(z.string()).optional(),
+  /** True: its server may forget a write that it has not acknowledged. */
+  writesLate: z.boolean().optional(),
   /** Only for types that are broken on purpose. */
   mutant: z
     .object({

@@ -1,4 +1,4 @@
-import { fixOfFailure } from "../../harness/converge/oracles/registry.ts";
+import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
 import type {
   ConvergeCrdt,
   ConvergeFailure,
@@ -21,7 +21,6 @@ import {
   crdtVerdict,
   type Example,
   endText,
-  exampleSentence,
   exhaustiveSentences,
   neverMet,
   oraclesOf,
@@ -32,6 +31,7 @@ import {
   shownSteps,
   shrunkText,
   valueText,
+  withCause,
   worstExample,
 } from "../summary/converge.ts";
 import { columns, padEnd, paragraph } from "../terminal/text.ts";
@@ -48,6 +48,7 @@ export function convergeDocument(result: ConvergeResult): ReportDocument {
     kind: "convergence report",
     setting: convergeSetting(result),
     evidence: worst ? [{ causes: [exampleOf(worst)] }] : [],
+    causes: examples.first.map(exampleOf).map(({ id: _, ...cause }) => cause),
     sections: [
       {
         id: "types",
@@ -68,7 +69,7 @@ export function convergeDocument(result: ConvergeResult): ReportDocument {
           ...folded("How the broken data types were found out", counterexamplesOf(mutants).first),
         ],
       },
-      { id: "coverage", title: "Coverage", lead: "What the schedules contained.", blocks: coverage(result) },
+      { id: "coverage", title: "Coverage", blocks: coverage(result) },
     ],
   };
 }
@@ -86,12 +87,12 @@ export function exampleOf({ crdt, failure }: Example): ShownCause {
     class: oracleTitle(oracle),
     arm: crdt.name,
     count: isOnlyCause ? (crdt.failed[oracle] ?? 1) : 1,
-    message: exampleSentence(failure),
+    message: withCause({ crdt, failure }),
     evidence: [],
   };
   return {
     ...causesOf([finding])[0]!,
-    fix: fixOfFailure(failure),
+    fix: diagnose(failure)?.fix,
     id: anchorOf(crdt, crdt.failures.indexOf(failure)),
     replay,
     ...(failure.steps.length === 0
@@ -164,7 +165,7 @@ function coverage(result: ConvergeResult): Block[] {
   return [
     { list: [...exhaustiveSentences(result), ...neverMet(result)] },
     ...all.slice(0, maxCharts).flatMap((crdt, index): Block[] => {
-      const counts = countsOf(crdt, index, crdts.length === 1 && result.status !== "failed");
+      const counts = countsOf(crdt, index);
       return index === 0 ? counts : [{ details: `Coverage of ${visible(crdt.name, 60)}`, blocks: counts }];
     }),
     ...(left > 0 ? [{ details: "More", blocks: [`The coverage of ${left} more data types is in result.json.`] }] : []),
@@ -172,13 +173,12 @@ function coverage(result: ConvergeResult): Block[] {
   ];
 }
 
-/** @param inText true: the terminal and Markdown show the counts too, because they say how much a pass proves */
-function countsOf({ name, sometimes, histogram }: Counted, index: number, inText: boolean): Block[] {
+/** Only the page has the counts. The other reports name what never happened. */
+function countsOf({ name, sometimes, histogram }: Counted, index: number): Block[] {
   const met = Object.entries(sometimes);
   const kinds = Object.entries(histogram).map(([kind, count]) => [kindWords[kind] ?? kind, count] as const);
   const block = (id: string, title: string, note: string, counts: readonly (readonly [string, number])[]): Block => ({
     picture: () => countBars(`${id}-${index}`, `${visible(name, 60)}: ${title}`, note, counts),
-    instead: inText && counts.length > 0 ? { table: countTable(title, counts) } : undefined,
   });
   return [
     block("sometimes", "situations met", "A pass says nothing about what never happened.", met),
@@ -190,15 +190,6 @@ function countsOf({ name, sometimes, histogram }: Counted, index: number, inText
     ),
   ];
 }
-
-const countTable = (title: string, counts: readonly (readonly [string, number])[]): Table => ({
-  head: ["Times", title],
-  align: "rl",
-  rows: counts.map(([what, count]) => [
-    count === 0 ? { text: "never", tone: "bad" } : formatNumber(count),
-    visible(what, 100),
-  ]),
-});
 
 const kindWords: Readonly<Record<string, string>> = {
   operation: "an operation of the data type",
@@ -244,6 +235,15 @@ function exampleLines(crdt: ConvergeCrdt, failure: ConvergeFailure, paint: Paint
     const lead = `    ${String(index + 1).padStart(3)} ${lanes.join("")} `;
     return [paragraph(text, width, indent, lead), ...changes].join("\n");
   });
+  if (
+    failure.failedAt >= failure.steps.length &&
+    failure.steps.some(({ kind, received }) => kind === "exchange" && received)
+  ) {
+    const lanes = ids.map((_, lane) =>
+      padEnd(lane === failure.region ? paint.tone("bad", "✗") : paint.quiet("│"), laneWidth),
+    );
+    lines.push(paragraph(endText(failure, ids), width, indent, `        ${lanes.join("")} `));
+  }
   return [
     `        ${ids.map((id) => padEnd(id, laneWidth)).join("")}`.trimEnd(),
     ...(left > 0 ? [paint.quiet(`    ... ${formatNumber(left)} earlier steps are in the report`)] : []),
@@ -291,7 +291,7 @@ function spaceTime(failure: ConvergeFailure, regionIds: readonly string[]): Mark
   const end =
     atEnd && regions.map((region) => faultMark(layout.x(region), layout.y(rows.length), region !== failure.region));
   const items = rows.map((row, place) => stepItem(failure, row, place + 1));
-  const last = atEnd && html`<li class="faulty">${expectation(failure, endText(failure.steps))}</li>`;
+  const last = atEnd && html`<li class="faulty">${expectation(failure, endText(failure, regionIds))}</li>`;
   const left = failure.steps.length - (rows.at(-1)?.index ?? 0) - 1;
   return html`<div class="steps"><svg width="${width}" height="${height}" role="img" aria-label="Space-time diagram of the steps">${lanes}${arrows}${marks}${end}</svg><ol>${items}${last}</ol></div>${rows.length === maxDrawnSteps && left > 0 && html`<p class="small quiet">${left} more steps are in the result file.</p>`}`;
 }

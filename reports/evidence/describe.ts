@@ -9,8 +9,10 @@ import { formatDuration, visible } from "../format.ts";
 /** Groups the findings of any kind of result by their cause. */
 export function causesOf(findings: readonly ShownFinding[]): Cause[] {
   return groupByCause(findings, (finding) => {
-    const oracle = textOfOracle(finding.check);
-    return textOfFinding(finding) ?? (oracle && { ...oracle, title: capital(oracle.title), why: finding.message });
+    const title = titleOfOracle(finding.check);
+    return (
+      textOfFinding(finding) ?? (title === undefined ? undefined : { title: capital(title), why: finding.message })
+    );
   });
 }
 
@@ -30,11 +32,8 @@ export function meaningOf(finding: { check: string; class: string }): string | u
   return said.length === 0 ? undefined : said.join(" ");
 }
 
-/** The title and the fix of an oracle. The title follows the name of the data type. Undefined for a user's oracle. */
-export function textOfOracle(oracle: string): { title: string; fix: string } | undefined {
-  const known = ORACLES.find(({ name }) => name === oracle);
-  return known && { title: known.title, fix: known.fix };
-}
+/** The title of an oracle. It follows the name of the data type. Undefined for a user's oracle. */
+export const titleOfOracle = (oracle: string): string | undefined => ORACLES.find(({ name }) => name === oracle)?.title;
 
 interface DescribedEvent {
   /** Since the first event of the excerpt, ms. */

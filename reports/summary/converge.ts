@@ -1,3 +1,4 @@
+import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
 import { NOT_REPEATABLE, REFUSED } from "../../harness/converge/oracles/registry.ts";
 import {
   type ConvergeCrdt,
@@ -6,7 +7,7 @@ import {
   type ConvergeStep,
   firstOfEachCause,
 } from "../../harness/results/converge-schema.ts";
-import { textOfOracle } from "../evidence/describe.ts";
+import { titleOfOracle } from "../evidence/describe.ts";
 import { enumerate, formatDuration, formatNumber, interruptedHeadline, plural, visible } from "../format.ts";
 
 type CrdtVerdict = "held" | "broke" | "killed" | "survived";
@@ -38,7 +39,7 @@ export function convergeHeadline(result: ConvergeResult): string {
   const [worst] = broke;
   if (worst !== undefined) {
     const [oracle, count] = oracleCounts(worst)[0] ?? ["", 0];
-    const often = count > 0 ? ` (in ${formatNumber(count)} of ${plural(worst.schedules, "test run")})` : "";
+    const often = count > 0 ? ` (in ${formatNumber(count)} of ${plural(worst.schedules, "schedule")})` : "";
     sentences.push(`${visible(worst.name, 60)}: ${oracleTitle(oracle)}${often}.`);
   }
   if (broke.length > 1) sentences.push(`${broke.length} of ${others.length} data types failed.`);
@@ -47,13 +48,13 @@ export function convergeHeadline(result: ConvergeResult): string {
     const schedules = held.reduce((sum, crdt) => sum + crdt.schedules, 0);
     const who =
       held.length > 3 ? plural(held.length, "data type") : enumerate(held.map(({ name }) => visible(name, 60)));
-    sentences.push(`${who} converged in all of ${plural(schedules, "test run")}.`);
+    sentences.push(`${who} converged in all of ${plural(schedules, "schedule")}.`);
   }
   return sentences.join(" ") || "No verdict.";
 }
 
 /** The title of an oracle. For a user's oracle, this is its name. */
-export const oracleTitle = (oracle: string): string => textOfOracle(oracle)?.title ?? visible(oracle, 60);
+export const oracleTitle = (oracle: string): string => titleOfOracle(oracle) ?? visible(oracle, 60);
 
 /** The shortest counterexample of the most frequent failure. */
 export function worstExample(result: ConvergeResult): Example | undefined {
@@ -68,9 +69,14 @@ export function worstExample(result: ConvergeResult): Example | undefined {
 /** Introduces the replicas of a counterexample, and says what happened. */
 export function explainExample(example: Example): string {
   const { failure } = example;
-  return failure.steps.length === 0
-    ? exampleSentence(failure)
-    : `${replicasSentence(example)} ${exampleSentence(failure)}`;
+  return failure.steps.length === 0 ? withCause(example) : `${replicasSentence(example)} ${withCause(example)}`;
+}
+
+/** What happened, and why if the steps prove it. */
+export function withCause({ crdt, failure }: Example): string {
+  const cause = diagnose(failure)?.cause;
+  const happened = exampleSentence(failure, crdt.regionIds);
+  return cause === undefined ? happened : `${happened} ${visible(cause, 300)}`;
 }
 
 function replicasSentence({ crdt, failure }: Example): string {
@@ -79,17 +85,15 @@ function replicasSentence({ crdt, failure }: Example): string {
 }
 
 /** What happened in the faulty step of an example, and what was expected instead. */
-export function exampleSentence({
-  oracle,
-  steps,
-  failedAt,
-  expected,
-  actual,
-}: Pick<ConvergeFailure, "oracle" | "steps" | "failedAt" | "expected" | "actual">): string {
+export function exampleSentence(
+  failure: Pick<ConvergeFailure, "oracle" | "steps" | "failedAt" | "expected" | "actual" | "region" | "comparedWith">,
+  regionIds: readonly string[],
+): string {
+  const { oracle, steps, failedAt, expected, actual } = failure;
   const step = steps[failedAt];
-  if (steps.length === 0) return `Expected: ${visible(expected, 200)}. Shown: ${visible(actual, 200)}.`;
-  if (step === undefined)
-    return `${endText(steps)}. Expected: ${visible(expected, 200)}. Shown: ${visible(actual, 200)}.`;
+  const values = `Expected: ${visible(expected, 200)}. Shown: ${visible(actual, 200)}.`;
+  if (steps.length === 0) return values;
+  if (step === undefined) return `${endText(failure, regionIds)}. ${values}`;
   if (oracle === "CRASH" || oracle === REFUSED)
     return `When ${visible(step.text, 200)}, ${visible(actual, 200)}. Expected: ${visible(expected, 200)}.`;
   const change = changesOfStep({ steps }, failedAt).find(({ place }) => place !== "" && expected.startsWith(place));
@@ -101,9 +105,18 @@ export function exampleSentence({
   return `When ${visible(step.text, 200)}${changed || ", the result is wrong"}. Expected: ${visible(expected, 200)}.${shown}`;
 }
 
-/** Says when a failure happened that belongs to no step. The merge laws and the versions are checked before the final exchange. */
-export const endText = (steps: readonly ConvergeStep[]): string =>
-  steps.some(({ kind }) => kind === "exchange") ? "After all replicas had exchanged everything" : "After the last step";
+/** Says when a failure happened that belongs to no step, and where. The merge laws and the versions are checked before the final exchange. */
+export function endText(
+  { steps, region, comparedWith }: Pick<ConvergeFailure, "steps" | "region" | "comparedWith">,
+  regionIds: readonly string[],
+): string {
+  const merges = steps.filter(({ kind }) => kind === "exchange");
+  if (merges.length === 0) return "After the last step";
+  // Version 0.1 stored neither the single merges nor the wrong replica.
+  if (merges.every(({ received }) => received === undefined)) return "After all replicas had exchanged everything";
+  const [id, other] = [region, comparedWith].map((index) => visible(regionIds[index ?? -1] ?? "", 20));
+  return `After the final exchange, ${id} ${comparedWith === undefined ? "is wrong" : `differs from ${other}`}`;
+}
 
 /** The differences between the values of a replica before and after one of its steps. */
 export function changesOfStep({ steps }: Pick<ConvergeFailure, "steps">, index: number): Change[] {
@@ -296,7 +309,7 @@ export function arrowsOf({ steps }: ConvergeFailure): Arrow[] {
 export function clockLabel({ clock, kind }: ConvergeStep): string {
   if (clock === undefined) return "";
   if (clock.l === undefined) return kind === "clock" ? `it shows ${formatNumber(clock.wallMs)} ms` : "";
-  return `(${formatNumber(clock.l)}, ${clock.c ?? 0})`;
+  return `(${clock.l}, ${clock.c ?? 0})`;
 }
 
 /** The regions of a counterexample. Other schedules of the same data type may have more regions. */

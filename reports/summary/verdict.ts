@@ -1,4 +1,4 @@
-import { fixOfFailure } from "../../harness/converge/oracles/registry.ts";
+import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
 import { capital } from "../../harness/results/causes.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
 import type { SpokenVerdict } from "../document.ts";
@@ -33,7 +33,7 @@ export function spokenVerdict(result: Result): SpokenVerdict {
         word: undefined,
         headline: convergeHeadline(result),
         reason: example === undefined ? own : explainExample(example),
-        fix: example && fixOfFailure(example.failure),
+        fix: example && diagnose(example.failure)?.fix,
       };
     }
     case "matrix": {

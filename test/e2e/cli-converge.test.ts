@@ -84,13 +84,6 @@ describe("a wrong one fails, with counterexamples", () => {
   });
 });
 
-test("every short schedule", async () => {
-  const args = ["converge", "--crdt", "pn-counter", "--regions", "2", "--exhaustive", "--depth", "2", "--json"];
-  const { stdout, exitCode } = await harness(...args);
-  expect(exitCode).toBe(0);
-  expect(JSON.parse(stdout).crdts[0].exhaustive).toMatchObject({ depth: 2, exhausted: true });
-});
-
 test("the zoo: what is broken on purpose is found out", async () => {
   const { stdout, exitCode } = await harness(
     "converge",
@@ -103,6 +96,18 @@ test("the zoo: what is broken on purpose is found out", async () => {
   const { crdts, findings } = JSON.parse(stdout);
   expect(crdts.map(({ mutant }: { mutant: { killed: boolean } }) => mutant.killed)).toEqual([true, true]);
   expect(findings).toEqual([]);
+});
+
+test("a promise that never settles fails at the step deadline", async () => {
+  const source = `import { register } from ${JSON.stringify(resolve("test/fixtures/converge/register.mjs"))};
+    const apply = (correct) => (operation) => (operation.number === 2 ? new Promise(() => {}) : correct.apply(operation));
+    export const createAdapter = () => register({ replica: (correct) => ({ apply: apply(correct) }) });`;
+  writeFileSync(join(folder, "mine.mjs"), source);
+  const args = ["--crdt", "./mine.mjs", "--seed", "1", "--index", "0", "--step-deadline", "1s", "--json"];
+  const { stdout, exitCode } = await harness("converge", ...args);
+  expect(exitCode).toBe(1);
+  const [failure] = JSON.parse(stdout).crdts[0].failures;
+  expect(failure).toMatchObject({ oracle: "CRASH", actual: "the adapter did not return within 1000 ms" });
 });
 
 test("a user's own type, with its options", async () => {

@@ -126,7 +126,7 @@ export function convergeResult(
 
 function resultOf(request: ConvergeRequest, found: ConvergeRun, run: Run<"converge">, io: CommandIo): ConvergeResult {
   const { plan, config, replay } = request;
-  const { status, statusReason, mode, threads, warnings } = found;
+  const { status, statusReason, mode, threads, warnings, properties, leftOut, limits } = found;
   return {
     schema: "harness.result/1",
     kind: "converge",
@@ -137,6 +137,9 @@ function resultOf(request: ConvergeRequest, found: ConvergeRun, run: Run<"conver
     generator: plan.generator ?? GENERATOR,
     config,
     replay,
+    properties,
+    leftOut,
+    limits,
     findings: findingsOf(found),
     mode,
     threads,

@@ -125,6 +125,7 @@ const base = { name, keys: keys.optional(), mayVanish, undo: z.boolean().optiona
 const conflict = z.enum(["lww", "any", "multi-value"]);
 const writes = {
   conflict,
+  default: z.unknown().optional(),
   values: z.array(z.unknown()).optional(),
   fresh: fn.optional(),
   deletable: z.boolean().optional(),
@@ -183,6 +184,7 @@ const adapterSchema = z.looseObject({
     })
     .optional(),
   server: z.boolean().optional(),
+  writesLate: z.boolean().optional(),
   underGaps: z.enum(["applied", "buffered", "partial"]).optional(),
   persistsPending: z.boolean().optional(),
   exportsPending: z.boolean().optional(),
@@ -221,6 +223,8 @@ export function checkAdapter(adapter: unknown, where: string): CrdtAdapter {
     if (parsed.data.server && parsed.data.encodings.some(({ kind }) => kind === "operations")) {
       problems.push('encodings: of kind "operations" go to all, and a client tells its server alone');
     }
+    if (parsed.data.writesLate && !parsed.data.server)
+      problems.push("writesLate: is about a server, so add server: true");
     for (const field of parsed.data.fields) {
       if (repeats(field as Field))
         problems.push(`fields.${field.name}.fresh: gives equal values, and all must be different`);

@@ -1,5 +1,6 @@
 import type { Stamp } from "../../contracts/crdt-adapter.ts";
-import { type Region, refusePromise } from "../world/region.ts";
+import type { Region } from "../world/region.ts";
+import { refusePromise } from "../world/replica.ts";
 import type { World } from "../world/world.ts";
 import type { ClockFacts, ClockOracle } from "./oracle.ts";
 
@@ -35,7 +36,7 @@ export function checkClock(
     region.stampC = after.c;
     return true;
   }
-  refusePromise(remote, "hlc.messageStamp", world.adapter);
+  refusePromise(after, "stamp", world.adapter);
   before.l = region.stampL;
   before.c = region.stampC;
   facts.act = act;
@@ -80,14 +81,24 @@ function isPlainlyRight(
 /** The code of a refusal by the drift guard. */
 export const CLOCK_DRIFT = "CLOCK_DRIFT";
 
+/**
+ * Many drift guards throw. An exception counts as their refusal while the received or the own stamp is too far ahead of the wall clock.
+ * @throws the error, at any other time
+ */
+export function refusalOfGuard(error: unknown, world: World, region: Region, remote: Stamp | undefined): string {
+  const ownMs = world.hasStamps ? region.stampL : world.latestMs;
+  const aheadMs = Math.max(ownMs, remote?.l ?? 0) - region.clock.ms;
+  if (aheadMs > (world.adapter.hlc?.maxDriftMs ?? Number.POSITIVE_INFINITY)) return CLOCK_DRIFT;
+  throw error;
+}
+
 const hlcDrift: ClockOracle = {
   name: "HLC-DRIFT",
   title: "its guard against clock drift failed",
-  fix: "Refuse a stamp that is further ahead of the own wall clock than the limit allows, and change nothing when you refuse it.",
   tier: "step",
   summary:
     "A receive accepted a stamp further ahead of the wall clock than the guard allows, or refused one that was not",
-  judge({ act, remote, wallMs, maxDriftMs, refusal }) {
+  judge({ act, remote, before, wallMs, maxDriftMs, refusal }) {
     if (act !== "receive" || remote === undefined) return undefined;
     const ahead = remote.l - wallMs;
     if (ahead > maxDriftMs && refusal === undefined) {
@@ -96,7 +107,8 @@ const hlcDrift: ClockOracle = {
         actual: "accepted",
       };
     }
-    if (ahead <= maxDriftMs && refusal === CLOCK_DRIFT) {
+    // A guard may look at the merged stamp, and so also refuse while its own clock is too far ahead.
+    if (Math.max(ahead, before.l - wallMs) <= maxDriftMs && refusal === CLOCK_DRIFT) {
       return {
         expected: `${showStamp(remote)} accepted: ${ahead} ms ahead of the wall clock, ${maxDriftMs} are allowed`,
         actual: `refused with ${CLOCK_DRIFT}`,
@@ -109,7 +121,6 @@ const hlcDrift: ClockOracle = {
 const hlcReceive: ClockOracle = {
   name: "HLC-RECEIVE",
   title: "its clock did not move on with a stamp that it received",
-  fix: "When a stamp arrives, go on from the greatest of the own stamp, the received one and the wall clock.",
   tier: "step",
   summary:
     "After a receive the clock is not above both the remote stamp and its own last one, or is below the wall clock",
@@ -127,7 +138,6 @@ const hlcReceive: ClockOracle = {
 const hlcRegressed: ClockOracle = {
   name: "HLC-REGRESSED",
   title: "its clock went back or stood still",
-  fix: "Keep the last stamp, and count up from it whenever the wall clock is not ahead of it.",
   tier: "step",
   summary: "A hybrid logical clock went back, or stood still where a write needed a stamp of its own",
   judge({ act, before, after, mustAdvance, refusal }) {

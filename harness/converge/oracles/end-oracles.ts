@@ -1,17 +1,17 @@
-import type { Replica } from "../../contracts/crdt-adapter.ts";
+import { type Task, wait } from "../task.ts";
 import { differentField, same, show } from "../values.ts";
-import type { EndFacts, EndOracle, LawViolation, Violation } from "./oracle.ts";
+import type { PreparedReplica } from "../world/replica.ts";
+import type { EndFacts, EndOracle, EndViolation, LawViolation, Violation } from "./oracle.ts";
 import type { LawOracle, ReplicaCopies } from "./replica-copies.ts";
 
 const liveReload: LawOracle = {
   name: "LIVE-RELOAD",
   title: "a replica differs after it was saved and loaded",
-  fix: "Save everything that later merges need: clocks, versions and tombstones too.",
   tier: "deep",
   summary: "A replica shows or holds something else than the same replica saved and loaded",
-  judge(copies) {
+  *judge(copies) {
     for (const region of copies.ids.keys()) {
-      const finding = reloadRegion(copies, region);
+      const finding = yield* reloadRegion(copies, region);
       if (finding !== undefined) return finding;
     }
     return undefined;
@@ -19,10 +19,10 @@ const liveReload: LawOracle = {
 };
 
 /** Judges one region, as the step tier does with `--oracles all`. */
-export function reloadRegion(copies: ReplicaCopies, region: number): LawViolation | undefined {
+export function* reloadRegion(copies: ReplicaCopies, region: number): Task<LawViolation | undefined> {
   if (!copies.savesAll(region)) return undefined;
   const id = copies.ids[region]!;
-  const reloaded = copies.reload(region);
+  const reloaded = yield* copies.reload(region);
   const finding = difference(copies.original(region), reloaded, { right: id, wrong: `${id}, saved and loaded,` });
   copies.giveBack(region, reloaded);
   return finding && { region, ...finding };
@@ -31,25 +31,24 @@ export function reloadRegion(copies: ReplicaCopies, region: number): LawViolatio
 const deltaFull: LawOracle = {
   name: "DELTA-FULL",
   title: "the same operations give another result in another encoding",
-  fix: "Merge deltas and whole states by the same rules, and leave out of a delta only what the receiver is known to have.",
   tier: "deep",
   summary: "Copies of one replica get the same operations in different encodings, and differ afterwards",
-  judge(copies) {
+  *judge(copies) {
     for (const [from, to] of copies.pairs()) {
       if (!copies.isSettled(from) || !copies.isSettled(to)) continue;
-      const finding = judgePair(copies, from, to);
+      const finding = yield* judgePair(copies, from, to);
       if (finding !== undefined) return finding;
     }
     return undefined;
   },
 };
 
-function judgePair(copies: ReplicaCopies, from: number, to: number): LawViolation | undefined {
+function* judgePair(copies: ReplicaCopies, from: number, to: number): Task<LawViolation | undefined> {
   const way = (encoding: string) => `${copies.ids[to]}, given what it lacks of ${copies.ids[from]} as ${encoding},`;
-  let first: { replica: Replica; encoding: string; message: unknown } | undefined;
-  for (const [encoding, message] of messages(copies, from, to)) {
-    const replica = copies.copy(to);
-    const refusal = replica.receive(message);
+  let first: { replica: PreparedReplica; encoding: string; message: unknown } | undefined;
+  for (const [encoding, message] of yield* messages(copies, from, to)) {
+    const replica = yield* copies.copy(to);
+    const refusal = yield* wait(replica.receive(message));
     if (refusal !== undefined) {
       return {
         region: to,
@@ -68,27 +67,29 @@ function judgePair(copies: ReplicaCopies, from: number, to: number): LawViolatio
   return undefined;
 }
 
-function* messages(copies: ReplicaCopies, from: number, to: number): Iterable<readonly [string, unknown]> {
+/** What one region lacks of another, in each encoding, as it is and through the codec. */
+function* messages(copies: ReplicaCopies, from: number, to: number): Task<(readonly [string, unknown])[]> {
+  const made: (readonly [string, unknown])[] = [];
   for (const encoding of copies.encodings) {
-    const message = copies.message(encoding, from, to);
+    const message = yield* copies.message(encoding, from, to);
     if (message === undefined) continue;
-    yield [encoding, message];
-    const decoded = copies.throughCodec(message);
-    if (decoded !== undefined) yield [`${encoding} through the codec`, decoded];
+    made.push([encoding, message]);
+    const decoded = yield* copies.throughCodec(message);
+    if (decoded !== undefined) made.push([`${encoding} through the codec`, decoded]);
   }
+  return made;
 }
 
 const notIdempotent: LawOracle = {
   name: "NOT-IDEMPOTENT",
   title: "a message that is taken twice changes something",
-  fix: "Remember what was taken already, or merge by the greatest value instead of adding.",
   tier: "deep",
   summary: "A message changes something when it is taken the second time, or a replica when it takes its own state",
-  judge(copies) {
+  *judge(copies) {
     for (const region of copies.regions()) {
-      const finding = again(
-        copies.copy(region),
-        copies.full(copies.original(region)),
+      const finding = yield* again(
+        yield* copies.copy(region),
+        yield* copies.full(copies.original(region)),
         `${copies.ids[region]}, given its own state,`,
       );
       if (finding !== undefined) return { region, ...finding };
@@ -97,11 +98,11 @@ const notIdempotent: LawOracle = {
     for (const [from, to] of copies.pairs()) {
       if (!copies.isSettled(from) || !copies.isSettled(to)) continue;
       for (const encoding of copies.encodings) {
-        const message = copies.message(encoding, from, to);
-        const copy = copies.copyAfter(to, message);
+        const message = yield* copies.message(encoding, from, to);
+        const copy = yield* copies.copyAfter(to, message);
         if (copy === undefined) continue;
         const way = `${copies.ids[to]}, given the same ${encoding} of ${copies.ids[from]} again,`;
-        const finding = again(copy, message, way);
+        const finding = yield* again(copy, message, way);
         if (finding !== undefined) return { region: to, ...finding };
       }
     }
@@ -109,10 +110,14 @@ const notIdempotent: LawOracle = {
   },
 };
 
-function again(replica: Replica, message: unknown, way: string): Omit<LawViolation, "region"> | undefined {
+function* again(
+  replica: PreparedReplica,
+  message: unknown,
+  way: string,
+): Task<Omit<LawViolation, "region"> | undefined> {
   const value = replica.value();
   const state = replica.state?.();
-  if (!take(replica, message)) return undefined;
+  if (!(yield* take(replica, message))) return undefined;
   const [newValue, newState] = [replica.value(), replica.state?.()];
   if (value !== newValue && !same(value, newValue)) {
     const about = differentField(value, newValue);
@@ -127,17 +132,16 @@ function again(replica: Replica, message: unknown, way: string): Omit<LawViolati
 const notCommutative: LawOracle = {
   name: "NOT-COMMUTATIVE",
   title: "the order of merges makes a difference",
-  fix: "Check that a message and a merge leave nothing out. If two writes tie, decide by something that is the same on both sides, such as the name of the region.",
   tier: "deep",
   summary: "Two replicas that merge each other, or a third that takes both in either order, end differently",
-  judge(copies) {
+  *judge(copies) {
     for (const [one, other] of copies.pairs()) {
-      const finding = mergeEachOther(copies, one, other);
+      const finding = yield* mergeEachOther(copies, one, other);
       if (finding !== undefined) return finding;
     }
     for (const [one, other, third] of copies.triples()) {
       for (const encoding of copies.encodings) {
-        const finding = eitherOrder(copies, encoding, one, other, third);
+        const finding = yield* eitherOrder(copies, encoding, one, other, third);
         if (finding !== undefined) return finding;
       }
     }
@@ -145,11 +149,11 @@ const notCommutative: LawOracle = {
   },
 };
 
-function mergeEachOther(copies: ReplicaCopies, one: number, other: number): LawViolation | undefined {
+function* mergeEachOther(copies: ReplicaCopies, one: number, other: number): Task<LawViolation | undefined> {
   if (!copies.isSettled(one) || !copies.isSettled(other)) return undefined;
-  const message = copies.full(copies.original(other));
-  const left = copies.copyAfter(one, message);
-  const right = left && copies.copyAfter(other, copies.full(copies.original(one)));
+  const message = yield* copies.full(copies.original(other));
+  const left = yield* copies.copyAfter(one, message);
+  const right = left && (yield* copies.copyAfter(other, yield* copies.full(copies.original(one))));
   if (left === undefined || right === undefined) return undefined;
   const [a, b] = [copies.ids[one]!, copies.ids[other]!];
   const finding = difference(left, right, { right: `${a} merged with ${b}`, wrong: `${b} merged with ${a}` });
@@ -157,19 +161,20 @@ function mergeEachOther(copies: ReplicaCopies, one: number, other: number): LawV
   return finding && { region: other, ...finding };
 }
 
-function eitherOrder(
+function* eitherOrder(
   copies: ReplicaCopies,
   encoding: string,
   one: number,
   other: number,
   third: number,
-): LawViolation | undefined {
+): Task<LawViolation | undefined> {
   if (![one, other, third].every((region) => copies.isSettled(region))) return undefined;
-  const first = copies.message(encoding, one, third);
-  const second = copies.message(encoding, other, third);
-  const left = copies.copyAfter(third, first);
-  const right = left && copies.copyAfter(third, second);
-  if (left === undefined || right === undefined || !take(left, second) || !take(right, first)) return undefined;
+  const first = yield* copies.message(encoding, one, third);
+  const second = yield* copies.message(encoding, other, third);
+  const left = yield* copies.copyAfter(third, first);
+  const right = left && (yield* copies.copyAfter(third, second));
+  if (left === undefined || right === undefined || !(yield* take(left, second)) || !(yield* take(right, first)))
+    return undefined;
   const [a, b, c] = [copies.ids[one], copies.ids[other], copies.ids[third]];
   const finding = difference(left, right, { right: `${c} with ${a}, then ${b}`, wrong: `${c} with ${b}, then ${a}` });
   return finding && { region: third, ...finding };
@@ -178,19 +183,18 @@ function eitherOrder(
 const notAssociative: LawOracle = {
   name: "NOT-ASSOCIATIVE",
   title: "the grouping of merges makes a difference",
-  fix: "Let a merge depend on the two states alone, and never on the order in which they came.",
   tier: "deep",
   summary: "Merging a with b, then c, ends differently than merging a with what b and c made together",
-  judge(copies) {
+  *judge(copies) {
     for (const [one, other, third] of copies.triples()) {
       if (![one, other, third].every((region) => copies.isSettled(region))) continue;
-      const [b, c] = [copies.full(copies.original(other)), copies.full(copies.original(third))];
-      const stepwise = copies.copyAfter(one, b);
-      if (stepwise === undefined || !take(stepwise, c)) continue;
-      const together = copies.copyAfter(other, c);
+      const [b, c] = [yield* copies.full(copies.original(other)), yield* copies.full(copies.original(third))];
+      const stepwise = yield* copies.copyAfter(one, b);
+      if (stepwise === undefined || !(yield* take(stepwise, c))) continue;
+      const together = yield* copies.copyAfter(other, c);
       if (together === undefined) continue;
-      const grouped = copies.copy(one);
-      if (!take(grouped, copies.full(together))) continue;
+      const grouped = yield* copies.copy(one);
+      if (!(yield* take(grouped, yield* copies.full(together)))) continue;
       const [x, y, z] = [copies.ids[one], copies.ids[other], copies.ids[third]];
       const finding = difference(stepwise, grouped, { right: `(${x} + ${y}) + ${z}`, wrong: `${x} + (${y} + ${z})` });
       if (finding !== undefined) return { region: one, ...finding };
@@ -199,13 +203,17 @@ const notAssociative: LawOracle = {
   },
 };
 
-/** Delivers messages to a replica. False: a message is missing or refused, so the law cannot be checked. */
-function take(replica: Replica, ...messages: readonly unknown[]): boolean {
-  return messages.every((message) => message !== undefined && replica.receive(message) === undefined);
+/** Delivers a message to a replica. False: it is missing or refused, so the law cannot be checked. */
+function* take(replica: PreparedReplica, message: unknown): Task<boolean> {
+  return message !== undefined && (yield* wait(replica.receive(message))) === undefined;
 }
 
 /** Compares two replicas that should be equal: first their values, then their states if the adapter has `state`. */
-function difference(right: Replica, wrong: Replica, ways: { right: string; wrong: string }): Violation | undefined {
+function difference(
+  right: PreparedReplica,
+  wrong: PreparedReplica,
+  ways: { right: string; wrong: string },
+): Violation | undefined {
   return (
     differs(ways, "shows", right.value(), wrong.value()) ??
     differs(ways, "has the state", right.state?.(), wrong.state?.())
@@ -226,18 +234,22 @@ export const LAW_ORACLES: readonly LawOracle[] = [liveReload, deltaFull, notIdem
 const diverged: EndOracle = {
   name: "DIVERGED",
   title: "replicas that exchanged everything show different values",
-  fix: "Look for a message that is ignored, or for a decision that depends on the order of the messages or on something that only one replica has.",
   tier: "end",
   summary: "After the final exchange two replicas show different values",
   judge({ moment, replicas }) {
     if (moment !== "after the exchange") return undefined;
-    const [first, ...others] = replicas;
-    const other = others.find(({ value }) => !same(first!.value, value));
+    const agreeing = replicas.map((one) => replicas.filter(({ value }) => same(one.value, value)).length);
+    const comparedWith = agreeing.indexOf(Math.max(...agreeing));
+    const usual = replicas[comparedWith]!;
+    const region = replicas.findIndex(({ value }) => !same(usual.value, value));
+    const other = replicas[region];
     if (other === undefined) return undefined;
     return {
-      expected: `${other.id} shows what ${first!.id} shows: ${show(first!.value)}`,
+      region,
+      comparedWith,
+      expected: `${other.id} shows what ${usual.id} shows: ${show(usual.value)}`,
       actual: show(other.value),
-      about: differentField(first!.value, other.value),
+      about: differentField(usual.value, other.value),
     };
   },
 };
@@ -245,23 +257,20 @@ const diverged: EndOracle = {
 const noQuiescence: EndOracle = {
   name: "NO-QUIESCENCE",
   title: "replicas in sync differ, or never come to rest",
-  fix: "Let a message change nothing if its receiver has everything in it.",
-  fixOf: ({ expected }) =>
-    expected.includes("version()")
-      ? "Let version() change with everything that changes what a replica holds."
-      : undefined,
   tier: "end",
   summary:
     "Two replicas are in sync by version and show different values, or a second exchange of the same still changes something",
   judge: (facts) => (facts.moment === "after the second round" ? changedAgain(facts) : differentInSync(facts)),
 };
 
-function differentInSync({ replicas }: EndFacts): Violation | undefined {
+function differentInSync({ replicas }: EndFacts): EndViolation | undefined {
   for (const [index, one] of replicas.entries()) {
     if (one.version === undefined) continue;
     for (const other of replicas.slice(index + 1)) {
       if (!same(one.version, other.version) || same(one.value, other.value)) continue;
       return {
+        region: replicas.indexOf(other),
+        comparedWith: index,
         expected: `${other.id} shows what ${one.id} shows, because version() is ${show(one.version)} at both: ${show(one.value)}`,
         actual: show(other.value),
         about: differentField(one.value, other.value),
@@ -271,10 +280,11 @@ function differentInSync({ replicas }: EndFacts): Violation | undefined {
   return undefined;
 }
 
-function changedAgain({ replicas }: EndFacts): Violation | undefined {
-  for (const { id, value, valueBefore, state, stateBefore } of replicas) {
+function changedAgain({ replicas }: EndFacts): EndViolation | undefined {
+  for (const [region, { id, value, valueBefore, state, stateBefore }] of replicas.entries()) {
     if (value !== valueBefore && !same(value, valueBefore)) {
       return {
+        region,
         expected: `${id} still shows ${show(valueBefore)} after a second exchange of the same`,
         actual: show(value),
         about: differentField(valueBefore, value),
@@ -282,6 +292,7 @@ function changedAgain({ replicas }: EndFacts): Violation | undefined {
     }
     if (state !== stateBefore && !same(state, stateBefore)) {
       return {
+        region,
         expected: `${id} keeps its state in a second exchange of the same: ${show(stateBefore)}`,
         actual: show(state),
       };
@@ -293,7 +304,6 @@ function changedAgain({ replicas }: EndFacts): Violation | undefined {
 const growth: EndOracle = {
   name: "GROWTH",
   title: "garbage is never collected",
-  fix: "Drop a tombstone as soon as every region has confirmed that it saw the removal.",
   tier: "deep",
   summary: "Tombstones are left after a collection when every region has seen everything",
   judge({ moment, replicas }) {
@@ -301,6 +311,7 @@ const growth: EndOracle = {
     const full = replicas.find(({ tombstones }) => tombstones !== undefined && tombstones > 0);
     if (full === undefined) return undefined;
     return {
+      region: replicas.indexOf(full),
       expected: `no tombstones at ${full.id} after a collection with a cut that covers everything`,
       actual: `${full.tombstones}`,
     };

@@ -2,7 +2,8 @@ import { ABSENT } from "../../contracts/crdt-adapter.ts";
 import type { Cell, FieldGroups, Group } from "../schedule/pool.ts";
 import { same, show } from "../values.ts";
 import { SITUATION } from "../world/coverage.ts";
-import { type Region, refusePromise } from "../world/region.ts";
+import type { Region } from "../world/region.ts";
+import { refusePromise } from "../world/replica.ts";
 import type { World } from "../world/world.ts";
 import { judgeList, liveOperations } from "./judge-lists.ts";
 import { mismatch } from "./value-oracles.ts";
@@ -68,8 +69,9 @@ function vanishedFrom(world: World, region: number, group: Group, before: unknow
   const { truth, written } = world;
   const { type } = group.field;
   if (type === "register" || type === "map") {
-    if (before === ABSENT || shown !== ABSENT) return undefined;
-    const isDeletion = (write: number) => written[write] === ABSENT && !truth.isDominated(region, write);
+    const isNone = (value: unknown) => value === ABSENT || world.isDefault(group.field, value);
+    if (isNone(before) || !isNone(shown)) return undefined;
+    const isDeletion = (write: number) => isNone(written[write]) && !truth.isDominated(region, write);
     return truth.mayKnow(region, group.cells[0]!.index, isDeletion) ? undefined : before;
   }
   if (type !== "set" && type !== "list") return undefined;
@@ -174,9 +176,15 @@ function judgeRegister(world: World, region: number, cell: Cell, shown: unknown)
     }
   }
   if (count > 1) noteConcurrent(world, region, cell, found);
+  if (!right && world.isDefault(field, shown) && mayHaveNoValue(world, region, cell, multi)) return true;
   if (multi) return judgeMultiValue(world, region, cell, shown);
   if (count === 0) return shown === ABSENT || mismatch(world, region, cell, shown, [ABSENT]);
   return right || mismatch(world, region, cell, shown, maximalValues(world, region, cell));
+}
+
+function mayHaveNoValue(world: World, region: number, cell: Cell, showsAll: boolean): boolean {
+  const values = maximalValues(world, region, cell);
+  return values.every((value) => value === ABSENT) || (!showsAll && values.includes(ABSENT));
 }
 
 function judgeMultiValue(world: World, region: number, cell: Cell, shown: unknown): boolean {
@@ -223,7 +231,7 @@ function isAllOf(shown: unknown, values: readonly unknown[]): boolean {
 }
 
 function judgeMapKeys(world: World, region: number, { name, groups }: FieldGroups, shown: unknown): boolean {
-  const strange = unexpectedKey(shown, groups);
+  const strange = unexpectedKey(shown, groups, world);
   if (strange === undefined) return true;
   world.fail("RESURRECTED", region, `${name} shows no key but those written`, `the key ${show(strange)}`, name);
   return false;

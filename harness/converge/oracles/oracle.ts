@@ -1,6 +1,5 @@
 import type { OracleName, Stamp } from "../../contracts/crdt-adapter.ts";
 import type { Field } from "../../contracts/crdt-fields.ts";
-import type { ConvergeFailure } from "../../results/converge-schema.ts";
 
 /**
  * - `step`: after every step, for the replica that was touched.
@@ -13,12 +12,6 @@ export interface Oracle {
   name: OracleName;
   /** What broke, in a few words that fit all failures of this oracle. In titles, they follow the name of the data type. */
   title: string;
-  /** Advice for a failure. If several mistakes can cause the failure, the advice must not assume one of them. */
-  fix: string;
-  /** Advice for fields of one type. It replaces `fix`. */
-  fixes?: Partial<Record<Field["type"], string>>;
-  /** Advice that depends on the counterexample. It replaces `fix` and `fixes`. */
-  fixOf?: (failure: ConvergeFailure) => string | undefined;
   tier: Tier;
   /** What the oracle looks for, in one sentence without a full stop. */
   summary: string;
@@ -37,6 +30,11 @@ export interface LawViolation extends Violation {
   region: number;
 }
 
+export interface EndViolation extends LawViolation {
+  /** The region that shows something else. */
+  comparedWith?: number;
+}
+
 /** Names a difference between what a replica shows and what follows from the operations that it knows. */
 export interface ValueOracle extends Oracle {
   explains(mismatch: Mismatch): boolean;
@@ -49,7 +47,7 @@ export interface ClockOracle extends Oracle {
 
 /** Judges all replicas at once. */
 export interface EndOracle extends Oracle {
-  judge(facts: EndFacts): Violation | undefined;
+  judge(facts: EndFacts): EndViolation | undefined;
 }
 
 /** An operation on the cell in question that the replica knows. */

@@ -1,6 +1,7 @@
-import type { Replica, ReplicaContext } from "../../contracts/crdt-adapter.ts";
+import type { ReplicaContext } from "../../contracts/crdt-adapter.ts";
+import { type Task, wait } from "../task.ts";
 import { recoded } from "../world/messages.ts";
-import { refusePromise } from "../world/region.ts";
+import type { PreparedReplica } from "../world/replica.ts";
 import type { World } from "../world/world.ts";
 import type { LawViolation, Oracle } from "./oracle.ts";
 
@@ -12,8 +13,8 @@ export class ReplicaCopies {
   private readonly world: World;
   private readonly contexts: (ReplicaContext | undefined)[] = [];
   /** Copies that were given back for reuse: unchanged copies, and copies that have received one message. */
-  private readonly unused: (Replica | undefined)[] = [];
-  private readonly unusedAfter: { region: number; message: unknown; replica: Replica }[] = [];
+  private readonly unused: (PreparedReplica | undefined)[] = [];
+  private readonly unusedAfter: { region: number; message: unknown; replica: PreparedReplica }[] = [];
   // Caches for all laws. They stay valid, because the originals do not change while the laws are checked.
   private readonly saved: ({ of: unknown } | undefined)[] = [];
   private readonly wholes: ({ of: unknown } | undefined)[] = [];
@@ -71,29 +72,28 @@ export class ReplicaCopies {
 
   /** Whether the saved state of this region has all operations that the region has received. */
   savesAll(region: number): boolean {
+    if (this.world.writesLate && region === 0) return false;
     return this.world.adapter.persistsPending !== false || this.isSettled(region);
   }
 
-  copy(region: number): Replica {
+  *copy(region: number): Task<PreparedReplica> {
     const { replica } = this.world.regions[region]!;
     const unused = this.unused[region];
     this.unused[region] = undefined;
-    return (
-      unused ?? refusePromise(replica.fork?.(this.context(region)), "fork", this.world.adapter) ?? this.reload(region)
-    );
+    return unused ?? (yield* wait(replica.fork?.(this.context(region)))) ?? (yield* this.reload(region));
   }
 
   /** A copy that has received this message. Undefined: there is no message, or the copy refused it. */
-  copyAfter(region: number, message: unknown): Replica | undefined {
+  *copyAfter(region: number, message: unknown): Task<PreparedReplica | undefined> {
     if (message === undefined) return undefined;
     const place = this.unusedAfter.findIndex((spare) => spare.region === region && spare.message === message);
     if (place >= 0) return this.unusedAfter.splice(place, 1)[0]!.replica;
-    const replica = this.copy(region);
-    return replica.receive(message) === undefined ? replica : undefined;
+    const replica = yield* this.copy(region);
+    return (yield* wait(replica.receive(message))) === undefined ? replica : undefined;
   }
 
   /** Returns a copy for reuse. The copy must be unchanged, or must have received only this message. */
-  giveBack(region: number, replica: Replica, message?: unknown): void {
+  giveBack(region: number, replica: PreparedReplica, message?: unknown): void {
     // With `fork`, new copies are cheap, so none is reused.
     if (this.world.regions[region]!.replica.fork !== undefined) return;
     if (message === undefined) this.unused[region] = replica;
@@ -101,9 +101,9 @@ export class ReplicaCopies {
   }
 
   /** The region's replica, saved and loaded. */
-  reload(region: number): Replica {
-    this.saved[region] ??= { of: this.world.regions[region]!.replica.save() };
-    return this.world.adapter.load(this.saved[region].of, this.context(region), undefined);
+  *reload(region: number): Task<PreparedReplica> {
+    this.saved[region] ??= { of: yield* wait(this.world.regions[region]!.replica.save()) };
+    return yield* wait(this.world.adapter.load(this.saved[region].of, this.context(region), undefined));
   }
 
   private context(region: number): ReplicaContext {
@@ -111,45 +111,45 @@ export class ReplicaCopies {
     return this.contexts[region];
   }
 
-  original(region: number): Replica {
+  original(region: number): PreparedReplica {
     return this.world.regions[region]!.replica;
   }
 
   /** A message for any peer with everything that the replica knows. Undefined: no encoding can make such a message. */
-  full(replica: Replica): unknown {
+  *full(replica: PreparedReplica): Task<unknown> {
     const region = this.world.regions.findIndex((each) => each.replica === replica);
-    if (region < 0) return this.exportFull(replica);
-    this.wholes[region] ??= { of: this.exportFull(replica) };
+    if (region < 0) return yield* this.exportFull(replica);
+    this.wholes[region] ??= { of: yield* this.exportFull(replica) };
     return this.wholes[region].of;
   }
 
-  private exportFull(replica: Replica): unknown {
+  private *exportFull(replica: PreparedReplica): Task<unknown> {
     const { encodings } = this.world;
     const encoding = encodings.find(({ kind }) => kind === "full") ?? encodings.find(({ kind }) => kind === "delta");
-    return encoding && replica.export(encoding.name, { peer: "", since: undefined, from: 0, to: 0 });
+    return encoding && (yield* wait(replica.export(encoding.name, { peer: "", since: undefined, from: 0, to: 0 })));
   }
 
   /**
    * A message with what the peer lacks, made for its exact version. Undefined: there is nothing to send, or the encoding carries only the
    * sender's own operations and the peer lacks others too.
    */
-  message(encoding: string, from: number, to: number): unknown {
+  *message(encoding: string, from: number, to: number): Task<unknown> {
     const known = this.messages.find((each) => each.encoding === encoding && each.from === from && each.to === to);
     if (known !== undefined) return known.message;
-    const message = this.exportMessage(encoding, from, to);
+    const message = yield* this.exportMessage(encoding, from, to);
     this.messages.push({ encoding, from, to, message });
     return message;
   }
 
-  private exportMessage(encoding: string, from: number, to: number): unknown {
+  private *exportMessage(encoding: string, from: number, to: number): Task<unknown> {
     const { encodings, regions } = this.world;
     const { kind } = encodings.find(({ name }) => name === encoding)!;
     const { replica } = regions[from]!;
     const peer = regions[to]!;
     const request = { peer: peer.id, since: peer.replica.version?.(), from: 0, to: 0 };
-    if (kind !== "operations") return replica.export(encoding, request);
+    if (kind !== "operations") return yield* wait(replica.export(encoding, request));
     const range = this.ownLackingAt(from, to);
-    return range && replica.export(encoding, { ...request, peer: "", since: undefined, ...range });
+    return range && (yield* wait(replica.export(encoding, { ...request, peer: "", since: undefined, ...range })));
   }
 
   /** The range of the sender's own operations that the peer lacks. Undefined if it lacks none, or also lacks other operations or causes. */
@@ -171,13 +171,12 @@ export class ReplicaCopies {
   }
 
   /** The message after encoding and decoding. Undefined: the adapter has no codec. */
-  throughCodec(message: unknown): unknown {
-    const { adapter } = this.world;
-    return adapter.codec && recoded(adapter, message);
+  throughCodec(message: unknown): Task<unknown> {
+    return recoded(this.world.adapter, message);
   }
 }
 
 /** Works on copies of the replicas as they stand before the final exchange. */
 export interface LawOracle extends Oracle {
-  judge(copies: ReplicaCopies): LawViolation | undefined;
+  judge(copies: ReplicaCopies): Task<LawViolation | undefined>;
 }

@@ -1,6 +1,7 @@
 import type { Cell, Group } from "../schedule/pool.ts";
 import { same } from "../values.ts";
-import { type Region, refusePromise } from "../world/region.ts";
+import type { Region } from "../world/region.ts";
+import { refusePromise } from "../world/replica.ts";
 import type { World } from "../world/world.ts";
 
 /**

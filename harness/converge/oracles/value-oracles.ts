@@ -2,7 +2,6 @@ import { ABSENT } from "../../contracts/crdt-adapter.ts";
 import type { Cell } from "../schedule/pool.ts";
 import { same, show } from "../values.ts";
 import type { World } from "../world/world.ts";
-import { fixWithoutMerge } from "./hints.ts";
 import type { KnownOperation, Mismatch, ValueOracle } from "./oracle.ts";
 
 /**
@@ -54,16 +53,9 @@ function knownOperations({ truth, written }: World, region: number, cell: Cell):
   return known;
 }
 
-/** Two oracles share this advice, because `countsTooMuch` can only guess which of them applies. */
-const WRONG_SUM =
-  "The sum does not show whether an increment or a decrement is missing, or counts twice. Find the first message, merge or save that changes an amount. If you merge totals by the greater one, each region needs one for its increments and one for its decrements.";
-
 const doubleCount: ValueOracle = {
   name: "DOUBLE-COUNT",
   title: "a sum is wrong, or an item shows twice",
-  fix: "Give each operation and each item an id. Apply an operation once, and show an item once, also after concurrent moves.",
-  fixes: { counter: WRONG_SUM, "bounded-counter": WRONG_SUM },
-  fixOf: fixWithoutMerge,
   tier: "step",
   summary:
     "An item shows twice, or a sum looks as if an amount counted twice. A lost amount of the other sign can look the same",
@@ -89,8 +81,6 @@ function countsTooMuch({ shown, expected, known }: Mismatch): boolean {
 const resurrected: ValueOracle = {
   name: "RESURRECTED",
   title: "it shows what was removed or never added",
-  fix: "Check that a removal gets into every message, merge and save. If something was gone and came back, keep a mark of its removal (a tombstone) for as long as an older message can arrive.",
-  fixOf: fixWithoutMerge,
   tier: "step",
   summary:
     "Something shows although a known removal saw everything that put it there, or although nothing put it there",
@@ -112,7 +102,6 @@ const resurrected: ValueOracle = {
 const addLost: ValueOracle = {
   name: "ADD-LOST",
   title: "something that was added is missing",
-  fix: "Check that an add gets into every message, merge and save. If a removal took it away, check that each add has a tag of its own, and that a removal takes only the tags that it had seen.",
   tier: "step",
   summary: "An element is missing although a known add was seen by no known remove",
   explains: ({ type, shown }) => type === "set" && shown === false,
@@ -121,11 +110,6 @@ const addLost: ValueOracle = {
 const causality: ValueOracle = {
   name: "CAUSALITY",
   title: "an older write shows over a newer one",
-  fix: "Check that the newer write gets into every message, merge and save, and that it wins over every write that its replica had seen.",
-  fixOf: (failure) =>
-    failure.steps.some(({ kind }) => kind === "clock")
-      ? "In these steps, a wall clock jumps. Check that a write still gets a greater stamp than everything that it had seen, and that stamps which are far apart compare rightly."
-      : fixWithoutMerge(failure),
   tier: "step",
   summary: "An older write shows over a newer one that saw it",
   explains: ({ type, shown, expected, known }) =>
@@ -140,21 +124,9 @@ function isSurplus(value: unknown, shown: unknown, expected: unknown): boolean {
   return shown.some((each) => same(each, value)) && !expected.some((each) => same(each, value));
 }
 
-const LOST_WRITE =
-  "Find the first step after which the write is missing: a message or a save that leaves it out, or a write that replaces it without having seen it.";
-
 const lostUpdate: ValueOracle = {
   name: "LOST-UPDATE",
   title: "an update was lost",
-  fix: "Keep each operation that arrives, until one that had seen it takes it away.",
-  fixes: {
-    register: LOST_WRITE,
-    map: LOST_WRITE,
-    counter: WRONG_SUM,
-    "bounded-counter": WRONG_SUM,
-    tree: "Keep all moves that arrive, bring them into one order that every replica agrees on, and leave out a move only if it would close a circle.",
-  },
-  fixOf: fixWithoutMerge,
   tier: "step",
   summary: "A known operation has no effect, and no known operation explains why",
   explains: () => true,

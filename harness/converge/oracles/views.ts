@@ -1,5 +1,7 @@
 import { ABSENT } from "../../contracts/crdt-adapter.ts";
+import type { Field } from "../../contracts/crdt-fields.ts";
 import type { Group } from "../schedule/pool.ts";
+import type { World } from "../world/world.ts";
 
 /** The value of a field, or of one of its keys, in a view. ABSENT: it has no value. */
 export function readView(view: unknown, group: Group): unknown {
@@ -22,15 +24,28 @@ export function readGroup(view: object, field: unknown, group: Group): unknown {
   return Object.hasOwn(field, group.key) ? value : ABSENT;
 }
 
-/** A key of a keyed field that belongs to none of these groups. Undefined: there is none. */
-export function unexpectedKey(shown: unknown, groups: readonly Group[]): unknown {
+/** A key of a keyed field that belongs to none of these groups, and does not show the field's default. Undefined: there is none. */
+export function unexpectedKey(shown: unknown, groups: readonly Group[], world: World): unknown {
   if (typeof shown !== "object" || shown === null) return undefined;
+  const { field } = groups[0]!;
   if (shown instanceof Map) {
-    for (const key of shown.keys()) if (!hasKey(groups, key)) return key;
+    for (const key of shown.keys())
+      if (!hasKey(groups, key) && !isUnwritten(world, field, key, shown.get(key))) return key;
     return undefined;
   }
-  for (const key in shown) if (!hasKey(groups, key) && Object.hasOwn(shown, key)) return key;
+  for (const key in shown) {
+    if (!hasKey(groups, key) && Object.hasOwn(shown, key) && !isUnwritten(world, field, key, shown[key as never]))
+      return key;
+  }
   return undefined;
+}
+
+/** Whether this is a key of the field, with what it shows before its first operation. */
+function isUnwritten(world: World, field: Field, key: unknown, shown: unknown): boolean {
+  if (!field.keys?.includes(key as string)) return false;
+  if (field.type === "counter" || field.type === "bounded-counter") return Number(shown) === (field.initial ?? 0);
+  if (field.type === "register" || field.type === "map") return world.isDefault(field, shown);
+  return asItems(shown)?.length === 0;
 }
 
 function hasKey(groups: readonly Group[], key: unknown): boolean {

@@ -72,16 +72,17 @@ export const CLOCK_STEPS_MS: readonly number[] = [
 ];
 
 const DAY_MS = 86_400_000;
-/** Clocks start in 1970. This step brings a clock to 2026, where a time needs 41 bits and 13 digits. */
-export const TO_TODAY_MS = 20_500 * DAY_MS;
+/** Where the wall clocks of a counterexample start if its file does not say. */
+export const START_IN_1970_MS = 100_000_000;
+/** The step of a device whose year is far off. */
+export const DECADES_MS = 20_500 * DAY_MS;
+/** Where every wall clock starts: 17 February 2026. A time then needs 41 bits and 13 digits, as real ones do. */
+export const START_MS = START_IN_1970_MS + DECADES_MS;
 /** Steps of a device with a wrong date. Only for types without a hybrid logical clock, which has a limit of its own. */
 export const WRONG_DATE_STEPS_MS: readonly number[] = [
   ...[40, -40, 400, -400].map((days) => days * DAY_MS),
-  TO_TODAY_MS,
+  DECADES_MS,
 ];
-
-/** Where every wall clock starts, in ms. Small enough that stamps stay 31-bit integers over many huge steps. */
-export const EPOCH_MS = 100_000_000;
 
 export interface GeneratorOptions {
   seed: number;
@@ -95,6 +96,8 @@ export interface GeneratorOptions {
   regions: readonly number[];
   /** The first region is a server. */
   hasServer?: boolean;
+  /** The server writes late. */
+  writesLate?: boolean;
   /**
    * Some schedules are very long, and most of their operations are on one field, because some mistakes need hundreds of items. Among the early
    * schedules, one in `everyAtFirst` is long, so that short campaigns have some. Later it is one in `every`. Half of the long schedules have
@@ -167,7 +170,28 @@ export class Generator {
     if (random.below(ROLLBACK_EVERY) === 0 && this.options.kinds.has("restore")) {
       this.rollBackBeforeDelivery(random.below(buffer[HEAD.regions]!), end);
     }
+    if (this.options.writesLate && choice % RESTART_AFTER_ANSWER_EVERY === 1) this.restartAfterAnswer(end);
     return end === buffer.length ? buffer : buffer.subarray(0, end);
+  }
+
+  /** At the end, the server restarts right after it has answered a write. Earlier in a schedule, a later write hides the loss. */
+  private restartAfterAnswer(end: number): void {
+    const client = this.random.below(this.buffer[HEAD.regions]! - 1);
+    this.endWith(end, [
+      [KIND.operation, client],
+      [KIND.send, 1 + client],
+      [KIND.deliver, NEWEST_MESSAGE],
+      [KIND.send, 0, client],
+      [KIND.deliver, NEWEST_MESSAGE],
+      [KIND.restart, 0],
+    ]);
+  }
+
+  /** Overwrites the last events, if there are enough. Arguments that are left out stay random. */
+  private endWith(end: number, events: readonly (readonly number[])[]): void {
+    const start = end - events.length * STRIDE;
+    if (start < HEADER) return;
+    for (let at = 0; at < events.length; at++) this.buffer.set(events[at]!, start + at * STRIDE);
   }
 
   /**
@@ -234,12 +258,13 @@ export class Generator {
       [KIND.deliver],
       [KIND.deliver],
     ];
-    const start = end - events.length * STRIDE;
-    if (start < HEADER) return;
-    for (let at = 0; at < events.length; at++) buffer.set(events[at]!, start + at * STRIDE);
+    this.endWith(end, events);
   }
 }
 
+/** As the argument of `deliver`: the message that was sent last. */
+export const NEWEST_MESSAGE = -1;
+const RESTART_AFTER_ANSWER_EVERY = 4;
 /** In one of this many schedules, one region only reads. */
 const READER_EVERY = 4;
 /** In one of this many schedules, a message reaches a region that has forgotten what the message builds on. */

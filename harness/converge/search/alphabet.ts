@@ -1,7 +1,7 @@
-import type { CrdtAdapter } from "../../contracts/crdt-adapter.ts";
 import { POOLS, type Pool } from "../schedule/pool.ts";
 import { CLOCK_STEPS_MS, type EventKind, KIND } from "../schedule/schedule.ts";
 import { THROUGH_CODEC } from "../world/events.ts";
+import type { PreparedAdapter } from "../world/replica.ts";
 
 /** The messages and links after the last event of a schedule, before the final exchange. They decide which events can follow. */
 export interface Snapshot {
@@ -62,7 +62,7 @@ export interface Alphabet {
 
 /** The events that need no message and no broken link. They are possible at every node of the search tree. */
 export function ownEvents(
-  adapter: CrdtAdapter,
+  adapter: PreparedAdapter,
   pool: Pool,
   { size, regions, can, coordinates }: Alphabet,
 ): Candidate[] {

@@ -1,16 +1,26 @@
-import type { CrdtAdapter } from "../../contracts/crdt-adapter.ts";
-import type { Operation } from "../../contracts/crdt-fields.ts";
+import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schema.ts";
 import { LAW_ORACLES } from "../oracles/end-oracles.ts";
-import { REFUSED } from "../oracles/registry.ts";
 import { cellNames } from "../schedule/pool.ts";
-import { EVENT_KINDS, type EventKind, eventCount, HEAD, HEADER, STRIDE } from "../schedule/schedule.ts";
-import { show, UnstorableValue, writeKey } from "../values.ts";
+import {
+  EVENT_KINDS,
+  type EventKind,
+  eventCount,
+  HEAD,
+  HEADER,
+  START_IN_1970_MS,
+  STRIDE,
+} from "../schedule/schedule.ts";
+import { runTask, type Task, wait } from "../task.ts";
+import { UnstorableValue } from "../values.ts";
 import { EVENTS } from "../world/events.ts";
 import { type RecordedStep, type Recording, recordStep, StaleStep } from "../world/recorded-steps.ts";
+import type { PreparedAdapter } from "../world/replica.ts";
 import { Runner, type Watcher } from "../world/runner.ts";
 import type { Failure, World } from "../world/world.ts";
+import { FinalSteps } from "./final-steps.ts";
 import { type IsOver, shrink } from "./shrink.ts";
+import { describeEvent, describeStep, shownBy, withAcknowledgements } from "./step-texts.ts";
 
 /** A failing schedule for the report: shrunk, with a text for each step. */
 export type Counterexample = Omit<ConvergeFailure, "seed" | "index" | "replay" | "file"> & {
@@ -26,14 +36,14 @@ const REPEATS = 5;
  * @param deep whether the deep oracles run. It must be the same as when the failure was found, because they can fail before other oracles
  * @returns a result with another `oracle` if the schedule or the shrunk schedule does not always fail by this one
  */
-export function shrinkAndDescribe(
+export function* shrinkAndDescribe(
   runner: Runner,
   schedule: Int32Array,
   oracle: string,
   deep: boolean,
   isOver?: IsOver,
-): Counterexample {
-  const found = describeSchedule(runner, schedule, deep);
+): Task<Counterexample> {
+  const found = yield* describeSchedule(runner, schedule, deep);
   const { recording, about } = found;
   if (found.oracle !== oracle || recording === undefined) return found;
   const events = eventCount(schedule);
@@ -47,31 +57,35 @@ export function shrinkAndDescribe(
     runners.set(regions, known);
     return known;
   };
-  const { recording: shrunk, wasCutShort } = shrink(recording, {
-    fields: runner.world.adapter.fields,
-    hasServer: runner.world.hasServer,
-    stillFails(candidate) {
-      const failure = sizedRunner(candidate).replay(candidate, watcher);
-      // With another field or another exception, it may be another mistake.
-      return failure?.oracle === oracle && failure.about === about;
-    },
-    isOver,
-  });
-  const described = describeRecording(sizedRunner(shrunk), shrunk);
+  function* stillFails(candidate: Recording): Task<boolean> {
+    const failure = yield* wait(sizedRunner(candidate).replay(candidate, watcher));
+    // With another field or another exception, it may be another mistake.
+    return failure?.oracle === oracle && failure.about === about;
+  }
+  const { recording: shrunk, wasCutShort } = yield* wait(
+    shrink(recording, {
+      fields: runner.world.adapter.fields,
+      hasServer: runner.world.hasServer,
+      stillFails: (candidate) => runTask(stillFails(candidate)),
+      isOver,
+    }),
+  );
+  const described = yield* describeRecording(sizedRunner(shrunk), shrunk);
   for (let run = 0; run < REPEATS && described.oracle === oracle; run++) {
-    const again = describeRecording(sizedRunner(shrunk), shrunk);
+    const again = yield* describeRecording(sizedRunner(shrunk), shrunk);
     if (again.oracle !== oracle) return again;
   }
   return {
     ...described,
+    steps: wasCutShort ? described.steps : withAcknowledgements(described.steps, runner.world.hasServer),
     eventsBefore: found.eventsBefore,
     shrinkingCutShort: wasCutShort || undefined,
   };
 }
 
 /** Runs a schedule, and describes its steps and its failure. */
-export function describeSchedule(runner: Runner, schedule: Int32Array, deep: boolean): Counterexample {
-  return describe(runner, (each, watcher) => each.run(schedule, deep, watcher), {
+export function* describeSchedule(runner: Runner, schedule: Int32Array, deep: boolean): Task<Counterexample> {
+  return yield* describe(runner, (each, watcher) => each.run(schedule, deep, watcher), {
     events: eventCount(schedule),
     kindOf: (event) => EVENT_KINDS[schedule[HEADER + event * STRIDE]!]!,
     ending: { finish: schedule[HEAD.finish]!, random: schedule[HEAD.random]!, deep },
@@ -79,9 +93,9 @@ export function describeSchedule(runner: Runner, schedule: Int32Array, deep: boo
 }
 
 /** Runs and describes a recorded schedule. If nothing fails, `oracle` of the result is "". */
-export function describeRecording(runner: Runner, recording: Recording): Counterexample {
+export function* describeRecording(runner: Runner, recording: Recording): Task<Counterexample> {
   const { steps, finish, random, deep } = recording;
-  return describe(runner, (each, watcher) => each.replay(recording, watcher), {
+  return yield* describe(runner, (each, watcher) => each.replay(recording, watcher), {
     events: steps.length,
     kindOf: (event) => steps[event]!.event,
     ending: { finish, random, deep },
@@ -94,10 +108,10 @@ interface Described {
   ending: Pick<Recording, "finish" | "random" | "deep">;
 }
 
-type Run = (runner: Runner, watcher: Watcher) => Failure | undefined;
+type Run = (runner: Runner, watcher: Watcher) => Awaitable<Failure | undefined>;
 
-function describe(runner: Runner, run: Run, described: Described): Counterexample {
-  const { steps, recorded, failure, failedAt, values } = trace(runner, run, described);
+function* describe(runner: Runner, run: Run, described: Described): Task<Counterexample> {
+  const { steps, recorded, failure, failedAt, values } = yield* trace(runner, run, described);
   const field = runner.world.adapter.fields.find(({ name }) => name === failure?.about);
   const recording = recorded && { ...recordingOf(runner, described), steps: recorded };
   return {
@@ -109,8 +123,9 @@ function describe(runner: Runner, run: Run, described: Described): Counterexampl
     steps,
     failedAt,
     region: failure?.region ?? 0,
+    comparedWith: failure?.comparedWith,
     expected: failure?.expected ?? "",
-    actual: failure?.thrown ? `${throwerOf(runner, run)}${failure.actual}` : (failure?.actual ?? ""),
+    actual: failure?.thrown ? `${yield* throwerOf(runner, run)}${failure.actual}` : (failure?.actual ?? ""),
     values,
     recording,
   };
@@ -125,13 +140,15 @@ function recordingOf({ world, allOracles }: Runner, { ending }: Described): Omit
     encodings: world.encodings.map(({ name }) => name),
     finish: ending.finish,
     random: ending.random,
+    startMs: world.startMs === START_IN_1970_MS ? undefined : world.startMs,
+    ...world.options.traits,
   };
 }
 
 /** The name of the adapter's function that threw, such as `apply() `. The message continues with `threw ...`. */
-function throwerOf(runner: Runner, run: Run): string {
+function* throwerOf(runner: Runner, run: Run): Task<string> {
   const { adapter, thrower } = watchThrower(runner.world.adapter);
-  run(runner.withAdapter(adapter), {});
+  yield* wait(run(runner.withAdapter(adapter), {}));
   const name = thrower();
   return name === undefined ? "" : `${name}() `;
 }
@@ -142,13 +159,13 @@ function throwerOf(runner: Runner, run: Run): string {
  * @param event index of that event; the number of events, for the final exchange
  * @param reason what happened instead, such as `did not return within 5000 ms`
  */
-export function unfinished(
+export function* unfinished(
   runner: Runner,
   schedule: Int32Array,
   deep: boolean,
   event: number,
   reason: string,
-): Counterexample {
+): Task<Counterexample> {
   const { world } = runner;
   const events = eventCount(schedule);
   const before = schedule.slice(0, HEADER + STRIDE * Math.min(event, events));
@@ -158,7 +175,7 @@ export function unfinished(
     ending: { finish: schedule[HEAD.finish]!, random: schedule[HEAD.random]!, deep },
   };
   const run: Run = (each, watcher) => each.run(before, deep, { ...watcher, skipsFinish: true });
-  const { steps, failure, values, ...traced } = trace(runner, run, described);
+  const { steps, failure, values, ...traced } = yield* trace(runner, run, described);
   let { recorded } = traced;
   const at = HEADER + event * STRIDE;
   // This finds out what the event would do, without doing it.
@@ -206,28 +223,44 @@ export function unfinished(
  * Runs a recorded schedule again. If nothing fails, `oracle` of the result is "".
  * @throws StaleStep if the adapter lacks something that a step uses
  */
-export function replayRecording(adapter: CrdtAdapter, recording: Recording, heartbeat?: Int32Array): Counterexample {
+export const replayRecording = (
+  adapter: PreparedAdapter,
+  recording: Recording,
+  heartbeat?: Int32Array,
+): Awaitable<Counterexample> => runTask(replay(adapter, recording, heartbeat));
+
+function* replay(adapter: PreparedAdapter, recording: Recording, heartbeat?: Int32Array): Task<Counterexample> {
   refuseUndeclared(adapter, recording);
-  const replayed = describeRecording(runnerOf(adapter, recording, heartbeat), recording);
+  const replayed = yield* describeRecording(runnerOf(adapter, recording, heartbeat), recording);
   if (replayed.oracle === "") throwIfOperationsAreRefused(recording, replayed);
-  return replayed;
+  return { ...replayed, steps: withAcknowledgements(replayed.steps, adapter.server === true) };
 }
 
 /** The oracle by which a recorded schedule fails now, or "". */
-export const failingOracle = (adapter: CrdtAdapter, recording: Recording, heartbeat?: Int32Array): string =>
-  runnerOf(adapter, recording, heartbeat).replay(recording)?.oracle ?? "";
+export const failingOracle = async (
+  adapter: PreparedAdapter,
+  recording: Recording,
+  heartbeat?: Int32Array,
+): Promise<string> => (await runnerOf(adapter, recording, heartbeat).replay(recording))?.oracle ?? "";
 
 function runnerOf(
-  adapter: CrdtAdapter,
-  { regions, all, encodings, steps }: Recording,
+  adapter: PreparedAdapter,
+  { regions, all, encodings, steps, writesLate, undefinedFields }: Recording,
   heartbeat: Int32Array | undefined,
 ): Runner {
   const maxEvents = Math.max(1, steps.length);
-  return new Runner(adapter, { regions, maxEvents, allOracles: all, encodings, heartbeat });
+  return new Runner(adapter, {
+    regions,
+    maxEvents,
+    allOracles: all,
+    encodings,
+    heartbeat,
+    traits: { writesLate, undefinedFields },
+  });
 }
 
 /** The type may now declare that it does not survive what a step does. @throws StaleStep */
-function refuseUndeclared({ survivesOldBackups, network }: CrdtAdapter, { steps }: Recording): void {
+function refuseUndeclared({ survivesOldBackups, network }: PreparedAdapter, { steps }: Recording): void {
   for (const [at, { event }] of steps.entries()) {
     if (event === "restore" && survivesOldBackups === false)
       throw new StaleStep(at, "the type declares survivesOldBackups: false now");
@@ -270,7 +303,7 @@ interface Trace {
 }
 
 /** Runs a schedule and writes down every step that it takes, up to its failure. */
-function trace(runner: Runner, run: Run, { events, kindOf }: Described): Trace {
+function* trace(runner: Runner, run: Run, { events, kindOf }: Described): Task<Trace> {
   const { world } = runner;
   const steps: ConvergeStep[] = [];
   let recorded: RecordedStep[] | undefined = [];
@@ -278,16 +311,20 @@ function trace(runner: Runner, run: Run, { events, kindOf }: Described): Trace {
     steps.push(describeStep(world, kindOf(event), didSomething));
     if (didSomething) recorded = withStep(recorded, world, kindOf(event));
   };
-  const failure = run(runner, {
-    after: note,
-    onMoment(moment) {
-      if (moment !== "before the exchange") steps.push(...endSteps(world, moment));
-    },
-  });
+  const final = new FinalSteps(world);
+  const failure = yield* wait(
+    run(runner, {
+      before: (event) => event === events && final.begin(world.cuts > 0 || steps.some(({ kind }) => kind === "clock")),
+      after: note,
+      finish: final,
+    }),
+  );
   // A step that threw was not written down by the watcher.
   if (failure !== undefined && failure.event < events && steps.length === failure.event) note(failure.event, true);
-  const failedAt = failure === undefined || failure.event >= events ? placeAtEnd(steps, failure) : failure.event;
-  return { steps, recorded, failure, failedAt, values: world.regions.map((region) => shownBy(region.replica)) };
+  const ending = final.stepsFor(failure);
+  const failedAt = failure !== undefined && failure.event < events ? failure.event : steps.length + ending.failedAt;
+  const values = world.regions.map((region) => shownBy(region.replica));
+  return { steps: [...steps, ...ending.steps], recorded, failure, failedAt, values };
 }
 
 /** Appends the step in `world.action`. Undefined: this step or an earlier step cannot be stored. */
@@ -301,23 +338,13 @@ function withStep(recorded: RecordedStep[] | undefined, world: World, kind: Even
   }
 }
 
-/**
- * The index of the step for a failure in the final exchange. A refusal belongs to the `exchange` step of its region.
- * Other failures belong to no step.
- */
-function placeAtEnd(steps: readonly ConvergeStep[], failure: Failure | undefined): number {
-  const isRefusal = ({ kind, region }: ConvergeStep) => kind === "exchange" && region === failure?.region;
-  const place = failure?.oracle === REFUSED ? steps.findIndex(isRefusal) : -1;
-  return place < 0 ? steps.length : place;
-}
-
 /** Functions that return a replica. */
 const GIVES_REPLICA: ReadonlySet<string> = new Set(["create", "load", "fork"]);
 /** Properties of an adapter that contain functions. */
 const PARTS: ReadonlySet<string> = new Set(["codec", "hlc"]);
 
 /** Wraps an adapter. `thrower` then gives the name of the function that threw first, such as `apply` or `codec.decode`. */
-function watchThrower(watched: CrdtAdapter): { adapter: CrdtAdapter; thrower(): string | undefined } {
+function watchThrower(watched: PreparedAdapter): { adapter: PreparedAdapter; thrower(): string | undefined } {
   let thrower: string | undefined;
   const watch = <Watched extends object>(object: Watched, prefix = ""): Watched =>
     // The target is empty, because a proxy must return frozen properties of its target unchanged.
@@ -327,165 +354,17 @@ function watchThrower(watched: CrdtAdapter): { adapter: CrdtAdapter; thrower(): 
         const name = String(key);
         if (PARTS.has(name) && typeof value === "object" && value !== null) return watch(value, `${name}.`);
         if (typeof value !== "function") return value;
-        return (...args: unknown[]) => {
+        function* call(args: unknown[]): Task<unknown> {
           try {
-            const answer = Reflect.apply(value, object, args);
-            return GIVES_REPLICA.has(name) ? watch(answer) : answer;
+            const answer = yield* wait(Reflect.apply(value as () => unknown, object, args));
+            return GIVES_REPLICA.has(name) ? watch(answer as object) : answer;
           } catch (error) {
             thrower ??= `${prefix}${name}`;
             throw error;
           }
-        };
+        }
+        return (...args: unknown[]) => runTask(call(args));
       },
     });
   return { adapter: watch(watched), thrower: () => thrower };
-}
-
-// The steps of a counterexample in words. They are read from `world.action`, which the next event overwrites.
-
-const shownBy = (replica: { value(): unknown }): string => {
-  try {
-    return show(replica.value());
-  } catch (error) {
-    return `value() threw: ${String(error)}`;
-  }
-};
-
-function describeStep(world: World, kind: EventKind, didSomething: boolean): ConvergeStep {
-  const { mail, regions, action } = world;
-  const step: ConvergeStep = { kind, region: action.region, text: describeEvent(world, kind, didSomething) };
-  if (!didSomething) return step;
-  const message = (number: number) => ({ number, from: mail.via[number]!, to: mail.to[number]! });
-  if (kind === "send" && action.message < mail.count)
-    step.sent = Array.from({ length: action.sent }, (_, at) => message(action.message + at));
-  if (kind === "forward") step.sent = [message(action.message)];
-  if (kind === "deliver" || kind === "again" || kind === "lose") step.received = message(action.message);
-  if (kind === "cut" || kind === "heal") step.peer = action.peer;
-  if ((kind === "operation" || kind === "deliver" || kind === "again") && action.refusal !== undefined) {
-    step.refused = action.refusal;
-  }
-  if (kind === "lose" || kind === "cut" || kind === "heal") return step;
-  step.clock = clockOf(world, action.region);
-  step.value = shownBy(regions[action.region]!.replica);
-  return step;
-}
-
-function clockOf(world: World, region: number): NonNullable<ConvergeStep["clock"]> {
-  const { clock, replica } = world.regions[region]!;
-  const stamp = world.adapter.hlc === undefined ? undefined : replica.stamp?.();
-  return { wallMs: clock.ms, l: stamp?.l, c: stamp?.c };
-}
-
-const END_TEXTS = {
-  "after the exchange": "takes what all others held when the links healed and the clocks were mended",
-  "after the second round": "takes what all others hold once more",
-  "after the collection": "collects garbage, all having seen all",
-} as const;
-
-function endSteps(world: World, moment: keyof typeof END_TEXTS): ConvergeStep[] {
-  return world.regions.map(({ index, id, replica }) => ({
-    kind: "exchange",
-    region: index,
-    text: `${id} ${END_TEXTS[moment]}`,
-    clock: clockOf(world, index),
-    value: shownBy(replica),
-  }));
-}
-
-/** What the event that just ran did, in one sentence without a full stop. */
-function describeEvent(world: World, kind: EventKind, didSomething: boolean): string {
-  if (!didSomething) return `nothing to do (${kind})`;
-  const { regions, mail, action } = world;
-  const { message, refusal } = action;
-  const { id } = regions[action.region]!;
-  const peer = regions[action.peer]!.id;
-  const sender = message >= 0 && message < mail.count ? regions[mail.from[message]!]!.id : "";
-  const refused = refusal === undefined ? "" : `, and refuses it: ${refusal}`;
-  switch (kind) {
-    case "operation":
-      return `${id} ${describeOperation(action.operation!, action.template!.cell?.group.field.type === "tree")}${refused}`;
-    case "clock":
-      return `${id}'s wall clock steps by ${action.stepMs > 0 ? "+" : ""}${action.stepMs} ms`;
-    case "send":
-      return describeSend(world);
-    case "deliver":
-      return `${id} receives m${message} from ${sender}${refused}`;
-    case "again":
-      return `${id} receives m${message} from ${sender} ${mail.arrivals[message]! > 1 ? "again" : "late"}${refused}`;
-    case "lose":
-      return `m${message} from ${sender} to ${id} is lost`;
-    case "cut":
-      return `the link between ${id} and ${peer} breaks`;
-    case "heal":
-      return `the link between ${id} and ${peer} heals`;
-    case "restart":
-      return `${id} restarts from what it saved${action.lost === undefined ? "" : `, without its ${action.lost}`}`;
-    case "amnesia":
-      return action.sameId
-        ? `${id} loses everything and comes back empty under the same id`
-        : `${regions[action.region]!.regions[action.region]} loses everything and comes back empty as ${id}`;
-    case "collect":
-      return `${id} collects garbage`;
-    case "forward":
-      return `${id} passes a message of ${sender} on to ${peer} as m${message}`;
-    case "backup":
-      return `${id} makes a backup`;
-    case "restore":
-      return `${id} comes back from its backup`;
-  }
-}
-
-function describeSend({ regions, mail, encodings, action }: World): string {
-  const { region, message, sent, throughCodec, peer } = action;
-  const { id } = regions[region]!;
-  const { name, kind } = encodings[action.encoding]!;
-  const encoding = `${name}${throughCodec ? ", through the codec" : ""}`;
-  // If export() threw, there is no message.
-  if (kind !== "operations") return `${id} sends m${message} (${encoding}) to ${regions[peer]!.id}`;
-  if (message >= mail.count) return `${id} sends its operations (${encoding}) to all`;
-  if (sent === 1) return `${id} sends m${message} (${encoding}) to ${regions[mail.to[message]!]!.id}`;
-  return `${id} sends m${message} to m${message + sent - 1} (${encoding}) to all`;
-}
-
-function describeOperation(operation: Operation, isTree: boolean): string {
-  const { kind, field, key, value, element, amount, index, to } = operation;
-  const place = key === "" ? field : `${field}.${writeKey(key)}`;
-  if (isTree) return describeTreeOperation(operation, place);
-  switch (kind) {
-    case "set":
-      return `sets ${place} to ${show(value)}`;
-    case "delete":
-      return `deletes ${place}`;
-    case "add":
-      return `adds ${show(element)} to ${place}`;
-    case "remove":
-      return `removes ${show(element)} from ${place}`;
-    case "increment":
-      return amount < 0 ? `takes ${-amount} from ${place}` : `adds ${amount} to ${place}`;
-    case "decrement":
-      return `takes ${amount} from ${place}`;
-    case "reset":
-      return `resets ${place}`;
-    case "transfer":
-      return `gives rights to ${amount} of ${place} to ${to}`;
-    case "insert":
-      return `inserts ${show(value)} at ${index} of ${place}`;
-    case "erase":
-      return `erases item ${index} of ${place}`;
-    case "move":
-      return `moves ${show(value)} to ${index} of ${place}`;
-    case "undo":
-      return "undoes what it did last";
-    case "claim":
-      return `claims ${place} for ${show(value)}`;
-    case "own":
-      return value === undefined ? field : `${field} ${show(value)}`;
-  }
-}
-
-function describeTreeOperation({ kind, value, parent }: Operation, place: string): string {
-  const where = parent === "" ? "the top" : show(parent);
-  if (kind === "insert") return `inserts ${show(value)} below ${where} of ${place}`;
-  if (kind === "move") return `moves ${show(value)} below ${where} of ${place}`;
-  return `erases ${show(value)} of ${place} and all below it`;
 }

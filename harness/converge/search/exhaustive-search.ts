@@ -1,13 +1,15 @@
-import type { CrdtAdapter } from "../../contracts/crdt-adapter.ts";
+import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { impossible } from "../../core/errors.ts";
 import { Random } from "../../core/random-stream.ts";
 import { causeOf } from "../../results/converge-schema.ts";
 import { HEAD, HEADER, KIND, STRIDE } from "../schedule/schedule.ts";
+import { runTask, type Task, wait } from "../task.ts";
 import type { CoverageNumbers } from "../world/coverage.ts";
 import { possibleKinds } from "../world/events.ts";
 import { HEARTBEAT } from "../world/heartbeat.ts";
+import type { PreparedAdapter } from "../world/replica.ts";
 import { Runner } from "../world/runner.ts";
-import type { Failure, World } from "../world/world.ts";
+import type { Failure, Traits, World } from "../world/world.ts";
 import {
   type Alphabet,
   type AlphabetSize,
@@ -28,6 +30,7 @@ export interface ExhaustiveOptions {
   alphabet: AlphabetSize;
   /** Every oracle runs after every step. */
   allOracles: boolean;
+  traits?: Traits | undefined;
 }
 
 /** One part of a search that is split into `parts` parts. */
@@ -63,7 +66,8 @@ interface Node {
 export class Search {
   private readonly part: ExhaustivePart;
   private readonly runner: Runner;
-  private readonly own: readonly Candidate[];
+  /** Empty until `prepare` has run. */
+  private own: readonly Candidate[] = [];
   private readonly alphabet: Alphabet;
   /** Shared with the parent of this thread. It also holds the running schedule. */
   private readonly heartbeat: Int32Array;
@@ -78,11 +82,15 @@ export class Search {
   private readonly failures: FoundFailure[] = [];
   private readonly watcher: { before(event: number): void };
 
-  constructor(adapter: CrdtAdapter, part: ExhaustivePart, heartbeat: Int32Array = new Int32Array(HEARTBEAT.length)) {
-    const { regions, depth, allOracles, alphabet } = part;
+  constructor(
+    adapter: PreparedAdapter,
+    part: ExhaustivePart,
+    heartbeat: Int32Array = new Int32Array(HEARTBEAT.length),
+  ) {
+    const { regions, depth, allOracles, alphabet, traits } = part;
     this.part = part;
     this.heartbeat = heartbeat;
-    this.runner = new Runner(adapter, { regions, maxEvents: depth, allOracles, arguments: "unit", heartbeat });
+    this.runner = new Runner(adapter, { regions, maxEvents: depth, allOracles, arguments: "unit", traits, heartbeat });
     const { world } = this.runner;
     if (world.hasServer) {
       throw impossible(
@@ -93,9 +101,6 @@ export class Search {
     this.buffer = heartbeat.subarray(HEARTBEAT.schedule, HEARTBEAT.schedule + HEADER + depth * STRIDE).fill(0);
     this.buffer[HEAD.pool] = pool;
     this.alphabet = { size: alphabet, regions, can: possibleKinds(world), coordinates: false };
-    const own = ownEvents(adapter, world.poolNumber(pool), this.alphabet);
-    this.alphabet.coordinates = this.areCoordinated(own);
-    this.own = this.alphabet.coordinates ? ownEvents(adapter, world.poolNumber(pool), this.alphabet) : own;
     this.views = Array.from({ length: depth + 1 }, (_, events) => this.buffer.subarray(0, HEADER + events * STRIDE));
     this.watcher = {
       before: (event) => {
@@ -108,24 +113,33 @@ export class Search {
   /** The path from the root to the present node. Undefined before the search begins. */
   private way: Node[] | undefined;
 
-  /** Whether one of these events makes a replica read shared state, or the state of another replica, without a message. */
-  private areCoordinated(own: readonly Candidate[]): boolean {
-    const { world } = this.runner;
-    for (const { event } of own) {
-      this.runner.run(Int32Array.from([...this.buffer.subarray(0, HEADER), ...event]), false, { skipsFinish: true });
+  /** Finds the events that need no message, and whether one of them makes a replica read the state of another. */
+  private *prepare(): Task<void> {
+    if (this.own.length > 0) return;
+    const { runner, buffer, alphabet } = this;
+    const { world } = runner;
+    const pool = world.poolNumber(buffer[HEAD.pool]!);
+    for (const { event } of ownEvents(world.adapter, pool, alphabet)) {
+      yield* wait(runner.run(Int32Array.from([...buffer.subarray(0, HEADER), ...event]), false, { skipsFinish: true }));
     }
     world.coverage.reset();
-    return world.wasEverCoordinated;
+    alphabet.coordinates = world.wasEverCoordinated;
+    this.own = ownEvents(world.adapter, pool, alphabet);
   }
 
   /**
    * Continues the search. Returns true when it is complete.
    * @param isOver called after every schedule. True pauses the search
    */
-  advance(isOver: () => boolean = () => false): boolean {
+  advance(isOver: () => boolean = () => false): Awaitable<boolean> {
+    return runTask(this.walk(isOver));
+  }
+
+  private *walk(isOver: () => boolean): Task<boolean> {
+    yield* this.prepare();
     if (this.way === undefined) {
       this.way = [];
-      this.enter(this.way, [], 0);
+      yield* this.enter(this.way, [], 0);
     }
     const { way } = this;
     for (let node = way.at(-1); node !== undefined; node = way.at(-1)) {
@@ -137,15 +151,15 @@ export class Search {
       const { past, messagesBefore } = node;
       const [candidate, namedAfter] = value;
       if (past.length === SHARED_DEPTH - 1 && !this.isMine()) continue;
-      this.enter(way, [...past, { candidate, messagesBefore }], namedAfter);
+      yield* this.enter(way, [...past, { candidate, messagesBefore }], namedAfter);
       if (isOver()) return way.length === 0;
     }
     return true;
   }
 
   /** Runs the schedule of these events, and puts its node on the path if the schedule can be extended. */
-  private enter(way: Node[], past: readonly Past[], named: number): void {
-    const { snapshot, isWhole } = this.run(past);
+  private *enter(way: Node[], past: readonly Past[], named: number): Task<void> {
+    const { snapshot, isWhole } = yield* this.run(past);
     if (snapshot === undefined || !isWhole || past.length === this.part.depth) return;
     way.push({ past, messagesBefore: snapshot.count, branches: this.next(snapshot, past, named) });
   }
@@ -176,7 +190,7 @@ export class Search {
   }
 
   /** Runs one schedule. `isWhole` is false if it failed, or if its last event had nothing to do. Such a schedule is not extended. */
-  private run(past: readonly Past[]): { snapshot: Snapshot | undefined; isWhole: boolean } {
+  private *run(past: readonly Past[]): Task<{ snapshot: Snapshot | undefined; isWhole: boolean }> {
     const { runner, buffer } = this;
     const { coverage } = runner.world;
     this.events = past.length;
@@ -184,7 +198,7 @@ export class Search {
     if (past.length > 0) buffer.set(past.at(-1)!.candidate.event, HEADER + (past.length - 1) * STRIDE);
     this.beat(past.length);
     const skipped = coverage.skipped;
-    const failure = runner.run(this.views[past.length]!, this.part.allOracles, this.watcher);
+    const failure = yield* wait(runner.run(this.views[past.length]!, this.part.allOracles, this.watcher));
     const { snapshot } = this;
     if (coverage.skipped > skipped) return { snapshot, isWhole: false };
     // All parts run the shortest schedules, but only the first part counts them.
@@ -218,13 +232,14 @@ export class Search {
    * Follows one random path from the root. Returns the size that the tree would have if all paths branched like it. The mean over many paths
    * estimates the number of schedules. Source: Knuth, "Estimating the efficiency of backtrack programs", 1975.
    */
-  probe(random: Random): number {
+  *probe(random: Random): Task<number> {
+    yield* this.prepare();
     let past: readonly Past[] = [];
     let named = 0;
     let weight = 1;
     let estimate = 1;
     for (let events = 0; events < this.part.depth; events++) {
-      const { snapshot, isWhole } = this.run(past);
+      const { snapshot, isWhole } = yield* this.run(past);
       if (snapshot === undefined || !isWhole) break;
       const branches = [...this.next(snapshot, past, named)];
       if (branches.length === 0) break;
@@ -257,19 +272,19 @@ const LONGEST_MS = 2_000;
  * Estimates the size of a search from random paths. Their seed is fixed.
  * @param longestMs the time limit
  */
-export function estimateSearch(
-  adapter: CrdtAdapter,
+export async function estimateSearch(
+  adapter: PreparedAdapter,
   options: ExhaustiveOptions,
   longestMs = LONGEST_MS,
   heartbeat?: Int32Array,
-): Estimate {
+): Promise<Estimate> {
   const search = new Search(adapter, { ...options, part: 0, parts: 1 }, heartbeat);
   const random = new Random().seed(0xe57, options.depth);
   const startedMs = performance.now();
   let sum = 0;
   let probes = 0;
   do {
-    sum += search.probe(random);
+    sum += await runTask(search.probe(random));
     probes++;
   } while (
     probes < PROBES &&

@@ -1,5 +1,7 @@
+import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { DEFAULT_ELEMENTS, type Field } from "../../contracts/crdt-fields.ts";
 import { CLOCK_STEPS_MS, WRONG_DATE_STEPS_MS } from "../schedule/schedule.ts";
+import { runTask, type Task, wait } from "../task.ts";
 import { storeValue, valueNumber } from "../values.ts";
 import type { RecordedStep, Recording } from "../world/recorded-steps.ts";
 import { REGION_IDS } from "../world/region.ts";
@@ -20,7 +22,7 @@ interface ShrinkOptions {
   /** The first region is a server, and stays the first. */
   hasServer?: boolean;
   /** Whether a recording still fails in the same way. Must always give the same answer. */
-  stillFails(recording: Recording): boolean;
+  stillFails(recording: Recording): Awaitable<boolean>;
   isOver?: IsOver | undefined;
 }
 
@@ -38,15 +40,18 @@ interface Shrunk {
  * without losing the failure. Deterministic, unless it is ended early. Steps name their messages, so that leaving one out
  * does not change what the others mean. Delta debugging after Zeller and Hildebrandt, 2002.
  */
-export function shrink(recording: Recording, options: ShrinkOptions): Shrunk {
+export const shrink = (recording: Recording, options: ShrinkOptions): Awaitable<Shrunk> =>
+  runTask(runPasses(recording, options));
+
+function* runPasses(recording: Recording, options: ShrinkOptions): Task<Shrunk> {
   const attempts = new Attempts(options);
   const passes = [removeChunks, simplifyAllAtOnce, simplifySteps, simplifyNames, simplifyRegions, simplifyEnd];
   const lastPasses = [useEarlierMessages, removePairs];
   let current = recording;
   for (let before: Recording | undefined; before !== current && attempts.left > 0; ) {
     before = current;
-    for (const pass of passes) current = pass(current, attempts);
-    for (const pass of lastPasses) if (current === before) current = pass(current, attempts);
+    for (const pass of passes) current = yield* pass(current, attempts);
+    for (const pass of lastPasses) if (current === before) current = yield* pass(current, attempts);
   }
   return { recording: current, wasCutShort: attempts.wasCutShort };
 }
@@ -69,12 +74,12 @@ class Attempts {
   }
 
   /** Gives the first candidate that still fails, or `current` if none does. */
-  first(current: Recording, candidates: Iterable<Recording>): Recording {
-    for (const candidate of candidates) if (this.fails(candidate)) return candidate;
+  *first(current: Recording, candidates: Iterable<Recording>): Task<Recording> {
+    for (const candidate of candidates) if (yield* this.fails(candidate)) return candidate;
     return current;
   }
 
-  fails(recording: Recording): boolean {
+  *fails(recording: Recording): Task<boolean> {
     const { stillFails, isOver } = this.options;
     const text = JSON.stringify(recording);
     const known = this.answers.get(text);
@@ -86,7 +91,7 @@ class Attempts {
     }
     this.runs++;
     this.left -= recording.steps.length + STEPS_AROUND;
-    const answer = stillFails(recording);
+    const answer = yield* wait(stillFails(recording));
     this.answers.set(text, answer);
     return answer;
   }
@@ -106,21 +111,21 @@ function withSteps(recording: Recording, steps: readonly RecordedStep[]): Record
   return { ...recording, steps: kept };
 }
 
-function removeChunks(recording: Recording, attempts: Attempts): Recording {
+function* removeChunks(recording: Recording, attempts: Attempts): Task<Recording> {
   let current = recording;
   for (let size = Math.ceil(current.steps.length / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
     // Removes steps from the end first, because later steps depend on earlier ones.
     for (let end = current.steps.length; end > 0; ) {
       const start = Math.max(0, end - size);
       const candidate = withSteps(current, current.steps.toSpliced(start, end - start));
-      if (attempts.fails(candidate)) current = candidate;
+      if (yield* attempts.fails(candidate)) current = candidate;
       end = Math.min(start, current.steps.length);
     }
   }
   return current;
 }
 
-function removePairs(recording: Recording, attempts: Attempts): Recording {
+function* removePairs(recording: Recording, attempts: Attempts): Task<Recording> {
   const { steps } = recording;
   if (steps.length > MAX_STEPS_FOR_PAIRS) return recording;
   function* pairs() {
@@ -130,11 +135,11 @@ function removePairs(recording: Recording, attempts: Attempts): Recording {
       }
     }
   }
-  return attempts.first(recording, pairs());
+  return yield* attempts.first(recording, pairs());
 }
 
 /** Replaces a later message by an earlier one. Then the later one need not be sent. */
-function useEarlierMessages(recording: Recording, attempts: Attempts): Recording {
+function* useEarlierMessages(recording: Recording, attempts: Attempts): Task<Recording> {
   const { steps } = recording;
   if (steps.length > MAX_STEPS_FOR_PAIRS) return recording;
   function* candidates() {
@@ -154,11 +159,11 @@ function useEarlierMessages(recording: Recording, attempts: Attempts): Recording
       }
     }
   }
-  return attempts.first(recording, candidates());
+  return yield* attempts.first(recording, candidates());
 }
 
 /** Tries to renumber all values in the order of their writes, to set all amounts to 1, and to move all operations to one region. */
-function simplifyAllAtOnce(recording: Recording, attempts: Attempts): Recording {
+function* simplifyAllAtOnce(recording: Recording, attempts: Attempts): Task<Recording> {
   // By field and old value: later steps name an item or a node by its value.
   const renamed = new Map<string, string>();
   let written = 0;
@@ -175,20 +180,18 @@ function simplifyAllAtOnce(recording: Recording, attempts: Attempts): Recording 
     if (parent !== undefined) copy.parent = nameOf(parent) as string;
     return copy;
   });
-  const withValues = changed(recording, simple, attempts);
+  const withValues = yield* changed(recording, simple, attempts);
   const withAmounts = (amountOf: (amount: number) => number) => (recorded: Recording) =>
     recorded.steps.map((step) =>
       step.event === "operation" && step.amount !== undefined ? { ...step, amount: amountOf(step.amount) } : step,
     );
-  const simplest = [withAmounts(Math.sign), withAmounts(() => 1)].reduce(
-    (current, simplify) => changed(current, simplify(current), attempts),
-    withValues,
-  );
-  return gatherOperations(simplest, attempts);
+  const withSigns = yield* changed(withValues, withAmounts(Math.sign)(withValues), attempts);
+  const simplest = yield* changed(withSigns, withAmounts(() => 1)(withSigns), attempts);
+  return yield* gatherOperations(simplest, attempts);
 }
 
 /** Tries to move all operations to one region. This simplifies counterexamples that need many operations. */
-function gatherOperations(recording: Recording, attempts: Attempts): Recording {
+function* gatherOperations(recording: Recording, attempts: Attempts): Task<Recording> {
   const { steps } = recording;
   const regions = new Set(steps.flatMap((step) => (step.event === "operation" ? [step.region] : [])));
   if (regions.size < 2) return recording;
@@ -196,7 +199,7 @@ function gatherOperations(recording: Recording, attempts: Attempts): Recording {
     ...recording,
     steps: steps.map((step) => (step.event === "operation" ? { ...step, region } : step)),
   }));
-  return attempts.first(recording, gathered);
+  return yield* attempts.first(recording, gathered);
 }
 
 function freshValue(fields: readonly Field[], name: string, number: number) {
@@ -208,12 +211,12 @@ function freshValue(fields: readonly Field[], name: string, number: number) {
  * Returns the recording with these steps if it still fails. Otherwise, or if the steps are unchanged, returns
  * `recording` itself.
  */
-function changed(recording: Recording, steps: RecordedStep[], attempts: Attempts): Recording {
+function* changed(recording: Recording, steps: RecordedStep[], attempts: Attempts): Task<Recording> {
   if (JSON.stringify(steps) === JSON.stringify(recording.steps)) return recording;
-  return attempts.first(recording, [{ ...recording, steps }]);
+  return yield* attempts.first(recording, [{ ...recording, steps }]);
 }
 
-function simplifySteps(recording: Recording, attempts: Attempts): Recording {
+function* simplifySteps(recording: Recording, attempts: Attempts): Task<Recording> {
   let current = recording;
   for (let at = 0; at < current.steps.length; at++) {
     for (let before: Recording | undefined; before !== current; ) {
@@ -222,7 +225,7 @@ function simplifySteps(recording: Recording, attempts: Attempts): Recording {
         ...before!,
         steps: before!.steps.with(at, step),
       }));
-      current = attempts.first(current, candidates);
+      current = yield* attempts.first(current, candidates);
     }
   }
   return current;
@@ -262,7 +265,7 @@ function simpler({ encodings }: Recording, step: RecordedStep): RecordedStep[] {
 }
 
 /** Tries to drop unused keys and elements, and to rename the others to the first names of their fields. */
-function simplifyNames(recording: Recording, attempts: Attempts): Recording {
+function* simplifyNames(recording: Recording, attempts: Attempts): Task<Recording> {
   const used = recording.cells.filter(([field, key, element]) =>
     recording.steps.some(
       (step) =>
@@ -273,24 +276,26 @@ function simplifyNames(recording: Recording, attempts: Attempts): Recording {
     ),
   );
   let current =
-    used.length === recording.cells.length ? recording : attempts.first(recording, [{ ...recording, cells: used }]);
+    used.length === recording.cells.length
+      ? recording
+      : yield* attempts.first(recording, [{ ...recording, cells: used }]);
   for (const field of attempts.fields) {
     const keys = field.keys ?? [];
     const elements = field.type === "set" ? (field.elements ?? DEFAULT_ELEMENTS) : [];
-    current = renameAll(current, attempts, keys, field.name, 1);
-    current = renameAll(current, attempts, elements, field.name, 2);
+    current = yield* renameAll(current, attempts, keys, field.name, 1);
+    current = yield* renameAll(current, attempts, elements, field.name, 2);
   }
   return current;
 }
 
 /** @param place where the name stands in a `CellName` */
-function renameAll(
+function* renameAll(
   recording: Recording,
   attempts: Attempts,
   domain: readonly string[],
   field: string,
   place: 1 | 2,
-): Recording {
+): Task<Recording> {
   let current = recording;
   const namesOf = ({ cells }: Recording) =>
     new Set(cells.filter(([name]) => name === field).map((cell) => cell[place]));
@@ -310,7 +315,7 @@ function renameAll(
           : step,
       ),
     });
-    current = attempts.first(current, free.map(renamed));
+    current = yield* attempts.first(current, free.map(renamed));
   }
   return current;
 }
@@ -319,7 +324,7 @@ function renameAll(
 const FINISHES = 16;
 
 /** Tries to rename the regions in the order of their first use, and to drop unused regions. */
-function simplifyRegions(recording: Recording, attempts: Attempts): Recording {
+function* simplifyRegions(recording: Recording, attempts: Attempts): Task<Recording> {
   const named = recording.steps.flatMap((step) => [
     ...("region" in step ? [step.region] : []),
     ...("to" in step && step.to !== undefined ? [step.to] : []),
@@ -337,11 +342,11 @@ function simplifyRegions(recording: Recording, attempts: Attempts): Recording {
     }),
   };
   let current = recording;
-  if (order.some((id, at) => id !== REGION_IDS[at])) current = attempts.first(current, withFinishes(turned));
+  if (order.some((id, at) => id !== REGION_IDS[at])) current = yield* attempts.first(current, withFinishes(turned));
   const isBroadcast = current.steps.some((step) => step.event === "send" && step.to === undefined);
   const highest = Math.max(1, ...current.steps.flatMap(regionsOf));
   for (let regions = current.regions - 1; regions > highest && !isBroadcast; regions--) {
-    const fewer = attempts.first(current, withFinishes({ ...current, regions }));
+    const fewer = yield* attempts.first(current, withFinishes({ ...current, regions }));
     if (fewer === current) break;
     current = fewer;
   }
@@ -358,8 +363,8 @@ function* withFinishes(recording: Recording): Iterable<Recording> {
   for (let finish = 0; finish < FINISHES; finish++) yield { ...recording, finish };
 }
 
-function simplifyEnd(recording: Recording, attempts: Attempts): Recording {
+function* simplifyEnd(recording: Recording, attempts: Attempts): Task<Recording> {
   const finishes = Array.from({ length: Math.min(recording.finish, 32) }, (_, finish) => ({ ...recording, finish }));
-  const current = attempts.first(recording, finishes);
-  return current.random === 0 ? current : attempts.first(current, [{ ...current, random: 0 }]);
+  const current = yield* attempts.first(recording, finishes);
+  return current.random === 0 ? current : yield* attempts.first(current, [{ ...current, random: 0 }]);
 }

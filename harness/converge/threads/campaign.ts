@@ -5,7 +5,8 @@ import { addFailures, countFailures, crashOf, type FoundFailure, MAX_BROKEN } fr
 import { Coverage } from "../world/coverage.ts";
 import { absoluteNowMs, BrokenThread, OUT_OF_MEMORY } from "../world/heartbeat.ts";
 import { type ReportedFailure, reportFailures, shrinkTimeMs } from "./failures.ts";
-import { type PooledThread, type ReplicaThread, type StartThread, ThreadPool } from "./replica-thread.ts";
+import { withOpenPool } from "./open-pool.ts";
+import type { PooledThread, StartThread, ThreadPool } from "./replica-thread.ts";
 import type { AdapterFacts, Chunk, ChunkReport } from "./replica-worker.ts";
 
 interface CampaignOptions {
@@ -75,7 +76,6 @@ export class Campaign {
   private speed = 0;
   private readonly speeds: number[] = [];
   private slice = { schedules: 0, startedMs: 0 };
-  private facts: AdapterFacts | undefined;
 
   /** @param plan its `schedules` counts only the schedules of this shard */
   constructor(ref: CrdtRef, plan: DecidedPlan, options: CampaignOptions) {
@@ -84,37 +84,35 @@ export class Campaign {
     this.options = options;
   }
 
-  async run(): Promise<CampaignReport> {
-    const { threads, timeMs } = this.plan;
-    const { startThread, signal } = this.options;
-    const pool = new ThreadPool(startThread, (thread) => this.open(thread), signal);
-    try {
-      await pool.start(Math.max(1, threads));
-      this.startedMs = performance.now();
-      this.slice.startedMs = this.startedMs;
-      if (timeMs !== undefined) this.untilMs = performance.timeOrigin + this.startedMs + timeMs;
-      const wasStarved = await this.workLongEnough(pool.threads);
-      const elapsedMs = performance.now() - this.startedMs;
-      const broken = this.brokenSchedules.toSorted((a, b) => a.index - b.index);
-      return {
-        facts: this.facts!,
-        coverage: this.coverage,
-        counts: addCountsByName([this.found.counts, countFailures(broken).counts]),
-        broken: broken.length,
-        elapsedMs,
-        speeds: this.speeds,
-        wasStarved,
-        readsClock: this.readsClock,
-        interrupted: signal?.aborted ?? false,
-        failures: await reportFailures(pool, [...this.found.best, ...broken], {
-          signal,
-          untilMs: this.untilMs === undefined ? undefined : this.untilMs + shrinkTimeMs(timeMs!),
-          onReported: () => this.noteProgress("shrink"),
-        }),
-      };
-    } finally {
-      await pool.close();
-    }
+  run(): Promise<CampaignReport> {
+    return withOpenPool(this.ref, this.plan, this.options, (pool, facts) => this.runOn(pool, facts));
+  }
+
+  private async runOn(pool: ThreadPool, facts: AdapterFacts): Promise<CampaignReport> {
+    const { timeMs } = this.plan;
+    const { signal } = this.options;
+    this.startedMs = performance.now();
+    this.slice.startedMs = this.startedMs;
+    if (timeMs !== undefined) this.untilMs = performance.timeOrigin + this.startedMs + timeMs;
+    const wasStarved = await this.workLongEnough(pool.threads);
+    const elapsedMs = performance.now() - this.startedMs;
+    const broken = this.brokenSchedules.toSorted((a, b) => a.index - b.index);
+    return {
+      facts,
+      coverage: this.coverage,
+      counts: addCountsByName([this.found.counts, countFailures(broken).counts]),
+      broken: broken.length,
+      elapsedMs,
+      speeds: this.speeds,
+      wasStarved,
+      readsClock: this.readsClock,
+      interrupted: signal?.aborted ?? false,
+      failures: await reportFailures(pool, [...this.found.best, ...broken], {
+        signal,
+        untilMs: this.untilMs === undefined ? undefined : this.untilMs + shrinkTimeMs(timeMs!),
+        onReported: () => this.noteProgress("shrink"),
+      }),
+    };
   }
 
   /** Works until a limit is reached. Returns true if the machine was too busy for a verdict. */
@@ -136,10 +134,6 @@ export class Campaign {
 
   private get failed(): number {
     return sum(Object.values(this.found.counts), (count) => count) + this.brokenSchedules.length;
-  }
-
-  private async open(thread: ReplicaThread): Promise<void> {
-    this.facts = await thread.call("open", this.ref, this.plan);
   }
 
   /** One thread takes chunks until there are none. */

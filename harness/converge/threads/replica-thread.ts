@@ -133,8 +133,9 @@ function watch(heartbeat: Int32Array, deadlineMs: number | undefined, onHang: (r
   const stall = new Stall(periodMs);
   const look = () => {
     const progress = `${heartbeat[HEARTBEAT.progress]}/${heartbeat[HEARTBEAT.event]}`;
-    // A replica in another language waits in a process of its own, whose processor time is not that of the thread.
-    const processorMs = heartbeat[HEARTBEAT.childPid]! > 0 ? performance.now() : threadTimeMs(heartbeat);
+    // A thread that waits for a promise, or for a replica in another language, uses no processor time.
+    const isWaiting = heartbeat[HEARTBEAT.childPid]! > 0 || heartbeat[HEARTBEAT.waits] === 1;
+    const processorMs = isWaiting ? performance.now() : threadTimeMs(heartbeat);
     if (stall.look(progress, performance.now(), processorMs) >= deadlineMs)
       onHang(`did not return within ${deadlineMs} ms`);
   };

@@ -1,11 +1,14 @@
 import { closeSync, openSync } from "node:fs";
-import type { CrdtAdapter } from "../../contracts/crdt-adapter.ts";
+import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { unhinderedNowMs } from "../../core/process-state.ts";
 import { writeWhole, writing } from "../../core/storage-error.ts";
 import { loadAdapter } from "../adapter/load-adapter.ts";
+import { prepareAdapter } from "../adapter/prepare-adapter.ts";
+import { NOTHING_PROBED, narrowAdapter, type Probed, probeAdapter, probeWarnings } from "../adapter/probe-adapter.ts";
 import { type Integers, recordIntegers } from "../format-1.ts";
 import type { CrdtRef, DecidedPlan } from "../plan.ts";
+import { offeredProperties } from "../properties.ts";
 import { POOLS } from "../schedule/pool.ts";
 import { EVENT_KINDS, eventCount, Generator, HEAD, HEADER, STRIDE } from "../schedule/schedule.ts";
 import {
@@ -26,13 +29,14 @@ import {
 } from "../search/exhaustive-search.ts";
 import { countFailures, type FailureCounts, type FoundFailure } from "../search/found-failures.ts";
 import type { IsOver } from "../search/shrink.ts";
+import { isPromise, runTask, type Task, wait } from "../task.ts";
 import { Coverage, type CoverageNumbers, SOMETIMES_KEYS, type SometimesKey } from "../world/coverage.ts";
 import { possibleKinds } from "../world/events.ts";
 import { absoluteNowMs, HEARTBEAT } from "../world/heartbeat.ts";
 import type { Recording } from "../world/recorded-steps.ts";
-import { AsyncAdapterError } from "../world/region.ts";
+import type { PreparedAdapter } from "../world/replica.ts";
 import { Runner, type Watcher } from "../world/runner.ts";
-import type { World } from "../world/world.ts";
+import type { Traits, World } from "../world/world.ts";
 
 /** What the main thread needs to know about an adapter that only another thread has loaded. */
 export interface AdapterFacts {
@@ -43,6 +47,13 @@ export interface AdapterFacts {
   writesWaitFor: string | undefined;
   /** The declarations because of which something is not tested, such as `survivesOldBackups: false`. */
   untested: readonly string[];
+  /** The names of its properties. */
+  offers: readonly string[];
+  writesLate: boolean;
+  /** What the probes found, and what else looks wrong. */
+  warnings: readonly string[];
+  /** The kinds of operations of which a warning says that they are refused. */
+  knownRefusals: readonly string[];
 }
 
 /**
@@ -52,7 +63,8 @@ export interface AdapterFacts {
 export class ReplicaWorker {
   private readonly heartbeat: Int32Array;
   private readonly clockReads: () => number;
-  private adapter: CrdtAdapter | undefined;
+  private adapter: PreparedAdapter | undefined;
+  private probed = NOTHING_PROBED;
   private plan: DecidedPlan | undefined;
   private chunks: ChunkRunner | undefined;
   private journal: Journal | undefined;
@@ -68,63 +80,92 @@ export class ReplicaWorker {
    * Loads an adapter and makes its first replicas.
    * @throws HarnessError when it cannot be used
    */
-  async open(ref: CrdtRef, plan: DecidedPlan): Promise<AdapterFacts> {
+  async open(ref: CrdtRef, plan: DecidedPlan, probed = NOTHING_PROBED): Promise<AdapterFacts> {
     this.close();
-    this.adapter = await loadAdapter(ref);
+    const loaded = await loadAdapter(ref);
+    this.adapter = await prepareAdapter(loaded).catch((error: unknown) => refuseAdapter(ref, error));
     this.plan = plan;
     if (plan.journal !== undefined) this.journal = new Journal(plan.journal);
-    const { broken, writesWaitFor } = this.adapter;
+    return this.narrow(probed);
+  }
+
+  probe(): Promise<Probed> {
+    return probeAdapter(this.adapter!, this.heartbeat);
+  }
+
+  /** From now on, schedules leave out what the type does not support. */
+  narrow(probed: Probed): AdapterFacts {
+    this.probed = probed;
+    this.chunks = undefined;
+    const { world } = this.opened.runner;
+    const { broken, writesWaitFor, hlc } = world.adapter;
     return {
-      sometimes: possibleSometimes(this.firstOpened(ref).runner.world),
+      sometimes: possibleSometimes(world),
       broken: broken && { wrongThought: broken.wrongThought, caughtBy: [...broken.caughtBy] },
       writesWaitFor,
-      untested: untestedBy(this.adapter),
+      untested: untestedBy(world.adapter),
+      offers: offeredProperties(world),
+      writesLate: world.writesLate,
+      warnings: [...probeWarnings(probed), ...(hlc !== undefined && !world.hasStamps ? [NO_STAMP] : [])],
+      knownRefusals: probed.unsupported.filter(({ isRefused }) => isRefused).map(({ kind }) => kind),
     };
   }
 
-  runChunk(chunk: Chunk): ChunkReport {
+  async runChunk(chunk: Chunk): Promise<ChunkReport> {
     const before = this.clockReads();
-    const report = this.opened.run(chunk, this.beat, this.journal);
+    const report = await this.opened.run(chunk, this.beat, this.journal);
     return { ...report, readsClock: this.clockReads() > before };
   }
 
   /** If the schedule does not fail by its oracle any more, the result has another `oracle`. */
-  shrink(failure: FoundFailure, untilMs: number | undefined, minRuns: number): Counterexample {
+  shrink(failure: FoundFailure, untilMs: number | undefined, minRuns: number): Awaitable<Counterexample> {
     return this.opened.shrinkAndDescribe(failure, this.shrinkLimit(untilMs, minRuns));
   }
 
   /** Describes a failure without shrinking. */
-  describe(failure: FoundFailure): Counterexample {
+  describe(failure: FoundFailure): Awaitable<Counterexample> {
     const { runner, schedule, deep } = this.opened.runOf(failure);
     const { isBroken, eventsBefore, about = "" } = failure;
-    return isBroken
-      ? unfinished(runner, schedule, deep, eventsBefore - 1, about)
-      : describeSchedule(runner, schedule, deep);
+    return runTask(
+      isBroken ? unfinished(runner, schedule, deep, eventsBefore - 1, about) : describeSchedule(runner, schedule, deep),
+    );
   }
 
-  estimateSearch(options: ExhaustiveOptions, longestMs: number | undefined): Estimate {
-    return estimateSearch(this.adapter!, options, longestMs, this.heartbeat);
+  estimateSearch(options: ExhaustiveOptions, longestMs: number | undefined): Promise<Estimate> {
+    const {
+      adapter,
+      options: { traits },
+    } = this.opened.runner.world;
+    return estimateSearch(adapter, { ...options, traits }, longestMs, this.heartbeat);
   }
 
   /**
    * Searches a part of an exhaustive search until `untilMs`. The report covers all slices of this part so far.
    * @param goesOn true: continue after the last slice. False: begin a new part
    */
-  searchSlice(part: ExhaustivePart, goesOn: boolean, untilMs: number): ExhaustiveReport & { isDone: boolean } {
-    if (!goesOn || this.search === undefined) this.search = new Search(this.adapter!, part, this.heartbeat);
-    const isDone = this.search.advance(() => this.isOver(untilMs));
+  async searchSlice(
+    part: ExhaustivePart,
+    goesOn: boolean,
+    untilMs: number,
+  ): Promise<ExhaustiveReport & { isDone: boolean }> {
+    const {
+      adapter,
+      options: { traits },
+    } = this.opened.runner.world;
+    if (!goesOn || this.search === undefined) this.search = new Search(adapter, { ...part, traits }, this.heartbeat);
+    const isDone = await this.search.advance(() => this.isOver(untilMs));
     return { ...this.search.report(), isDone };
   }
 
-  recordIntegers(file: Integers): Recording {
-    return recordIntegers(this.adapter!, file, this.heartbeat);
+  recordIntegers(file: Integers): Awaitable<Recording> {
+    return runTask(recordIntegers(this.adapter!, file, this.heartbeat));
   }
 
-  replayRecording(recording: Recording): Counterexample {
+  replayRecording(recording: Recording): Awaitable<Counterexample> {
     return replayRecording(this.adapter!, recording, this.heartbeat);
   }
 
-  failingOracle(recording: Recording): string {
+  failingOracle(recording: Recording): Promise<string> {
     return failingOracle(this.adapter!, recording, this.heartbeat);
   }
 
@@ -135,21 +176,9 @@ export class ReplicaWorker {
     this.search = undefined;
   }
 
-  /** Makes the first replica. An error here means that the adapter cannot be used. */
-  private firstOpened({ name, argument }: CrdtRef): ChunkRunner {
-    try {
-      return this.opened;
-    } catch (error) {
-      if (error instanceof AsyncAdapterError) throw error;
-      throw new UsageError(`${argument ?? name}: a replica could not be made: ${messageOf(error)}`, {
-        code: "BAD_ADAPTER",
-        cause: error,
-      });
-    }
-  }
-
   private get opened(): ChunkRunner {
-    this.chunks ??= new ChunkRunner(this.adapter!, this.plan!, this.heartbeat);
+    const { unsupported: _, ...traits } = this.probed;
+    this.chunks ??= new ChunkRunner(narrowAdapter(this.adapter!, this.probed), this.plan!, this.heartbeat, traits);
     return this.chunks;
   }
 
@@ -179,7 +208,15 @@ export class ReplicaWorker {
   };
 }
 
-function untestedBy({ survivesOldBackups, network = {} }: CrdtAdapter): string[] {
+const NO_STAMP =
+  "`hlc` is declared, but the replicas have no stamp(). Add it, so that the clock and its drift guard are tested.";
+
+function refuseAdapter({ name, argument }: CrdtRef, cause: unknown): never {
+  const message = `${argument ?? name}: a replica could not be made: ${messageOf(cause)}`;
+  throw new UsageError(message, { code: "BAD_ADAPTER", cause });
+}
+
+function untestedBy({ survivesOldBackups, network = {} }: PreparedAdapter): string[] {
   const { order = "none", survivesLoss, survivesDuplicates } = network;
   return [
     ...(survivesOldBackups === false ? ["survivesOldBackups: false"] : []),
@@ -237,7 +274,12 @@ export class ChunkRunner {
   private longMs = 0;
 
   /** @param heartbeat see Runner */
-  constructor(adapter: CrdtAdapter, { seed, regions, ops, oracles, mode }: SchedulePlan, heartbeat?: Int32Array) {
+  constructor(
+    adapter: PreparedAdapter,
+    { seed, regions, ops, oracles, mode }: SchedulePlan,
+    heartbeat?: Int32Array,
+    traits?: Traits,
+  ) {
     const { minEvents, maxEvents } = eventRange(ops);
     this.heartbeat = heartbeat;
     this.maxEvents = maxEvents;
@@ -246,6 +288,7 @@ export class ChunkRunner {
       maxEvents,
       allOracles: oracles === "all",
       heartbeat,
+      traits,
       coverage: new Coverage(),
     });
     const kinds = possibleKinds(this.runner.world);
@@ -260,13 +303,22 @@ export class ChunkRunner {
       kinds,
       regions: regions === undefined ? VARIED_REGIONS : [regions],
       hasServer: this.runner.world.hasServer,
+      writesLate: this.runner.world.writesLate,
       long: long.events > maxEvents ? long : undefined,
     });
     // In the zoo the deep oracles are asked every time.
     this.deepEvery = mode === "zoo" ? 1 : DEEP_EVERY[adapter.style];
   }
 
-  run({ first, stride, count, untilMs, stopAt }: Chunk, onSchedule?: OnSchedule, watcher?: Watcher): ChunkReport {
+  run(chunk: Chunk, onSchedule?: OnSchedule, watcher?: Watcher): Awaitable<ChunkReport> {
+    return runTask(this.runAll(chunk, onSchedule, watcher));
+  }
+
+  private *runAll(
+    { first, stride, count, untilMs, stopAt }: Chunk,
+    onSchedule?: OnSchedule,
+    watcher?: Watcher,
+  ): Task<ChunkReport> {
     const { generator } = this;
     const { coverage } = this.runner.world;
     const found: FoundFailure[] = [];
@@ -282,7 +334,8 @@ export class ChunkRunner {
       const isLong = untilMs !== undefined && eventCount(schedule) > this.maxEvents;
       const beforeMs = isLong ? performance.now() : 0;
       const endMs = isLong ? beforeMs + this.longTimeLeftMs(beforeMs - startedMs) : undefined;
-      const failure = runner.run(schedule, this.isDeep(schedule), watcher, endMs);
+      let failure = runner.run(schedule, this.isDeep(schedule), watcher, endMs);
+      if (isPromise(failure)) failure = yield* wait(failure);
       if (isLong) this.longMs += performance.now() - beforeMs;
       if (failure !== undefined) {
         const { oracle, about, event } = failure;
@@ -347,13 +400,19 @@ export class ChunkRunner {
     const { world, allOracles } = this.runner;
     const schedule = Int32Array.from(searched);
     const size = { regions: world.regions.length, maxEvents: Math.max(1, eventCount(schedule)) };
-    const runner = new Runner(world.adapter, { ...size, arguments: "unit", allOracles, heartbeat: this.heartbeat });
+    const runner = new Runner(world.adapter, {
+      ...size,
+      traits: world.options.traits,
+      arguments: "unit",
+      allOracles,
+      heartbeat: this.heartbeat,
+    });
     return { runner, schedule, deep: allOracles };
   }
 
-  shrinkAndDescribe(failure: FoundFailure, isOver?: IsOver): Counterexample {
+  shrinkAndDescribe(failure: FoundFailure, isOver?: IsOver): Awaitable<Counterexample> {
     const { runner, schedule, deep } = this.runOf(failure);
-    return shrinkAndDescribe(runner, schedule, failure.oracle, deep, isOver);
+    return runTask(shrinkAndDescribe(runner, schedule, failure.oracle, deep, isOver));
   }
 }
 
@@ -427,7 +486,7 @@ export function possibleSometimes(world: World): SometimesKey[] {
   const has = (...types: readonly string[]) => adapter.fields.some(({ type }) => types.includes(type));
   const onlyWhole = encodings.every(({ kind }) => kind === "full");
   const losesPending = adapter.persistsPending === false || (adapter.survives ?? []).includes("buffer");
-  const hasClock = adapter.hlc !== undefined;
+  const hasClock = world.hasStamps;
   const possible: Readonly<Record<SometimesKey, boolean>> = {
     vanished: false,
     duplicateLate: world.survivesDuplicates,
@@ -441,7 +500,7 @@ export function possibleSometimes(world: World): SometimesKey[] {
     restartBetween: has("set"),
     pendingLost: losesPending,
     forgotten: sendsState,
-    driftRefusal: hasClock,
+    driftRefusal: adapter.hlc !== undefined,
     otherRefusal: false,
     operationRefused: has("bounded-counter", "unique"),
     clockBack: hasClock,

@@ -1,12 +1,23 @@
+import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { checkClock } from "../oracles/clock-oracles.ts";
 import { judge } from "../oracles/judge-values.ts";
 import { checkRights } from "../oracles/rights-and-claims.ts";
-import { CLOCK_STEPS_MS, EVENT_KINDS, type EventKind, TO_TODAY_MS, WRONG_DATE_STEPS_MS } from "../schedule/schedule.ts";
+import {
+  CLOCK_STEPS_MS,
+  DECADES_MS,
+  EVENT_KINDS,
+  type EventKind,
+  NEWEST_MESSAGE,
+  START_MS,
+  WRONG_DATE_STEPS_MS,
+} from "../schedule/schedule.ts";
+import { isPromise, resume, runTask, type Task, wait } from "../task.ts";
 import { fingerprint } from "../values.ts";
 import { SITUATION } from "./coverage.ts";
 import { broadcast, receiveMessage, sendMessage } from "./messages.ts";
 import { chooseOperation, performOperation } from "./operation.ts";
-import { type Region, refusePromise } from "./region.ts";
+import type { Region } from "./region.ts";
+import { refusePromise } from "./replica.ts";
 import type { Knowledge } from "./truth.ts";
 import type { World } from "./world.ts";
 
@@ -16,8 +27,11 @@ import type { World } from "./world.ts";
  */
 interface EventType {
   choose(world: World, a: number, b: number, c: number): boolean;
-  perform(world: World): boolean;
+  perform(world: World): Awaitable<boolean>;
 }
+
+/** The frequent events do without a task, which would cost them a tenth of their time. */
+const asTask = (event: (world: World) => Task<boolean>) => (world: World) => runTask(event(world));
 
 const BY_KIND: Readonly<Record<EventKind, EventType>> = {
   operation: { choose: chooseOperation, perform: performOperation },
@@ -28,12 +42,12 @@ const BY_KIND: Readonly<Record<EventKind, EventType>> = {
   lose: { choose: chooseLost, perform: lose },
   cut: { choose: chooseLink, perform: cut },
   heal: { choose: chooseCutLink, perform: heal },
-  restart: { choose: chooseRestart, perform: restart },
-  amnesia: { choose: chooseAmnesia, perform: loseEverything },
-  collect: { choose: chooseRegion, perform: collectGarbage },
-  forward: { choose: chooseForwarded, perform: forward },
-  backup: { choose: chooseRegion, perform: backUp },
-  restore: { choose: chooseRestore, perform: restore },
+  restart: { choose: chooseRestart, perform: asTask(restart) },
+  amnesia: { choose: chooseAmnesia, perform: asTask(loseEverything) },
+  collect: { choose: chooseRegion, perform: asTask(collectGarbage) },
+  forward: { choose: chooseForwarded, perform: asTask(forward) },
+  backup: { choose: chooseRegion, perform: asTask(backUp) },
+  restore: { choose: chooseRestore, perform: asTask(restore) },
 };
 
 /** By number of the kind. */
@@ -73,17 +87,23 @@ function peerOf({ regions, hasServer }: World, region: number, b: number): numbe
   return hasServer && region > 0 ? 0 : (region + 1 + (b % (regions.length - 1))) % regions.length;
 }
 
-function send(world: World): boolean {
+function send(world: World): Awaitable<boolean> {
   const { regions, encodings, action, mail } = world;
   const region = regions[action.region]!;
   action.message = mail.count;
-  if (encodings[action.encoding]!.kind !== "operations") {
-    action.sent = 1;
-    return sendMessage(world, region, action.peer, action.encoding, action.throughCodec) >= 0;
-  }
+  if (encodings[action.encoding]!.kind === "operations") return runTask(sendOperations(world, region));
+  action.sent = 1;
+  const message = sendMessage(world, region, action.peer, action.encoding, action.throughCodec);
+  return isPromise(message) ? resume(message, wasSent) : wasSent(message);
+}
+
+const wasSent = (message: number): boolean => message >= 0;
+
+function* sendOperations(world: World, region: Region): Task<boolean> {
+  const { action } = world;
   const end = Math.min(region.broadcast + action.operations, region.ownCount);
   if (end === region.broadcast) return false;
-  action.sent = broadcast(world, region, action.encoding, region.broadcast, end, action.throughCodec);
+  action.sent = yield* broadcast(world, region, action.encoding, region.broadcast, end, action.throughCodec);
   if (action.sent > 0) region.broadcast = end;
   return action.sent > 0;
 }
@@ -92,15 +112,16 @@ function send(world: World): boolean {
 function chooseInFlight(world: World, a: number): boolean {
   const { mail, action } = world;
   const { inFlightCount } = mail;
+  const first = a === NEWEST_MESSAGE ? inFlightCount - 1 : a;
   for (let step = 0; step < inFlightCount; step++) {
-    action.message = mail.inFlight[(a + step) % inFlightCount]!;
+    action.message = mail.inFlight[(first + step) % inFlightCount]!;
     if (canArrive(world, action.message)) return true;
   }
   return false;
 }
 
 /** A refused message stays in flight. */
-function deliver(world: World): boolean {
+function deliver(world: World): Awaitable<boolean> {
   const { mail, coverage, action } = world;
   const { message } = action;
   const place = placeInFlight(world, message);
@@ -109,9 +130,14 @@ function deliver(world: World): boolean {
   action.region = region.index;
   if (overtakes(world, place)) coverage.met(SITUATION.outOfOrder);
   if (mail.copyOf[message]! >= 0 && mail.from[message] !== region.index) coverage.met(SITUATION.forwardedAgain);
-  receiveMessage(world, region, message);
-  if (world.failure !== undefined || action.refusal !== undefined) return true;
-  mail.takeOut(place);
+  const answer = receiveMessage(world, region, message);
+  return isPromise(answer) ? resume(answer, delivered, world, region, place) : delivered(answer, world, region, place);
+}
+
+/** @param place of the message in `inFlight`. -1: it is a past message */
+function delivered(_: unknown, world: World, region: Region, place: number): true {
+  if (world.failure !== undefined || world.action.refusal !== undefined) return true;
+  if (place >= 0) world.mail.takeOut(place);
   if (world.reportsRights) checkRights(world, region);
   return true;
 }
@@ -156,7 +182,7 @@ function choosePast({ mail, action }: World, a: number): boolean {
 }
 
 /** A past message arrives once more, or late. */
-function deliverAgain(world: World): boolean {
+function deliverAgain(world: World): Awaitable<boolean> {
   const { mail, truth, action } = world;
   const { message } = action;
   // In a shrunk schedule, this may be the first arrival of the message.
@@ -167,9 +193,8 @@ function deliverAgain(world: World): boolean {
   const region = world.regions[to]!;
   action.region = to;
   if (mail.arrivals[message]! > 0 && truth.known[to * truth.words] === 0) world.coverage.met(SITUATION.toFormerLife);
-  receiveMessage(world, region, message);
-  if (world.failure === undefined && world.reportsRights) checkRights(world, region);
-  return true;
+  const answer = receiveMessage(world, region, message);
+  return isPromise(answer) ? resume(answer, delivered, world, region, -1) : delivered(answer, world, region, -1);
 }
 
 /** Chooses a message that has arrived, and a third region to which its receiver forwards it. */
@@ -189,7 +214,7 @@ function chooseForwarded({ mail, regions, action }: World, a: number, b: number)
   return false;
 }
 
-function forward(world: World): boolean {
+function* forward(world: World): Task<boolean> {
   const { mail, regions, action } = world;
   const { original, peer } = action;
   const via = mail.to[original]!;
@@ -197,8 +222,7 @@ function forward(world: World): boolean {
   action.message = mail.count;
   const { replica } = regions[via]!;
   const payload = mail.payload[original];
-  const passed =
-    replica.forward === undefined ? payload : refusePromise(replica.forward(payload), "forward", world.adapter);
+  const passed = replica.forward === undefined ? payload : yield* wait(replica.forward(payload));
   const copy = mail.copy(original, via, peer, passed);
   if (world.checksFingerprints) mail.fingerprint[copy] = fingerprint(mail.payload[copy]);
   return true;
@@ -274,14 +298,16 @@ function chooseClockStep({ regions, action, adapter }: World, a: number, b: numb
   action.region = a % regions.length;
   action.stepMs = steps[b % steps.length]!;
   // No type has to work with the dates of later centuries.
-  if (action.stepMs === TO_TODAY_MS && regions[action.region]!.clock.ms > TO_TODAY_MS / 2) action.stepMs = 1;
+  if (action.stepMs === DECADES_MS && regions[action.region]!.clock.ms > START_MS + DECADES_MS / 2) action.stepMs = 1;
   return true;
 }
 
 /** A wall clock never shows less than 0. */
-function stepClock({ regions, action, coverage }: World): boolean {
+function stepClock(world: World): boolean {
+  const { regions, action, coverage } = world;
   const region = regions[action.region]!;
   region.clock.ms = Math.max(0, region.clock.ms + action.stepMs);
+  world.latestMs = Math.max(world.latestMs, region.clock.ms);
   if (action.stepMs < 0 && region.clock.ms < region.stampL) coverage.met(SITUATION.clockBack);
   return true;
 }
@@ -296,14 +322,18 @@ function chooseRestart({ regions, action, adapter }: World, a: number, b: number
 }
 
 /** A region crashes and comes back from what it saved at that moment. */
-function restart(world: World): boolean {
+function* restart(world: World): Task<boolean> {
   const { truth, adapter, coverage, action } = world;
   const region = world.regions[action.region]!;
-  const saved = refusePromise(region.replica.save(), "save", adapter);
-  region.replica = refusePromise(adapter.load(saved, region.context, action.lost), "load", adapter);
+  const saved = yield* wait(region.replica.save());
+  region.replica = yield* wait(adapter.load(saved, region.context, action.lost));
   region.restartedAt = truth.count;
   region.mayForgetUndo();
   region.judgeAnew();
+  if (world.writesLate && region.index === 0) {
+    region.view = undefined;
+    region.stampL = -1;
+  }
   if (adapter.persistsPending === false || action.lost === "buffer") {
     const forgot = world.buffered
       ? truth.forgetPending(region.index)
@@ -318,11 +348,11 @@ function restart(world: World): boolean {
 }
 
 /** A region saves itself, and goes on. */
-function backUp(world: World): boolean {
+function* backUp(world: World): Task<boolean> {
   const { truth, adapter, action } = world;
   const region = world.regions[action.region]!;
   region.backup = {
-    saved: refusePromise(region.replica.save(), "save", adapter),
+    saved: yield* wait(region.replica.save()),
     knowledge: truth.knowledgeOf(region.index, adapter.persistsPending !== false),
     ownCount: region.ownCount,
     sent: region.sent,
@@ -359,26 +389,30 @@ function canRestore(world: World, region: Region): boolean {
 }
 
 /** Whether the server can go back to this backup. The author of each forgotten operation must still have it, to send it again. */
-function canServerForget({ truth, regions }: World, { known }: Knowledge): boolean {
+function canServerForget(world: World, { known }: Knowledge): boolean {
+  const { truth, regions } = world;
   for (let operation = 0; operation < truth.count; operation++) {
     const isKept = (known[operation >>> 5]! & (1 << (operation & 31))) !== 0;
     const author = regions[truth.region[operation]!]!;
     const isThere = author.context.number === truth.author[operation] && truth.knows(author.index, operation);
-    if (truth.knows(0, operation) && !isKept && !isThere) return false;
+    if (hasReachedServer(world, operation) && !isKept && !isThere) return false;
   }
   return true;
 }
 
+const hasReachedServer = ({ truth, writesLate }: World, operation: number): boolean =>
+  writesLate ? truth.mayHave(0, operation) : truth.knows(0, operation);
+
 /** A region comes back from its backup and has forgotten what it received since. Afterwards, the other regions ask it what it has. */
-function restore(world: World): boolean {
+function* restore(world: World): Task<boolean> {
   const { truth, adapter, coverage, action, regions } = world;
   const region = regions[action.region]!;
   if (!canRestore(world, region)) return false;
   const backup = region.backup!;
   region.ownCount = backup.ownCount;
-  region.replica = refusePromise(adapter.load(backup.saved as never, region.context, undefined), "load", adapter);
+  region.replica = yield* wait(adapter.load(backup.saved as never, region.context, undefined));
   if (truth.restore(region.index, backup.knowledge)) coverage.met(SITUATION.rolledBack);
-  region.stampL = backup.stampL;
+  region.stampL = world.writesLate && region.index === 0 ? -1 : backup.stampL;
   region.stampC = backup.stampC;
   region.session++;
   region.view = undefined;
@@ -402,13 +436,15 @@ function chooseAmnesia({ regions, action, adapter, mail }: World, a: number, b: 
 }
 
 /** A server never loses everything. A client may, if it has sent nothing or the server has all its operations. */
-function canLoseEverything({ hasServer, truth }: World, { index, own, ownCount, sent }: Region): boolean {
-  if (!hasServer) return true;
-  return index > 0 && (sent === 0 || own.subarray(0, ownCount).every((operation) => truth.knows(0, operation)));
+function canLoseEverything(world: World, { index, own, ownCount, sent }: Region): boolean {
+  if (!world.hasServer) return true;
+  return (
+    index > 0 && (sent === 0 || own.subarray(0, ownCount).every((operation) => hasReachedServer(world, operation)))
+  );
 }
 
 /** A region loses everything and comes back empty. */
-function loseEverything(world: World): boolean {
+function* loseEverything(world: World): Task<boolean> {
   const { regions, action } = world;
   const region = regions[action.region]!;
   if (!canLoseEverything(world, region)) return false;
@@ -422,7 +458,7 @@ function loseEverything(world: World): boolean {
     region.session++;
     forgetLinks(world, region.index);
   }
-  world.create(region);
+  yield* wait(world.create(region));
   return true;
 }
 
@@ -453,12 +489,12 @@ function noteForgotten({ truth, regions, coverage }: World, region: Region): voi
 }
 
 /** A region collects garbage, with what it knows of the others. */
-function collectGarbage(world: World): boolean {
+function* collectGarbage(world: World): Task<boolean> {
   const region = world.regions[world.action.region]!;
   world.collections++;
   if (world.cuts > 0) world.coverage.met(SITUATION.collectedInPartition);
   const before = tombstones(world, region);
-  collect(world, region);
+  yield* wait(collect(world, region));
   if (tombstones(world, region) < before) world.coverage.met(SITUATION.collectedSome);
   judge(world, region);
   return true;
@@ -468,19 +504,18 @@ const tombstones = ({ adapter }: World, { replica }: Region): number =>
   refusePromise(replica.tombstones?.(), "tombstones", adapter) ?? 0;
 
 /** Tells a region the versions of all regions that it knows, and lets it collect garbage. */
-export function collect(world: World, region: Region): void {
+export function collect(world: World, region: Region): Awaitable<unknown> {
   const { regions } = world;
   const versions = regions.map((_, peer) =>
     peer === region.index
       ? refusePromise(region.replica.version?.(), "version", world.adapter)
       : world.peerVersion[region.index * regions.length + peer],
   );
-  const answer: unknown = region.replica.collect!({
+  return region.replica.collect!({
     regions: regions.map(({ id }) => id),
     versions,
     reachable: regions.map(({ index }) => world.reaches(region.index, index)),
   });
-  refusePromise(answer, "collect", world.adapter);
 }
 
 /** The kinds of events that make sense for what the adapter declared and can do. */

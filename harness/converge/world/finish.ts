@@ -1,18 +1,18 @@
+import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { END_ORACLES, LAW_ORACLES } from "../oracles/end-oracles.ts";
 import { judgePassages } from "../oracles/judge-lists.ts";
 import { judge } from "../oracles/judge-values.ts";
 import type { EndFacts, EndReplica } from "../oracles/oracle.ts";
 import { ReplicaCopies } from "../oracles/replica-copies.ts";
 import { unexpectedKey } from "../oracles/views.ts";
+import { isPromise, runTask, type Task, wait } from "../task.ts";
 import { same, show } from "../values.ts";
 import { canArrive, collect, forgetPeerVersion } from "./events.ts";
 import { HEARTBEAT } from "./heartbeat.ts";
 import { broadcast, isUnchanged, receiveMessage, sendMessage } from "./messages.ts";
-import { type Region, refusePromise } from "./region.ts";
-import { SERVER_ROUNDS, type World } from "./world.ts";
-
-/** Called before and after each part of the end, to write down the steps. */
-type OnMoment = (moment: EndFacts["moment"]) => void;
+import type { Region } from "./region.ts";
+import { refusePromise } from "./replica.ts";
+import { MAX_LATE_ROUNDS, SERVER_ROUNDS, type World } from "./world.ts";
 
 /**
  * Besides the deep schedules, those with finish bits below this number have a second round: one random schedule in 16,
@@ -26,29 +26,28 @@ const SECOND_ROUND_BELOW = 2 ** 12;
  * of the others, in a different order. In some schedules this happens twice, and a garbage collection follows. The tiers of the oracles say
  * what is checked when.
  */
-export function finish(
-  world: World,
-  onMoment: OnMoment | undefined,
-  { stepTierOnly, skipsExchange }: { stepTierOnly: boolean; skipsExchange: boolean },
-): void {
+export function* finish(world: World, stepTierOnly: boolean, skipsExchange: boolean): Task<void> {
   for (const region of world.regions) region.view ??= refusePromise(region.replica.value(), "value", world.adapter);
   heal(world);
-  mendClocks(world);
-  if (!world.survivesLoss) deliverAllInFlight(world);
+  setClocksRight(world);
+  if (!world.survivesLoss) yield* deliverAllInFlight(world);
   if (world.failure !== undefined) return;
-  onMoment?.("before the exchange");
   if (!stepTierOnly && !judgeEnd(world, "before the exchange")) return;
-  if ((world.deep && !judgeLaws(world)) || skipsExchange) return;
-  exchangeUntilAllKnow(world);
-  onMoment?.("after the exchange");
+  if ((world.deep && !(yield* judgeLaws(world))) || skipsExchange) return;
+  yield* exchangeUntilAllKnow(world);
   if (world.failure !== undefined || !judgeAll(world) || !judgeEnd(world, "after the exchange")) return;
-  if (stepTierOnly || !judgeUnexpectedKeys(world) || !judgePassages(world) || !judgeOwn(world)) return;
+  if (
+    stepTierOnly ||
+    !judgeUnexpectedKeys(world) ||
+    !judgePassages(world) ||
+    (world.adapter.oracles !== undefined && !(yield* judgeOwn(world)))
+  )
+    return;
   if (!world.deep && world.finishBits >= SECOND_ROUND_BELOW) return;
   remember(world);
-  exchange(world, 2);
-  onMoment?.("after the second round");
+  yield* exchange(world, 2);
   if (world.failure !== undefined || !judgeChanges(world) || !judgeAll(world)) return;
-  if (world.deep && world.collects && world.countsTombstones) collectAll(world, onMoment);
+  if (world.deep && world.collects && world.countsTombstones && !world.writesLate) yield* collectAll(world);
 }
 
 function heal(world: World): void {
@@ -56,33 +55,57 @@ function heal(world: World): void {
   world.cuts = 0;
 }
 
-/** Sets every wall clock to the greatest stamp of all regions. Otherwise the drift guard would refuse messages of correct types. */
-function mendClocks({ regions, adapter }: World): void {
-  let greatestMs = 0;
-  for (const { stampL, clock } of regions) {
-    greatestMs = Math.max(greatestMs, adapter.hlc === undefined ? clock.ms : stampL);
-  }
-  for (const { clock } of regions) clock.ms = Math.max(greatestMs, 0);
+/** Sets every wall clock to the greatest stamp, or to the latest time that a stamp can have. Otherwise a correct drift guard would refuse messages. */
+function setClocksRight({ regions, adapter, latestMs }: World): void {
+  let greatestMs = -1;
+  if (adapter.hlc !== undefined) for (const { stampL } of regions) greatestMs = Math.max(greatestMs, stampL);
+  for (const { clock } of regions) clock.ms = greatestMs < 0 ? latestMs : greatestMs;
+}
+
+/** A server that writes late may wait for the next push, or for its clock. So each of its rounds comes this much later. */
+const LATE_ROUND_MS = 60_000;
+
+/** The rounds that a server which writes late needs at least: one more to write, and one more to say so. */
+const MIN_LATE_ROUNDS = SERVER_ROUNDS + 2;
+
+function needsLateRound({ writesLate, regions }: World, round: number): boolean {
+  if (!writesLate || round >= MAX_LATE_ROUNDS) return false;
+  for (const region of regions) region.view = region.replica.value();
+  return round < MIN_LATE_ROUNDS || !isAllEqual(regions);
+}
+
+function merge(world: World, region: Region, message: number): Awaitable<void> {
+  const { finishWatcher, action } = world;
+  action.region = region.index;
+  return finishWatcher === undefined
+    ? receiveMessage(world, region, message)
+    : runTask(finishWatcher.merge(region, message));
 }
 
 /**
  * An operation can wait for its causes until the final exchange. If its own region has lost everything, the others need one more round to
  * get it.
  */
-function exchangeUntilAllKnow(world: World): void {
-  exchange(world, 1);
+function* exchangeUntilAllKnow(world: World): Task<void> {
+  yield* exchange(world, 1);
   for (let round = 1; world.hasServer && round < SERVER_ROUNDS && world.failure === undefined; round++) {
     world.isServerComplete = true;
-    exchange(world, 1);
+    yield* exchange(world, 1);
+  }
+  for (let round = SERVER_ROUNDS; world.failure === undefined && needsLateRound(world, round); round++) {
+    for (const { clock } of world.regions) clock.ms += LATE_ROUND_MS;
+    yield* exchange(world, 1);
   }
   if (!world.buffered || !world.sendsState) return;
   for (let more = world.regions.length - 1; more > 0 && world.failure === undefined; more--) {
     if (world.truth.isKnownAlike()) return;
-    exchange(world, 1);
+    yield* exchange(world, 1);
   }
 }
 
 function judgeAll(world: World): boolean {
+  // `needsLateRound` has replaced the views without judging them.
+  if (world.writesLate) for (const region of world.regions) region.judgeAnew();
   for (const region of world.regions) if (!judge(world, region)) return false;
   return true;
 }
@@ -98,7 +121,7 @@ function judgeUnexpectedKeys(world: World): boolean {
   const { view } = world.regions[0]!;
   for (const { name, groups } of world.pool.fields) {
     if (groups[0]?.keyed !== true) continue;
-    const strange = unexpectedKey((view as Record<string, unknown>)[name], groups);
+    const strange = unexpectedKey((view as Record<string, unknown>)[name], groups, world);
     if (strange === undefined) continue;
     world.fail("RESURRECTED", 0, `${name} shows no key that was never written`, `the key ${show(strange)}`, name);
     return false;
@@ -119,7 +142,8 @@ function judgeEnd(world: World, moment: EndFacts["moment"]): boolean {
   for (const oracle of END_ORACLES) {
     const finding = oracle.judge(facts);
     if (finding === undefined) continue;
-    world.fail(oracle.name, 0, finding.expected, finding.actual, finding.about);
+    world.fail(oracle.name, finding.region, finding.expected, finding.actual, finding.about);
+    world.failure!.comparedWith = finding.comparedWith;
     return false;
   }
   return true;
@@ -164,26 +188,27 @@ function isSomeInSync(regions: World["regions"]): boolean {
   return false;
 }
 
-function endReplica({ regions, valuesBefore, statesBefore, adapter }: World, index: number): EndReplica {
+function endReplica({ regions, valuesBefore, statesBefore, adapter, writesLate }: World, index: number): EndReplica {
   const { id, view, replica } = regions[index]!;
   return {
     id,
     value: view,
     valueBefore: valuesBefore[index],
-    state: replica.state?.(),
+    // States go on changing while a server writes what it has, and its version may cover only its disk.
+    state: writesLate ? statesBefore[index] : replica.state?.(),
     stateBefore: statesBefore[index],
-    version: replica.version?.(),
+    version: writesLate && index === 0 ? undefined : replica.version?.(),
     tombstones: refusePromise(replica.tombstones?.(), "tombstones", adapter),
   };
 }
 
-function judgeLaws(world: World): boolean {
+function* judgeLaws(world: World): Task<boolean> {
   const copies = new ReplicaCopies(world, world.allOracles);
   for (const law of LAW_ORACLES) {
     // The other laws merge any two replicas, but clients exchange messages only with their server.
     if (world.hasServer && law.name !== "LIVE-RELOAD") continue;
     world.heartbeat[HEARTBEAT.progress]!++;
-    const finding = law.judge(copies);
+    const finding = yield* law.judge(copies);
     if (finding === undefined) continue;
     world.fail(law.name, finding.region, finding.expected, finding.actual, finding.about);
     return false;
@@ -191,10 +216,10 @@ function judgeLaws(world: World): boolean {
   return true;
 }
 
-function judgeOwn(world: World): boolean {
+function* judgeOwn(world: World): Task<boolean> {
   for (const oracle of world.adapter.oracles ?? []) {
     if (oracle.tier !== "end") continue;
-    const wrong = oracle.check(world.ownFacts(undefined));
+    const wrong = yield* wait(oracle.check(world.ownFacts(undefined)));
     if (wrong === undefined) continue;
     world.fail(oracle.name, 0, oracle.summary, wrong);
     return false;
@@ -202,12 +227,12 @@ function judgeOwn(world: World): boolean {
   return true;
 }
 
-function collectAll(world: World, onMoment: OnMoment | undefined): void {
+function* collectAll(world: World): Task<void> {
   for (const region of world.regions) {
-    collect(world, region);
+    yield* wait(collect(world, region));
+    world.finishWatcher?.collected(region);
     if (!judge(world, region)) return;
   }
-  onMoment?.("after the collection");
   judgeEnd(world, "after the collection");
 }
 
@@ -215,7 +240,7 @@ function collectAll(world: World, onMoment: OnMoment | undefined): void {
  * One round of the final exchange. First, every region makes its messages from its present state. Then each region takes its messages, in
  * an order of its own. It tries refused messages again after the others.
  */
-function exchange(world: World, round: 1 | 2): void {
+function* exchange(world: World, round: 1 | 2): Task<void> {
   const { mail, regions } = world;
   world.judgesEachMessage = false;
   if (world.sendsState) {
@@ -225,10 +250,10 @@ function exchange(world: World, round: 1 | 2): void {
     world.checksFingerprints = world.deep && round === 1;
     world.remembersVersions = needsVersions(world, round);
     const first = mail.count;
-    makeFinalMessages(world, encoding);
+    yield* makeFinalMessages(world, encoding);
     const end = mail.count;
     world.checksFingerprints = false;
-    for (const region of regions) takeAll(world, region, encoding);
+    yield* takeAll(world, encoding);
     if (world.failure === undefined) requireAll(world);
     if (!world.deep || round === 2) return;
     for (let message = first; message < end && world.failure === undefined; message++) {
@@ -236,8 +261,8 @@ function exchange(world: World, round: 1 | 2): void {
     }
     return;
   }
-  for (const region of regions) broadcastRest(world, region, round);
-  deliverAllInFlight(world);
+  for (const region of regions) yield* broadcastRest(world, region, round);
+  yield* deliverAllInFlight(world);
 }
 
 /** Whether the regions must remember the versions of their peers: for deltas in the second round, or for a garbage collection. */
@@ -247,11 +272,12 @@ function needsVersions({ encodings, stateEncodings, collects, deep }: World, rou
 }
 
 /** Makes the messages of the final exchange: one for each pair, or one for all peers if the encoding does not depend on the peer. */
-function makeFinalMessages(world: World, encoding: number): void {
+function* makeFinalMessages(world: World, encoding: number): Task<void> {
   const { regions, finalMessages, encodings } = world;
   const count = regions.length;
   const forAll = encodings[encoding]!.kind === "full";
   for (const region of regions) {
+    world.action.region = region.index;
     let message = -1;
     for (let step = 1; step < count; step++) {
       const to = (region.index + step) % count;
@@ -259,8 +285,12 @@ function makeFinalMessages(world: World, encoding: number): void {
         finalMessages[region.index * count + to] = -1;
         continue;
       }
-      if (message < 0 || !forAll) message = sendMessage(world, region, to, encoding, false);
-      if (message < 0 && !forAll && lacksDelta(world, region.index, to)) message = postWhole(world, region, to);
+      if (message < 0 || !forAll) {
+        const sent = sendMessage(world, region, to, encoding, false);
+        message = isPromise(sent) ? yield* wait(sent) : sent;
+      }
+      if (message < 0 && !forAll && lacksDelta(world, region.index, to))
+        message = yield* wait(postWhole(world, region, to));
       finalMessages[region.index * count + to] = message;
     }
   }
@@ -276,7 +306,7 @@ function lacksDelta({ truth, peerKnown, regions }: World, from: number, to: numb
 }
 
 /** Sends everything that a region knows: in a full encoding, or, where there is none, as the delta for an unknown peer. */
-function postWhole(world: World, from: Region, to: number): number {
+function postWhole(world: World, from: Region, to: number): Awaitable<number> {
   const { encodings, regions, stateEncodings } = world;
   const full = encodings.findIndex(({ kind }) => kind === "full");
   if (full >= 0) return sendMessage(world, from, to, full, false);
@@ -284,34 +314,39 @@ function postWhole(world: World, from: Region, to: number): number {
   return sendMessage(world, from, to, stateEncodings[0]!, false);
 }
 
-function takeAll(world: World, region: Region, encoding: number): void {
+function* takeAll(world: World, encoding: number): Task<void> {
   const { finalMessages, regions } = world;
   const count = regions.length;
   const bits = world.finishBits >>> 4;
-  const start = (bits + region.index * (1 + (bits >>> 3))) % count;
-  const step = (bits >>> (region.index % 8)) % 2 === 0 ? 1 : count - 1;
-  let refused = 0;
-  for (let turn = 0; turn < count; turn++) {
-    const from = (start + turn * step) % count;
-    const message = from === region.index ? -1 : finalMessages[from * count + region.index]!;
-    if (message < 0) continue;
-    receiveMessage(world, region, message);
+  for (let to = 0; to < count; to++) {
+    const region = regions[to]!;
+    const start = (bits + to * (1 + (bits >>> 3))) % count;
+    const step = (bits >>> (to % 8)) % 2 === 0 ? 1 : count - 1;
+    let refused = 0;
+    for (let turn = 0; turn < count; turn++) {
+      const from = (start + turn * step) % count;
+      const message = from === to ? -1 : finalMessages[from * count + to]!;
+      if (message < 0) continue;
+      const answer = merge(world, region, message);
+      if (isPromise(answer)) yield answer;
+      if (world.failure !== undefined) return;
+      if (world.action.refusal !== undefined) refused++;
+      else finalMessages[from * count + to] = -1;
+    }
+    for (let turn = 1; turn < count && refused > 0; turn++) refused = yield* takeRefused(world, region);
+    if (refused > 0 && world.encodings[encoding]!.kind === "delta") yield* takeWholes(world, region);
     if (world.failure !== undefined) return;
-    if (world.action.refusal !== undefined) refused++;
-    else finalMessages[from * count + region.index] = -1;
   }
-  for (let turn = 1; turn < count && refused > 0; turn++) refused = takeRefused(world, region);
-  if (refused > 0 && world.encodings[encoding]!.kind === "delta") takeWholes(world, region);
 }
 
-function takeRefused(world: World, region: Region): number {
+function* takeRefused(world: World, region: Region): Task<number> {
   const { finalMessages, regions } = world;
   const count = regions.length;
   let refused = 0;
   for (let from = 0; from < count; from++) {
     const message = from === region.index ? -1 : finalMessages[from * count + region.index]!;
     if (message < 0) continue;
-    receiveMessage(world, region, message);
+    yield* wait(merge(world, region, message));
     if (world.failure !== undefined) return 0;
     if (world.action.refusal === undefined) finalMessages[from * count + region.index] = -1;
     else {
@@ -323,14 +358,14 @@ function takeRefused(world: World, region: Region): number {
 }
 
 /** After a refused delta, the sender sends everything that it knows, as any protocol does. */
-function takeWholes(world: World, region: Region): void {
+function* takeWholes(world: World, region: Region): Task<void> {
   const { finalMessages, regions } = world;
   const count = regions.length;
   for (let from = 0; from < count; from++) {
     if (from === region.index || finalMessages[from * count + region.index]! < 0) continue;
-    const message = postWhole(world, regions[from]!, region.index);
+    const message = yield* wait(postWhole(world, regions[from]!, region.index));
     if (message < 0) continue;
-    receiveMessage(world, region, message);
+    yield* wait(merge(world, region, message));
     if (world.failure !== undefined) return;
     if (world.action.refusal === undefined) finalMessages[from * count + region.index] = -1;
   }
@@ -351,24 +386,24 @@ function requireAll(world: World): void {
   }
 }
 
-function broadcastRest(world: World, region: Region, round: 1 | 2): void {
+function* broadcastRest(world: World, region: Region, round: 1 | 2): Task<void> {
   const encoding = world.encodings.findIndex(({ kind }) => kind === "operations");
   const again = world.survivesDuplicates && (round === 2 || world.survivesLoss);
   const first = again ? 0 : region.broadcast;
-  if (first < region.ownCount) broadcast(world, region, encoding, first, region.ownCount, false);
+  if (first < region.ownCount) yield* broadcast(world, region, encoding, first, region.ownCount, false);
   region.broadcast = region.ownCount;
 }
 
 /** Delivers messages until none is in flight. */
-function deliverAllInFlight(world: World): void {
+function* deliverAllInFlight(world: World): Task<void> {
   const { mail } = world;
-  deliverWhatCanArrive(world);
+  yield* deliverWhatCanArrive(world);
   if (world.failure !== undefined || mail.inFlightCount === 0 || world.sendsState) return;
-  if (world.causal && world.survivesDuplicates) sendOneByOne(world);
-  if (mail.inFlightCount > 0 && world.failure === undefined) requireDelivered(world);
+  if (world.causal && world.survivesDuplicates) yield* sendOneByOne(world);
+  if (mail.inFlightCount > 0 && world.failure === undefined) yield* requireDelivered(world);
 }
 
-function deliverWhatCanArrive(world: World): void {
+function* deliverWhatCanArrive(world: World): Task<void> {
   const { mail, regions } = world;
   for (let progress = true; progress; ) {
     progress = false;
@@ -378,7 +413,7 @@ function deliverWhatCanArrive(world: World): void {
       if (place < 0 || place >= mail.inFlightCount) continue;
       const message = mail.inFlight[place]!;
       if (!canArrive(world, message)) continue;
-      receiveMessage(world, regions[mail.to[message]!]!, message);
+      yield* wait(merge(world, regions[mail.to[message]!]!, message));
       if (world.failure !== undefined) return;
       if (world.action.refusal !== undefined) continue;
       mail.takeOut(place);
@@ -391,24 +426,24 @@ function deliverWhatCanArrive(world: World): void {
  * In a causal network, messages with several operations can wait for each other: each has a cause of the other. A sender of such a network sends every
  * operation by itself.
  */
-function sendOneByOne(world: World): void {
+function* sendOneByOne(world: World): Task<void> {
   const { mail, regions } = world;
   const encoding = world.encodings.findIndex(({ kind }) => kind === "operations");
   while (mail.inFlightCount > 0) mail.takeOut(0);
   for (const region of regions) {
-    for (let at = 0; at < region.ownCount; at++) broadcast(world, region, encoding, at, at + 1, false);
+    for (let at = 0; at < region.ownCount; at++) yield* broadcast(world, region, encoding, at, at + 1, false);
   }
-  deliverWhatCanArrive(world);
+  yield* deliverWhatCanArrive(world);
 }
 
-function requireDelivered(world: World): void {
+function* requireDelivered(world: World): Task<void> {
   const { mail, regions } = world;
   const message = mail.inFlight[0]!;
   const region = regions[mail.to[message]!]!;
   const expected = `${region.id} takes message ${message} of ${regions[mail.from[message]!]!.id}`;
   const isRefused = canArrive(world, message);
   // Deliver the message again, to get the code of the refusal.
-  if (isRefused) receiveMessage(world, region, message);
+  if (isRefused) yield* wait(merge(world, region, message));
   const actual = isRefused ? `${region.id} refuses it: ${world.action.refusal}` : "it waits for what nobody sends";
   world.fail("REFUSED", region.index, expected, actual);
 }

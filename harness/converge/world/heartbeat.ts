@@ -17,9 +17,11 @@ export const HEARTBEAT = {
   events: 6,
   /** The number of the thread in the system, 0 where it is not known. */
   threadId: 7,
+  /** 1: the schedule has waited for a promise, so a step can hang without using the processor. */
+  waits: 8,
   /** The schedule itself begins here. */
-  schedule: 8,
-  length: 8 + HEADER + convergeBounds.depth.max * STRIDE,
+  schedule: 9,
+  length: 9 + HEADER + convergeBounds.depth.max * STRIDE,
 } as const;
 
 /** A monotonic clock in ms since 1970. All threads read the same time, so one thread can set a deadline for another. */

@@ -1,10 +1,12 @@
-import type { CrdtAdapter } from "../../contracts/crdt-adapter.ts";
-import { CLOCK_DRIFT, checkClock } from "../oracles/clock-oracles.ts";
+import type { Awaitable, Stamp } from "../../contracts/crdt-adapter.ts";
+import { CLOCK_DRIFT, checkClock, refusalOfGuard } from "../oracles/clock-oracles.ts";
 import { judge } from "../oracles/judge-values.ts";
+import { isPromise, recover, resume, runTask, type Task, wait } from "../task.ts";
 import { fingerprint, same, show } from "../values.ts";
 import { SITUATION } from "./coverage.ts";
 import { HEARTBEAT } from "./heartbeat.ts";
-import { type Region, refusePromise } from "./region.ts";
+import type { Region } from "./region.ts";
+import { type PreparedAdapter, refusePromise } from "./replica.ts";
 import type { Truth } from "./truth.ts";
 import type { World } from "./world.ts";
 
@@ -14,18 +16,31 @@ import type { World } from "./world.ts";
  * @param encoding index into the adapter's encodings
  * @param throughCodec encode and decode it on the way
  */
-export function sendMessage(world: World, from: Region, to: number, encoding: number, throughCodec: boolean): number {
-  const { adapter, truth, mail } = world;
-  const { name, kind } = world.encodings[encoding]!;
-  const pair = from.index * world.regions.length + to;
+export function sendMessage(
+  world: World,
+  from: Region,
+  to: number,
+  encoding: number,
+  throughCodec: boolean,
+): Awaitable<number> {
   const { request } = world;
   request.peer = world.regions[to]!.id;
-  request.since = world.peerVersion[pair];
+  request.since = world.peerVersion[from.index * world.regions.length + to];
   request.from = 0;
   request.to = 0;
-  const payload = refusePromise(from.replica.export(name, request), "export", adapter);
+  let payload = from.replica.export(world.encodings[encoding]!.name, request);
+  if (throughCodec) payload = runTask(recoded(world.adapter, payload));
+  return isPromise(payload)
+    ? resume(payload, postState, world, from, to, encoding)
+    : postState(payload, world, from, to, encoding);
+}
+
+function postState(payload: unknown, world: World, from: Region, to: number, encoding: number): number {
   if (payload === undefined) return -1;
-  const message = put(world, from, to, encoding, payload, throughCodec);
+  const { adapter, truth, mail } = world;
+  const { kind } = world.encodings[encoding]!;
+  const pair = from.index * world.regions.length + to;
+  const message = put(world, from, to, encoding, payload);
   const { words } = truth;
   const known = kind !== "operations" && world.buffered && adapter.exportsPending ? truth.received : truth.known;
   const sure = world.partial && !adapter.exportsPending && !truth.isClosed(from.index);
@@ -57,17 +72,18 @@ function ownOperations({ words }: Truth, { own, ownCount }: Region): Int32Array 
 }
 
 /** Exports a region's own operations from `first` to before `end`. Puts one message in flight for each other region, and returns their count. */
-export function broadcast(
+export function* broadcast(
   world: World,
   from: Region,
   encoding: number,
   first: number,
   end: number,
   throughCodec: boolean,
-): number {
+): Task<number> {
   const { adapter, truth, mail } = world;
   const request = { peer: "", since: undefined, from: first, to: end };
-  const payload = refusePromise(from.replica.export(world.encodings[encoding]!.name, request), "export", adapter);
+  const exported = from.replica.export(world.encodings[encoding]!.name, request);
+  const payload = yield* throughCodec ? recoded(adapter, exported) : wait(exported);
   if (payload === undefined) return 0;
   const { words } = truth;
   let original = -1;
@@ -79,7 +95,7 @@ export function broadcast(
       mail.fingerprint[copy] = mail.fingerprint[original]!;
       continue;
     }
-    original = put(world, from, to, encoding, payload, throughCodec);
+    original = put(world, from, to, encoding, payload);
     for (let word = 0; word < words; word++) {
       let carried = 0;
       let needs = 0;
@@ -96,16 +112,8 @@ export function broadcast(
   return world.regions.length - 1;
 }
 
-function put(
-  world: World,
-  from: Region,
-  to: number,
-  encoding: number,
-  exported: unknown,
-  throughCodec: boolean,
-): number {
+function put(world: World, from: Region, to: number, encoding: number, payload: unknown): number {
   const { adapter } = world;
-  const payload = throughCodec && adapter.codec !== undefined ? recoded(adapter, exported) : exported;
   const message = world.mail.post(from.index, from.session, to, encoding, from.sent++, payload);
   if (world.usesVersions) {
     world.mail.version[message] = world.remembersVersions
@@ -116,27 +124,58 @@ function put(
   return message;
 }
 
-/** Encodes a message and decodes it again. */
-export function recoded(adapter: CrdtAdapter, message: unknown): unknown {
-  const encoded = refusePromise(adapter.codec!.encode(message), "codec.encode", adapter);
-  return refusePromise(adapter.codec!.decode(encoded), "codec.decode", adapter);
+/** Encodes a message and decodes it again. Undefined: there is no message, or no codec. */
+export function* recoded({ codec }: PreparedAdapter, exported: Awaitable<unknown>): Task<unknown> {
+  const message = yield* wait(exported);
+  if (message === undefined || codec === undefined) return undefined;
+  return yield* wait(codec.decode(yield* wait(codec.encode(message))));
 }
 
 /**
  * Delivers a message to a region: for the first time, again, forwarded, or in the final exchange. Afterwards, `world.action.refusal` says
  * why it was refused, if it was. A region learns nothing from a refused message.
  */
-export function receiveMessage(world: World, region: Region, message: number): void {
-  const { mail } = world;
-  const { replica } = region;
+export function receiveMessage(world: World, region: Region, message: number): Awaitable<void> {
   world.heartbeat[HEARTBEAT.progress]!++;
-  const payload = mail.payload[message];
   // A new replica has no view yet.
-  region.view ??= refusePromise(replica.value(), "value", world.adapter);
-  const remote = world.adapter.hlc?.messageStamp(payload);
-  // `checkUntouched` checks for a Promise. Here the check would cost time for every message.
+  region.view ??= refusePromise(region.replica.value(), "value", world.adapter);
+  const remote = world.adapter.hlc?.messageStamp(world.mail.payload[message]);
+  return isPromise(remote)
+    ? resume(remote, handOver, world, region, message)
+    : handOver(remote, world, region, message);
+}
+
+function handOver(remote: Stamp | undefined, world: World, region: Region, message: number): Awaitable<void> {
+  const { replica } = region;
+  // `checkUntouched` checks for a promise. Here the check would cost time for every message.
   const stateBefore = replica.state?.();
-  const refusal = refusePromise(replica.receive(payload), "receive", world.adapter);
+  let refusal: Awaitable<string | undefined>;
+  try {
+    refusal = replica.receive(world.mail.payload[message]);
+  } catch (error) {
+    refusal = refusalOfGuard(error, world, region, remote);
+  }
+  return isPromise(refusal)
+    ? resume(
+        recover(refusal, refusalOfGuard, world, region, remote),
+        received,
+        world,
+        region,
+        message,
+        remote,
+        stateBefore,
+      )
+    : received(refusal, world, region, message, remote, stateBefore);
+}
+
+function received(
+  refusal: string | undefined,
+  world: World,
+  region: Region,
+  message: number,
+  remote: Stamp | undefined,
+  stateBefore: unknown,
+): void {
   if (refusal !== undefined && typeof refusal !== "string") {
     world.action.refusal = undefined;
     world.fail(
@@ -180,8 +219,10 @@ function learn(world: World, region: Region, message: number): void {
     const sure = ownOperations(truth, region);
     if (!isVague(world, region, message)) addMask(sure, mail.carried, offset);
     truth.learnFromServer(region.index, sure, mail.knowledge, offset, mayForget);
-  } else if (buffered) truth.learnBuffered(region.index, mail.carried, offset);
-  else if (!isVague(world, region, message)) truth.learn(region.index, mail.carried, offset);
+  } else if (!world.writesLate || !world.judgesEachMessage) {
+    if (buffered) truth.learnBuffered(region.index, mail.carried, offset);
+    else if (!isVague(world, region, message)) truth.learn(region.index, mail.carried, offset);
+  }
   if (!hasGaps) return;
   for (let word = 0; word < truth.words; word++) {
     truth.possible[region.index * truth.words + word]! |= mail.knowledge[offset + word]!;

@@ -1,14 +1,15 @@
-import { ABSENT } from "../../contracts/crdt-adapter.ts";
+import { ABSENT, type Awaitable } from "../../contracts/crdt-adapter.ts";
 import { DEFAULT_VALUES, OPERATION_KINDS, type Operation, type OperationKind } from "../../contracts/crdt-fields.ts";
-import { checkClock } from "../oracles/clock-oracles.ts";
+import { checkClock, refusalOfGuard } from "../oracles/clock-oracles.ts";
 import { judgePlace, liveOperations, noteTyped } from "../oracles/judge-lists.ts";
 import { judge } from "../oracles/judge-values.ts";
 import { checkClaims, checkRights } from "../oracles/rights-and-claims.ts";
 import { asItems, asPairs, pathUp, readView } from "../oracles/views.ts";
 import type { Cell, OperationTemplate } from "../schedule/pool.ts";
+import { isPromise, recover, resume, runTask, type Task, wait } from "../task.ts";
 import { fingerprint, same, show, valueNumber } from "../values.ts";
 import { SITUATION } from "./coverage.ts";
-import { type Region, refusePromise } from "./region.ts";
+import type { Region } from "./region.ts";
 import { applyUndo, judgeReturn, noteUndoable } from "./undo.ts";
 import type { World } from "./world.ts";
 
@@ -38,19 +39,39 @@ export function isPossible({ action, regions }: World): boolean {
   return index < items.length + (kind === "insert" ? 1 : 0);
 }
 
-export function performOperation(world: World): boolean {
+export function performOperation(world: World): Awaitable<boolean> {
   const { action } = world;
   const region = world.regions[action.region]!;
-  const template = action.template!;
   const operation = action.operation!;
-  if (operation.kind === "undo") return performUndo(world, region, operation);
-  const { cell } = template;
+  if (operation.kind === "undo") return runTask(performUndo(world, region, operation));
+  const { cell } = action.template!;
   const erased = operation.kind === "erase" && operation.value === undefined && cell !== undefined;
   const item = erased ? shownItems(region, cell)[operation.index] : operation.value;
   const replaced = replacedBy(world, region, cell, operation.kind, item);
   const before = world.pool.hasUndo ? (region.view ?? region.replica.value()) : undefined;
-  const refusal = applyTo(world, region, operation);
+  const refusal = world.deep
+    ? runTask(applyAndCompare(world, region, operation))
+    : applyTo(world, region, copyOf(operation));
+  return isPromise(refusal)
+    ? resume(refusal, applied, world, region, replaced, before)
+    : applied(refusal, world, region, replaced, before);
+}
+
+/**
+ * @param replaced see `replacedBy`
+ * @param before what the region showed before, if it can undo
+ */
+function applied(
+  refusal: string | undefined,
+  world: World,
+  region: Region,
+  replaced: readonly number[],
+  before: unknown,
+): true {
   if (world.failure !== undefined) return true;
+  const { action } = world;
+  const operation = action.operation!;
+  const { cell } = action.template!;
   action.refusal = typeof refusal === "string" ? refusal : undefined;
   if (world.learnedPairs.length > 0) learnBefore(world, region);
   if (refusal !== undefined) return refused(world, region, refusal);
@@ -79,11 +100,11 @@ export function performOperation(world: World): boolean {
 }
 
 /** The ground truth records an undo as the operation with the same effect. */
-function performUndo(world: World, region: Region, operation: Operation): true {
+function* performUndo(world: World, region: Region, operation: Operation): Task<true> {
   const { truth } = world;
-  const applied = applyUndo(world, region, operation);
-  if (applied === undefined) return true;
-  const { made, cell, undone } = applied;
+  const undo = yield* applyUndo(world, region, operation);
+  if (undo === undefined) return true;
+  const { made, cell, undone } = undo;
   world.undos++;
   const number = recordOperation(world, region, cell, made);
   world.operations[number] = operation;
@@ -94,12 +115,42 @@ function performUndo(world: World, region: Region, operation: Operation): true {
   return true;
 }
 
-/** Applies a copy of the operation, because the truth and the reports need the original. INPUT-MUTATED: the replica changed the copy. */
-function applyTo(world: World, region: Region, operation: Operation): string | undefined {
-  const given = { ...operation };
-  const before = world.deep ? fingerprint(operation) : undefined;
-  const refusal = refusePromise(region.replica.apply(given), "apply", world.adapter);
-  if (before !== undefined && fingerprint(given) !== before) {
+/** A replica gets a copy, because the truth and the reports need the original. Naming the properties is faster than a spread. */
+const copyOf = ({ kind, field, key, value, element, amount, index, parent, to, number }: Operation): Operation => ({
+  kind,
+  field,
+  key,
+  value,
+  element,
+  amount,
+  index,
+  parent,
+  to,
+  number,
+});
+
+function applyTo(world: World, region: Region, operation: Operation): Awaitable<string | undefined> {
+  try {
+    const refusal = region.replica.apply(operation);
+    if (!isPromise(refusal)) return refusal;
+    return resume(recover(refusal, refusalOfGuard, world, region, undefined), readOthersAgain, world);
+  } catch (error) {
+    return refusalOfGuard(error, world, region, undefined);
+  }
+}
+
+/** An operation of a type with `learned` can change other replicas. */
+async function readOthersAgain(refusal: string | undefined, { regions, learnedPairs }: World) {
+  if (learnedPairs.length > 0) for (const { replica } of regions) await replica.readAgain?.();
+  return refusal;
+}
+
+/** INPUT-MUTATED: the replica changed the operation. */
+function* applyAndCompare(world: World, region: Region, operation: Operation): Task<string | undefined> {
+  const given = copyOf(operation);
+  const before = fingerprint(operation);
+  const refusal = yield* wait(applyTo(world, region, given));
+  if (fingerprint(given) !== before) {
     const name =
       (Object.keys(given) as (keyof Operation)[]).find((key) => !same(given[key], operation[key])) ?? "value";
     const expected = `apply() leaves the ${name} of its operation at ${show(operation[name])}`;
@@ -158,7 +209,7 @@ function deltaOf({ kind, amount }: Operation): number {
 }
 
 function canonical({ adapter }: World, value: unknown): unknown {
-  return adapter.canon === undefined ? value : refusePromise(adapter.canon(value), "canon", adapter);
+  return adapter.canon === undefined ? value : adapter.canon(value);
 }
 
 const NONE: readonly number[] = [];
@@ -352,13 +403,17 @@ function operation(
   return { kind, field, key, value, element, amount, index, parent, to, number: world.operationNumber++ };
 }
 
+/** Stands among the `values` of a field in place of one that the type does not support. */
+export const NEW_VALUE = Symbol("a new value");
+
 function chooseValue(world: World, region: Region, cell: Cell, choice: number): unknown {
   const { field } = cell.group;
   const special = (field.type === "register" || field.type === "map" ? field.values : undefined) ?? DEFAULT_VALUES;
   if (world.options.arguments === "unit" || choice % 4 !== 3) return freshValue(world, cell);
   // With undo, most values are fresh, so that a restored value identifies its write. The other writes repeat the present value.
   if (world.pool.hasUndo) return valueInForce(world, region, cell) ?? freshValue(world, cell);
-  return special.length === 0 ? freshValue(world, cell) : special[(choice >>> 2) % special.length];
+  const value = special.length === 0 ? NEW_VALUE : special[(choice >>> 2) % special.length];
+  return value === NEW_VALUE ? freshValue(world, cell) : value;
 }
 
 /** The value of the last live write that the region knows in this cell. */

@@ -4,6 +4,7 @@ import { DEFAULT_VALUES, type Operation, type OperationKind } from "../../contra
 import { UsageError } from "../../core/errors.ts";
 import type { OperationTemplate } from "../schedule/pool.ts";
 import { type EventKind, KIND } from "../schedule/schedule.ts";
+import { type Task, wait } from "../task.ts";
 import { readValue, same, storeValue } from "../values.ts";
 import { EVENTS } from "./events.ts";
 import { isPossible } from "./operation.ts";
@@ -91,6 +92,11 @@ export const recordingSchema = z.object({
   /** Encodings and orders of the final exchange, and the seed of `context.random`. */
   finish: z.int().nonnegative(),
   random: z.int().nonnegative(),
+  /** Where the wall clocks start. Absent: in January 1970. */
+  startMs: z.int().nonnegative().optional(),
+  /** See `Traits`. */
+  writesLate: z.literal(true).optional(),
+  undefinedFields: z.array(z.string()).optional(),
   steps: z.array(recordedStepSchema),
 });
 
@@ -166,20 +172,23 @@ export class RecordedSteps {
   private readonly world: World;
   /** Maps the recorded number of a message to its number in this run. A message that is not sent any more has no entry. */
   private readonly messages = new Map<number, number>();
+  private readonly steps: readonly RecordedStep[];
   private count = 0;
 
-  constructor(world: World) {
+  constructor(world: World, steps: readonly RecordedStep[]) {
     this.world = world;
+    this.steps = steps;
   }
 
   /**
    * Returns whether the step did something.
    * @throws StaleStep if the adapter lacks something that the step uses
    */
-  perform(step: RecordedStep): boolean {
+  *performNext(): Task<boolean> {
+    const step = this.steps[this.count]!;
     const { world, messages } = this;
     const { action } = world;
-    const did = this.recall(step) && EVENTS[KIND[step.event]]!.perform(world);
+    const did = this.recall(step) && (yield* wait(EVENTS[KIND[step.event]]!.perform(world)));
     this.count++;
     if (did && step.event === "forward") messages.set(step.as, action.message);
     if (did && step.event === "send") {

@@ -1,7 +1,8 @@
-import type { Replica, ReplicaContext } from "../../contracts/crdt-adapter.ts";
-import { UsageError } from "../../core/errors.ts";
+import type { ReplicaContext } from "../../contracts/crdt-adapter.ts";
 import { Random } from "../../core/random-stream.ts";
 import type { Group } from "../schedule/pool.ts";
+import { START_MS } from "../schedule/schedule.ts";
+import type { PreparedReplica } from "./replica.ts";
 import type { Knowledge } from "./truth.ts";
 
 /** The names of the regions. They are not in alphabetical order, so that the order of ids is not the order of the regions. */
@@ -92,7 +93,7 @@ export class Region {
   readonly regions: readonly string[];
   readonly genesis: unknown;
   readonly clock = new WallClock();
-  replica!: Replica;
+  replica!: PreparedReplica;
   context!: ReplicaContext;
   /** Its present id. It gets a new one when it has lost everything. */
   id = "";
@@ -137,8 +138,8 @@ export class Region {
     this.judgedFields = new Int32Array(fields);
   }
 
-  begin(epochMs: number): void {
-    this.clock.ms = epochMs;
+  begin(startMs: number): void {
+    this.clock.ms = startMs;
     this.earlierIds = 0;
     this.session = 0;
     this.sent = 0;
@@ -203,24 +204,11 @@ export class Region {
   }
 }
 
-/** A synchronous function of an adapter returned a Promise. Such a type cannot be tested. */
-export class AsyncAdapterError extends UsageError {
-  constructor(what: string, adapter: string) {
-    super(
-      `${adapter}: a Promise came back from ${what}(). Everything that a replica does is synchronous: apply, export, receive, value, save and all others return their answer itself. What must be awaited (loading a package, WebAssembly) is done once, in createAdapter, which may be async.`,
-      { code: "ASYNC_ADAPTER" },
-    );
-  }
-}
-
-/** Returns the answer of a replica. @throws AsyncAdapterError if it is a Promise */
-export function refusePromise<Answer>(answer: Answer, what: string, { name }: { name: string }): Answer {
-  if (answer instanceof Promise) {
-    // The run ends here: a later rejection must not end the process.
-    answer.catch(() => {});
-    throw new AsyncAdapterError(what, name);
-  }
-  return answer;
+/** The context of a replica outside any schedule. */
+export function sampleContext(genesis: unknown): ReplicaContext {
+  const region = new Region(0, REGION_IDS.slice(0, 3), genesis, 0, 0);
+  region.begin(START_MS);
+  return region.renew(1, { reaches: () => true, learned() {}, sharedService: new Map(), randomSeed: 0 });
 }
 
 /** The change that one operation made to a region's value of a field, or of one key of a field. */

@@ -1,24 +1,25 @@
-import type { CrdtAdapter } from "../../contracts/crdt-adapter.ts";
+import { setImmediate } from "node:timers/promises";
+import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { messageOf } from "../../core/errors.ts";
 import { StorageError } from "../../core/storage-error.ts";
 import { reloadRegion } from "../oracles/end-oracles.ts";
-import type { EndFacts } from "../oracles/oracle.ts";
 import { ReplicaCopies } from "../oracles/replica-copies.ts";
 import { type Pool, poolOfCells } from "../schedule/pool.ts";
-import { eventCount, HEAD, HEADER, KIND, STRIDE } from "../schedule/schedule.ts";
+import { eventCount, HEAD, HEADER, KIND, START_IN_1970_MS, START_MS, STRIDE } from "../schedule/schedule.ts";
+import { isPromise, runTask, type Task, wait } from "../task.ts";
 import { EVENTS } from "./events.ts";
 import { finish } from "./finish.ts";
 import { HEARTBEAT } from "./heartbeat.ts";
 import { RecordedSteps, type Recording, StaleStep } from "./recorded-steps.ts";
-import { AsyncAdapterError } from "./region.ts";
-import { type Failure, type ScheduleSetup, World, type WorldOptions } from "./world.ts";
+import { AsyncAdapterError, type PreparedAdapter } from "./replica.ts";
+import { type Failure, type FinishWatcher, type ScheduleSetup, World, type WorldOptions } from "./world.ts";
 
 export interface Watcher {
   /** Before an event runs. */
   before?(event: number): void;
   /** After it ran. */
   after?(event: number, didSomething: boolean): void;
-  onMoment?(moment: EndFacts["moment"]): void;
+  readonly finish?: FinishWatcher;
   /** Only the events, without the final exchange. */
   readonly skipsFinish?: boolean;
   /** Ends the schedule after the laws, before the final exchange. */
@@ -43,13 +44,13 @@ export class Runner {
   /** The cells of the last recording, and the pool that was made of them. */
   private replayed: { cells: Recording["cells"]; pool: Pool } | undefined;
 
-  constructor(adapter: CrdtAdapter, options: RunnerOptions) {
+  constructor(adapter: PreparedAdapter, options: RunnerOptions) {
     this.options = options;
     this.world = new World(adapter, options);
     this.allOracles = options.allOracles ?? false;
     this.world.allOracles = this.allOracles;
     this.stepTierOnly = options.stepTierOnly ?? false;
-    this.setup = { pool: this.world.poolNumber(0), finishBits: 0, randomSeed: 0 };
+    this.setup = { pool: this.world.poolNumber(0), finishBits: 0, randomSeed: 0, startMs: START_MS };
   }
 
   /** A runner with the same adapter and options, for another number of regions or events. */
@@ -57,7 +58,7 @@ export class Runner {
     return new Runner(this.world.adapter, { ...this.options, regions, maxEvents });
   }
 
-  withAdapter(adapter: CrdtAdapter): Runner {
+  withAdapter(adapter: PreparedAdapter): Runner {
     return new Runner(adapter, this.options);
   }
 
@@ -66,68 +67,100 @@ export class Runner {
    * @param deep whether the deep oracles are asked too
    * @param endMs a schedule that still runs at this time, in ms of `performance.now`, ends there and is not judged
    */
-  run(schedule: Int32Array, deep: boolean, watcher?: Watcher, endMs?: number): Failure | undefined {
+  run(schedule: Int32Array, deep: boolean, watcher?: Watcher, endMs?: number): Awaitable<Failure | undefined> {
     const { world, setup } = this;
     setup.pool = world.poolNumber(schedule[HEAD.pool]!);
     setup.finishBits = schedule[HEAD.finish]!;
     setup.randomSeed = schedule[HEAD.random]!;
+    setup.startMs = START_MS;
     let operations = 0;
     for (let at = HEADER; at < schedule.length; at += STRIDE) if (schedule[at] === KIND.operation) operations++;
-    return this.runEvents(operations, eventCount(schedule), deep, watcher, (event) => {
-      if (endMs !== undefined && performance.now() >= endMs) return undefined;
-      const at = HEADER + event * STRIDE;
-      const { choose, perform } = EVENTS[schedule[at]!]!;
-      const did = choose(world, schedule[at + 1]!, schedule[at + 2]!, schedule[at + 3]!) && perform(world);
-      if (did) world.coverage.events[schedule[at]!]!++;
-      return did;
-    });
+    return this.start(this.runEvents(schedule, operations, eventCount(schedule), deep, watcher, endMs));
   }
 
   /**
    * Runs recorded steps instead of a schedule.
    * @throws StaleStep if the adapter lacks something that a step uses
    */
-  replay({ cells, finish, random, deep, steps }: Recording, watcher?: Watcher): Failure | undefined {
+  replay(
+    {
+      cells,
+      finish,
+      random,
+      deep,
+      steps,
+      startMs = START_IN_1970_MS,
+    }: Omit<Recording, "regions" | "all" | "encodings">,
+    watcher?: Watcher,
+  ): Awaitable<Failure | undefined> {
     const { world } = this;
     if (this.replayed?.cells !== cells) this.replayed = { cells, pool: poolOfCells(world.adapter, cells) };
-    this.setup = { pool: this.replayed.pool, finishBits: finish, randomSeed: random };
-    const recorded = new RecordedSteps(world);
+    this.setup = { pool: this.replayed.pool, finishBits: finish, randomSeed: random, startMs };
     const operations = steps.filter(({ event }) => event === "operation").length;
-    return this.runEvents(operations, steps.length, deep, watcher, (event) => recorded.perform(steps[event]!));
+    return this.start(this.runEvents(new RecordedSteps(world, steps), operations, steps.length, deep, watcher));
   }
 
-  /** @param perform does an event. Gives false when there was nothing to do, and undefined when the schedule must end here */
-  private runEvents(
+  private start(schedule: Task<Failure | undefined>): Awaitable<Failure | undefined> {
+    const failure = runTask(schedule);
+    return isPromise(failure) ? this.waitFor(failure) : failure;
+  }
+
+  private async waitFor(failure: PromiseLike<Failure | undefined>): Promise<Failure | undefined> {
+    const { heartbeat } = this.world;
+    heartbeat[HEARTBEAT.waits] = 1;
+    try {
+      return await failure;
+    } finally {
+      // A rejection that nobody handles is reported now, while the heartbeat still names this schedule.
+      await setImmediate();
+      heartbeat[HEARTBEAT.waits] = 0;
+    }
+  }
+
+  /** Does an event of a generated schedule. False: there was nothing to do. */
+  private perform(schedule: Int32Array, event: number): Awaitable<boolean> {
+    const at = HEADER + event * STRIDE;
+    const { choose, perform } = EVENTS[schedule[at]!]!;
+    return choose(this.world, schedule[at + 1]!, schedule[at + 2]!, schedule[at + 3]!) && perform(this.world);
+  }
+
+  private *runEvents(
+    source: Int32Array | RecordedSteps,
     operations: number,
     events: number,
     deep: boolean,
     watcher: Watcher | undefined,
-    perform: (event: number) => boolean | undefined,
-  ): Failure | undefined {
+    endMs?: number,
+  ): Task<Failure | undefined> {
     const { world } = this;
     const { heartbeat } = world;
     heartbeat[HEARTBEAT.progress]!++;
     heartbeat[HEARTBEAT.event] = 0;
     try {
       world.begin(this.setup, operations, deep || this.allOracles);
+      for (let index = 0; index < world.regions.length; index++) {
+        const created = world.create(world.regions[index]!);
+        if (isPromise(created)) yield created;
+      }
+      const isRecorded = source instanceof RecordedSteps;
       for (let event = 0; event < events && world.failure === undefined; event++) {
         world.event = event;
         heartbeat[HEARTBEAT.event] = event;
         watcher?.before?.(event);
-        const did = perform(event);
-        if (did === undefined) return undefined;
+        if (endMs !== undefined && performance.now() >= endMs) return undefined;
+        let did = isRecorded ? yield* source.performNext() : this.perform(source, event);
+        if (isPromise(did)) did = yield* wait(did);
+        if (did && !isRecorded) world.coverage.events[source[HEADER + event * STRIDE]!]!++;
         if (!did) world.coverage.skipped++;
-        else if (world.failure === undefined && (this.allOracles || world.ownOracles)) this.judgeMore();
+        else if (world.failure === undefined && (this.allOracles || world.ownOracles)) yield* this.judgeMore();
         watcher?.after?.(event, did);
       }
       if (world.failure === undefined && watcher?.skipsFinish !== true) {
         world.event = events;
         heartbeat[HEARTBEAT.event] = world.event;
         watcher?.before?.(world.event);
-        finish(world, watcher?.onMoment?.bind(watcher), {
-          stepTierOnly: this.stepTierOnly,
-          skipsExchange: watcher?.skipsExchange ?? false,
-        });
+        world.finishWatcher = watcher?.finish;
+        yield* finish(world, this.stepTierOnly, watcher?.skipsExchange ?? false);
       }
     } catch (thrown) {
       // The journal could not be written, or nothing can be judged. This is no failure of the schedule.
@@ -144,16 +177,16 @@ export class Runner {
   }
 
   /** Checks for `--oracles all`, and the adapter's own oracles. */
-  private judgeMore(): void {
+  private *judgeMore(): Task<void> {
     const { world } = this;
     const { region } = world.action;
     if (this.allOracles) {
-      const finding = reloadRegion(new ReplicaCopies(world, true), region);
+      const finding = yield* reloadRegion(new ReplicaCopies(world, true), region);
       if (finding !== undefined) world.fail("LIVE-RELOAD", region, finding.expected, finding.actual);
     }
     for (const oracle of world.adapter.oracles ?? []) {
       if (oracle.tier !== "step") continue;
-      const wrong = oracle.check(world.ownFacts(region));
+      const wrong = yield* wait(oracle.check(world.ownFacts(region)));
       if (wrong !== undefined) world.fail(oracle.name, region, oracle.summary, wrong);
     }
   }

@@ -3,8 +3,10 @@ import type { Operation } from "../../contracts/crdt-fields.ts";
 import { liveOperations } from "../oracles/judge-lists.ts";
 import { asItems, readView } from "../oracles/views.ts";
 import type { Cell, Group } from "../schedule/pool.ts";
+import { type Task, wait } from "../task.ts";
 import { same, show } from "../values.ts";
-import { type Change, type Region, refusePromise } from "./region.ts";
+import type { Change, Region } from "./region.ts";
+import { refusePromise } from "./replica.ts";
 import type { World } from "./world.ts";
 
 /** Records the change by the region's last operation, so that a later undo can be checked. */
@@ -64,14 +66,14 @@ function without(items: readonly unknown[], others: readonly unknown[]): unknown
  * Undoes the last operation of a region. UNDO: the undo must revert the region's newest operation that can still be
  * undone. Returns the operation with the same effect, such as an erase for an insert. Undefined: the undo was refused, or wrong.
  */
-export function applyUndo(
+export function* applyUndo(
   world: World,
   region: Region,
   operation: Operation,
-): { made: Operation; cell: Cell | undefined; undone: Change | undefined } | undefined {
+): Task<{ made: Operation; cell: Cell | undefined; undone: Change | undefined } | undefined> {
   const { adapter, action } = world;
   const before = region.view ?? refusePromise(region.replica.value(), "value", adapter);
-  const refusal = refusePromise(region.replica.apply(operation), "apply", adapter);
+  const refusal = yield* wait(region.replica.apply(operation));
   action.refusal = typeof refusal === "string" ? refusal : undefined;
   const after = refusePromise(region.replica.value(), "value", adapter);
   const changes = world.pool.groups.flatMap((group) =>
@@ -159,7 +161,8 @@ function takesFromOthers(world: World, region: Region, { group, gone, came }: Ch
   }
   if ((field.type !== "register" && field.type !== "map") || field.conflict === "multi-value") return false;
   const others = writesOfOthers(world, region, cells[0]!);
-  const isRight = (write: number) => same(written[write], came) && !others.some((other) => truth.saw(other, write));
+  const isShown = (value: unknown) => same(value, came) || (value === ABSENT && world.isDefault(field, came));
+  const isRight = (write: number) => isShown(written[write]) && !others.some((other) => truth.saw(other, write));
   return others.length > 0 && !truth.mayKnow(region.index, cells[0]!.index, isRight);
 }
 

@@ -1,13 +1,16 @@
-import type { CrdtAdapter, Encoding, Loss, OracleFacts, Replica, Stamp } from "../../contracts/crdt-adapter.ts";
-import type { Operation } from "../../contracts/crdt-fields.ts";
+import type { AsyncReplica, Awaitable, Encoding, Loss, OracleFacts } from "../../contracts/crdt-adapter.ts";
+import type { Field, Operation } from "../../contracts/crdt-fields.ts";
 import { nearestName } from "../../core/config/nearest.ts";
 import { UsageError } from "../../core/errors.ts";
 import { type Cell, makePool, type OperationTemplate, POOLS, type Pool } from "../schedule/pool.ts";
-import { EPOCH_MS } from "../schedule/schedule.ts";
-import { show } from "../values.ts";
+import { START_MS } from "../schedule/schedule.ts";
+import { isPromise, resume, type Task } from "../task.ts";
+import { same } from "../values.ts";
 import { Coverage } from "./coverage.ts";
+import { HEARTBEAT } from "./heartbeat.ts";
 import { Mailbox } from "./mailbox.ts";
-import { REGION_IDS, Region, refusePromise, type ScheduleEnvironment } from "./region.ts";
+import { REGION_IDS, Region, type ScheduleEnvironment } from "./region.ts";
+import { checkReplica, type PreparedAdapter, type PreparedReplica, refusePromise } from "./replica.ts";
 import { ListOrder, Truth } from "./truth.ts";
 
 export interface WorldOptions {
@@ -25,23 +28,21 @@ export interface WorldOptions {
    * event that runs.
    */
   heartbeat?: Int32Array | undefined;
+  traits?: Traits | undefined;
+}
+
+/** What a type was seen to do before the search, although it does not declare it. Counterexamples keep this, to be judged the same way again. */
+export interface Traits {
+  /** See `CrdtAdapter.writesLate`. */
+  writesLate?: true | undefined;
+  /** The registers that show `undefined` while they have no value. */
+  undefinedFields?: string[] | undefined;
 }
 
 /** The rounds of the final exchange with a server: clients learn what the server lacks, send it again, and get the complete state. */
 export const SERVER_ROUNDS = 3;
-
-const REPLICA_FUNCTIONS = ["apply", "export", "receive", "value", "save"] as const;
-
-const OPTIONAL_FUNCTIONS = [
-  "state",
-  "fork",
-  "version",
-  "collect",
-  "tombstones",
-  "stamp",
-  "rights",
-  "forward",
-] as const satisfies readonly (keyof Replica)[];
+/** A server that writes late gets up to this many rounds to write and pass on everything. */
+export const MAX_LATE_ROUNDS = 20;
 
 /** Everything in a schedule except its events. */
 export interface ScheduleSetup {
@@ -50,6 +51,8 @@ export interface ScheduleSetup {
   finishBits: number;
   /** Seed of `context.random`. */
   randomSeed: number;
+  /** Where the wall clocks start. */
+  startMs: number;
 }
 
 /**
@@ -57,7 +60,7 @@ export interface ScheduleSetup {
  * changes it, and finish.ts judges it.
  */
 export class World implements ScheduleEnvironment {
-  readonly adapter: CrdtAdapter;
+  readonly adapter: PreparedAdapter;
   readonly options: WorldOptions;
   readonly regions: readonly Region[];
   readonly truth: Truth;
@@ -83,10 +86,14 @@ export class World implements ScheduleEnvironment {
   readonly survivesDuplicates: boolean;
   readonly causal: boolean;
   readonly fifo: boolean;
+  /** The adapter declares `hlc`, and its replicas have `stamp`. */
+  readonly hasStamps: boolean;
   readonly collects: boolean;
   readonly countsTombstones: boolean;
   /** Region 0 is a server, and the others are its clients. */
   readonly hasServer: boolean;
+  /** What the server has received is only possible, until the final exchange: it may forget a write that it has not acknowledged. */
+  readonly writesLate: boolean;
   /** In the last rounds of the final exchange, clients have seen what their server lacks, and have sent it again. */
   isServerComplete = false;
   /** A region may come back from an old backup. */
@@ -112,6 +119,10 @@ export class World implements ScheduleEnvironment {
   /** True while a value is compared with one of several possible truths. A difference is no failure then. */
   supposes = false;
   event = 0;
+  startMs = START_MS;
+  /** The latest time that any wall clock has shown. */
+  latestMs = START_MS;
+  finishWatcher: FinishWatcher | undefined;
   /** The request for `export`. It is used again each time, because an adapter must not keep it. */
   readonly request: { peer: string; since: unknown; from: number; to: number } = {
     peer: "",
@@ -166,11 +177,11 @@ export class World implements ScheduleEnvironment {
     return this.survivesLoss && !this.fifo;
   }
 
-  constructor(adapter: CrdtAdapter, options: WorldOptions) {
+  constructor(adapter: PreparedAdapter, options: WorldOptions) {
     this.adapter = adapter;
     this.options = options;
     this.coverage = options.coverage ?? new Coverage();
-    this.heartbeat = options.heartbeat ?? new Int32Array(2);
+    this.heartbeat = options.heartbeat ?? new Int32Array(HEARTBEAT.length);
     const { regions, maxEvents } = options;
     const network = adapter.network ?? {};
     this.immutable = adapter.style === "immutable";
@@ -178,6 +189,7 @@ export class World implements ScheduleEnvironment {
     this.partial = adapter.underGaps === "partial";
     this.encodings = encodingsOf(adapter, options.encodings);
     this.hasServer = adapter.server === true;
+    this.writesLate = this.hasServer && (adapter.writesLate ?? options.traits?.writesLate ?? false);
     this.hasGaps = this.partial || this.hasServer || this.encodings.some(({ kind }) => kind !== "full");
     this.sendsOperations = this.encodings.some(({ kind }) => kind === "operations");
     this.sendsState = this.encodings.some(({ kind }) => kind !== "operations");
@@ -191,12 +203,12 @@ export class World implements ScheduleEnvironment {
     let cells = 0;
     for (let number = 0; number < POOLS; number++) cells = Math.max(cells, makePool(adapter, number).cells.length);
     const ids = REGION_IDS.slice(0, regions);
-    const genesis = refusePromise(adapter.genesis?.(), "genesis", adapter);
+    const genesis = adapter.genesis?.();
     this.regions = ids.map((_, index) => new Region(index, ids, genesis, maxWords * 32, adapter.fields.length));
     // Operations that only this adapter has are counted in one more cell.
     this.truth = new Truth(regions, maxEvents, cells + 1, adapter.fields.length + 1);
     const posts = this.sendsOperations ? regions - 1 : 1;
-    const rounds = Math.max(SERVER_ROUNDS + 1, this.buffered ? regions + 1 : 2);
+    const rounds = (this.writesLate ? MAX_LATE_ROUNDS : SERVER_ROUNDS) + (this.buffered ? regions : 1);
     // In the final exchange of a causal network, each operation may go by itself.
     const sends = this.causal && this.sendsOperations ? 3 : 1;
     this.mail = new Mailbox(sends * maxEvents * posts + 2 * rounds * regions * regions, maxWords);
@@ -205,8 +217,9 @@ export class World implements ScheduleEnvironment {
     this.peerVersion = new Array(regions * regions).fill(undefined);
     this.peerSequence = new Int32Array(regions * regions);
     this.peerKnown = new Int32Array(regions * regions * maxWords);
-    const probe = this.probe();
+    const probe = adapter.sample ?? this.probe();
     this.usesVersions = probe.version !== undefined;
+    this.hasStamps = adapter.hlc !== undefined && probe.stamp !== undefined;
     this.collects = probe.collect !== undefined;
     this.countsTombstones = probe.tombstones !== undefined;
     this.stateEncodings = [...this.encodings.keys()].filter((at) => this.encodings[at]!.kind !== "operations");
@@ -220,27 +233,10 @@ export class World implements ScheduleEnvironment {
   }
 
   /** Makes a replica to see which optional functions it has. */
-  private probe() {
+  private probe(): AsyncReplica {
     const region = this.regions[0]!;
-    region.begin(EPOCH_MS);
-    this.replicaNumber = 0;
-    const replica: unknown = refusePromise(this.adapter.create(region.renew(1, this)), "create", this.adapter);
-    if (typeof replica !== "object" || replica === null)
-      throw new UsageError(`create() must return a replica, and it returned ${show(replica)}`, { code: "BAD_ADAPTER" });
-    const missing = REPLICA_FUNCTIONS.filter((name) => typeof (replica as Partial<Replica>)[name] !== "function");
-    if (missing.length > 0)
-      throw new UsageError(`the replica that create() returned has no function ${missing.join(", ")}`, {
-        code: "BAD_ADAPTER",
-      });
-    const wrong = OPTIONAL_FUNCTIONS.find(
-      (name) => !["undefined", "function"].includes(typeof (replica as Replica)[name]),
-    );
-    if (wrong !== undefined)
-      throw new UsageError(
-        `\`${wrong}\` of a replica must be a function, and it is ${show((replica as Replica)[wrong])}. Give a property of your own another name`,
-        { code: "BAD_ADAPTER" },
-      );
-    return replica as Replica;
+    region.begin(START_MS);
+    return checkReplica(this.adapter.create(region.renew(1, this)));
   }
 
   poolNumber(number: number): Pool {
@@ -249,11 +245,16 @@ export class World implements ScheduleEnvironment {
     return this.pools[at];
   }
 
-  /** @param operations the schedule has at most this many */
-  begin({ pool, finishBits, randomSeed }: ScheduleSetup, operations: number, deep: boolean): void {
+  /**
+   * Resets everything. The regions have no replicas yet.
+   * @param operations the schedule has at most this many
+   */
+  begin({ pool, finishBits, randomSeed, startMs }: ScheduleSetup, operations: number, deep: boolean): void {
     this.pool = pool;
     this.finishBits = finishBits;
     this.randomSeed = randomSeed;
+    this.startMs = startMs;
+    this.latestMs = startMs;
     this.deep = deep;
     this.checksFingerprints = deep;
     this.judgesEachMessage = true;
@@ -282,25 +283,13 @@ export class World implements ScheduleEnvironment {
     this.isCoordinated = false;
     this.learnedPairs.length = 0;
     this.typed.length = 0;
-    for (const region of this.regions) {
-      region.begin(EPOCH_MS);
-      this.create(region);
-    }
+    for (const region of this.regions) region.begin(startMs);
   }
 
   /** Makes an empty replica for a region, with its present id. */
-  create(region: Region): void {
-    const context = region.renew(++this.replicaNumber, this);
-    region.replica = refusePromise(this.adapter.create(context), "create", this.adapter);
-    if (this.adapter.hlc !== undefined) {
-      this.rememberStamp(region, refusePromise(region.replica.stamp?.(), "stamp", this.adapter));
-    }
-  }
-
-  rememberStamp(region: Region, stamp: Stamp | undefined): void {
-    if (stamp === undefined) return;
-    region.stampL = stamp.l;
-    region.stampC = stamp.c;
+  create(region: Region): Awaitable<void> {
+    const replica = this.adapter.create(region.renew(++this.replicaNumber, this));
+    return isPromise(replica) ? resume(replica, created, this, region) : created(replica, this, region);
   }
 
   /** @param about see `Failure` */
@@ -312,6 +301,12 @@ export class World implements ScheduleEnvironment {
     this.failure.oracle = "CRASH";
     this.failure.expected = `value() shows the field ${about}`;
     this.failure.actual = `the undeclared field ${undeclared}. Did you mean ${about}?`;
+  }
+
+  /** Whether a register may show this while it has no value. */
+  isDefault(field: Field, shown: unknown): boolean {
+    if ("default" in field) return same(field.default, shown);
+    return shown === undefined && (this.options.traits?.undefinedFields?.includes(field.name) ?? false);
   }
 
   /** Whether two regions exchange messages at all. */
@@ -359,8 +354,16 @@ export class World implements ScheduleEnvironment {
   }
 }
 
+function created(replica: PreparedReplica, { adapter }: World, region: Region): void {
+  region.replica = replica;
+  const stamp = adapter.hlc && refusePromise(replica.stamp?.(), "stamp", adapter);
+  if (stamp === undefined) return;
+  region.stampL = stamp.l;
+  region.stampC = stamp.c;
+}
+
 /** If `value()` lacks a declared field: the undeclared property that is probably meant for it. */
-function undeclaredField(view: unknown, field: string, { fields }: CrdtAdapter): string | undefined {
+function undeclaredField(view: unknown, field: string, { fields }: PreparedAdapter): string | undefined {
   const shown = Object.keys(view ?? {});
   const strange = shown.filter((name) => !fields.some((declared) => declared.name === name));
   if (shown.includes(field) || !fields.some(({ name }) => name === field)) return undefined;
@@ -368,7 +371,7 @@ function undeclaredField(view: unknown, field: string, { fields }: CrdtAdapter):
 }
 
 /** @throws UsageError if the adapter lacks one of these encodings */
-function encodingsOf({ name, encodings }: CrdtAdapter, names: WorldOptions["encodings"]): readonly Encoding[] {
+function encodingsOf({ name, encodings }: PreparedAdapter, names: WorldOptions["encodings"]): readonly Encoding[] {
   return (
     names?.map((wanted) => {
       const encoding = encodings.find((each) => each.name === wanted);
@@ -381,6 +384,13 @@ function encodingsOf({ name, encodings }: CrdtAdapter, names: WorldOptions["enco
   );
 }
 
+/** Sees the single steps of the final exchange. */
+export interface FinishWatcher {
+  /** Runs in place of `receiveMessage`. */
+  merge(region: Region, message: number): Task<void>;
+  collected(region: Region): void;
+}
+
 /** What an oracle found in a schedule. The first one ends the schedule. */
 export interface Failure {
   /** One of ORACLE_NAMES, or an adapter's own. */
@@ -389,6 +399,8 @@ export interface Failure {
   event: number;
   /** Index of the region where it was seen. */
   region: number;
+  /** The region that shows something else, if neither contradicts the ground truth. */
+  comparedWith?: number | undefined;
   expected: string;
   actual: string;
   /** The field that is wrong, or the exception. Two failures of one oracle that differ in it may have two causes. */

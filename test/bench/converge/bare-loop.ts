@@ -1,7 +1,7 @@
 import type { CrdtAdapter, Replica, ReplicaContext } from "../../../harness/contracts/crdt-adapter.ts";
 import type { Operation, OperationKind } from "../../../harness/contracts/crdt-fields.ts";
 import { type Cell, makePool, type OperationTemplate, POOLS } from "../../../harness/converge/schedule/pool.ts";
-import { CLOCK_STEPS_MS, EPOCH_MS, HEAD, HEADER, KIND, STRIDE } from "../../../harness/converge/schedule/schedule.ts";
+import { CLOCK_STEPS_MS, HEAD, HEADER, KIND, START_MS, STRIDE } from "../../../harness/converge/schedule/schedule.ts";
 import { same } from "../../../harness/converge/values.ts";
 
 interface Message {
@@ -45,7 +45,7 @@ export class BareLoop {
   run(schedule: Int32Array): boolean {
     const { adapter, regions, wallMs } = this;
     const { templates } = this.pool(schedule[HEAD.pool]!);
-    wallMs.fill(EPOCH_MS);
+    wallMs.fill(START_MS);
     this.contexts = wallMs.map((_, index) => this.context(index, index + 1));
     this.replicas = this.contexts.map((context) => adapter.create(context));
     this.versions = [];

@@ -7,6 +7,7 @@ import { Generator, HEAD } from "../../../harness/converge/schedule/schedule.ts"
 import { DEEP_EVERY } from "../../../harness/converge/threads/replica-worker.ts";
 import { possibleKinds } from "../../../harness/converge/world/events.ts";
 import { Runner } from "../../../harness/converge/world/runner.ts";
+import type { Failure } from "../../../harness/converge/world/world.ts";
 import { BareLoop } from "./bare-loop.ts";
 
 export type Contestant = "bare loop" | "step tier" | "default tiers";
@@ -41,7 +42,7 @@ function chooseRun(): (schedule: Int32Array) => void {
   }
   return (schedule) => {
     const deep = contestant === "default tiers" && schedule[HEAD.deep]! % deepEvery === 0;
-    const failure = runner.run(schedule, deep);
+    const failure = runner.run(schedule, deep) as Failure | undefined;
     if (failure !== undefined) throw new Error(`${failure.oracle} in a benchmark: ${failure.actual}`);
   };
 }

@@ -4,6 +4,7 @@ import { loadAdapter } from "../../../harness/converge/adapter/load-adapter.ts";
 import { POOLS } from "../../../harness/converge/schedule/pool.ts";
 import { Generator } from "../../../harness/converge/schedule/schedule.ts";
 import { shrinkAndDescribe } from "../../../harness/converge/search/counterexample.ts";
+import { runTask } from "../../../harness/converge/task.ts";
 import { possibleKinds } from "../../../harness/converge/world/events.ts";
 import { Runner } from "../../../harness/converge/world/runner.ts";
 
@@ -24,10 +25,10 @@ for (const ref of JSON.parse(process.argv[2]!) as { name: string; path: string }
   const generator = new Generator({ seed: 1, minEvents: EVENTS, maxEvents: EVENTS, pools: POOLS, kinds, regions: [3] });
   for (let index = 0; index < MAX_SCHEDULES; index++) {
     const schedule = generator.generate(index).slice();
-    const failure = runner.run(schedule, true);
+    const failure = await runner.run(schedule, true);
     if (failure === undefined) continue;
     const start = process.cpuUsage();
-    const { eventsAfter } = shrinkAndDescribe(runner, schedule, failure.oracle, true);
+    const { eventsAfter } = await runTask(shrinkAndDescribe(runner, schedule, failure.oracle, true));
     const { user, system } = process.cpuUsage(start);
     shrunk.push({ name: ref.name, oracle: failure.oracle, eventsAfter, cpuMs: (user + system) / 1_000 });
     break;

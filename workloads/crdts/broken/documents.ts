@@ -1,4 +1,5 @@
-import type { Operation } from "../../../harness/contracts/crdt-fields.ts";
+import { DEFAULT_VALUES, type Operation } from "../../../harness/contracts/crdt-fields.ts";
+import { ROW_FIELDS } from "../policies/row.ts";
 import {
   DOCUMENT_MERGES,
   type Document,
@@ -18,12 +19,15 @@ export const crdts = brokenCrdts({
 
   "json-key-order": (broken) => documentAdapter({ ...broken, replica: JsonKeyOrder }),
 
-  "values-lost-in-codec": (broken) => documentAdapter({ ...broken, replica: ValuesLostInCodec }),
+  "values-lost-in-codec": (broken) => documentAdapter({ ...broken, fields: EVERY_VALUE, replica: ValuesLostInCodec }),
 
   "prototype-keys": (broken) => documentAdapter({ ...broken, replica: PrototypeKeys }),
 
   "deletion-without-timestamp": (broken) => documentAdapter({ ...broken, replica: DeletionWithoutTimestamp }),
 });
+
+/** The fields of a row, with the promise to keep `NaN`, `-0` and `undefined`. */
+const EVERY_VALUE = ROW_FIELDS.map((field) => (field.type === "map" ? { ...field, values: DEFAULT_VALUES } : field));
 
 /** `{ ...ours, ...theirs }`: merges only the top level of nested maps, and replaces the deeper levels. */
 class ShallowMerge extends DocumentReplica {

@@ -1,8 +1,14 @@
-import { DEFAULT_KEYS, type Field, type ListField, type MapField } from "../../../harness/contracts/crdt-fields.ts";
+import {
+  DEFAULT_KEYS,
+  DEFAULT_VALUES,
+  type Field,
+  type ListField,
+  type MapField,
+} from "../../../harness/contracts/crdt-fields.ts";
 
 /** A map whose conflict policy is the library's own: any maximal write may win, as long as all agree. */
 export function mapField(keys: readonly string[] = DEFAULT_KEYS): MapField {
-  return { name: "map", type: "map", keys, conflict: "any" };
+  return { name: "map", type: "map", keys, conflict: "any", values: DEFAULT_VALUES };
 }
 
 export const LIST_FIELD: ListField = { name: "list", type: "list" };

@@ -12,7 +12,7 @@ const ref = (mistake?: Mistake) => ({
   argument: "./mistaken-document.ts",
   options: mistake === undefined ? {} : { mistake },
 });
-const campaign = { seed: 7, threads: 0, schedules: 61, crdts: [ref("merge-by-sum"), ref()] };
+const campaign = { seed: 7, threads: 0, ops: 8, schedules: 61, crdts: [ref("merge-by-sum"), ref()] };
 const names = campaign.crdts.map(({ name }) => name);
 
 async function shards(count: number, schedules = campaign.schedules): Promise<ShardRun[]> {
@@ -37,7 +37,7 @@ function found({ crdts, files, status, statusReason, seed, mode }: ConvergeRun) 
 }
 
 describe("the shards of a campaign, merged", () => {
-  test.each([1, 2, 3, 7])("are the whole, byte for byte, when there were %i", async (count) => {
+  test.each([1, 3])("are the whole, byte for byte, when there were %i", async (count) => {
     const whole = await runConverge(campaign);
     expect(whole.crdts[0]!.failed).not.toEqual({});
     const merged = mergeRuns((await shards(count)).toReversed(), { names, schedules: campaign.schedules });

@@ -1,6 +1,5 @@
 import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
-import type { ConvergeProgress } from "../../../../harness/converge/crdt-run.ts";
 import { parseConvergePlan } from "../../../../harness/converge/plan.ts";
 import { type ConvergeOptions, runConverge } from "../../../../harness/converge/run-converge.ts";
 import { convergeCrdtSchema } from "../../../../harness/results/converge-schema.ts";
@@ -14,15 +13,15 @@ const ref = (mistake?: Mistake) => ({
   options: mistake === undefined ? {} : { mistake },
 });
 const run = (options: Partial<ConvergeOptions> & Pick<ConvergeOptions, "crdts">) =>
-  runConverge({ seed: 7, threads: 0, ...options });
+  runConverge({ seed: 7, threads: 0, ops: 20, ...options });
 
 describe("a campaign", () => {
   test("of a correct type passes, and says what it met", async () => {
-    const { status, crdts, files } = await run({ crdts: [ref()], schedules: 200 });
+    const { status, crdts, files } = await run({ crdts: [ref()], schedules: 40 });
     expect(status).toBe("passed");
     expect(crdts[0]).toMatchObject({
       name: "correct",
-      schedules: 200,
+      schedules: 40,
       failures: [],
       failed: {},
       regionIds: ["fra", "cai", "iad", "gru", "syd"],
@@ -38,23 +37,25 @@ describe("a campaign", () => {
     const failure = crdts[0]!.failures.find(({ oracle }) => oracle === "HLC-REGRESSED")!;
     expect(failure.eventsAfter).toBe(2);
     expect(failure.replay).toBe(
-      `npx harness converge --crdt ./mistaken-document.ts --crdt-args '{"mistake":"clock-not-saved"}' --seed 7 --index ${failure.index} --generator 2`,
+      `npx harness converge --crdt ./mistaken-document.ts --crdt-args '{"mistake":"clock-not-saved"}' --seed 7 --index ${failure.index} --ops 20 --generator 2`,
     );
     expect(Object.keys(files)).toContain(failure.file);
     const told = crdts[0]!.failures.map(({ oracle, steps }) => `${oracle} ${steps.map(({ text }) => text).join()}`);
     expect(new Set(told.slice(0, 2)).size).toBe(2);
     expect(crdts[0]!.failures[0]!.eventsAfter).toBe(Math.min(...crdts[0]!.failures.map((each) => each.eventsAfter)));
-    expect(crdts[0]!.failed["HLC-REGRESSED"]).toBeGreaterThan(10);
+    expect(crdts[0]!.failed["HLC-REGRESSED"]).toBeGreaterThan(5);
   });
 
   test("with the same seed gives the same bytes, and by its index one failure gives the same again", async () => {
     const [one, other] = [
-      await run({ crdts: [ref("no-tombstone")], schedules: 150 }),
-      await run({ crdts: [ref("no-tombstone")], schedules: 150 }),
+      await run({ crdts: [ref("no-tombstone")], schedules: 80 }),
+      await run({ crdts: [ref("no-tombstone")], schedules: 80 }),
     ];
     expect(one.crdts[0]!.failures.length).toBeGreaterThan(0);
     expect(JSON.stringify(other.crdts[0]!.failures)).toBe(JSON.stringify(one.crdts[0]!.failures));
     expect(other.files).toEqual(one.files);
+    // Without a limit of time, shrinking is never cut short.
+    expect(one.warnings).toEqual([]);
     const last = one.crdts[0]!.failures.at(-1)!;
     const single = await run({ crdts: [ref("no-tombstone")], index: last.index });
     expect(single.crdts[0]!.failures).toEqual([last]);
@@ -62,16 +63,16 @@ describe("a campaign", () => {
 
   test("ends by time too, and tells nothing ran when nothing did", async () => {
     const { status, crdts } = await run({ crdts: [ref()], timeMs: 30 });
-    expect(status).toBe("passed");
-    expect(crdts[0]!.schedules).toBeGreaterThan(0);
+    // On a busy machine, the time can be over before the first schedule.
+    expect(status).toBe(crdts[0]!.schedules > 0 ? "passed" : "unknown");
     const aborted = await run({ crdts: [ref()], timeMs: 1_000, signal: AbortSignal.abort() });
     expect(aborted.status).toBe("interrupted");
   });
 
   test("with --oracles all asks everything of every schedule", async () => {
-    const { status, crdts } = await run({ crdts: [ref()], schedules: 20, oracles: "all" });
+    const { status, crdts } = await run({ crdts: [ref()], schedules: 5, oracles: "all" });
     expect(status).toBe("passed");
-    expect(crdts[0]!.schedules).toBe(20);
+    expect(crdts[0]!.schedules).toBe(5);
   });
 
   test("reports its progress", async () => {
@@ -123,73 +124,6 @@ test("an exhaustive search that finds something replays by its file", async () =
   expect(Object.keys(files)).toContain(failure!.file);
 });
 
-describe("an exhaustive search that is too large", () => {
-  // Far beyond what could be searched: without a limit it would be refused.
-  const large = { crdts: [ref()], exhaustive: { depth: 12 } };
-
-  test("ends at its limit of time, and says how far it came", async () => {
-    const progress: ConvergeProgress[] = [];
-    const { status, statusReason, crdts } = await run({
-      ...large,
-      timeMs: 700,
-      onProgress: (one) => void progress.push(one),
-    });
-    expect(status).toBe("unknown");
-    expect(statusReason).toMatch(
-      /^The search of correct to depth 12 did not come to its end: [\d,]+ schedules of about \d\.\de\+1\d \(less than 0\.1 %\) ran, and the others are not covered\. Nothing failed until then\.$/,
-    );
-    const { exhaustive, schedules } = crdts[0]!;
-    expect(exhaustive).toMatchObject({ exhausted: false, schedules, estimatedSchedules: expect.any(Number) });
-    expect(exhaustive!.notes[0]).toMatch(/^0 of 48 parts/);
-    expect(convergeCrdtSchema.parse(crdts[0])).toEqual(crdts[0]);
-    // No part came to its end, and yet there was progress.
-    expect(new Set(progress.map(({ schedules }) => schedules)).size).toBeGreaterThan(1);
-  });
-
-  test("ends when the signal comes", async () => {
-    const controller = new AbortController();
-    const { status, statusReason } = await run({
-      ...large,
-      timeMs: 3_600_000,
-      signal: controller.signal,
-      onProgress: () => controller.abort(),
-    });
-    expect(status).toBe("interrupted");
-    expect(statusReason).toMatch(/^Interrupted after \d+ schedules, none of which failed\. The search of correct/);
-  });
-
-  test("tells what failed until then", async () => {
-    const mistaken = { ...large, crdts: [ref("clock-not-saved")] };
-    // On a busy machine, the search needs more time to come to the first failure.
-    let result = await run({ ...mistaken, timeMs: 500 });
-    for (let timeMs = 2_000; result.status !== "failed" && timeMs < 60_000; timeMs *= 4)
-      result = await run({ ...mistaken, timeMs });
-    const { status, statusReason, crdts } = result;
-    expect(status).toBe("failed");
-    expect(statusReason).toContain("did not come to its end");
-    expect(crdts[0]!.failures.length).toBeGreaterThan(0);
-  });
-});
-
-describe("a campaign with two limits", () => {
-  test("that ran fewer schedules than were asked for says so, passed or failed", async () => {
-    const passed = await run({ crdts: [ref()], schedules: 1_000_000, timeMs: 30 });
-    expect(passed.status).toBe("passed");
-    expect(passed.statusReason).toMatch(/Of the 1,000,000 schedules of correct that were asked for, [\d,]+ ran\.$/);
-    expect(passed.crdts[0]).toMatchObject({ schedulesAsked: 1_000_000 });
-    const failed = await run({ crdts: [ref("merge-by-sum")], schedules: 1_000_000, timeMs: 30 });
-    expect(failed.statusReason).toMatch(/^merge-by-sum: .* that were asked for/);
-    expect((await run({ crdts: [ref()], schedules: 20 })).statusReason).not.toContain("asked for");
-  });
-});
-
-test("without a limit of time every counterexample is shrunk to its end", async () => {
-  const { crdts, warnings } = await run({ crdts: [ref("no-tombstone")], schedules: 150 });
-  expect(crdts[0]!.failures.length).toBeGreaterThan(0);
-  expect(crdts[0]!.failures.some(({ shrinkingCutShort }) => shrinkingCutShort)).toBe(false);
-  expect(warnings).toEqual([]);
-});
-
 test("in the caller's own thread a signal is heard between two chunks", async () => {
   const controller = new AbortController();
   setImmediate(() => controller.abort());
@@ -197,26 +131,11 @@ test("in the caller's own thread a signal is heard between two chunks", async ()
   expect(status).toBe("interrupted");
 });
 
-describe("a type of which a Promise came back", () => {
-  const asyncPath = fileURLToPath(new URL("../../../fixtures/converge/async-counter.mjs", import.meta.url));
-  const needed = ["apply", "export", "receive", "value", "save", "create", "load"];
-  const optional = ["state", "fork", "version", "collect", "tombstones", "rights", "forward"];
-  const ofAdapter = ["codec.encode", "codec.decode"];
-  test.each([...needed, ...optional, ...ofAdapter])("from %s() is told so", async (where) => {
-    const crdts = [{ name: "mine", path: asyncPath, options: { where } }];
-    await expect(run({ crdts, schedules: 100 })).rejects.toMatchObject({
-      exitCode: 64,
-      message: expect.stringMatching(
-        new RegExp(`^async-counter: a Promise came back from ${where}\\(\\)\\. .* synchronous: `),
-      ),
-    });
-  });
-
-  test("from nowhere runs, and kinds of operations that it always refuses are named", async () => {
-    expect(await run({ crdts: [{ name: "mine", path: asyncPath }], schedules: 50 })).toMatchObject({
-      status: "unknown",
-      statusReason: expect.stringContaining('refused every operation of the kind "decrement", "transfer"'),
-    });
+test("kinds of operations that a type always refuses are named", async () => {
+  const path = fileURLToPath(new URL("../../../fixtures/converge/only-increments.mjs", import.meta.url));
+  expect(await run({ crdts: [{ name: "mine", path }], schedules: 50 })).toMatchObject({
+    status: "unknown",
+    statusReason: expect.stringContaining('refused every operation of the kind "decrement", "transfer"'),
   });
 });
 

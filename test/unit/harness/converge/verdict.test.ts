@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { ORACLES } from "../../../../harness/converge/oracles/registry.ts";
+import { propertyOfOracle } from "../../../../harness/converge/properties.ts";
 import { findingsOf, judgeOutcome } from "../../../../harness/converge/verdict.ts";
 import { convergeResult, failedConvergeResult, zooResult } from "../../../fixtures/results/converge-result.ts";
 
@@ -16,7 +17,7 @@ test("a finding says in plain words what broke in which data type, however it wa
   }
 });
 
-test("a pass says so when a slow data type left time for little, or when the type declares not to survive something", () => {
+test("a pass says so when a slow data type left time for little", () => {
   const [crdt] = convergeResult().crdts;
   const reason = (changed: Partial<typeof crdt>) =>
     judgeOutcome(
@@ -27,12 +28,50 @@ test("a pass says so when a slow data type left time for little, or when the typ
       },
     ).statusReason;
   expect(reason({ schedules: 97 })).toMatch(/only time for 97 schedules of document, so mistakes may be missed/);
-  expect(reason({ untested: ["survivesOldBackups: false"] })).toBe(
-    "All checks passed, after every step and at the end. Not tested, because document declares it: survivesOldBackups: false.",
-  );
   for (const enough of [{ schedules: 5_000 }, { schedules: 97, schedulesAsked: 97 }, { schedules: 1 }]) {
     expect(reason(enough)).toBe("All checks passed, after every step and at the end.");
   }
+});
+
+const outcomeOf = (changed) => {
+  const crdt = { ...convergeResult().crdts[0], schedules: 100, schedulesAsked: 100, ...changed };
+  return judgeOutcome([{ crdt, files: {}, warnings: [], interrupted: false }], { mode: "fuzz", crdts: [{}] });
+};
+const statesOf = ({ properties }) => Object.fromEntries(properties.map(({ name, state }) => [name, state]));
+
+test("the status follows from the properties", () => {
+  const offers = ["convergence", "right values", "clock"];
+  const passed = outcomeOf({ offers, untested: ["survivesLoss: false"] });
+  expect(passed).toMatchObject({ status: "passed", leftOut: ["what document rules out with survivesLoss: false"] });
+  expect(passed.properties[2]).toEqual({ name: "clock", arm: "document", state: "held", tested: { schedules: 100 } });
+  const failed = outcomeOf({ offers, failed: { "HLC-DRIFT": 3, MINE: 1 } });
+  expect(failed.status).toBe("failed");
+  expect(statesOf(failed)).toEqual({
+    convergence: "held",
+    "right values": "held",
+    clock: "violated",
+    MINE: "violated",
+  });
+  expect(failed.properties[0].tested).toEqual({ schedules: 96 });
+  const unknown = outcomeOf({ offers, alwaysRefused: ["claim"] });
+  expect([unknown.status, statesOf(unknown)["right values"]]).toEqual(["unknown", "not tested"]);
+});
+
+test("nothing held if every schedule failed", () => {
+  expect(statesOf(outcomeOf({ failed: { CRASH: 100 } }))).toMatchObject({
+    convergence: "not tested",
+    "no crash": "violated",
+  });
+});
+
+test("a write that is lost after its acknowledgement violates confirmed writes", () => {
+  const failures = [{ oracle: "DIVERGED", steps: [{ acknowledges: 0 }] }];
+  const outcome = outcomeOf({ offers: ["convergence", "confirmed writes"], failed: { DIVERGED: 1 }, failures });
+  expect(statesOf(outcome)).toEqual({ convergence: "held", "confirmed writes": "violated" });
+});
+
+test("every oracle belongs to a property", () => {
+  for (const { name } of ORACLES) expect(propertyOfOracle(name)).not.toBe(name);
 });
 
 test("of the zoo, what was not found out is a finding", () => {

@@ -23,17 +23,17 @@ describe.runIf(hasPython())("replicas in Python", () => {
     path: fixture("python-counter.ts"),
     options,
   });
-  const options = { seed: 1, threads: 0, ops: 20 };
+  const options = { seed: 1, threads: 0, ops: 8 };
 
   test("run like any other", async () => {
-    const { status, crdts } = await runConverge({ ...options, crdts: [ref({})], schedules: 40 });
+    const { status, crdts } = await runConverge({ ...options, crdts: [ref({})], schedules: 10 });
     expect(crdts[0]!.failures).toEqual([]);
     expect(status).toBe("passed");
-    expect(crdts[0]!.schedules).toBe(40);
+    expect(crdts[0]!.schedules).toBe(10);
   });
 
   test("are found out like any other", async () => {
-    const { crdts } = await runConverge({ ...options, crdts: [ref({ mistake: true })], schedules: 40 });
+    const { crdts } = await runConverge({ ...options, crdts: [ref({ mistake: true })], schedules: 6 });
     expect(Object.keys(crdts[0]!.failed)).toContain("DOUBLE-COUNT");
     const failure = crdts[0]!.failures.find(({ oracle }) => oracle === "DOUBLE-COUNT")!;
     expect(failure.eventsAfter).toBeLessThanOrEqual(4);

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { ReplicaCopies } from "../../../../../harness/converge/oracles/replica-copies.ts";
 import { HEADER, KIND } from "../../../../../harness/converge/schedule/schedule.ts";
+import { runTask } from "../../../../../harness/converge/task.ts";
 import { Runner } from "../../../../../harness/converge/world/runner.ts";
 import { documentAdapter } from "../../../../fixtures/converge/document.ts";
 
@@ -15,24 +16,24 @@ function copiesOfWorld() {
 test("what one law asked of a replica, the next is given again", () => {
   const copies = copiesOfWorld();
   const encoding = copies.encodings[0] as string;
-  expect(copies.full(copies.original(0))).toBe(copies.full(copies.original(0)));
-  expect(copies.message(encoding, 0, 1)).toBe(copies.message(encoding, 0, 1));
-  expect(copies.full(copies.copy(0))).not.toBeUndefined();
+  expect(runTask(copies.full(copies.original(0)))).toBe(runTask(copies.full(copies.original(0))));
+  expect(runTask(copies.message(encoding, 0, 1))).toBe(runTask(copies.message(encoding, 0, 1)));
+  expect(runTask(copies.full(runTask(copies.copy(0))))).not.toBeUndefined();
 });
 
 test("a copy that took one message and was only looked at serves once more, for the same message", () => {
   const copies = copiesOfWorld();
-  const message = copies.full(copies.original(0));
-  const copy = copies.copyAfter(1, message);
+  const message = runTask(copies.full(copies.original(0)));
+  const copy = runTask(copies.copyAfter(1, message));
   expect(copy?.value()).toEqual(copies.original(0).value());
   expect(copies.original(1).value()).not.toEqual(copy?.value());
   copies.giveBack(1, copy!, message);
-  expect(copies.copyAfter(1, copies.full(copies.original(2)))).not.toBe(copy);
-  expect(copies.copyAfter(2, message)).not.toBe(copy);
-  expect(copies.copyAfter(1, message)).toBe(copy);
-  expect(copies.copyAfter(1, message)).not.toBe(copy);
+  expect(runTask(copies.copyAfter(1, runTask(copies.full(copies.original(2)))))).not.toBe(copy);
+  expect(runTask(copies.copyAfter(2, message))).not.toBe(copy);
+  expect(runTask(copies.copyAfter(1, message))).toBe(copy);
+  expect(runTask(copies.copyAfter(1, message))).not.toBe(copy);
 });
 
 test("no copy has taken a message that there is not", () => {
-  expect(copiesOfWorld().copyAfter(1, undefined)).toBeUndefined();
+  expect(runTask(copiesOfWorld().copyAfter(1, undefined))).toBeUndefined();
 });

@@ -6,6 +6,7 @@ import {
   shrinkAndDescribe,
   unfinished,
 } from "../../../../../harness/converge/search/counterexample.ts";
+import { runTask } from "../../../../../harness/converge/task.ts";
 import { possibleKinds } from "../../../../../harness/converge/world/events.ts";
 import { Runner } from "../../../../../harness/converge/world/runner.ts";
 import { convergeStepSchema } from "../../../../../harness/results/converge-schema.ts";
@@ -32,7 +33,7 @@ function firstFailure(mistake: Mistake, oracle: string, where: "at an event" | "
 
 describe("a counterexample", () => {
   const { runner, schedule } = firstFailure("receive-ignores-wall", "HLC-RECEIVE");
-  const found = shrinkAndDescribe(runner, schedule, "HLC-RECEIVE", true);
+  const found = runTask(shrinkAndDescribe(runner, schedule, "HLC-RECEIVE", true));
 
   test("is told in a few steps, with what was expected and what was seen", () => {
     expect(found.steps.map(({ text }) => text)).toEqual(["fra sends m0 (state) to cai", "cai receives m0 from fra"]);
@@ -54,23 +55,23 @@ describe("a counterexample", () => {
 
   test("is the same, byte for byte, in a world that ran nothing before", () => {
     const fresh = firstFailure("receive-ignores-wall", "HLC-RECEIVE");
-    const again = shrinkAndDescribe(fresh.runner, fresh.schedule, "HLC-RECEIVE", true);
+    const again = runTask(shrinkAndDescribe(fresh.runner, fresh.schedule, "HLC-RECEIVE", true));
     expect(JSON.stringify(again)).toBe(JSON.stringify(found));
   });
 
   test("fails again when its own schedule runs", () => {
-    const replayed = describeRecording(runner.withSize(found.recording!.regions), found.recording!);
+    const replayed = runTask(describeRecording(runner.withSize(found.recording!.regions), found.recording!));
     expect(replayed).toEqual({ ...found, eventsBefore: 2 });
   });
 
   test("is none when the schedule fails by another oracle", () => {
-    expect(shrinkAndDescribe(runner, schedule, "CAUSALITY", true).oracle).toBe("HLC-RECEIVE");
+    expect(runTask(shrinkAndDescribe(runner, schedule, "CAUSALITY", true)).oracle).toBe("HLC-RECEIVE");
   });
 });
 
 test("a step that throws is told as the last one", () => {
   const { runner, schedule } = firstFailure("throws", "CRASH");
-  const found = shrinkAndDescribe(runner, schedule, "CRASH", true);
+  const found = runTask(shrinkAndDescribe(runner, schedule, "CRASH", true));
   expect(found.steps).toHaveLength(7);
   expect(found).toMatchObject({
     failedAt: 6,
@@ -81,7 +82,7 @@ test("a step that throws is told as the last one", () => {
 
 test("a failure at the end is told with the exchange, and one step for each region that it takes", () => {
   const { runner, schedule } = firstFailure("no-tombstone", "RESURRECTED", "at the end");
-  const found = shrinkAndDescribe(runner, schedule, "RESURRECTED", true);
+  const found = runTask(shrinkAndDescribe(runner, schedule, "RESURRECTED", true));
   expect(found.steps.map(({ kind }) => kind)).toEqual([
     "operation",
     "send",
@@ -95,7 +96,7 @@ test("a failure at the end is told with the exchange, and one step for each regi
 
 test("a schedule that never came back is told up to the event that did not", () => {
   const { runner, schedule } = firstFailure("no-tombstone", "RESURRECTED");
-  const told = unfinished(runner, schedule, false, 10, "did not return within 5000 ms");
+  const told = runTask(unfinished(runner, schedule, false, 10, "did not return within 5000 ms"));
   expect(told.steps).toHaveLength(11);
   expect(told.steps.at(-1)?.text).toMatch(
     /^\w+ receives m\d+ from \w+$|^\w+ (adds|removes) "\w+" |^a step of \w+ runs \(\w+\)$/,
@@ -109,5 +110,5 @@ test("a schedule that does not come to that event any more is told as one in whi
   const delivery = schedule.slice(0, HEADER + STRIDE);
   delivery.set([KIND.deliver, 0, 0, 0], HEADER);
   // No message has been sent that could arrive.
-  expect(unfinished(runner, delivery, false, 0, "did not return within 2 ms").oracle).toBe("");
+  expect(runTask(unfinished(runner, delivery, false, 0, "did not return within 2 ms")).oracle).toBe("");
 });

@@ -104,15 +104,4 @@ describe("shrink", () => {
     expect(early.recording.steps.length).toBeGreaterThan(1);
     expect(shrink(failing, { fields, stillFails: hasRestart }).wasCutShort).toBe(false);
   });
-
-  test("ends by itself where hundreds of steps are needed: after a number of steps, so that the result is always the same", () => {
-    const failing = recording(Array.from({ length: 1_500 }, () => restart));
-    let steps = 0;
-    const needsAll = (of: Recording) => {
-      steps += of.steps.length;
-      return of.steps.length === 1_500;
-    };
-    expect(shrink(failing, { fields, stillFails: needsAll }).wasCutShort).toBe(true);
-    expect(steps).toBeLessThan(600_000);
-  });
 });

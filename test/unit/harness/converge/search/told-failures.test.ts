@@ -1,7 +1,6 @@
 import { expect, test } from "vitest";
 import type { CrdtAdapter, Replica } from "../../../../../harness/contracts/crdt-adapter.ts";
 import type { Operation } from "../../../../../harness/contracts/crdt-fields.ts";
-import { fixOfFailure } from "../../../../../harness/converge/oracles/registry.ts";
 import { replayRecording } from "../../../../../harness/converge/search/counterexample.ts";
 import type { RecordedStep, Recording } from "../../../../../harness/converge/world/recorded-steps.ts";
 
@@ -110,12 +109,22 @@ test("one increment that counts twice is no lost update, also if two lost ones w
   expect(found).toMatchObject({ oracle: "DOUBLE-COUNT", expected: "stock is -1", actual: "0" });
 });
 
-test("what helps is about what the counterexample shows", () => {
-  const fix = (oracle: string, expected: string, kinds: string[] = []) => {
-    const steps = kinds.map((kind) => ({ kind, region: 0, text: "" }));
-    return fixOfFailure({ oracle, expected, steps, fieldType: "counter" } as never);
-  };
-  expect(fix("CAUSALITY", "", ["operation"])).not.toContain("clock");
-  expect(fix("CAUSALITY", "", ["clock"])).toContain("wall clock");
-  expect(fix("NO-QUIESCENCE", "fra keeps its state")).not.toContain("version()");
+test("a failure in the final exchange has the merges in their order, and the replica that is wrong", () => {
+  const deaf = log((correct, id) => ({
+    receive: (theirs) => (id === "iad" && "cai/1" in theirs ? undefined : correct.receive(theirs)),
+  }));
+  const { steps, region, failedAt } = run(deaf, [add("fra", 1), add("cai", 3)], { regions: 3 });
+  expect({ region, failedAt }).toEqual({ region: 2, failedAt: steps.length });
+  expect(steps.filter((step) => step.region === 2).map(({ text, value }) => [text, value])).toEqual([
+    ["iad merges m0 from fra", "{stock: 1}"],
+    ["iad merges m1 from cai", "{stock: 1}"],
+  ]);
+});
+
+test("a merge that throws in the final exchange is the failed step", () => {
+  const throwing = log((correct, id) => ({
+    receive: (theirs) => correct.receive(id === "cai" ? theirs.no.such : theirs),
+  }));
+  const { steps, region, failedAt } = run(throwing, [add("fra", 1)]);
+  expect([region, steps[failedAt].text]).toEqual([1, "cai merges m0 from fra"]);
 });

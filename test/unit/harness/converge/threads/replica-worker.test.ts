@@ -35,7 +35,7 @@ test("the first attempts to shrink are made however long ago the deadline was", 
   const { ref } = findWorkload("crdt", "row-lww", "/");
   const worker = new ReplicaWorker(new Int32Array(16));
   await worker.open(ref, decidePlan({ crdts: [ref], seed: 7 }));
-  const [first] = worker.runChunk({ first: 0, stride: 1, count: 20 }).found.best;
+  const [first] = (await worker.runChunk({ first: 0, stride: 1, count: 20 })).found.best;
   const stepsBy = (untilMs: number | undefined) => worker.shrink(first!, untilMs, 400)?.recording?.steps;
   expect(stepsBy(0)).toHaveLength(stepsBy(undefined)!.length);
 });

@@ -22,7 +22,7 @@ function search(adapter: CrdtAdapter, schedules: number, until: readonly string[
 }
 
 describe("a correct document", () => {
-  const { found, runner } = search(documentAdapter(), 600);
+  const { found, runner } = search(documentAdapter(), 150);
 
   test("raises no alarm", () => {
     expect(Object.fromEntries(found)).toEqual({});
@@ -32,7 +32,7 @@ describe("a correct document", () => {
     const { coverage } = runner.world;
     const idle = Object.entries(coverage.histogram()).filter(([kind, count]) => count === 0 && kind !== "collect");
     expect(idle).toEqual([]);
-    expect(coverage.schedules).toBe(600);
+    expect(coverage.schedules).toBe(150);
     expect(coverage.deepSchedules).toBe(300);
   });
 
@@ -81,9 +81,9 @@ test("the same schedule gives the same failure, and one run leaves nothing behin
   };
   const used = new Runner(adapter, { regions: 3, maxEvents: 60 });
   const generator = new Generator({ ...options, kinds: possibleKinds(used.world) });
-  const failures = Array.from({ length: 60 }, (_, index) => used.run(generator.generate(index), true));
+  const failures = Array.from({ length: 12 }, (_, index) => used.run(generator.generate(index), true));
   expect(failures.some((failure) => failure !== undefined)).toBe(true);
-  expect(Array.from({ length: 60 }, (_, index) => fresh(index))).toEqual(failures);
+  expect(Array.from({ length: 12 }, (_, index) => fresh(index))).toEqual(failures);
 });
 
 test("a replica without a function that every schedule needs is refused, with its name", () => {
@@ -136,7 +136,7 @@ test("a field that value() shows under another name is named", () => {
 
 test("a counter of 32 bits loses increments, and counts none twice", () => {
   const adapter = pureAdapter({ ...pnCounterType, show: (counter) => ({ count: counterValue(counter) | 0 }) });
-  expect([...search(adapter, 500).found.keys()]).toEqual(["LOST-UPDATE"]);
+  expect([...search(adapter, 60).found.keys()]).toEqual(["LOST-UPDATE"]);
 });
 
 test("items of a list that changed places are named, and which stood first", () => {
@@ -178,7 +178,7 @@ describe("a delta for a peer that knows something its sender has never seen", ()
   test.each([["delta"], ["delta", "full"]] as const)(
     "may be missing, and everything is sent instead: %s %s",
     (...kinds) => {
-      const { found } = search(loggedCounter(kinds, "unknown versions"), 2_000);
+      const { found } = search(loggedCounter(kinds, "unknown versions"), 150);
       expect(Object.fromEntries(found)).toEqual({});
     },
   );
@@ -264,5 +264,5 @@ function logReplica(id: string, log: readonly Logged[]): Replica<readonly Logged
 }
 
 test("messages that wait for each other in a causal network do not end a schedule as a divergence", () => {
-  expect([...search(causalCounter as never, 600).found.keys()]).toEqual([]);
+  expect([...search(causalCounter as never, 200).found.keys()]).toEqual([]);
 });

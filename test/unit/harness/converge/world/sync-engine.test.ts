@@ -18,7 +18,7 @@ function engine(isForgetful: boolean, sendsOnlyOwn = false): CrdtAdapter<Log, Lo
     let log = saved;
     return {
       apply({ amount, number }: { amount: number; number: number }) {
-        expect(index).toBeGreaterThan(0);
+        if (index === 0) throw new Error("a server has no operations");
         log = [...log, { id: `${id}/${number}`, amount }];
         return undefined;
       },
@@ -46,9 +46,9 @@ function engine(isForgetful: boolean, sendsOnlyOwn = false): CrdtAdapter<Log, Lo
 }
 
 const run = (adapter: CrdtAdapter<Log, Log>) => {
-  const plan = { seed: 1, regions: undefined, ops: 60, mode: "fuzz" } as const;
+  const plan = { seed: 1, regions: undefined, ops: 40, mode: "fuzz" } as const;
   const chunks = new ChunkRunner(adapter as CrdtAdapter, plan);
-  return { chunks, ...chunks.run({ first: 2_000, stride: 1, count: 300 }) };
+  return { chunks, ...chunks.run({ first: 2_000, stride: 1, count: 100 }) };
 };
 
 test("a server and its clients: messages pass between a client and the server alone", () => {

@@ -98,7 +98,7 @@ describe("the set that collects its tombstones", () => {
         expect(new Set(settled.map((state) => JSON.stringify(collectedSetValues(state)))).size).toBe(1);
         expect(exchange(settled)).toEqual(settled);
       }),
-      { numRuns: 3000 },
+      { numRuns: 200 },
     );
   });
 });

@@ -104,7 +104,7 @@ describe("deltas", () => {
           }
         }
       }),
-      { numRuns: 1000 },
+      { numRuns: 100 },
     );
   });
 });

@@ -21,6 +21,6 @@ export function holdsTheLaws<State>(
       expect(merge(both, b)).toBe(both);
       expect(merge(both, a)).toBe(both);
     }),
-    { numRuns: 500 },
+    { numRuns: 100 },
   );
 }

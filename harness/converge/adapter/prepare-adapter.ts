@@ -1,0 +1,94 @@
+import type { AsyncCrdtAdapter, AsyncReplica, Awaitable } from "../../contracts/crdt-adapter.ts";
+import { UsageError } from "../../core/errors.ts";
+import { isPromise } from "../task.ts";
+import { sampleContext } from "../world/region.ts";
+import { checkReplica, type PreparedAdapter, type PreparedReplica, READERS } from "../world/replica.ts";
+
+/**
+ * Settles what the world needs at once: the genesis, and a replica that shows which optional functions there are. A synchronous adapter
+ * comes back as it is.
+ * @throws UsageError if `create` gives no replica
+ */
+export async function prepareAdapter(adapter: AsyncCrdtAdapter): Promise<PreparedAdapter> {
+  if (isPromise(attempt(() => adapter.canon?.(0)))) {
+    throw new UsageError("canon() returned a promise. It only declares values, and must answer at once", {
+      code: "BAD_ADAPTER",
+    });
+  }
+  const made = adapter.genesis?.();
+  const genesis = await made;
+  const created = adapter.create(sampleContext(genesis));
+  const sample = checkReplica(await created);
+  const reads = readsOf(adapter, sample).map(({ read }) => attempt(read));
+  await Promise.allSettled(reads);
+  const readsLater = reads.some(isPromise);
+  if (!readsLater && !isPromise(made) && !isPromise(created)) return adapter as PreparedAdapter;
+  const ready = async (replica: Awaitable<AsyncReplica>) =>
+    (readsLater ? await readAhead(adapter, await replica) : await replica) as PreparedReplica;
+  const own: Pick<PreparedAdapter, "sample" | "genesis" | "create" | "load"> = {
+    sample,
+    genesis: () => genesis,
+    create: (context) => ready(adapter.create(context)),
+    load: (saved, context, lost) => ready(adapter.load(saved, context, lost)),
+  };
+  // The adapter may be an object of a class, whose functions a copy would lack.
+  return Object.assign(Object.create(adapter), own);
+}
+
+/** An exception here is left to the search, which shows it with its steps. */
+function attempt(read: () => unknown): unknown {
+  try {
+    return read();
+  } catch {
+    return undefined;
+  }
+}
+
+const rightsName = (field: string, key: string): string => JSON.stringify([field, key]);
+
+/** Every question that the oracles may ask a replica. */
+function readsOf({ fields }: AsyncCrdtAdapter, replica: AsyncReplica): { name: string; read(): unknown }[] {
+  const bounded = replica.rights === undefined ? [] : fields.filter(({ type }) => type === "bounded-counter");
+  return [
+    ...READERS.filter((name) => replica[name] !== undefined).map((name) => ({ name, read: () => replica[name]!() })),
+    ...bounded.flatMap(({ name, keys = [""] }) =>
+      keys.map((key) => ({ name: rightsName(name, key), read: () => replica.rights!(name, key) })),
+    ),
+  ];
+}
+
+/** The oracles read a replica without waiting. So this one asks its asynchronous readers after each call, and keeps the answers. */
+async function readAhead(adapter: AsyncCrdtAdapter, replica: AsyncReplica): Promise<PreparedReplica> {
+  const reads = readsOf(adapter, replica);
+  const answers = new Map<string, { value: unknown } | { error: unknown }>();
+  const readAgain = async () => {
+    for (const { name, read } of reads) {
+      try {
+        answers.set(name, { value: await read() });
+      } catch (error) {
+        answers.set(name, { error });
+      }
+    }
+  };
+  const answerTo = (name: string) => {
+    const answer = answers.get(name)!;
+    if ("error" in answer) throw answer.error;
+    return answer.value;
+  };
+  const prepared: Record<string, unknown> = { readAgain };
+  for (const name of READERS) if (replica[name]) prepared[name] = () => answerTo(name);
+  if (replica.rights) prepared.rights = (field: string, key: string) => answerTo(rightsName(field, key));
+  for (const name of ["apply", "export", "receive", "save", "collect", "forward"] as const) {
+    if (replica[name] === undefined) continue;
+    prepared[name] = async (...args: unknown[]) => {
+      try {
+        return await Reflect.apply(replica[name]!, replica, args);
+      } finally {
+        await readAgain();
+      }
+    };
+  }
+  if (replica.fork) prepared.fork = async (context: never) => await readAhead(adapter, await replica.fork!(context));
+  await readAgain();
+  return prepared as unknown as PreparedReplica;
+}

@@ -1,0 +1,152 @@
+import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schema.ts";
+import { NOT_REPEATABLE } from "./registry.ts";
+
+export interface Diagnosis {
+  /** What the steps prove, in one sentence. */
+  cause: string;
+  fix: string;
+}
+
+/**
+ * The cause of a failure, if its steps prove one. A shrunk counterexample needs each of its steps, so a restart or a clock step in it is
+ * part of the cause. Most merge mistakes have no diagnosis: several causes give the same steps.
+ */
+export function diagnose(failure: ConvergeFailure): Diagnosis | undefined {
+  const needed = failure.shrinkingCutShort ? [] : failure.steps;
+  for (const rule of failure.oracle === "CRASH" ? CRASH_RULES : RULES) {
+    const diagnosis = rule(failure, needed);
+    if (diagnosis) return diagnosis;
+  }
+  return undefined;
+}
+
+/** @param needed the steps that are known to be necessary */
+type Rule = (failure: ConvergeFailure, needed: readonly ConvergeStep[]) => Diagnosis | false | undefined;
+
+/** These oracles see the cause itself. */
+const SEEN: Readonly<Record<string, Diagnosis>> = {
+  [NOT_REPEATABLE]: {
+    cause: "The type depends on something besides its steps.",
+    fix: "Take ids, times and random numbers from `context`, keep no state in the module, and settle each promise only when its work is done.",
+  },
+  "REJECT-MUTATED": {
+    cause: "receive() changed the replica before it refused the message.",
+    fix: "Check the whole message before you change anything, or work on a copy.",
+  },
+  "INPUT-MUTATED": {
+    cause: "A replica wrote to an object of a message or an operation.",
+    fix: "Copy what you take out of a message or an operation, and what you put into a message.",
+  },
+};
+
+const seenByOracle: Rule = ({ oracle }) => Object.hasOwn(SEEN, oracle) && SEEN[oracle];
+
+const earlyAcknowledgement: Rule = (_, needed) => {
+  const write = needed.find(({ acknowledges }) => acknowledges !== undefined)?.acknowledges;
+  if (write === undefined) return undefined;
+  const cause = `The server acknowledged the write of step ${write + 1}`;
+  return needed.some(({ kind, region }) => kind === "restore" && region === 0)
+    ? {
+        cause: `${cause}, and came back from a backup without it.`,
+        fix: "Let clients send again what a restored server lacks. If the server never goes back to an old backup, declare `survivesOldBackups: false`.",
+      }
+    : { cause: `${cause}, and lost it in a restart.`, fix: "Acknowledge a write only when save() has it." };
+};
+
+const clockNotSaved: Rule = ({ oracle, steps, failedAt }) =>
+  oracle === "HLC-REGRESSED" &&
+  steps[failedAt]?.kind === "restart" && {
+    cause: "After the restart, the clock is behind the last stamp that it gave out.",
+    fix: "Save the last stamp, and let load() continue from it.",
+  };
+
+const changedByRestart: Rule = ({ oracle, steps, failedAt }, needed) => {
+  const restarts = [steps[failedAt], ...needed].some((step) => step?.kind === "restart");
+  if (!restarts && oracle !== "LIVE-RELOAD") return undefined;
+  return {
+    cause: "A replica that was saved and loaded behaves differently from one that was not.",
+    fix: "Let load(save()) give back the same replica, with what does not show: clocks, counters for tags, tombstones and buffers.",
+  };
+};
+
+const undeclaredDefault: Rule = ({ fieldType, expected, actual, steps }) =>
+  (fieldType === "register" || fieldType === "map") &&
+  expected.endsWith(" is (absent)") &&
+  !steps.some(({ kind, text }) => kind === "operation" && text.includes(" sets ")) && {
+    cause: `The field shows ${actual}, and nobody wrote it.`,
+    fix: `If this is its default, declare \`default: ${actual}\`.`,
+  };
+
+const withoutMerge: Rule = ({ steps, failedAt, region }) =>
+  failedAt < steps.length &&
+  steps.every((step) => step.region !== region || step.kind === "operation") && {
+    cause: "The replica has only applied its own operations.",
+    fix: "Look at apply() and value(): no merge, message or save is involved.",
+  };
+
+const secondDelivery: Rule = ({ steps, failedAt, fieldType }) => {
+  const { received, region } = steps[failedAt] ?? {};
+  const before = steps.slice(0, failedAt).findLast((step) => step.region === region && step.value !== undefined);
+  const isRepeated = received !== undefined && before?.received?.number === received.number && !before.refused;
+  if (!isRepeated || fieldType === undefined) return undefined;
+  return {
+    cause: `The value was right after m${received.number}, and wrong when the same message arrived again.`,
+    fix: "Make receive() idempotent: remember which operations were applied, or merge by the maximum.",
+  };
+};
+
+const tie: Rule = ({ oracle, fieldType }, needed) => {
+  const [one, other, ...more] = needed.filter(({ kind }) => kind === "operation").map(({ clock }) => clock);
+  const isTie = one?.l !== undefined && one.l === other?.l && one.c === other.c && more.length === 0;
+  const differs = oracle === "DIVERGED" || oracle === "NOT-COMMUTATIVE";
+  if (!isTie || !differs || (fieldType !== "register" && fieldType !== "map")) return undefined;
+  return {
+    cause: `Both writes have the stamp (${one.l}, ${one.c}), and the winner depends on who merges.`,
+    fix: "Break ties by something that is the same on both sides, such as the id of the writer.",
+  };
+};
+
+const cutTo32Bits: Rule = ({ fieldType, expected, actual }) => {
+  const [right, shown] = [expected, actual].map((text) => Number(/-?\d+$/.exec(text)?.[0]));
+  if (fieldType !== "counter" || right === shown || (right! - shown!) % 2 ** 32 !== 0 || shown === 0) return undefined;
+  return {
+    cause: "The sum is wrong by a multiple of 2^32.",
+    fix: "Look for a 32-bit integer, or an operator such as `|` that cuts numbers to 32 bits.",
+  };
+};
+
+const staleVersion: Rule = ({ oracle, expected }) =>
+  oracle === "NO-QUIESCENCE" &&
+  expected.includes("because version()") && {
+    cause: "Two replicas have the same version and different values.",
+    fix: "Let version() change with everything that changes what a replica shows.",
+  };
+
+const RULES: readonly Rule[] = [
+  seenByOracle,
+  earlyAcknowledgement,
+  clockNotSaved,
+  undeclaredDefault,
+  changedByRestart,
+  cutTo32Bits,
+  withoutMerge,
+  secondDelivery,
+  tie,
+  staleVersion,
+];
+
+const loadAfterClockStep: Rule = ({ actual }, needed) =>
+  actual.startsWith("load() threw") &&
+  needed.some(({ kind }) => kind === "clock") && {
+    cause: "load() throws only after a wall clock has stepped.",
+    fix: "Take over the saved stamp as it is. A drift guard is for the stamps of other replicas.",
+  };
+
+const undeclaredGuard: Rule = ({ actual }, needed) =>
+  /^(receive|apply)\(\) threw .*(drift|skew|clock|future)/i.test(actual) &&
+  needed.some(({ kind }) => kind === "clock") && {
+    cause: "The exception is thrown only after a wall clock has stepped.",
+    fix: "If this is a drift guard, declare `hlc` with its limit as `maxDriftMs`, or return CLOCK_DRIFT instead.",
+  };
+
+const CRASH_RULES: readonly Rule[] = [loadAfterClockStep, undeclaredGuard];

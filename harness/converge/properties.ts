@@ -1,0 +1,110 @@
+import type { OracleName } from "../contracts/crdt-adapter.ts";
+import { sentence, tagOf } from "../results/causes.ts";
+import type { ConvergeCrdt, ConvergeFailure } from "../results/converge-schema.ts";
+import { sum } from "../statistics/sums.ts";
+import type { Property } from "../verdict/property.ts";
+import { ORACLES } from "./oracles/registry.ts";
+import type { World } from "./world/world.ts";
+
+export const RIGHT_VALUES = "right values";
+const CONFIRMED_WRITES = "confirmed writes";
+export const GARBAGE_COLLECTION = "garbage collection";
+
+interface ConvergeProperty {
+  name: string;
+  /** The oracles whose failures violate it. */
+  oracles: readonly OracleName[];
+  /** Whether a type has this property. Absent: every type has it. */
+  isOffered?(world: World): boolean;
+}
+
+const has = ({ adapter }: World, ...types: readonly string[]) =>
+  adapter.fields.some(({ type }) => types.includes(type));
+
+const PROPERTIES: readonly ConvergeProperty[] = [
+  {
+    name: "convergence",
+    oracles: [
+      "DIVERGED",
+      "NO-QUIESCENCE",
+      "REFUSED",
+      "DELTA-FULL",
+      "NOT-COMMUTATIVE",
+      "NOT-ASSOCIATIVE",
+      "NOT-IDEMPOTENT",
+    ],
+  },
+  {
+    name: RIGHT_VALUES,
+    oracles: ["LOST-UPDATE", "ADD-LOST", "RESURRECTED", "DOUBLE-COUNT", "CAUSALITY", "VANISHED", "LIVE-RELOAD"],
+  },
+  // Any oracle can see that an acknowledged write is gone. The steps tell.
+  { name: CONFIRMED_WRITES, oracles: [], isOffered: ({ hasServer }) => hasServer },
+  { name: "order", oracles: ["ORDER", "INTERLEAVED", "CIRCLE"], isOffered: (world) => has(world, "list", "tree") },
+  { name: "undo", oracles: ["UNDO"], isOffered: ({ adapter }) => adapter.fields.some(({ undo }) => undo) },
+  {
+    name: "invariants",
+    oracles: ["NEGATIVE", "RIGHTS", "UNIQUENESS"],
+    isOffered: (world) => has(world, "bounded-counter", "unique"),
+  },
+  { name: "clock", oracles: ["HLC-DRIFT", "HLC-RECEIVE", "HLC-REGRESSED"], isOffered: ({ hasStamps }) => hasStamps },
+  {
+    name: GARBAGE_COLLECTION,
+    oracles: ["GROWTH"],
+    isOffered: ({ collects, countsTombstones, writesLate }) => collects && countsTombstones && !writesLate,
+  },
+  { name: "no side effects", oracles: ["INPUT-MUTATED", "REJECT-MUTATED"] },
+  { name: "no crash", oracles: ["CRASH"] },
+  // Only a schedule that has failed runs twice. So this shows only when it is violated.
+  { name: "determinism", oracles: ["NOT-REPEATABLE"], isOffered: () => false },
+];
+
+/** The property that an oracle tests. An adapter's own oracle is a property of its own. */
+export const propertyOfOracle = (oracle: string): string =>
+  PROPERTIES.find(({ oracles }) => oracles.includes(oracle as OracleName))?.name ?? oracle;
+
+/** The names of the properties that a type has. */
+export const offeredProperties = (world: World): string[] => [
+  ...PROPERTIES.filter(({ isOffered }) => isOffered?.(world) ?? true).map(({ name }) => name),
+  ...(world.adapter.oracles ?? []).map(({ name }) => name),
+];
+
+/** A shard of version 0.1 does not say what its type offers. */
+const COMMON = PROPERTIES.filter(({ isOffered }) => isOffered === undefined).map(({ name }) => name);
+
+/** The `class` of an oracle's findings. */
+export const classOfOracle = (oracle: string): string =>
+  ORACLES.find(({ name }) => name === oracle)?.title ?? "an oracle of its own objects";
+
+const isAcknowledged = ({ steps }: ConvergeFailure) => steps.some(({ acknowledges }) => acknowledges !== undefined);
+
+/**
+ * The table of one data type.
+ * @param whyNotTested the reason why this run cannot say that a property held
+ */
+export function propertiesOf(crdt: ConvergeCrdt, whyNotTested: (property: string) => string | undefined): Property[] {
+  const { name: arm, offers = COMMON, failed, failures, schedules } = crdt;
+  const violations = Object.keys(failed).flatMap((oracle) => {
+    const own = failures.filter((failure) => failure.oracle === oracle);
+    const names = own.map((each) => (isAcknowledged(each) ? CONFIRMED_WRITES : propertyOfOracle(oracle)));
+    return [...new Set(own.length === 0 ? [propertyOfOracle(oracle)] : names)].map((name) => ({ name, oracle }));
+  });
+  // A schedule ends at its first failure, so only the others have tested everything.
+  const passed = schedules - sum(Object.values(failed), (count) => count);
+  return [...new Set([...offers, ...violations.map(({ name }) => name)])].map((name): Property => {
+    const oracles = violations.filter((each) => each.name === name).map(({ oracle }) => oracle);
+    if (oracles.length > 0) {
+      const titles = oracles.map((oracle) =>
+        oracle === name ? "the adapter's own oracle failed" : `${classOfOracle(oracle)} (${oracle})`,
+      );
+      const message =
+        name === CONFIRMED_WRITES ? "the server lost a write that it had acknowledged" : titles.join("; ");
+      const findings = oracles.map((check) => tagOf({ check, class: classOfOracle(check) }));
+      return { name, arm, state: "violated", message: sentence(message), findings };
+    }
+    const message =
+      whyNotTested(name) ?? (passed > 0 ? undefined : "Every schedule ended at a failure. Fix that first.");
+    if (message !== undefined) return { name, arm, state: "not tested", message };
+    return { name, arm, state: "held", tested: { schedules: passed } };
+  });
+}

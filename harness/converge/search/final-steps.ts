@@ -1,0 +1,107 @@
+import type { ConvergeStep } from "../../results/converge-schema.ts";
+import { REFUSED } from "../oracles/registry.ts";
+import { type Task, wait } from "../task.ts";
+import { receiveMessage } from "../world/messages.ts";
+import type { Region } from "../world/region.ts";
+import type { Failure, FinishWatcher, World } from "../world/world.ts";
+import { shownBy, stateOf } from "./step-texts.ts";
+
+interface Noted {
+  step: ConvergeStep;
+  /** The step changed what its region shows. */
+  hadEffect?: boolean;
+  hasFailed?: boolean;
+}
+
+/** Writes down the final exchange of a counterexample, merge by merge. */
+export class FinalSteps implements FinishWatcher {
+  private readonly world: World;
+  private readonly noted: Noted[] = [];
+  /** The messages before this number are written down, or were sent by the schedule. */
+  private described = 0;
+
+  constructor(world: World) {
+    this.world = world;
+  }
+
+  /** @param hadFaults links were cut, or clocks stepped */
+  begin(hadFaults: boolean): void {
+    this.described = this.world.mail.count;
+    if (!hadFaults) return;
+    const text = "the final exchange begins: all links work, and all wall clocks show the same time";
+    this.noted.push({ step: { kind: "settle", region: 0, text } });
+  }
+
+  *merge(region: Region, number: number): Task<void> {
+    const { world } = this;
+    const { mail, regions, action } = world;
+    this.noteSends();
+    const before = shownBy(region.replica);
+    const from = mail.via[number]!;
+    const text = `${region.id} merges m${number} from ${regions[from]!.id}`;
+    const step: ConvergeStep = {
+      kind: "exchange",
+      region: region.index,
+      text,
+      received: { number, from, to: region.index },
+    };
+    const noted: Noted = { step, hasFailed: true };
+    this.noted.push(noted);
+    action.refusal = undefined;
+    try {
+      yield* wait(receiveMessage(world, region, number));
+      noted.hasFailed = world.failure !== undefined;
+    } finally {
+      Object.assign(step, stateOf(world, region.index));
+      if (action.refusal !== undefined) step.refused = action.refusal;
+      noted.hadEffect = step.value !== before;
+    }
+  }
+
+  collected({ index, id }: Region): void {
+    const text = `${id} collects garbage, now that all have seen everything`;
+    this.noted.push({ step: { kind: "collect", region: index, text, ...stateOf(this.world, index) } });
+  }
+
+  private noteSends(): void {
+    const { mail, regions, encodings } = this.world;
+    for (; this.described < mail.count; this.described++) {
+      const number = this.described;
+      const from = mail.from[number]!;
+      const text = `${regions[from]!.id} sends m${number} (${encodings[mail.encoding[number]!]!.name}) in the final exchange`;
+      this.noted.push({ step: { kind: "send", region: from, text, sent: [{ number, from, to: mail.to[number]! }] } });
+    }
+  }
+
+  /** The steps that bear on the failure, in their order. `failedAt` is their number if no single step failed. */
+  stepsFor(failure: Failure | undefined): { steps: ConvergeStep[]; failedAt: number } {
+    const merges = this.mergesFor(failure);
+    const sendOf = ({ step }: Noted) => merges.find((each) => each.step.received?.number === step.sent?.[0]?.number);
+    const kept = this.noted.filter((noted) => {
+      const { kind, sent } = noted.step;
+      if (kind === "settle") return merges.length > 0;
+      if (kind === "collect") return noted.step.region === failure?.region;
+      if (sent === undefined) return merges.includes(noted);
+      // A message with the whole state goes to all peers.
+      sent[0]!.to = sendOf(noted)?.step.region ?? sent[0]!.to;
+      return sendOf(noted) !== undefined;
+    });
+    const isRefusal = ({ step }: Noted) =>
+      failure?.oracle === REFUSED && step.region === failure.region && step.refused !== undefined;
+    const failedAt = kept.findLastIndex((noted) => noted.hasFailed || isRefusal(noted));
+    return { steps: kept.map(({ step }) => step), failedAt: failedAt < 0 ? kept.length : failedAt };
+  }
+
+  /** The merges that changed something, and the first from each peer at a replica that the failure is about. */
+  private mergesFor(failure: Failure | undefined): Noted[] {
+    const links = new Set<string>();
+    return this.noted.filter(({ step: { region, received, refused }, hadEffect, hasFailed }) => {
+      if (received === undefined) return false;
+      const link = `${received.from}/${region}/${refused}`;
+      const isFirst = !links.has(link);
+      links.add(link);
+      const isInvolved = region === failure?.region || region === failure?.comparedWith;
+      return hadEffect || hasFailed || (isInvolved && isFirst);
+    });
+  }
+}

@@ -1,0 +1,166 @@
+import type { Operation } from "../../contracts/crdt-fields.ts";
+import type { ConvergeStep } from "../../results/converge-schema.ts";
+import type { EventKind } from "../schedule/schedule.ts";
+import { show, writeKey } from "../values.ts";
+import type { World } from "../world/world.ts";
+
+// The steps of a counterexample in words. They are read from `world.action`, which the next event overwrites.
+
+export const shownBy = (replica: { value(): unknown }): string => {
+  try {
+    return show(replica.value());
+  } catch (error) {
+    return `value() threw: ${String(error)}`;
+  }
+};
+
+export function describeStep(world: World, kind: EventKind, didSomething: boolean): ConvergeStep {
+  const { mail, action } = world;
+  const step: ConvergeStep = { kind, region: action.region, text: describeEvent(world, kind, didSomething) };
+  if (!didSomething) return step;
+  const message = (number: number) => ({ number, from: mail.via[number]!, to: mail.to[number]! });
+  if (kind === "send" && action.message < mail.count)
+    step.sent = Array.from({ length: action.sent }, (_, at) => message(action.message + at));
+  if (kind === "forward") step.sent = [message(action.message)];
+  if (kind === "deliver" || kind === "again" || kind === "lose") step.received = message(action.message);
+  if (kind === "cut" || kind === "heal") step.peer = action.peer;
+  if ((kind === "operation" || kind === "deliver" || kind === "again") && action.refusal !== undefined) {
+    step.refused = action.refusal;
+  }
+  if (kind === "lose" || kind === "cut" || kind === "heal") return step;
+  return { ...step, ...stateOf(world, action.region) };
+}
+
+/** The clocks of a region, and what it shows. */
+export function stateOf(world: World, region: number): Pick<ConvergeStep, "clock" | "value"> {
+  const { clock, replica } = world.regions[region]!;
+  const stamp = world.adapter.hlc === undefined ? undefined : replica.stamp?.();
+  return { clock: { wallMs: clock.ms, l: stamp?.l, c: stamp?.c }, value: shownBy(replica) };
+}
+
+/**
+ * Names the acknowledgements in a shrunk counterexample: a server answers the author of a write that it has received, and then loses
+ * something in a restart. The counterexample needs this answer, so the client relied on it.
+ */
+export function withAcknowledgements(steps: readonly ConvergeStep[], hasServer: boolean): ConvergeStep[] {
+  const sentAt = (number: number) => steps.findIndex(({ sent }) => sent?.some((each) => each.number === number));
+  const ofServer = steps.filter(({ region, value }) => region === 0 && value !== undefined);
+  const loss = ofServer.findLast(
+    ({ kind, value }, at) => (kind === "restart" || kind === "restore") && at > 0 && value !== ofServer[at - 1]!.value,
+  );
+  const isArrival = ({ kind, received, refused }: ConvergeStep) =>
+    received !== undefined && kind !== "lose" && !refused;
+  return steps.map((step) => {
+    if (!hasServer || loss === undefined || !isArrival(step) || step.region === 0) return step;
+    const answeredAt = sentAt(step.received!.number);
+    const push = steps.slice(0, answeredAt).findLast((each) => isArrival(each) && each.received!.from === step.region);
+    if (push === undefined || answeredAt > steps.indexOf(loss)) return step;
+    const write = steps
+      .slice(0, sentAt(push.received!.number))
+      .findLastIndex(({ kind, region, refused }) => kind === "operation" && region === step.region && !refused);
+    if (write < 0) return step;
+    return {
+      ...step,
+      acknowledges: write,
+      text: `${step.text}: the acknowledgement of its write in step ${write + 1}`,
+    };
+  });
+}
+
+/** What the event that just ran did, in one sentence without a full stop. */
+export function describeEvent(world: World, kind: EventKind, didSomething: boolean): string {
+  if (!didSomething) return `nothing to do (${kind})`;
+  const { regions, mail, action } = world;
+  const { message, refusal } = action;
+  const { id } = regions[action.region]!;
+  const peer = regions[action.peer]!.id;
+  const sender = message >= 0 && message < mail.count ? regions[mail.from[message]!]!.id : "";
+  const refused = refusal === undefined ? "" : `, and refuses it: ${refusal}`;
+  switch (kind) {
+    case "operation":
+      return `${id} ${describeOperation(action.operation!, action.template!.cell?.group.field.type === "tree")}${refused}`;
+    case "clock":
+      return `${id}'s wall clock steps by ${action.stepMs > 0 ? "+" : ""}${action.stepMs} ms`;
+    case "send":
+      return describeSend(world);
+    case "deliver":
+      return `${id} receives m${message} from ${sender}${refused}`;
+    case "again":
+      return `${id} receives m${message} from ${sender} ${mail.arrivals[message]! > 1 ? "again" : "late"}${refused}`;
+    case "lose":
+      return `m${message} from ${sender} to ${id} is lost`;
+    case "cut":
+      return `the link between ${id} and ${peer} breaks`;
+    case "heal":
+      return `the link between ${id} and ${peer} heals`;
+    case "restart":
+      return `${id} restarts from what it saved${action.lost === undefined ? "" : `, without its ${action.lost}`}`;
+    case "amnesia":
+      return action.sameId
+        ? `${id} loses everything and comes back empty under the same id`
+        : `${regions[action.region]!.regions[action.region]} loses everything and comes back empty as ${id}`;
+    case "collect":
+      return `${id} collects garbage`;
+    case "forward":
+      return `${id} passes a message of ${sender} on to ${peer} as m${message}`;
+    case "backup":
+      return `${id} makes a backup`;
+    case "restore":
+      return `${id} comes back from its backup`;
+  }
+}
+
+function describeSend({ regions, mail, encodings, action }: World): string {
+  const { region, message, sent, throughCodec, peer } = action;
+  const { id } = regions[region]!;
+  const { name, kind } = encodings[action.encoding]!;
+  const encoding = `${name}${throughCodec ? ", through the codec" : ""}`;
+  // If export() threw, there is no message.
+  if (kind !== "operations") return `${id} sends m${message} (${encoding}) to ${regions[peer]!.id}`;
+  if (message >= mail.count) return `${id} sends its operations (${encoding}) to all`;
+  if (sent === 1) return `${id} sends m${message} (${encoding}) to ${regions[mail.to[message]!]!.id}`;
+  return `${id} sends m${message} to m${message + sent - 1} (${encoding}) to all`;
+}
+
+function describeOperation(operation: Operation, isTree: boolean): string {
+  const { kind, field, key, value, element, amount, index, to } = operation;
+  const place = key === "" ? field : `${field}.${writeKey(key)}`;
+  if (isTree) return describeTreeOperation(operation, place);
+  switch (kind) {
+    case "set":
+      return `sets ${place} to ${show(value)}`;
+    case "delete":
+      return `deletes ${place}`;
+    case "add":
+      return `adds ${show(element)} to ${place}`;
+    case "remove":
+      return `removes ${show(element)} from ${place}`;
+    case "increment":
+      return amount < 0 ? `takes ${-amount} from ${place}` : `adds ${amount} to ${place}`;
+    case "decrement":
+      return `takes ${amount} from ${place}`;
+    case "reset":
+      return `resets ${place}`;
+    case "transfer":
+      return `gives rights to ${amount} of ${place} to ${to}`;
+    case "insert":
+      return `inserts ${show(value)} at ${index} of ${place}`;
+    case "erase":
+      return `erases item ${index} of ${place}`;
+    case "move":
+      return `moves ${show(value)} to ${index} of ${place}`;
+    case "undo":
+      return "undoes what it did last";
+    case "claim":
+      return `claims ${place} for ${show(value)}`;
+    case "own":
+      return value === undefined ? field : `${field} ${show(value)}`;
+  }
+}
+
+function describeTreeOperation({ kind, value, parent }: Operation, place: string): string {
+  const where = parent === "" ? "the top" : show(parent);
+  if (kind === "insert") return `inserts ${show(value)} below ${where} of ${place}`;
+  if (kind === "move") return `moves ${show(value)} below ${where} of ${place}`;
+  return `erases ${show(value)} of ${place} and all below it`;
+}

@@ -1,0 +1,33 @@
+import { NOTHING_PROBED, type Probed } from "../adapter/probe-adapter.ts";
+import type { CrdtRef, DecidedPlan } from "../plan.ts";
+import { BrokenThread } from "../world/heartbeat.ts";
+import { type StartThread, ThreadPool } from "./replica-thread.ts";
+import type { AdapterFacts } from "./replica-worker.ts";
+
+/** Runs `work` with threads that have opened the adapter, and know what the probes found. @throws HarnessError when the adapter cannot be used */
+export async function withOpenPool<Result>(
+  ref: CrdtRef,
+  plan: DecidedPlan,
+  { startThread, signal }: { startThread: StartThread; signal?: AbortSignal | undefined },
+  work: (pool: ThreadPool, facts: AdapterFacts) => Promise<Result>,
+): Promise<Result> {
+  let probed: Probed = NOTHING_PROBED;
+  const pool = new ThreadPool(
+    startThread,
+    async (thread) => void (await thread.call("open", ref, plan, probed)),
+    signal,
+  );
+  try {
+    await pool.start(Math.max(1, plan.threads));
+    try {
+      probed = await pool.threads[0]!.call("probe");
+    } catch (error) {
+      // The search finds the step that hangs again, and reports it with its schedule.
+      if (!(error instanceof BrokenThread)) throw error;
+    }
+    const [facts] = await Promise.all(pool.threads.map((thread) => thread.call("narrow", probed)));
+    return await work(pool, facts!);
+  } finally {
+    await pool.close();
+  }
+}

@@ -1,0 +1,69 @@
+import type {
+  AsyncCrdtAdapter,
+  AsyncReplica,
+  Awaitable,
+  Loss,
+  Replica,
+  ReplicaContext,
+} from "../../contracts/crdt-adapter.ts";
+import { UsageError } from "../../core/errors.ts";
+import { show } from "../values.ts";
+
+/** The functions without arguments that only read a replica. */
+export const READERS = ["value", "state", "version", "stamp", "tombstones"] as const;
+
+type Reader = (typeof READERS)[number] | "rights";
+
+/** A replica as the world runs it: its readers answer at once, and all other functions may return promises. */
+export interface PreparedReplica extends Omit<AsyncReplica, Reader | "fork">, Pick<Replica, Reader> {
+  fork?(context: ReplicaContext): Awaitable<PreparedReplica>;
+  /** Only for replicas with asynchronous readers: asks them again. */
+  readAgain?(): Promise<void>;
+}
+
+/** An adapter as the world runs it. Every synchronous adapter is one, and `prepareAdapter` makes one of the others. */
+export interface PreparedAdapter extends Omit<AsyncCrdtAdapter, "create" | "load"> {
+  create(context: ReplicaContext): Awaitable<PreparedReplica>;
+  load(saved: unknown, context: ReplicaContext, lost: Loss | undefined): Awaitable<PreparedReplica>;
+  /** If `create` is asynchronous: a replica that shows which optional functions there are. */
+  sample?: AsyncReplica;
+}
+
+const NEEDED = ["apply", "export", "receive", "value", "save"] as const;
+const OPTIONAL = ["state", "fork", "version", "collect", "tombstones", "stamp", "rights", "forward"] as const;
+
+/** @throws UsageError if this is no replica */
+export function checkReplica(replica: unknown): AsyncReplica {
+  const refuse = (message: string) => new UsageError(message, { code: "BAD_ADAPTER" });
+  if (typeof replica !== "object" || replica === null) {
+    throw refuse(`create() must return a replica, and it returned ${show(replica)}`);
+  }
+  const functions = replica as Partial<Replica>;
+  const missing = NEEDED.filter((name) => typeof functions[name] !== "function");
+  if (missing.length > 0) throw refuse(`the replica that create() returned has no function ${missing.join(", ")}`);
+  const wrong = OPTIONAL.find((name) => !["undefined", "function"].includes(typeof functions[name]));
+  if (wrong === undefined) return replica as AsyncReplica;
+  throw refuse(
+    `\`${wrong}\` of a replica must be a function, and it is ${show(functions[wrong])}. Give a property of your own another name`,
+  );
+}
+
+/** A reader answered at once for a new replica, and with a promise later. */
+export class AsyncAdapterError extends UsageError {
+  constructor(what: string, adapter: string) {
+    super(
+      `${adapter}: ${what}() returned a promise, and for a new replica it did not. Make it an async function, so that it always does.`,
+      { code: "ASYNC_ADAPTER" },
+    );
+  }
+}
+
+/** Returns the answer of a reader. @throws AsyncAdapterError if it is a promise */
+export function refusePromise<Answer>(answer: Answer, what: Reader, { name }: { name: string }): Answer {
+  if (answer instanceof Promise) {
+    // The run ends here: a later rejection must not end the process.
+    answer.catch(() => {});
+    throw new AsyncAdapterError(what, name);
+  }
+  return answer;
+}

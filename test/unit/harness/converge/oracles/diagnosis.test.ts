@@ -1,0 +1,61 @@
+import { expect, test } from "vitest";
+import { diagnose } from "../../../../../harness/converge/oracles/diagnosis.ts";
+import { counterValue, pnCounterType } from "../../../../../workloads/crdts/types/pn-counter.ts";
+import { pureAdapter } from "../../../../../workloads/crdts/types/pure-adapter.ts";
+import { register } from "../../../../fixtures/converge/register.mjs";
+import { loadAdapter } from "../../../workloads/crdts/fixture.ts";
+import { search } from "../search.ts";
+
+const causeOf = async (adapter, count = 40) => {
+  const { failure } = await search(adapter, count);
+  expect(failure).toBeDefined();
+  return diagnose(failure)?.cause;
+};
+
+test.each([
+  ["clock-not-saved", /clock is behind the last stamp/],
+  ["sequence-not-saved", /saved and loaded behaves differently/],
+  ["two-phase-set", /only applied its own operations/],
+  ["drift-refused-too-late", /before it refused/],
+  ["operation-applied-twice", /same message arrived again/],
+])("the steps of broken/%s prove its cause", async (name, cause) => {
+  expect(await causeOf(await loadAdapter(`broken/${name}`))).toMatch(cause);
+});
+
+test.each(["forgets-n", "drops-one-sided-keys", "hlc-never-receives", "removes-only-own-tags"])(
+  "the steps of broken/%s fit several causes, so none is named",
+  async (name) => {
+    expect(await causeOf(await loadAdapter(`broken/${name}`))).toBeUndefined();
+  },
+);
+
+test("a tie", async () => {
+  expect(await causeOf(await loadAdapter("broken/tie-keeps-local"), 100)).toMatch(/^Both writes have the stamp/);
+});
+
+test("a load that runs the saved stamp through the drift guard", async () => {
+  const load = (saved, { clock }) => {
+    if (saved.time.l - clock.now() > 60_000) throw new RangeError("clock drift");
+    return saved;
+  };
+  expect(await causeOf(register({ load }), 200)).toBe("load() throws only after a wall clock has stepped.");
+});
+
+test("a guard that throws, and is not declared", async () => {
+  expect(await causeOf(register({ declared: { hlc: undefined } }))).toMatch(/only after a wall clock has stepped/);
+});
+
+test("a default that is not declared", async () => {
+  const replica = (correct) => ({ value: () => ({ title: "grey", ...correct.value() }) });
+  expect(await causeOf(register({ replica }))).toBe('The field shows "grey", and nobody wrote it.');
+});
+
+test("a counter of 32 bits", async () => {
+  const adapter = pureAdapter({ ...pnCounterType, show: (counter) => ({ count: counterValue(counter) | 0 }) });
+  expect(await causeOf(adapter)).toMatch(/multiple of 2\^32/);
+});
+
+test("a restart proves nothing if shrinking was cut short", async () => {
+  const { failure } = await search(await loadAdapter("broken/sequence-not-saved"), 40);
+  expect(diagnose({ ...failure, shrinkingCutShort: true })).toBeUndefined();
+});
