@@ -302,8 +302,11 @@ export class LinePipe {
   close(): void {
     if (!this.isOpen) return;
     this.isOpen = false;
-    this.child.kill("SIGKILL");
-    if (this.child.pid !== undefined) noteEndedChild(this.child.pid);
+    // A child that could not be started has no id. Node would signal id 0 then, which is our own process group.
+    if (this.child.pid !== undefined) {
+      this.child.kill("SIGKILL");
+      noteEndedChild(this.child.pid);
+    }
     closeSync(this.input);
     closeSync(this.output);
   }

@@ -1,6 +1,6 @@
-import { execFileSync } from "node:child_process";
+import { ChildProcess, execFileSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { LinePipe, processAdapter, setChildPidCell } from "../../../../../harness/converge/adapter/process-adapter.ts";
 import { runConverge } from "../../../../../harness/converge/run-converge.ts";
 
@@ -84,4 +84,11 @@ test("the id of the replicas' process is forgotten once that process has ended",
   } finally {
     next.close();
   }
+});
+
+test("a process that could not be started gets no signal", () => {
+  const kill = vi.spyOn(ChildProcess.prototype, "kill").mockReturnValue(true);
+  onTestFinished(() => kill.mockRestore());
+  expect(() => new LinePipe(["./no-such-program"], undefined).ask("[]")).toThrow("could not be started");
+  expect(kill).not.toHaveBeenCalled();
 });
