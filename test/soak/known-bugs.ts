@@ -6,7 +6,7 @@ import { type ConvergeFailure, convergeResultSchema } from "../../harness/result
 const bin = resolve("dist/harness/cli/bin.js");
 const folder = resolve("harness-results/known-bugs");
 
-/** One row of "Known bugs of earlier versions" in docs/campaigns.md. */
+/** One row of the earlier versions in docs/defects.md. */
 interface KnownBug {
   affected: string;
   mended: string;

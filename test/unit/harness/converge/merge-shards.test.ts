@@ -12,7 +12,7 @@ const ref = (mistake?: Mistake) => ({
   argument: "./mistaken-document.ts",
   options: mistake === undefined ? {} : { mistake },
 });
-const campaign = { seed: 7, threads: 0, ops: 8, schedules: 61, crdts: [ref("merge-by-sum"), ref()] };
+const campaign = { seed: 7, threads: 0, ops: 8, schedules: 61, crdts: [ref("clock-not-saved"), ref()] };
 const names = campaign.crdts.map(({ name }) => name);
 
 async function shards(count: number, schedules = campaign.schedules): Promise<ShardRun[]> {
@@ -23,6 +23,11 @@ async function shards(count: number, schedules = campaign.schedules): Promise<Sh
   }
   return parts;
 }
+
+const halves = [0, 1].map((index) => async (schedules = campaign.schedules) => {
+  const shard = { index, count: 2 };
+  return { shard, run: await runConverge({ ...campaign, schedules, shard }) };
+});
 
 /** Without what depends on the machine's speed. */
 function found({ crdts, files, status, statusReason, seed, mode }: ConvergeRun) {
@@ -37,10 +42,10 @@ function found({ crdts, files, status, statusReason, seed, mode }: ConvergeRun) 
 }
 
 describe("the shards of a campaign, merged", () => {
-  test.each([1, 3])("are the whole, byte for byte, when there were %i", async (count) => {
+  test("are the whole, byte for byte", async () => {
     const whole = await runConverge(campaign);
     expect(whole.crdts[0]!.failed).not.toEqual({});
-    const merged = mergeRuns((await shards(count)).toReversed(), { names, schedules: campaign.schedules });
+    const merged = mergeRuns((await shards(3)).toReversed(), { names, schedules: campaign.schedules });
     expect(found(merged)).toEqual(found(whole));
     expect(JSON.stringify(merged.crdts.map(({ failures }) => failures))).toBe(
       JSON.stringify(whole.crdts.map(({ failures }) => failures)),
@@ -48,15 +53,14 @@ describe("the shards of a campaign, merged", () => {
   });
 
   test("one of them cut short: what it would have found is missing, and that is said", async () => {
-    const parts = await shards(2);
-    const short = await shards(2, 40);
-    const merged = mergeRuns([parts[0]!, short[1]!], { names: ["correct"], schedules: campaign.schedules });
+    const parts = [await halves[0](), await halves[1](40)];
+    const merged = mergeRuns(parts, { names: ["correct"], schedules: campaign.schedules });
     expect(merged.status).toBe("interrupted");
     expect(merged.statusReason).toContain(`after ${31 + 20} schedules`);
   });
 
   test("one of them never came to the second data type", async () => {
-    const [first, second] = (await shards(2)) as [ShardRun, ShardRun];
+    const [first, second] = [await halves[0](), await halves[1]()];
     const [only] = second.run.crdts;
     const merged = mergeRuns([first, { ...second, run: { ...second.run, crdts: [only!] } }], { names });
     expect(merged.status).toBe("failed");

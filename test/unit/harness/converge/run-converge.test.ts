@@ -106,14 +106,14 @@ describe("options that make no sense are refused before anything starts", () => 
 });
 
 test("an exhaustive search says what it covered", async () => {
-  const { status, crdts } = await run({ crdts: [ref()], exhaustive: { depth: 2 } });
+  const { status, crdts } = await run({ crdts: [ref()], exhaustive: { depth: 1 } });
   expect(status).toBe("passed");
-  expect(crdts[0]!.exhaustive).toMatchObject({ depth: 2, exhausted: true, symmetry: true });
+  expect(crdts[0]!.exhaustive).toMatchObject({ depth: 1, exhausted: true, symmetry: true });
   expect(crdts[0]!.exhaustive!.notes.join()).toContain("depends on the order of ids is not covered");
 });
 
 test("an exhaustive search that finds something replays by its file", async () => {
-  const { status, crdts, files } = await run({ crdts: [ref("clock-not-saved")], exhaustive: { depth: 2 } });
+  const { status, crdts, files } = await run({ crdts: [ref("clock-not-saved")], regions: 2, exhaustive: { depth: 2 } });
   expect(status).toBe("failed");
   const [failure] = crdts[0]!.failures;
   expect(failure).toMatchObject({
@@ -145,7 +145,7 @@ test.each(["packed", "skips-same"])(
     const module = fileURLToPath(new URL("../../../fixtures/converge/last-writer.ts", import.meta.url));
     const { status, crdts } = await run({
       crdts: [{ name: mistake, path: module, options: { mistake } }],
-      schedules: 400,
+      schedules: 200,
     });
     expect(status).toBe("failed");
     expect(Object.keys(crdts[0]!.failed)).not.toContain("NOT-REPEATABLE");

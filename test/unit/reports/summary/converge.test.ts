@@ -23,9 +23,9 @@ import {
 
 describe("the words of a convergence result", () => {
   it("say what held, what broke and what was not found", () => {
-    expect(convergeHeadline(convergeResult())).toBe("document converged in all of 214,300 test runs.");
+    expect(convergeHeadline(convergeResult())).toBe("document converged in all of 214,300 schedules.");
     expect(convergeHeadline(failedConvergeResult())).toContain(
-      "row-lww: an update was lost (in 7,204 of 214,300 test runs).",
+      "row-lww: an update was lost (in 7,204 of 214,300 schedules).",
     );
     expect(convergeHeadline(zooResult())).toContain(
       "3 of 4 broken implementations were found; not found: broken/collects-by-age.",

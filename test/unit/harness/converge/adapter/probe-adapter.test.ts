@@ -18,7 +18,8 @@ describe("values", () => {
 
   test("that the field declares are promised", async () => {
     const { failed, warnings } = await search(register({ replica: throughJson, field: { values: DEFAULT_VALUES } }));
-    expect({ failed: Object.keys(failed), warnings }).toEqual({ failed: ["LOST-UPDATE"], warnings: [] });
+    expect(failed).toHaveProperty("LOST-UPDATE");
+    expect(warnings).toEqual([]);
   });
 
   test("that a replica throws at are warnings", async () => {

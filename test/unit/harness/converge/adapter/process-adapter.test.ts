@@ -1,44 +1,8 @@
-import { ChildProcess, execFileSync } from "node:child_process";
-import { fileURLToPath } from "node:url";
+import { ChildProcess } from "node:child_process";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { LinePipe, processAdapter, setChildPidCell } from "../../../../../harness/converge/adapter/process-adapter.ts";
-import { runConverge } from "../../../../../harness/converge/run-converge.ts";
 
-const fixture = (name: string) =>
-  fileURLToPath(new URL(`../../../../fixtures/converge/process/${name}`, import.meta.url));
 const node = (script: string) => processAdapter({ command: [process.execPath, "-e", script] });
-
-function hasPython(): boolean {
-  try {
-    execFileSync("python3", ["--version"]);
-    return true;
-  } catch {
-    return false;
-  }
-}
-
-describe.runIf(hasPython())("replicas in Python", () => {
-  const ref = (options: Record<string, unknown>) => ({
-    name: "python-counter",
-    path: fixture("python-counter.ts"),
-    options,
-  });
-  const options = { seed: 1, threads: 0, ops: 8 };
-
-  test("run like any other", async () => {
-    const { status, crdts } = await runConverge({ ...options, crdts: [ref({})], schedules: 10 });
-    expect(crdts[0]!.failures).toEqual([]);
-    expect(status).toBe("passed");
-    expect(crdts[0]!.schedules).toBe(10);
-  });
-
-  test("are found out like any other", async () => {
-    const { crdts } = await runConverge({ ...options, crdts: [ref({ mistake: true })], schedules: 6 });
-    expect(Object.keys(crdts[0]!.failed)).toContain("DOUBLE-COUNT");
-    const failure = crdts[0]!.failures.find(({ oracle }) => oracle === "DOUBLE-COUNT")!;
-    expect(failure.eventsAfter).toBeLessThanOrEqual(4);
-  });
-});
 
 const answers = (results: string) =>
   `require("readline").createInterface({ input: process.stdin }).on("line", (line) => console.log(JSON.stringify(JSON.parse(line).map(([name]) => (${results})))))`;

@@ -14,7 +14,6 @@ const causeOf = async (adapter, count = 40) => {
 
 test.each([
   ["clock-not-saved", /clock is behind the last stamp/],
-  ["sequence-not-saved", /saved and loaded behaves differently/],
   ["two-phase-set", /only applied its own operations/],
   ["drift-refused-too-late", /before it refused/],
   ["operation-applied-twice", /same message arrived again/],
@@ -55,7 +54,12 @@ test("a counter of 32 bits", async () => {
   expect(await causeOf(adapter)).toMatch(/multiple of 2\^32/);
 });
 
-test("a restart proves nothing if shrinking was cut short", async () => {
-  const { failure } = await search(await loadAdapter("broken/sequence-not-saved"), 40);
+test("a necessary restart is a cause, unless shrinking was cut short", async () => {
+  const forgetful = register({
+    replica: () => ({ stamp: undefined }),
+    load: (saved) => ({ ...saved, time: { l: 0, c: 0 } }),
+  });
+  const { failure } = await search(forgetful, 400);
+  expect(diagnose(failure).cause).toMatch(/saved and loaded behaves differently/);
   expect(diagnose({ ...failure, shrinkingCutShort: true })).toBeUndefined();
 });

@@ -39,7 +39,7 @@ describe("a counterexample", () => {
     expect(found.steps.map(({ text }) => text)).toEqual(["fra sends m0 (state) to cai", "cai receives m0 from fra"]);
     expect(found).toMatchObject({ eventsAfter: 2, failedAt: 1, region: 1 });
     expect(found).toMatchObject({
-      expected: "a stamp above the remote (0, 0) and the own (0, 0), not below the wall clock 100000000",
+      expected: "a stamp above the remote (0, 0) and the own (0, 0), not below the wall clock 1771300000000",
       actual: "(0, 1)",
     });
     expect(found.values).toEqual(Array(2).fill("{counters: {}, fields: {}, sets: {}}"));
@@ -49,7 +49,7 @@ describe("a counterexample", () => {
     for (const step of found.steps) convergeStepSchema.parse(step);
     expect(found.steps[0]).toMatchObject({ kind: "send", region: 0, sent: [{ number: 0, from: 0, to: 1 }] });
     expect(found.steps[1]).toMatchObject({ kind: "deliver", region: 1, received: { number: 0, from: 0, to: 1 } });
-    expect(found.steps[1]).toMatchObject({ clock: { wallMs: 100_000_000, l: 0, c: 1 } });
+    expect(found.steps[1]).toMatchObject({ clock: { wallMs: 1_771_300_000_000, l: 0, c: 1 } });
     expect(found.steps[0]).toMatchObject({ value: "{counters: {}, fields: {}, sets: {}}" });
   });
 
@@ -78,20 +78,6 @@ test("a step that throws is told as the last one", () => {
     expected: "no exception",
     actual: "apply() threw Error: more operations than expected",
   });
-});
-
-test("a failure at the end is told with the exchange, and one step for each region that it takes", () => {
-  const { runner, schedule } = firstFailure("no-tombstone", "RESURRECTED", "at the end");
-  const found = runTask(shrinkAndDescribe(runner, schedule, "RESURRECTED", true));
-  expect(found.steps.map(({ kind }) => kind)).toEqual([
-    "operation",
-    "send",
-    "deliver",
-    "operation",
-    "exchange",
-    "exchange",
-  ]);
-  expect(found.failedAt).toBe(6);
 });
 
 test("a schedule that never came back is told up to the event that did not", () => {

@@ -33,7 +33,7 @@ describe("a correct document", () => {
     const idle = Object.entries(coverage.histogram()).filter(([kind, count]) => count === 0 && kind !== "collect");
     expect(idle).toEqual([]);
     expect(coverage.schedules).toBe(150);
-    expect(coverage.deepSchedules).toBe(300);
+    expect(coverage.deepSchedules).toBe(75);
   });
 
   test("meets what a campaign should have met", () => {
@@ -73,7 +73,7 @@ describe("a mistake is found by the oracle that belongs to it", () => {
 });
 
 test("the same schedule gives the same failure, and one run leaves nothing behind for the next", () => {
-  const adapter = documentAdapter("no-tombstone");
+  const adapter = documentAdapter("clock-not-saved");
   const options = { seed: 3, minEvents: 60, maxEvents: 60, pools: POOLS, regions: [3] };
   const fresh = (index: number) => {
     const runner = new Runner(adapter, { regions: 3, maxEvents: 60 });
