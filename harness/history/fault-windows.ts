@@ -121,6 +121,8 @@ function readWindows(index: RoundIndex): FaultWindow[] {
 function openWindow(event: HistoryEvent, unhealedEndNs: number | undefined): FaultWindow {
   const { id = "?", name = "?", target = "", params = {}, effects = {}, plannedAtMs = null, lasts } = detailOf(event);
   const { targets, workers, nodes } = parseTargets(target);
+  // A server that restarts is away until it serves again. A node of a cluster needs two seconds for this.
+  const instantEndNs = effects.server ? doneNs(event) : event.atNs;
   return {
     id,
     name,
@@ -134,7 +136,7 @@ function openWindow(event: HistoryEvent, unhealedEndNs: number | undefined): Fau
     plannedAtMs,
     injected: event,
     startNs: event.atNs,
-    endNs: lasts === false ? event.atNs : (unhealedEndNs ?? event.atNs),
+    endNs: lasts === false ? instantEndNs : (unhealedEndNs ?? instantEndNs),
   };
 }
 

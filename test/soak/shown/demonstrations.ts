@@ -59,6 +59,11 @@ export const demonstrations: readonly Demonstration[] = [
     plan: "redis-failover(lag=500ms, at=500ms)",
     options: ["--topology", "sentinel", ...longJobs, "--duration", "4s"],
   },
+  {
+    fault: "redis-failover, cluster",
+    plan: "redis-failover(lag=500ms, at=500ms)",
+    options: ["--topology", "cluster", ...longJobs],
+  },
   { fault: "redis-clock", plan: "redis-clock(step=+20s, at=1s)", options: longJobs },
   { fault: "redis-faketime", plan: "redis-faketime(offset=+20s, at=1s)", options: longJobs },
   { fault: "redis-slow", plan: "redis-slow(takes=50ms, every=20ms, at=1s)" },

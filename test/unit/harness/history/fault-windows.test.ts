@@ -1,0 +1,22 @@
+import { expect, test } from "vitest";
+import { faultWindows } from "../../../../harness/history/fault-windows.ts";
+import { indexRound } from "../../../../harness/history/round-index.ts";
+
+function windowOf(detail) {
+  const common = { round: 1, arm: "set-nx", worker: 0, phase: "info" };
+  const fault = { id: "f1", target: "node:2", action: "inject", doneAtNs: 3e9, ...detail };
+  const events = [
+    { ...common, op: "fault", outcome: "inject", atNs: 1e9, detail: fault },
+    { ...common, op: "round", outcome: "healed", atNs: 9e9 },
+  ];
+  return faultWindows(indexRound({ arm: "set-nx", round: 1, events }))[0];
+}
+
+test("a restart lasts until the server serves again, and a flush takes no time", () => {
+  expect(windowOf({ effects: { server: "gone" } })).toMatchObject({ startNs: 1e9, endNs: 3e9, nodes: [2] });
+  expect(windowOf({ effects: { takesKeys: "flush" } })).toMatchObject({ startNs: 1e9, endNs: 1e9 });
+});
+
+test("a fault of one node of a cluster may concern every key", () => {
+  expect(windowOf({ effects: {}, inCluster: true }).nodes).toEqual([]);
+});
