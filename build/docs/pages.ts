@@ -1,6 +1,7 @@
 import { commandsPage } from "./commands.ts";
 import { faultsPage } from "./faults.ts";
 import { checksPage, oraclesPage } from "./judges.ts";
+import { simulatedRedisPage } from "./simulated-redis.ts";
 import { crdtsPage, locksPage, queuesPage, scenariosPage } from "./workloads.ts";
 
 /** Every page of the reference: its path within the repository, and its text. */
@@ -14,5 +15,6 @@ export async function referencePages(): Promise<Readonly<Record<string, string>>
     "docs/reference/crdts.md": crdtsPage(),
     "docs/reference/oracles.md": oraclesPage(),
     "docs/reference/queues-and-jobs.md": queuesPage(),
+    "docs/reference/simulated-redis.md": simulatedRedisPage(),
   };
 }

@@ -9,6 +9,7 @@ import {
 import { convergeLibraries, convergeRunner } from "./converge/runner.ts";
 import type { Benchmark } from "./figure.ts";
 import { lateness, observerEffect, saturation } from "./lock.ts";
+import { modelScripts } from "./model.ts";
 import { proxyAccuracy } from "./proxy-accuracy.ts";
 import { proxyOverhead } from "./proxy-overhead.ts";
 import { simulation } from "./simulation.ts";
@@ -26,6 +27,7 @@ export const benchmarks: readonly Benchmark[] = [
   testRedisReady,
   checks,
   simulation,
+  modelScripts,
   convergeRunner,
   convergeLibraries,
   convergeThreads,

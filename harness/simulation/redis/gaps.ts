@@ -43,6 +43,7 @@ export const LACKING_OPTIONS: Readonly<Record<string, readonly string[]>> = {
   "client kill": words("CAPA DB FLAGS IDLE IP LADDR LIB-NAME LIB-VER MAXAGE NAME USER"),
   "client list": words("ADDR CAPA DB FLAGS IDLE IP LADDR LIB-NAME LIB-VER MAXAGE NAME SKIPME USER"),
   command: words("DOCS GETKEYSANDFLAGS HELP INFO"),
+  "command list": words("FILTERBY"),
   config: words("HELP REWRITE"),
   delex: words("IFDEQ IFDNE"),
   function: words("HELP"),

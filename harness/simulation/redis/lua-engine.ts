@@ -76,6 +76,8 @@ export class LuaEngine {
   readonly #exports: Exports;
   /** The memory never grows. */
   readonly #heap: Buffer;
+  /** What was read from the table of functions, which is slow. */
+  readonly #functions: ((a: number, b: number) => void)[] = [];
   #host: LuaHost | undefined;
   #protocol: 2 | 3 = 2;
 
@@ -149,7 +151,8 @@ export class LuaEngine {
     const exports = this.#exports;
     const stack = exports.emscripten_stack_get_current();
     try {
-      exports.__indirect_function_table.get(index)(a, b);
+      this.#functions[index] ??= exports.__indirect_function_table.get(index);
+      this.#functions[index](a, b);
     } catch (error) {
       if (error !== LONG_JUMP) throw error;
       exports._emscripten_stack_restore(stack);

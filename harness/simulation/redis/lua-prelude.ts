@@ -59,7 +59,7 @@ local function try(...)
     local word = words[place]
     if type(word) ~= "string" then
       if type(word) ~= "number" then return {err = "ERR Lua redis lib command arguments must be strings or integers"} end
-      words[place], changed = format("%.17g", word), true
+      if word % 1 ~= 0 or word >= 1e14 or word <= -1e14 then words[place], changed = format("%.17g", word), true end
     end
   end
   local reply

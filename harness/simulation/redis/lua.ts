@@ -72,9 +72,40 @@ export function compileScript(script: string): number {
   return slot;
 }
 
-/** Runs a script as Redis does: Lua 5.1, one script at a time. */
+/** What a script sent, what it got, and what it returned. */
+interface Transcript {
+  script: string;
+  calls: { words: string[]; reply: Reply }[];
+  result: Reply;
+}
+
+/** The latest run of each script, by its keys and arguments. Only short runs are kept. */
+const transcripts = new Map<string, Transcript>();
+
+/**
+ * Runs a script as Redis does: Lua 5.1, one script at a time. A lock often sends the same script with the same arguments, to five
+ * servers or for each renewal. The script then sends the same commands as before, as long as it gets the same replies. So the
+ * slow interpreter is needed only if a reply differs.
+ */
 export function runScript(script: string, keys: readonly string[], argv: readonly string[], host: LuaHost): Reply {
-  return resultOf(invoke(`run(${compileScript(script)})`, keys, argv, host), () => sha1(script));
+  const name = JSON.stringify([script.length, keys, argv]);
+  const before = transcripts.get(name);
+  const calls: Transcript["calls"] = [];
+  const send = (words: string[]): Reply => {
+    const reply = host.call(words);
+    calls.push({ words, reply });
+    return reply;
+  };
+  if (before?.script === script && before.calls.every(({ words, reply }) => send(words) === reply))
+    return before.result;
+  // The commands that were just sent must not be carried out twice.
+  let position = 0;
+  const call = (words: string[]) => (position++ < calls.length ? calls[position - 1]!.reply : send(words));
+  const result = resultOf(invoke(`run(${compileScript(script)})`, keys, argv, { call }), () => sha1(script));
+  if (transcripts.size === MOST_COMPILED) transcripts.clear();
+  if (name.length < 1000 && calls.length < 20 && !script.includes("random"))
+    transcripts.set(name, { script, calls, result });
+  return result;
 }
 
 /** Runs the code of a library, and fills in its functions. @throws ErrorReply if the code fails */

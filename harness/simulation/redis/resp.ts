@@ -64,7 +64,9 @@ export class MapReply {
   }
 
   static of(facts: Readonly<Record<string, Reply>>): MapReply {
-    return new MapReply(Object.entries(facts).flat());
+    const flat: Reply[] = [];
+    for (const name in facts) flat.push(name, facts[name]!);
+    return new MapReply(flat);
   }
 }
 

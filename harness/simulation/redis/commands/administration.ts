@@ -60,7 +60,11 @@ export const administrationCommands: Record<string, ServerCommand> = {
     arity: 2,
     run: ({ server }) => new Set(server.commandNames().map((name) => name.split(" ")[0])).size,
   },
-  "command list": { arity: 2, run: ({ server }) => server.commandNames().map((name) => name.replace(" ", "|")) },
+  "command list": {
+    arity: -2,
+    run: ({ args, server }) =>
+      args.length > 2 ? failSyntax() : server.commandNames().map((name) => name.replace(" ", "|")),
+  },
   "command getkeys": { arity: -3, run: ({ args: [, , name, ...rest] }) => keysOf(name!.toLowerCase(), rest) },
 };
 
@@ -144,26 +148,24 @@ const SECTIONS: Readonly<Record<string, (server: Server) => string[]>> = {
   Errorstats: ({ statistics }) => [...statistics.errors].map(([code, count]) => `errorstat_${code}:count=${count}`),
   Cluster: () => ["cluster_enabled:0"],
   Keyspace: ({ databases }) =>
-    databases.flatMap((db) => {
-      const keys = db.keys();
-      const expiring = keys.filter((key) => db.expiresAtMs(key) !== NEVER);
-      return keys.length === 0 ? [] : `db${db.index}:keys=${keys.length},expires=${expiring.length},avg_ttl=0`;
-    }),
+    databases
+      .filter((db) => db.keys().length > 0)
+      .map((db) => {
+        const keys = db.keys();
+        const expiring = keys.filter((key) => db.expiresAtMs(key) !== NEVER);
+        return `db${db.index}:keys=${keys.length},expires=${expiring.length},avg_ttl=0`;
+      }),
 };
 
+const TITLES = Object.keys(SECTIONS);
+const DEFAULT_TITLES = TITLES.filter((title) => title !== "Commandstats");
+
 function info({ args, server }: ServerCall): Reply {
-  const asked = args.length === 1 ? ["default"] : args.slice(1).map((name) => name.toLowerCase());
-  const isAsked = (title: string) =>
-    asked.some(
-      (name) =>
-        name === title.toLowerCase() ||
-        name === "all" ||
-        name === "everything" ||
-        (name === "default" && title !== "Commandstats"),
-    );
-  return formatInfo(
-    Object.entries(SECTIONS)
-      .filter(([title]) => isAsked(title))
-      .map(([title, lines]) => [title, lines(server)]),
-  );
+  const titlesOf = (name: string) =>
+    name === "default"
+      ? DEFAULT_TITLES
+      : TITLES.filter((title) => ["all", "everything", title.toLowerCase()].includes(name));
+  const titles =
+    args.length === 1 ? DEFAULT_TITLES : [...new Set(args.slice(1).flatMap((name) => titlesOf(name.toLowerCase())))];
+  return formatInfo(titles.map((title) => [title, SECTIONS[title]!(server)]));
 }

@@ -192,9 +192,10 @@ function addLibrary(libraries: Map<string, Library>, code: string, replaces: boo
     if (!one.flags.every((flag) => FLAGS.includes(flag))) refuse("unknown flag given");
     if (!/^\w+$/.test(one.name)) refuse(BAD_NAME);
     if (placeIn(library, one.name) !== place) refuse("Function already exists in the library");
+  }
+  for (const one of library.functions)
     if ([...libraries.values()].some((other) => placeIn(other, one.name) >= 0))
       fail(`Function ${one.name} already exists`);
-  }
   libraries.set(name, library);
   return name;
 }

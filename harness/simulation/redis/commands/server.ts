@@ -78,8 +78,14 @@ export function parseDatabase(text: string | undefined, error?: string): number 
 }
 
 /** The reply of INFO, from the lines of each section. */
-export const formatInfo = (sections: readonly (readonly [title: string, lines: readonly string[]])[]) =>
-  new Verbatim(sections.map(([title, lines]) => `${[`# ${title}`, ...lines].join("\r\n")}\r\n`).join("\r\n"));
+export function formatInfo(sections: readonly (readonly [title: string, lines: readonly string[]])[]): Verbatim {
+  let text = "";
+  for (const [title, lines] of sections) {
+    text += `${text && "\r\n"}# ${title}\r\n`;
+    for (const line of lines) text += `${line}\r\n`;
+  }
+  return new Verbatim(text);
+}
 
 export const SERVER_INFO = [`redis_version:${VERSION}`, "redis_mode:standalone", "os:simulated"];
 

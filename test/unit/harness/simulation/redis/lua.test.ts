@@ -20,6 +20,22 @@ test.each([
   expect(run(script)).toBe(result);
 });
 
+test("a script that runs again sends each command once, and follows the replies that it gets now", () => {
+  const script = `redis.call("INCR", "runs")
+    if redis.call("GET", KEYS[1]) == ARGV[1] then return redis.call("DEL", KEYS[1]) end
+    return redis.call("PTTL", KEYS[1])`;
+  const effects = (code, replies) => {
+    const sent = [];
+    const result = runScript(code, ["k"], ["mine"], { call: ([name]) => replies[sent.push(name) - 1] });
+    return `${sent.join(" ")}: ${result}`;
+  };
+  expect(effects(script, [1, "mine", 1])).toBe("INCR GET DEL: 1");
+  expect(effects(script, [1, "mine", 1])).toBe("INCR GET DEL: 1");
+  expect(effects(script, [1, "mine", 0])).toBe("INCR GET DEL: 0");
+  expect(effects(script, [1, null, -2])).toBe("INCR GET PTTL: -2");
+  expect(effects(script.replace("INCR", "DECR"), [1, null, -2])).toBe("DECR GET PTTL: -2");
+});
+
 test("a script that draws random numbers draws new ones in each run", () => {
   expect(run("return math.random(1000000)")).not.toBe(run("return math.random(1000000)"));
 });

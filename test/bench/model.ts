@@ -1,0 +1,53 @@
+import { Redis } from "ioredis";
+import { serveModel } from "../../harness/simulation/redis/serve.ts";
+import { type Benchmark, median } from "./figure.ts";
+
+const ROUNDS = 7;
+const CALLS = 1_000;
+
+/** A rate limiter. It is not the release script, which the model runs without its interpreter. */
+const SCRIPT = `local count = redis.call("INCRBY", KEYS[1], ARGV[1])
+if count == tonumber(ARGV[1]) then redis.call("PEXPIRE", KEYS[1], ARGV[2]) end
+return {count, redis.call("PTTL", KEYS[1])}`;
+
+/** How fast the served model runs a script, compared with the stand-in that most tests use. */
+export const modelScripts: Benchmark = {
+  name: "simulated Redis, Lua",
+  method:
+    `A rate limiter's script of three lines, ${CALLS} calls one after the other, medians of ${ROUNDS} rounds in turns after one to warm up. ` +
+    "The model is called by ioredis through a loopback port, and ioredis-mock in memory. The values are processor time, with the client's",
+  async run() {
+    const { default: RedisMock } = await import("ioredis-mock");
+    const served = await serveModel();
+    const clients = [new Redis({ host: served.host, port: served.port }), new RedisMock()];
+    try {
+      const rounds: [modelUs: number, mockUs: number][] = [];
+      for (let round = 0; round <= ROUNDS; round++)
+        rounds.push([await microsecondsOfCall(clients[0]!, round), await microsecondsOfCall(clients[1]!, round)]);
+      rounds.shift();
+      return [
+        {
+          name: "a Lua call on the model against ioredis-mock",
+          measured: `${median(rounds.map(([modelUs]) => modelUs)).toFixed(0)} µs`,
+          peer: `ioredis-mock ${median(rounds.map(([, mockUs]) => mockUs)).toFixed(0)} µs`,
+          value: median(rounds.map(([modelUs, mockUs]) => mockUs / modelUs)),
+          unit: "x as fast",
+          goal: { atLeast: 5 },
+        },
+      ];
+    } finally {
+      for (const client of clients) client.disconnect();
+      await served.close();
+    }
+  },
+};
+
+async function microsecondsOfCall(client: Redis, round: number): Promise<number> {
+  const start = process.cpuUsage();
+  for (let call = 1; call <= CALLS; call++) {
+    const [count] = (await client.eval(SCRIPT, 1, `rate:${round}`, 1, 600_000)) as [number];
+    if (count !== call) throw new Error(`Call ${call} has counted ${count}.`);
+  }
+  const { user, system } = process.cpuUsage(start);
+  return (user + system) / CALLS;
+}
