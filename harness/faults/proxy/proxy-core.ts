@@ -91,6 +91,8 @@ export class ProxyCore {
   private readonly nodes = new Map<string, ProxiedNode>();
   private readonly connections = new Set<Connection>();
   private readonly faults = new Map<string, ActiveFault>();
+  /** The ids of faults that happened at one instant. */
+  private readonly instants = new Set<string>();
   /** How many connections each source has made to each node. */
   private readonly connectionCounts = new Map<string, number>();
   private readonly shared: SharedState;
@@ -181,6 +183,10 @@ export class ProxyCore {
   /** Ends a fault. Bytes that it held back are passed on in order. Connections that lost bytes are reset. */
   async clearFault(id: string): Promise<Applied> {
     const fault = this.faults.get(id);
+    if (!fault && this.instants.delete(id)) {
+      this.resetLeftBy(id);
+      return { atNs: process.hrtime.bigint() };
+    }
     if (!fault) throw new Error(`No fault ${id} is in force on the proxy`);
     this.faults.delete(id);
     this.onFaultsChanged(this.faults.size > 0);
@@ -210,7 +216,10 @@ export class ProxyCore {
   private async putOn(fault: ActiveFault): Promise<Applied> {
     const { id, behaviour } = fault;
     // A fault of one instant stays on the connections that are open now, and later ones do not meet it.
-    if (behaviour.lasts === false) return this.attachToOpen(fault);
+    if (behaviour.lasts === false) {
+      this.instants.add(id);
+      return this.attachToOpen(fault);
+    }
     const replaced = this.faults.get(id);
     this.faults.set(id, fault);
     this.onFaultsChanged(true);

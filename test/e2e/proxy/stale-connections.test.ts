@@ -65,6 +65,8 @@ describe("managed-failover", () => {
     raw.send("PING\r\n");
     expect(await isPending(raw.ended())).toBe(true);
     expect([raw.text, await fresh.lpop("jobs")]).toEqual(["", "1"]);
+    await redis.proxy.clearFault("f1");
+    expect(await raw.ended()).toBe("ECONNRESET");
   });
 });
 
