@@ -3,7 +3,7 @@ import { sleepUnlessAborted } from "../core/waiting.ts";
 import type { FaultWorker } from "../faults/fault.ts";
 import type { LiveHold } from "./live-state.ts";
 import { lockName } from "./locks.ts";
-import type { Profile } from "./profile.ts";
+import { kindWithReply, type Profile } from "./profile.ts";
 import { countOf, isQuiet } from "./recovery.ts";
 import { kindOf, type Request, wordsOf } from "./redis-commands.ts";
 import { type Injected, inject, planned, type Stage, slowdown, until } from "./stage.ts";
@@ -18,8 +18,9 @@ export interface Aim {
   /**
    * `take`: Redis has just given the worker a job or its lock. `last read`: the worker has read what it is about to act on.
    * `effect`: the job has had its effect, and Redis does not know yet. `in the job`: the worker runs, and has begun a job.
+   * `before the TTL`: a key is written, and its TTL would come with the next command.
    */
-  at: "take" | "last read" | "effect" | "in the job";
+  at: "take" | "last read" | "effect" | "in the job" | "before the TTL";
   /** The pattern of the lock that the job must have. Absent: any. */
   lock?: string;
   /** True: the fault ends as soon as other workers have done the jobs of this one. */
@@ -91,6 +92,7 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
     live.holds().filter((hold) => hold.worker === worker && hold.incarnation === workers.incarnationOf(worker));
 
   function fits({ at, lock }: Aim, held: readonly Request[], holds: readonly LiveHold[], sinceNs: number): boolean {
+    if (at === "before the TTL") return held.some((one) => profile.withoutTtl.has(kindWithReply(one)));
     if (profile.jobLocks.length > 0 && holds.length === 0) return false;
     if (at === "last read" && profile.lastRead !== undefined)
       return held.some((one) => kindOf(one) === profile.lastRead);

@@ -74,7 +74,7 @@ function lostLock({ faults, endOf, ofWorkers }: JudgedRound, lost: SeenHold): Ca
   const handOver = `The ${lock} of ${who(lost)} ${next.atNs < leaseEndNs - 1e9 ? "was gone before its time" : "ran out"}, and ${who(next)} got it.`;
   const exit = ofWorkers("exited").find((one) => processOf(one) === processOf(lost));
   if (ended?.outcome === "stopping" && (exit?.atNs ?? endNs + 1) > endNs) {
-    const message = `${capital(howEnded(ended))}. It went on with its job, but did not renew the lock while it shut down. ${handOver}`;
+    const message = `${capital(howEnded(ended))}. It went on with its job, but stopped renewing the lock while it shut down. ${handOver}`;
     return { class: "renewal stopped", message, fault, lost };
   }
   if (ended)

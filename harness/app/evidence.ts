@@ -66,6 +66,8 @@ export function whatHappened({ name, effects, workers: [worker], startNs, endNs 
   if (effects.worker === "stopped") return `the test paused worker ${worker} for ${lasted}`;
   if (effects.worker === "killed") return `the test killed worker ${worker}`;
   if (effects.worker !== undefined) return `the test told worker ${worker} to end`;
+  if (effects.clock?.of === "worker") return `the test set the clock of worker ${worker} ahead`;
+  if (name === "refuse") return `the test closed and refused connections for ${lasted}`;
   if (name === "redis-restart") return "the test restarted Redis";
   if (name.endsWith("failover")) return "the test made Redis fail over";
   if (effects.server !== undefined) return `the test stopped Redis for ${lasted}`;

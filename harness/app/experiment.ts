@@ -1,5 +1,4 @@
 import { join } from "node:path";
-import type { PlannedFault } from "../contracts/fault.ts";
 import { makeFolders, writing } from "../core/storage-error.ts";
 import { JOURNALS_FOLDER } from "../history/journal.ts";
 import { readStoredHistory } from "../history/read.ts";
@@ -20,8 +19,6 @@ import { defaultSteps, givenStep, reasonOf } from "./steps.ts";
 export interface ExperimentOptions
   extends Omit<AppServerOptions, "workers" | "seed">,
     Pick<RoundOptions, "plan" | "folder" | "cwd" | "environment" | "startedAtMonotonicNs" | "onLine" | "signal"> {
-  /** The faults that the user named, and their total duration in ms. Undefined: the default faults. */
-  given: { faults: readonly PlannedFault[]; lastsMs: number } | undefined;
   /** The default faults that are left out. */
   skipped: readonly string[];
   /** An extra port of Redis, for programs with a hard-coded port. Undefined: 6379. 0: none. */

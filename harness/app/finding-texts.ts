@@ -42,9 +42,9 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     ]),
   ),
   "worker stood still": {
-    title: "A worker paused, and another did its job",
+    title: "A worker was paused, and another did its job",
     why: "While a process or its machine is paused, its lock ends. When it goes on, it does not know that another worker has the job.",
-    fix: `${idempotent} A lock alone cannot prevent this. A fencing token can prevent it, if the receiver checks the token.`,
+    fix: `A lock alone cannot prevent this. ${idempotent}`,
   },
   "worker ended": {
     title: "A worker ended before it had finished its job in Redis",

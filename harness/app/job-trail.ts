@@ -8,8 +8,8 @@ import { sha1 } from "./script-names.ts";
 /** Remembers the commands of a round, so that those of one job can be shown as evidence. */
 export interface JobTrail {
   note(request: Request): void;
-  /** The commands that name a job, as events of the history. `effects` has the effects of this job, if it had any. */
-  follow(job: Followed, effects: readonly HistoryEvent[]): HistoryEvent[];
+  /** The commands that name these jobs, as events of the history. The effects show how the names of jobs stand in Redis. */
+  follow(jobs: readonly Followed[], effects: readonly HistoryEvent[]): HistoryEvent[];
   /** The jobs that workers got from Redis, or that others added, and that had none of these effects. */
   undone(effects: readonly HistoryEvent[]): string[];
 }
@@ -20,6 +20,8 @@ export type Followed = Pick<HistoryEvent, "round" | "arm"> & { job: string };
 const MAX_CHARACTERS = 50e6;
 /** Of a job with more commands than this, the first and the last ones are kept. */
 const MAX_COMMANDS = 60;
+/** So many effects show how the names of jobs stand in Redis. */
+const SAMPLE = 50;
 
 /** @param nameOfScript the name of the script with this SHA-1, if it is known */
 export function createJobTrail(nameOfScript: (hash: string) => string | undefined = () => undefined): JobTrail {
@@ -37,16 +39,21 @@ export function createJobTrail(nameOfScript: (hash: string) => string | undefine
       noted = noted.slice(noted.length / 2);
       characters /= 2;
     },
-    follow(job, effects) {
+    follow(jobs, effects) {
       byWord ??= indexOf(noted);
-      const withWord = (word: string) => [...(byWord?.get(word) ?? [])];
-      const inRedis = nameInRedis(job.job, byWord);
-      const names = namesOf(inRedis, effects, withWord(inRedis));
-      const about = [...new Set([...names].flatMap(withWord))]
-        .filter((each) => isAbout(each, names))
-        .sort((a, b) => a.atNs - b.atNs);
-      about.splice(MAX_COMMANDS / 2, about.length - MAX_COMMANDS);
-      return about.map((each) => eventOf(job, each, gets(each, names), nameOfScript));
+      const index = byWord;
+      const withWord = (word: string) => [...(index.get(word) ?? [])];
+      const done = new Set(effects.slice(0, SAMPLE).map(({ job }) => nameInRedis(`${job}`, index)));
+      const label = labelOf([...done], withWord);
+      return jobs.flatMap((job) => {
+        const name = nameInRedis(job.job, index);
+        const names = namesOf(name, label, withWord(name));
+        const about = [...new Set([name, ...names].flatMap(withWord))]
+          .filter((each) => isAbout(each, name, names))
+          .sort((a, b) => a.atNs - b.atNs);
+        about.splice(MAX_COMMANDS / 2, about.length - MAX_COMMANDS);
+        return about.map((each) => eventOf(job, each, label !== undefined && gets(each, names), nameOfScript));
+      });
     },
     undone(effects) {
       byWord ??= indexOf(noted);
@@ -75,7 +82,9 @@ const asReply = (added: Request): Request => ({ ...added, texts: added.commands.
 
 /** The longest suffix of a job's name that occurs in a command. For example, `/invoices/7` may be `7` in Redis. */
 function nameInRedis(job: string, byWord: ReadonlyMap<string, unknown>): string {
-  const parts = [...job.matchAll(/[\p{L}\p{N}]+/gu)].map(({ index }) => job.slice(index));
+  const starts = [...job.matchAll(/[\p{L}\p{N}]+/gu)].map(({ index }) => index);
+  // A number before the suffix would be a part of the name.
+  const parts = starts.filter((start) => !/(^|\P{L})\d/u.test(job.slice(0, start))).map((start) => job.slice(start));
   return [job, ...parts].find((part) => byWord.has(part)) ?? job;
 }
 
@@ -112,7 +121,7 @@ function indexOf(noted: readonly Request[]): Map<string, Set<Request>> {
   const byWord = new Map<string, Set<Request>>();
   for (const each of noted) {
     const sent = each.commands.flatMap(({ keys, values }) => [...keys, ...keys.flatMap(partsOf), ...values]);
-    for (const word of new Set([...sent, ...each.texts, ...each.texts.flatMap(wordsOf)])) {
+    for (const word of new Set([...sent, ...each.texts].flatMap((text) => [text, ...wordsOf(text)]))) {
       const known = byWord.get(word);
       if (known) known.add(each);
       else byWord.set(word, new Set([each]));
@@ -121,44 +130,60 @@ function indexOf(noted: readonly Request[]): Map<string, Set<Request>> {
   return byWord;
 }
 
+/** The text is the name itself. */
+const BARE = "=";
+
+/** The words that stand before a name in a text: `invoice` in `{"invoice":7}`. */
+function labelsIn(text: string, name: string): string[] {
+  if (text === name) return [BARE];
+  const words = wordsOf(text);
+  return words.flatMap((word, at) => (word === name ? [(words[at - 1] ?? "").replace(/.*\d.*/, "#")] : []));
+}
+
+/** The label under which the replies of Redis have the names of these jobs. Undefined: they do not have most of them. */
+function labelOf(names: readonly string[], withWord: (word: string) => readonly Request[]): string | undefined {
+  const labels = names.flatMap((name) => [
+    ...new Set(withWord(name).flatMap(({ texts }) => texts.flatMap((text) => labelsIn(text, name)))),
+  ]);
+  // A bare number may also be a count, or an id that the queue gave to another job.
+  const weight = ([label, { length }]: readonly [string, readonly string[]]) => (label === BARE ? 0.8 : 1) * length;
+  const [best] = [...groupBy(labels, (label) => label)].sort((a, b) => weight(b) - weight(a));
+  return best && 2 * best[1].length >= names.length ? best[0] : undefined;
+}
+
 /**
  * All names of a job in Redis. An effect says `7`. The element of the list may be `{"invoice":7}`, and the entry of the stream has an id. If a
  * worker read the job from a hash, the key of the hash or its last part stands in the list.
  */
-function namesOf(job: string, effects: readonly HistoryEvent[], noted: readonly Request[]): Set<string> {
-  const textsWith = (all: readonly Request[]) =>
-    all
-      .toReversed()
-      .flatMap((from) =>
-        from.texts.flatMap((text, index) => (wordsOf(text).includes(job) ? [{ text, from, index }] : [])),
-      )
-      // A bare number may also be an id that the queue gave to another job.
-      .sort((a, b) => Number(a.text === job) - Number(b.text === job));
-  const ofWorkers = effects.filter(({ worker }) => worker > 0);
-  const [first = textsWith(noted), ...others] = ofWorkers.map(({ worker, incarnation = 1, atNs }) =>
-    textsWith(noted.filter((each) => each.worker === worker && each.incarnation === incarnation && each.atNs < atNs)),
-  );
-  const common = first.find(({ text }) => others.every((each) => each.some((other) => other.text === text)));
-  if (!common) return new Set([job]);
-  const { text, from, index } = common;
-  const entry = from.texts.slice(0, index).findLast((each) => /^\d+-\d+$/.test(each));
-  const asked = from.commands.flatMap(({ name, keys, values }) =>
-    /^(GET|HGETALL|HMGET|JSON\.GET)$/.test(name)
-      ? keys.flatMap((key) => [key, key.split(":").at(-1) ?? key])
-      : name === "HGET"
-        ? [...keys.filter((key) => /\d/.test(key)), ...values]
-        : [],
-  );
+function namesOf(job: string, label: string | undefined, requests: readonly Request[]): Set<string> {
+  const carries = (text: string) => label !== undefined && labelsIn(text, job).includes(label);
+  const names = requests.flatMap(({ texts, commands }) => {
+    const sent = commands.flatMap(({ values }) => values.filter(carries));
+    const index = texts.findIndex(carries);
+    if (index < 0) return sent;
+    const entry = texts.slice(0, index).findLast((each) => /^\d+-\d+$/.test(each));
+    const asked = commands.flatMap(({ name, keys, values }) =>
+      /^(GET|HGETALL|HMGET|JSON\.GET)$/.test(name)
+        ? keys.flatMap((key) => (/\d/.test(key) ? [key, key.split(":").at(-1) ?? key] : []))
+        : name === "HGET"
+          ? [...keys, ...values].filter((word) => /\d/.test(word))
+          : [],
+    );
+    return [...sent, texts[index] ?? "", ...(entry === undefined ? [] : [entry]), ...asked];
+  });
   // A name that is more than a number cannot be mistaken, wherever it stands.
-  return new Set([text, ...(entry === undefined ? [] : [entry]), ...asked, ...(/^\d+$/.test(job) ? [] : [job])]);
+  return new Set([...names, ...(label === undefined || !/^\d+$/.test(job) ? [job] : [])]);
 }
 
 const gets = ({ texts }: Request, names: ReadonlySet<string>): boolean => texts.some((text) => names.has(text));
 
-const isAbout = (request: Request, names: ReadonlySet<string>): boolean =>
+/** The keys of a script may have an id of the queue's own that looks like the name. */
+const isAbout = (request: Request, job: string, names: ReadonlySet<string>): boolean =>
   gets(request, names) ||
-  request.commands.some(({ keys, values }) =>
-    [...values, ...keys, ...keys.flatMap(partsOf)].some((word) => names.has(word)),
+  request.commands.some(
+    ({ name, keys, values }) =>
+      [...values, ...keys, ...keys.flatMap(partsOf)].some((word) => names.has(word)) ||
+      (!isScript(name) && keys.flatMap(partsOf).includes(job)),
   );
 
 const LONGEST_ARGUMENT = 60;

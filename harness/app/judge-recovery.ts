@@ -2,7 +2,7 @@ import type { Evidence, Finding } from "../contracts/check.ts";
 import type { HistoryEvent } from "../contracts/history.ts";
 import { groupBy } from "../core/collections.ts";
 import { duration } from "../core/words.ts";
-import { intersects } from "../history/fault-windows.ts";
+import { intersects, reachesWorker } from "../history/fault-windows.ts";
 import type { FaultOutcome } from "../results/app-schema.ts";
 import { capital } from "../results/causes.ts";
 import { diagnoseLoss } from "./diagnosis.ts";
@@ -131,7 +131,7 @@ function stuckFinding(round: JudgedRound, mark: HistoryEvent, stuck: Stuck, help
     ...round.events
       .filter((event) => isWork(event) && event.atNs < mark.atNs)
       .slice(-1)
-      .map((event) => ({ ...event, note: "the last work" })),
+      .map(({ job: _, ...event }) => ({ ...event, note: "the last work" })),
     mark,
   ];
   const [name, why] =
@@ -170,13 +170,19 @@ function outcomeOf({ work }: AppPlan, round: JudgedRound, fault: AppFault): Faul
   const takeOversNs = round.holds.flatMap(({ next, release, grant, ...hold }) =>
     next && !release && processOf(hold) === fault.process && grant.atNs <= fault.endNs ? [next.grant.atNs] : [],
   );
-  const resumedNs =
-    takeOversNs.length > 0
-      ? Math.max(...takeOversNs)
-      : events.find((event) => event.atNs > endNs && isWork(event))?.atNs;
+  const workedNs = events.find((event) => event.atNs > endNs && isWork(event))?.atNs;
+  // A long job shows its effect late, but has begun when its worker got the lock.
+  const begunNs =
+    workedNs && Math.min(workedNs, round.holds.find(({ grant }) => grant.atNs > endNs)?.grant.atNs ?? workedNs);
+  const resumedNs = takeOversNs.length > 0 ? Math.max(...takeOversNs) : begunNs;
   const overNs = Math.max(fault.endNs, resumedNs ?? Number.POSITIVE_INFINITY);
   const during = events.filter(({ atNs }) => atNs <= overNs);
-  const offeredNs = work.from === "program" ? startNs : during.find(({ op }) => op === "arrive")?.atNs;
+  const batch = round.events.findLast(
+    ({ op, job, outcome, atNs }) =>
+      atNs < startNs && ((op === "arrive" && job === undefined) || outcome === "load-end"),
+  );
+  const offeredNs =
+    work.from === "program" || batch?.op === "arrive" ? startNs : during.find(({ op }) => op === "arrive")?.atNs;
   const addedNs = during.find(
     ({ op, phase, outcome }) => (op === "arrive" && phase === "ok") || outcome === "load-end",
   )?.atNs;
@@ -184,9 +190,12 @@ function outcomeOf({ work }: AppPlan, round: JudgedRound, fault: AppFault): Faul
   const answers = events.filter(
     (event) => event.op === "deliver" && sentNs(event) >= startNs && sentNs(event) <= overNs,
   );
-  const hasWaited = (offeredNs ?? endNs) < endNs - 1e9 || answers.some((answer) => sentNs(answer) < endNs - 1e9);
+  const hasWaited =
+    fault.workers.length !== 1 &&
+    ((offeredNs ?? endNs) < endNs - 1e9 || answers.some((answer) => sentNs(answer) < endNs - 1e9));
   const hasErrors =
-    answers.some(({ detail }) => Number(detail?.status) >= 500) || during.some(({ outcome }) => outcome === "error");
+    answers.some(({ detail }) => Number(detail?.status) >= 500) ||
+    during.some(({ outcome, worker }) => outcome === "error" && reachesWorker(fault, worker));
   const isHung =
     stuckNs !== undefined ||
     (hasWaited && !during.some((event) => isWork(event) && event.atNs > startNs + 1e9 && event.atNs < endNs));

@@ -106,7 +106,7 @@ function check(command: string, rounds: readonly JudgedRound[]): Judged {
   const faults = first?.round.faults ?? [];
   const when =
     faults.length === 0 ? "without any fault" : `after ${[...new Set(faults.map(({ name }) => name))].join(", ")}`;
-  const message = `${command} ${first?.event.detail?.failure} ${when}.`;
+  const message = `The command ${command} ${first?.event.detail?.failure} ${when}.`;
   return judged("check", {
     findings: first
       ? [
@@ -191,7 +191,7 @@ function producer(rounds: readonly JudgedRound[]): Judged {
     "producer",
     "producer failed",
     failures,
-    ({ detail }) => `${detail?.command} ${detail?.failure}`,
+    ({ detail }) => `the command ${detail?.command} ${detail?.failure}`,
   );
   return judged("producer", { findings, lines: listOf(failures[0]?.event.detail?.lines), tested: {} });
 }

@@ -43,6 +43,8 @@ export interface Load extends Omit<Tally, "done"> {
   add(jobs: number, overMs?: number): Promise<void>;
   /** How often `add` was called. */
   readonly calls: number;
+  /** When it was last called, ns. */
+  readonly calledNs: number;
   /** How many commands and requests may still add a job. */
   pending(): number;
   /** Rejects if the producer fails in the calm round. Under faults, this is a finding. */
@@ -62,7 +64,7 @@ export function createLoad(options: LoadOptions): Load {
   const running = new Set<Promise<unknown>>();
   const commands = new Set<Promise<unknown>>();
   const queue = work.from === "bullmq" ? openQueue(work.queue, { ...options, signal }) : undefined;
-  let [calls, batches] = [0, 0];
+  let [calls, calledNs, batches] = [0, 0, 0];
   let breakWith: (error: unknown) => void = () => {};
   const broken = new Promise<never>((_, reject) => {
     breakWith = reject;
@@ -144,7 +146,11 @@ export function createLoad(options: LoadOptions): Load {
     get calls() {
       return calls;
     },
+    get calledNs() {
+      return calledNs;
+    },
     async add(jobs, overMs = 0) {
+      calledNs = journal.now();
       calls += 1;
       if (work.from === "command") track(running, addBatch(work.command));
       if (!("perSecond" in work)) return;

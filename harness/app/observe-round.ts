@@ -147,7 +147,8 @@ export async function observeRound(observed: Observed): Promise<Observation> {
     const kind = kindOf(request);
     if (!isAdding) idleKinds.add(kind);
     else if (!idleKinds.has(kind)) hasReceived = true;
-    if (profile?.asks.has(kind)) live.noteAsked(request.worker);
+    // If it is not known how a worker asks for work, any request may be that. A service shows by its answers that it works.
+    if (profile && (profile.asks.size > 0 ? profile.asks.has(kind) : !plan.http)) live.noteAsked(request.worker);
   }
 
   function noteExchange(worker: number, { atNs, requests, texts, value, error }: Exchange): void {
@@ -206,20 +207,20 @@ export async function observeRound(observed: Observed): Promise<Observation> {
   });
   const stopListening = servers.onReply(noteExchange);
   const traffic = await watchTraffic(servers, {
-    onStep(step) {
+    onStep(step, lateNs) {
       const incarnation = incarnationOf(step.worker);
       live.noteStep(step, incarnation);
-      recordStep(journal, step, incarnation);
+      recordStep(journal, step, incarnation, journal.now() - lateNs);
       if (step.step === "granted" && live.isWork(step.key)) moments.come(step.worker, "grant");
     },
-    onCommand(words, { worker, client }) {
+    onCommand(words, { worker, client, lateNs }) {
       // The proxy reports a command with its reply. A blocking command may never get one.
       if (worker > 0 && !/^(b|xread)/i.test(words[0] ?? "")) return;
       const commands = readCommands([words], worker);
       if (commands.some(isBlocking)) noteAccepted({ worker, commands });
       else if (worker === 0 && !onlyReads({ commands })) {
         if (foreign.length === MAX_FOREIGN_COMMANDS) foreign.pop();
-        foreign.push({ client, atNs: journal.now(), worker, incarnation: 1, commands, texts: [] });
+        foreign.push({ client, atNs: journal.now() - lateNs, worker, incarnation: 1, commands, texts: [] });
       }
     },
   }).catch(async (error: unknown) => {
@@ -248,6 +249,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
     noteAnswer({ worker, ...detail }) {
       const isGood = detail.status > 0 && detail.status < 400;
       hasReceived = true;
+      if (detail.status > 0 && detail.status < 500) live.noteAsked(worker);
       if (isGood) live.noteWork(worker);
       else [failedRequests, lastFailedAnswer] = [failedRequests + 1, { worker, ...detail }];
       journal.record({
@@ -292,16 +294,14 @@ export async function observeRound(observed: Observed): Promise<Observation> {
     recordJobs(missing) {
       noteProducer();
       // Without faults, a few jobs that were done once show by which commands the program gets its jobs.
-      const followed = new Map<string, readonly HistoryEvent[]>([
-        ...seen.slice(0, study ? FOLLOWED : 0).map((effect) => [`${effect.job}`, [effect]] as const),
-        ...repeatedJobs(seen)
-          .slice(0, FOLLOWED)
-          .map((all) => [`${all[0]?.job}`, all] as const),
-        ...missing.slice(0, FOLLOWED).map((job) => [job, []] as const),
-      ]);
-      for (const [job, all] of followed) {
-        for (const event of trail.follow({ round, arm: ARM, job }, all)) journal.record(event);
-      }
+      const effects = [...seen.slice(0, study ? FOLLOWED : 0), ...repeatedJobs(seen).slice(0, FOLLOWED).flat()];
+      const jobs = [...new Set([...effects.map(({ job }) => `${job}`), ...missing.slice(0, FOLLOWED)])];
+      if (jobs.length === 0) return;
+      for (const event of trail.follow(
+        jobs.map((job) => ({ round, arm: ARM, job })),
+        seen,
+      ))
+        journal.record(event);
     },
     async close() {
       clearTimeout(otherTopology);
@@ -312,7 +312,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
   };
 }
 
-function recordStep(journal: Journal, step: LockStep, incarnation: number): void {
+function recordStep(journal: Journal, step: LockStep, incarnation: number, atNs: number): void {
   const { key, token, worker, holder, leaseMs, checked } = step;
   const words = {
     granted: { op: "acquire", phase: "ok" },
@@ -322,6 +322,7 @@ function recordStep(journal: Journal, step: LockStep, incarnation: number): void
   } as const;
   journal.record({
     ...words[step.step],
+    atNs,
     outcome: step.step,
     key,
     token: quotable(token).slice(0, 100),

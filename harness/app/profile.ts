@@ -35,7 +35,9 @@ export interface Profile {
   asks: ReadonlySet<string>;
   /** The kind of the last read before a worker acts on what it has read. */
   lastRead: string | undefined;
-  /** The write that most often follows a read, in the words of the fault language. */
+  /** The writes, with their replies, after which a worker sends a TTL for the key in a command of its own. */
+  withoutTtl: ReadonlySet<string>;
+  /** The write that most often follows a read of its key, in the words of the fault language. */
   lateWrite: { command: string; key: string } | undefined;
   /** The locks that are acquired again and again under the same key. */
   recurring: readonly string[];
@@ -56,41 +58,49 @@ export interface Study {
   profileOf(events: readonly HistoryEvent[], facts: { workers: number; idleKinds: ReadonlySet<string> }): Profile;
 }
 
+/** A request of a worker, and whether the worker had the lock of a job. */
+type Sent = Request & { hasLock: boolean };
+
+/** Only so many reads and writes are remembered. */
+const MAX_NOTED = 10_000;
+
 export function createStudy(): Study {
-  const previous = new Map<number, { kind: string; hasLock: boolean }>();
-  const [reads, lockedReads, writes] = [
-    new Map<string, number>(),
-    new Map<string, number>(),
-    new Map<string, number>(),
-  ];
+  /** The last request of each worker, and its last request on each key. */
+  const latest = new Map<string, Sent>();
+  const readsBeforeEffects: Sent[] = [];
+  const changes: { read: Sent; write: Command }[] = [];
   const timeouts = new Set<number>();
-  const count = (counts: Map<string, number>, name: string) => counts.set(name, (counts.get(name) ?? 0) + 1);
-  const acts = (worker: number): boolean => {
-    const read = previous.get(worker);
-    if (read) count(read.hasLock ? lockedReads : reads, read.kind);
-    return read !== undefined;
-  };
-  const mostOften = (counts: ReadonlyMap<string, number>, least: number) =>
-    [...counts].filter(([, times]) => times >= Math.max(OFTEN, least)).sort((a, b) => b[1] - a[1])[0]?.[0];
+  const withoutTtl = new Set<string>();
   return {
     noteRequest(request, hasLock) {
       const { worker, commands, value } = request;
+      if (value === "error") return;
       for (const command of commands) timeouts.add(Math.ceil(timeoutIn(command) / 1000) * 1000);
-      if (onlyReads(request)) previous.set(worker, { kind: kindOf(request), hasLock });
-      else if (value !== "null" && value !== "error") {
-        const { name, keys } = commands.find(({ does }) => does !== "reads") as Command;
-        const pattern = lockName((keys[0] ?? "").replace(/[*?[\]\\]/g, "\\$&"));
-        if (acts(worker)) count(writes, `${isScript(name) ? name.replace("SHA", "") : name} ${pattern}`);
-        previous.delete(worker);
-      }
+      const places = commands.flatMap(({ keys }) => keys.map((key) => `${worker} ${key}`));
+      const before = places.flatMap((place) => latest.get(place) ?? []).sort((a, b) => b.atNs - a.atNs);
+      const [read, write] = [
+        before.find((one) => onlyReads(one) && !/EXPIRE/.test(kindOf(one))),
+        commands.find(({ does }) => does !== "reads"),
+      ];
+      if (read && write && value !== "null" && changes.length < MAX_NOTED) changes.push({ read, write });
+      const only = (one: Request | undefined, names: RegExp) =>
+        one?.commands.length === 1 && names.test(`${one.commands[0]?.name}`);
+      if (before[0] && only(request, /^P?EXPIRE/) && only(before[0], /^(SETNX|H?INCR(BY)?)$/))
+        withoutTtl.add(kindWithReply(before[0]));
+      if (latest.size > MAX_NOTED) latest.clear();
+      for (const place of [`${worker}`, ...places]) latest.set(place, { ...request, hasLock });
     },
-    noteEffect: (worker) => void acts(worker),
+    noteEffect(worker) {
+      const last = latest.get(`${worker}`);
+      if (last && onlyReads(last) && readsBeforeEffects.length < MAX_NOTED) readsBeforeEffects.push(last);
+    },
     profileOf(events, { workers, idleKinds }) {
       const effects = effectsOf(events);
       const jobLocks = seenLocks(events).filter(({ ofJobs }) => ofJobs);
       const perJob = new Set(jobLocks.filter(({ ofLeader }) => !ofLeader).map(({ name }) => name));
       const allHolds = seenHolds(events);
       const holds = allHolds.filter(({ key }) => perJob.has(lockName(key)));
+      const findsItsWork = !events.some(({ op }) => op === "arrive");
       const taken = takesIn(events);
       const takes = new Map(taken.map(({ take }) => [`${jobCommandOf(take).kindOfRequest}`, jobCommandOf(take).gets]));
       const durationsMs = [
@@ -107,7 +117,14 @@ export function createStudy(): Study {
         .filter(({ key }) => hasRole("recheck", key))
         .map(({ grant }) => Number(grant.detail?.leaseMs));
       const waits = [leaseMs, ...timeouts].filter((ms) => ms <= MAX_WAIT_MS);
-      const [command, key] = mostOften(writes, 0)?.split(/ (.*)/s) ?? [];
+      const ofData = changes.filter(({ write }) => !perJob.has(lockName(write.keys[0] ?? "")));
+      const lastOf = (reads: readonly Sent[]) =>
+        mostOften(reads.filter(({ hasLock }) => hasLock || jobLocks.length === 0).map(kindOf), effects.length / 2);
+      const [command, key] =
+        mostOften(
+          ofData.map(({ write }) => inFaultLanguage(write)),
+          0,
+        )?.split(/ (.*)/s) ?? [];
       const working = [
         ...effects,
         ...events.filter(({ op }) => op === "deliver"),
@@ -123,8 +140,9 @@ export function createStudy(): Study {
         jobMs: durationsMs[durationsMs.length >> 1] ?? 0,
         paceMs: largest([...durationsMs.slice(-1), ...gapsMs]),
         takes,
-        asks: new Set([...takes.keys()].filter((kind) => idleKinds.has(kind))),
-        lastRead: mostOften(jobLocks.length > 0 ? lockedReads : reads, effects.length / 2),
+        withoutTtl,
+        asks: new Set([...takes.keys()].filter((kind) => findsItsWork || idleKinds.has(kind))),
+        lastRead: lastOf(ofData.map(({ read }) => read)) ?? lastOf(readsBeforeEffects),
         lateWrite: command === undefined || key === undefined ? undefined : { command, key },
         // A key with a longer number in it may belong to one minute, or to one job.
         recurring: [...groupBy(holds, (hold) => hold.key)].flatMap(([name, { length }]) =>
@@ -137,6 +155,19 @@ export function createStudy(): Study {
     },
   };
 }
+
+/** A counter gets its TTL only when the reply says that it is new. */
+export const kindWithReply = (request: Request): string => `${kindOf(request)} ${request.value}`;
+
+/** The text that occurs most often, if it occurs often enough. */
+const mostOften = (texts: readonly string[], least: number): string | undefined =>
+  [...groupBy(texts, (text) => text)]
+    .filter(([, { length }]) => length >= Math.max(OFTEN, least))
+    .sort((a, b) => b[1].length - a[1].length)[0]?.[0];
+
+/** The name of a command and the pattern of its first key. */
+const inFaultLanguage = ({ name, keys: [key = ""] }: Command): string =>
+  `${isScript(name) ? name.replace("SHA", "") : name} ${lockName(key.replace(/[*?[\]\\]/g, "\\$&"))}`;
 
 const largest = (numbers: readonly number[]): number => numbers.reduce((most, one) => Math.max(most, one), 0);
 

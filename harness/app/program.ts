@@ -94,7 +94,8 @@ export function startProgram({ supervisor, command, cwd, env, onLine }: ProgramO
       const deadline = performance.now() + graceMs;
       // A stopped process does not react to SIGTERM until it goes on.
       signalAll("SIGCONT");
-      const isRunning = () => child.exitCode === null && child.signalCode === null;
+      // A signal to a child that could not be started would go to the group of this process.
+      const isRunning = () => pid !== undefined && child.exitCode === null && child.signalCode === null;
       if (isRunning()) child.kill("SIGTERM");
       while (isRunning() && performance.now() < deadline) await sleep(LOOK_EVERY_MS);
       // A shell does not pass the signal on, so each process gets it.

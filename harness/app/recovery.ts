@@ -126,7 +126,7 @@ async function awaitWork(stage: Stage, sinceNs: number, bounds: Bounds): Promise
   const judgesWorkers = profile.isSpread && (isEndless || isOneByOne || profile.asks.size > 0);
   const recurring = isEndless ? profile.recurring.filter((key) => live.grantedNs(key) > 0) : [];
   let [offeredNs, movedNs, leastDepth] = [0, sinceNs, Number.POSITIVE_INFINITY];
-  let hasOffered = isEndless;
+  let hasOffered = isEndless || load.calledNs >= sinceNs;
   let result: Stuck | undefined;
 
   await until(
@@ -148,7 +148,9 @@ async function awaitWork(stage: Stage, sinceNs: number, bounds: Bounds): Promise
       ];
       const isWaiting = missing + depth + load.pending() > 0;
 
-      const needsWork = isOneByOne ? !hasWorked || workers.length > 0 : !hasWorked && !isWaiting && !hasOffered;
+      const needsWork = isOneByOne
+        ? (!hasWorked && !isAtWork(stage)) || workers.length > 0
+        : !hasWorked && !isWaiting && !hasOffered;
       if (needsWork && stage.canAdd() && msSince(offeredNs) > Math.max(OFFER_EVERY_MS, msSince(sinceNs) / 5)) {
         [offeredNs, hasOffered] = [nowNs, true];
         await load.add(isOneByOne ? Math.min(plan.workers, 8) : 1);

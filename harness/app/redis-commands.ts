@@ -26,8 +26,8 @@ export interface Request {
 }
 
 const REMOVING = /^(DEL|UNLINK|LREM|ZREM|SREM|HDEL|XACK|XDEL|LTRIM|ZREMRANGEBYSCORE|GETDEL)$/;
-/** Commands that write, but do not move a job. */
-const NEUTRAL = /^(P?EXPIRE(AT)?|PERSIST|INCR|XINFO|WATCH)$/;
+/** Commands that count as reads, although Redis does not list them as such. */
+const NEUTRAL = /^(P?EXPIRE(AT)?|PERSIST|XINFO|WATCH)$/;
 /** The index of the first argument that may be a job. In other commands, any argument but a number may be a job. */
 const FIRST_VALUE: readonly (readonly [RegExp, number])[] = [
   [/^([LR]PUSH|SADD|[SZ]REM|HDEL|HM?GET|HSET(NX)?|HINCRBY|SISMEMBER|LPOS)$/, 1],

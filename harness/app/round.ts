@@ -146,7 +146,7 @@ export async function playRound(options: RoundOptions, steps: readonly [Step, ..
     load = adding;
     // A command may be run again only if it makes new jobs each time. Otherwise its jobs would look like repeats.
     const makesNewJobs = () =>
-      plan.effects ? live.done.size > 0 && [...live.done].every((job) => !profile?.tally.done.has(job)) : isClient();
+      live.done.size > 0 ? [...live.done].every((job) => !profile?.tally.done.has(job)) : isClient();
     let step = first;
     const stage: Stage = {
       ...{ plan, profile, servers, journal, live, workers, moments, startedAtMonotonicNs, signal, isClient, load },

@@ -1,11 +1,12 @@
 import type { Redis } from "ioredis";
-import type { TopologyName } from "../contracts/fault.ts";
+import type { PlannedFault, TopologyName } from "../contracts/fault.ts";
 import { messageOf, UnavailableError, UsageError } from "../core/errors.ts";
 import type { NodeAddress } from "../core/redis-url.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
 import type { Exchange } from "../faults/proxy/connection/connection.ts";
 import { type FaultProxy, startFaultProxy } from "../faults/proxy/fault-proxy.ts";
 import { canComeFrom, sourceAddress, sourceEnvironment } from "../faults/proxy/sources.ts";
+import { commandsOfFaults } from "../faults/redis/needed-commands.ts";
 import { adminClient, roleOf } from "../redis/admin-client.ts";
 import type { RedisInstallation } from "../redis/find-system.ts";
 import type { NodeNetwork, RedisNodeHandle } from "../redis/node-handle.ts";
@@ -20,6 +21,8 @@ export interface AppServerOptions {
   redis: RedisInstallation | undefined;
   externalServer: NodeAddress | undefined;
   topology: TopologyName;
+  /** The faults that the user named, and their total duration in ms. Undefined: the default faults. */
+  given: { faults: readonly PlannedFault[]; lastsMs: number } | undefined;
   /** The name by which sentinels know the primary. */
   primaryName: string;
   supervisor: Supervisor;
@@ -190,7 +193,12 @@ async function openTopology(options: AppServerOptions, proxy: FaultProxy): Promi
   };
   if (redis && topology !== "external")
     return await startTopology[topology]({ redis, supervisor, folder: temporaryFolder, network, primaryName });
-  return await connectExternal({ addresses: externalServer ? [externalServer] : [], keyPrefix: `${runId}:`, network });
+  return await connectExternal({
+    addresses: externalServer ? [externalServer] : [],
+    keyPrefix: `${runId}:`,
+    network,
+    needs: commandsOfFaults(options.given?.faults ?? []),
+  });
 }
 
 const upstreamOf = ({ host, port, path }: NodeAddress) => (path === undefined ? { host, port } : { path });

@@ -64,6 +64,8 @@ export function defaultSteps(circumstances: Circumstances): Step[] {
   const aims: Aim[] = [
     ...(plan.workers > 1 ? [pause] : []),
     { at: "effect", fault: kill },
+    // The kill at the take is between these two commands already if they are those of a lock.
+    ...(profile.withoutTtl.size > 0 && locks.length === 0 ? [{ at: "before the TTL", fault: kill } as const] : []),
     ...(locks.length > 1 ? locks : [undefined]).map(
       (lock): Aim => ({ at: "take", ...(lock && { lock: lock.name }), fault: kill }),
     ),

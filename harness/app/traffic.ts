@@ -6,12 +6,13 @@ import { createLockReader, type LockStep } from "./lock-traffic.ts";
 import type { AppServers } from "./servers.ts";
 
 interface TrafficListeners {
-  onStep(step: LockStep): void;
+  /** @param lateNs how long ago the server executed the command */
+  onStep(step: LockStep, lateNs: number): void;
   /**
    * A command that a client sent. Worker 0: an unknown client. It may still be a worker, because the proxy can report a connection after its
    * first command.
    */
-  onCommand(words: readonly string[], from: { worker: number; client: string }): void;
+  onCommand(words: readonly string[], from: { worker: number; client: string; lateNs: number }): void;
 }
 
 export interface Traffic {
@@ -21,6 +22,7 @@ export interface Traffic {
 }
 
 const ANSWER_LIMIT_MS = 1_000;
+const MAX_LATE_MS = 2_000;
 
 /**
  * Reads the commands of the servers with MONITOR, which also shows the commands of scripts.
@@ -36,18 +38,24 @@ export async function watchTraffic({ watched, workerAt }: AppServers, listeners:
   const monitors = watched.map(({ direct, admin }) => {
     /** The worker that sent the last script. The commands of the script follow. */
     let worker = 0;
+    /** The smallest difference between the time at which a line is read and the server's time in it, in ms. */
+    let leastMs = Number.POSITIVE_INFINITY;
     return watchServer({
       address: direct,
       onLine(line) {
         const read = parseMonitorLine(line);
         if (!read || primaries.has(read.client)) return;
         const { serverMs, db, client, words } = read;
+        const differenceMs = performance.now() - serverMs;
+        // No line is read this late. So the server's clock has jumped.
+        if (differenceMs < leastMs || differenceMs > leastMs + MAX_LATE_MS) leastMs = differenceMs;
+        const lateNs = Math.round((differenceMs - leastMs) * 1e6);
         const inScript = client === "lua";
         if (words[0]?.toLowerCase() === "echo") markers.get(words[1] ?? "")?.();
         if (!inScript) worker = workerAt(client);
         if (!inScript && !client.endsWith(`:${admin.stream?.localPort}`))
-          listeners.onCommand(words, { worker, client });
-        for (const step of readLocks({ serverMs, db, inScript, words, worker })) listeners.onStep(step);
+          listeners.onCommand(words, { worker, client, lateNs });
+        for (const step of readLocks({ serverMs, db, inScript, words, worker })) listeners.onStep(step, lateNs);
       },
       onGap() {},
     });

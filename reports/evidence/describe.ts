@@ -180,6 +180,7 @@ export function describeEvent(event: Evidence): string {
       return outcome === "" ? `process: ${event.phase}` : `process ${outcome}`;
     case "round":
       if (outcome === "stuck") return "stops waiting";
+      if (outcome === "producer") return "sees the producer fail";
       return outcome === "" ? "round" : `round: ${outcome}`;
     case "sample":
       return "reports on its process";

@@ -32,6 +32,13 @@ test("a job is followed by the id of its entry in a stream, and by the key of th
   expect(commandsOf("7", hash)).toEqual(["1 RPOP gets", "1 HGETALL gets", "1 DEL"]);
 });
 
+test("a job that no worker got is not confused with a count or an id that looks like its name", () => {
+  const taken = [2, 3]
+    .map((n) => `${n} 1 EVALSHA moveToActive 1 wait -> {"id":${n}} tries 1;; ${n} 1 does /orders/${n}`)
+    .join(";;");
+  expect(commandsOf("1", `1 0 adds 1;; 1 0 EVALSHA addJob 1 wait {"id":1} -> :1;; ${taken}`)).toEqual(["0 EVALSHA"]);
+});
+
 test("jobs that workers got, or that were added, and that had no effect are found by the place of the others", () => {
   const done = [1, 2, 3].map((n) => `${n} 1 RPOP waiting -> {"try":1,"id":"a${n}"};; ${n} 1 does a${n}`).join(";;");
   expect(roundOf(2, `${done};; 9 2 RPOP waiting -> {"try":1,"id":"a4"}`).undone).toEqual(["a4"]);

@@ -23,7 +23,8 @@ const takeOver = "1200 2 locks lock:7 1000;; 1250 2 does 7;; 1260 2 unlocks lock
 const paused = `${lockOf7};; 110 0 fault worker-stop worker:1 3890;; ${takeOver};; 4010 1 does 7`;
 const killed = `${lockOf7};; 150 1 does 7;; 160 0 fault worker-kill worker:1;; 160 1 is killed;; ${takeOver}`;
 const toldToEnd = `${lockOf7};; 110 0 fault worker-terminate worker:1;; 110 1 is stopping;; ${takeOver};; 3000 1 does 7;; 3100 1 is exited`;
-const popped = "1 0 adds 7;; 1 0 adds 8;; 100 1 BLPOP waiting 0 -> waiting 7;; 300 2 does 8";
+const popped =
+  "1 0 adds 7;; 1 0 adds 8;; 100 1 BLPOP waiting 0 -> waiting 7;; 200 2 BLPOP waiting 0 -> waiting 8;; 300 2 does 8";
 
 describe("a job that ran twice", () => {
   test("a pause: the evidence has both holds, the end of the lease, the fault and both effects", () => {
@@ -197,7 +198,7 @@ describe("recovery", () => {
       first: {
         class: "stuck process",
         message:
-          "The test injected refuse for 9 s. Afterwards, no work was done within 30 s, and job 8 is stuck in waiting. New workers went on, so the processes were stuck.",
+          "The test closed and refused connections for 9 s. Afterwards, no work was done within 30 s, and job 8 is stuck in waiting. New workers went on, so the processes were stuck.",
       },
       outcomes: [{ did: "hung", recoveredAfterMs: null }],
     });
@@ -252,7 +253,9 @@ describe("what the user states", () => {
   test("the output of a failed check is its evidence", () => {
     expect(
       violated('7000 0 mark check {"failure":"ended with code 1","lines":["24 of 25"]}', { check: "./sum" }),
-    ).toMatchObject([{ name: "check", message: "./sum ended with code 1 after redis-pause.", evidence: ["24 of 25"] }]);
+    ).toMatchObject([
+      { name: "check", message: "The command ./sum ended with code 1 after redis-pause.", evidence: ["24 of 25"] },
+    ]);
     expect(
       judge(`${fine};; 7000 0 mark check {"failure":"ended with SIGKILL","wasEnded":true}`, { check: "./sum" }).verdict,
     ).toBe("unknown");

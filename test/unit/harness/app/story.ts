@@ -7,12 +7,9 @@ import { faultNamed } from "../../../../harness/faults/registry.ts";
  * `does JOB [KEY]`, `locks KEY MS`, `renews KEY MS`, `unlocks KEY`, `deletes KEY` (unchecked), `is OUTCOME {detail}`, `answers STATUS MS`, or
  * a Redis command with its reply after `->`. For process 0 also `adds JOB`, `mark OUTCOME {detail}`, `stalls MS` and `fault NAME TARGET MS`.
  */
-export function roundOf(
-  round: number,
-  story: string,
-  nameOfScript = (hash: string) => (/^[a-z]+[A-Z]/.test(hash) ? hash : undefined),
-) {
-  const trail = createJobTrail(nameOfScript);
+export function roundOf(round: number, story: string, { study } = {}) {
+  // A script is written with its name in place of its hash.
+  const trail = createJobTrail((hash) => hash);
   const events = [];
   const jobs = new Set<string>();
   for (const line of story.split(/\n|;;/).filter((each) => each.trim() !== "")) {
@@ -67,22 +64,22 @@ export function roundOf(
       const [asked = "", reply = ""] = [verb, ...rest].join(" ").split(" -> ");
       const value = reply.startsWith(":") ? Number(reply.slice(1)) : reply === "nil" ? "null" : undefined;
       const texts = value === undefined && reply !== "" ? reply.split(" ") : [];
-      trail.note({
+      const request = {
         atNs: at.atNs,
         worker,
         incarnation,
         commands: readCommands([asked.split(" ")], worker),
         texts,
         value,
-      });
+      };
+      trail.note(request);
+      study?.noteRequest(request, false);
     }
   }
   const effects = events.filter(({ op }) => op === "effect");
-  const followed = [...jobs].flatMap((job) =>
-    trail.follow(
-      { round, arm: "app", job },
-      effects.filter((one) => one.job === job),
-    ),
+  const followed = trail.follow(
+    [...jobs].map((job) => ({ round, arm: "app", job })),
+    effects,
   );
   return {
     arm: "app",

@@ -1,0 +1,53 @@
+import { expect, test } from "vitest";
+import { createStudy } from "../../../../harness/app/profile.ts";
+import { recoveryBoundMs } from "../../../../harness/app/recovery.ts";
+import { plan } from "../../../fixtures/results/app-result.ts";
+import { roundOf } from "./story.ts";
+
+/** The profile of a calm round in which each of two workers does two jobs like this one. `J` is the job, `W` its worker, and times start at 0. */
+function profileOf(job: string) {
+  const story = [1, 2, 3, 4].flatMap((n) =>
+    job.split(";;").map((line) =>
+      line
+        .trim()
+        .replace(/^\d+/, (ms) => `${1000 * n + Number(ms)} ${1 + (n % 2)}`)
+        .replaceAll("J", `j${n}`),
+    ),
+  );
+  const study = createStudy();
+  const { events } = roundOf(1, story.join(";;"), { study });
+  return study.profileOf(events, { workers: 2, idleKinds: new Set() });
+}
+
+test("the bound of recovery follows from the lease and the search for stalled jobs", () => {
+  const profile = profileOf(
+    "0 locks bull:mail:stalled-check 20000;; 0 locks bull:mail:J:lock 30000;; 40 does J;; 50 unlocks bull:mail:J:lock",
+  );
+  expect(profile).toMatchObject({ leaseMs: 30_000, timeoutsMs: 70_000, jobMs: 50, isSpread: true });
+  expect(recoveryBoundMs(plan, profile)).toBe(102_000);
+  expect(recoveryBoundMs({ ...plan, recoverWithinMs: 5_000 }, profile)).toBe(5_000);
+});
+
+test("the idle time of a claim is a timeout, and one that is too long is not waited for", () => {
+  const claiming = (idleMs: number) =>
+    profileOf(
+      `0 XAUTOCLAIM jobs g a ${idleMs} 0 -> 0-0;; 1 XREADGROUP GROUP g a STREAMS jobs > -> jobs 1-0 id J;; 5 does J`,
+    );
+  expect(claiming(45_000)).toMatchObject({
+    timeoutsMs: 45_000,
+    longTimeoutMs: undefined,
+    takes: new Map([["XREADGROUP jobs", true]]),
+  });
+  expect(claiming(600_000)).toMatchObject({ timeoutsMs: 0, longTimeoutMs: 600_000 });
+});
+
+test("the last read is that of the key which the worker then writes, whatever comes between", () => {
+  const profile = profileOf("0 GET balance:J -> 5;; 1 SISMEMBER booked other -> :0;; 2 SET balance:J 6;; 3 does J");
+  expect(profile).toMatchObject({ lastRead: "GET balance:*", lateWrite: { command: "SET", key: "balance:*" } });
+});
+
+test("a counter that gets its TTL in a second command is known with the reply after which it does", () => {
+  expect(
+    profileOf("0 INCR hits:J -> :1;; 1 EXPIRE hits:J 5 -> :1;; 2 INCR hits:J -> :2;; 3 does J").withoutTtl,
+  ).toEqual(new Set(["INCR hits:* 1"]));
+});
