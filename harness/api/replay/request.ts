@@ -3,6 +3,7 @@ import { convergeOptions } from "../../converge/options.ts";
 import { checkTestFile } from "../../converge/replay-file.ts";
 import { flag, type Resolved, shellQuote } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
+import { peekJson } from "../../core/text-file.ts";
 import { faultRegistry } from "../../faults/registry.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { describePlan } from "../../lock/plan/make-lock-plan.ts";
@@ -58,7 +59,7 @@ export async function makeReplay(
     const servers = { redisBin: pathOf(values.redisBin, origins.redisBin, context), runtime: values.runtime };
     return simulationReplay({ ...output, path: ofSimulation, real: values.real ? servers : undefined }, cwd);
   }
-  const counterexample = named !== undefined && isCounterexample(resolve(cwd, named)) ? named : undefined;
+  const counterexample = named !== undefined && isCounterexample(peekJson(resolve(cwd, named))) ? named : undefined;
   const path = counterexample === undefined ? planPath(named, cwd) : resolve(cwd, counterexample);
   const defect = defectOf(path);
   if (values.real && !defect) {
