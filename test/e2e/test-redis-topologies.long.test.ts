@@ -16,6 +16,10 @@ async function start(topology, connect) {
 
 test("a cluster redirects through the proxy, loses the last write in a failover, and is whole after reset", async () => {
   const { redis, client } = await start("cluster", ({ nodes }) => new Cluster([nodes[0]]));
+  for (const { url } of redis.nodes) {
+    const node = new Redis(url);
+    expect(await node.cluster("INFO").finally(() => node.disconnect())).toContain("cluster_slots_assigned:16384");
+  }
   // "b", "c" and "a" are on the three primaries, in this order.
   for (const key of ["b", "c", "a"]) await client.set(key, "old");
   const nodesOfWrites = async () => (await redis.commands()).flatMap(({ name, node }) => (name === "SET" ? node : []));

@@ -122,19 +122,23 @@ async function startMembers(context: TopologyContext): Promise<Member[]> {
   );
 }
 
-/** Every node meets every other, which is quicker than waiting for gossip. */
+/**
+ * Waits until every node knows all others and their slots. A node takes slots only from a node that it knows already, and gossip
+ * would need seconds to repeat them. So the nodes meet again and again.
+ */
 async function introduce(members: readonly Member[]): Promise<void> {
-  for (const [index, { admin }] of members.entries()) {
-    for (const { address, busPort } of members.slice(index + 1)) {
-      await admin.call("CLUSTER", "MEET", address.host, address.port, busPort);
-    }
-  }
-  for (const member of members) {
-    await until(`${member.name} does not know all nodes`, async () => {
-      const view = await viewOf(member);
-      return members.every(({ id }) => view.has(id));
-    });
-  }
+  await until("The nodes do not know each other", async () => {
+    const strangers = await Promise.all(
+      members.map(async (member) => {
+        const view = await viewOf(member);
+        const unknown = members.filter(({ id }, index) => (index < SHARDS ? !view.get(id) : !view.has(id)));
+        const { host, port } = member.address;
+        await Promise.all(unknown.map(({ admin }) => admin.call("CLUSTER", "MEET", host, port, member.busPort)));
+        return unknown;
+      }),
+    );
+    return strangers.flat().length === 0;
+  });
 }
 
 /** Makes a replica the primary of its slots, and waits until all living nodes redirect clients to it. */
