@@ -12,9 +12,12 @@ export class NotSimulatedError extends UnavailableError {
     what: string,
     reply = `ERR unknown command or option: the simulated Redis lacks ${what}. Use a real Redis`,
   ) {
-    super(`The simulated Redis does not know ${what}, which the lock sends. Use a real Redis: harness lock`, {
-      code: "NOT_SIMULATED",
-    });
+    super(
+      `The simulated Redis does not know ${what}, so code that uses it cannot run in virtual time. Use a real Redis.`,
+      {
+        code: "NOT_SIMULATED",
+      },
+    );
     this.what = what;
     this.reply = reply;
   }

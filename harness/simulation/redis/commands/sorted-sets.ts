@@ -232,8 +232,8 @@ function popMany({ db, args }: Call, timeout?: string): Reply | Wait {
     : takeOrWait(db, { type: "zset", keys, timeout }, from);
 }
 
-/** Infinity minus infinity, and 0 times infinity, are 0 here. */
-const orZero = (score: number) => (Number.isNaN(score) ? 0 : score);
+/** Infinity minus infinity, 0 times infinity, and -0 are 0 here. */
+const orZero = (score: number) => score || 0;
 const sum = (a: number, b: number) => orZero(a + b);
 const AGGREGATES = { SUM: sum, COUNT: sum, MIN: Math.min, MAX: Math.max };
 

@@ -49,9 +49,11 @@ const EXPIRIES = { EX: 1, PX: 1, EXAT: 1, PXAT: 1 };
 const SET_OPTIONS = { ...EXPIRIES, KEEPTTL: 0, NX: 0, XX: 0, IFEQ: 1, IFNE: 1, GET: 0 };
 type SetOptions = Partial<Record<keyof typeof SET_OPTIONS | "PERSIST", readonly string[]>>;
 
-function refuseConflicts({ EX, PX, EXAT, PXAT, KEEPTTL, PERSIST, NX, XX, IFEQ, IFNE }: SetOptions): void {
-  if (+!!EX + +!!PX + +!!EXAT + +!!PXAT + +!!KEEPTTL + +!!PERSIST > 1 || +!!NX + +!!XX + +!!IFEQ + +!!IFNE > 1)
-    failSyntax();
+function refuseConflicts(options: SetOptions): void {
+  const { EX, PX, EXAT, PXAT, KEEPTTL, PERSIST, NX, XX, IFEQ, IFNE } = options;
+  if ([EX, PX, EXAT, PXAT, KEEPTTL, PERSIST].filter(Boolean).length > 1 || (NX && XX) || (IFEQ && IFNE)) failSyntax();
+  // Redis 8 takes NX or XX after a comparison, and not before it.
+  if ((IFEQ || IFNE) && /[NX]X.*IF/.test(Object.keys(options).join())) failSyntax();
 }
 
 /** The time at which the options let a key expire. */
@@ -74,9 +76,9 @@ function set(call: Call, options: SetOptions, value = call.args[2]!): Reply {
   const { NX, XX, IFEQ, IFNE, GET } = options;
   refuseConflicts(options);
   const expiresAtMs = expiryOf(call, options);
-  const old = GET || IFEQ || IFNE ? (db.as("string", key) ?? null) : null;
+  const old = GET ? (db.as("string", key) ?? null) : null;
   const isRefused =
-    (NX && db.has(key)) || (XX && !db.has(key)) || (IFEQ && old !== IFEQ[0]) || (IFNE && old === IFNE[0]);
+    (db.has(key) ? NX : XX) || (IFEQ && db.as("string", key) !== IFEQ[0]) || (IFNE && db.as("string", key) === IFNE[0]);
   if (!isRefused) write(call, key, value, expiresAtMs, options);
   return GET ? old : isRefused ? null : OK;
 }

@@ -1,8 +1,10 @@
 import { expect, test } from "vitest";
 import { commandHasFlag } from "../../../../../harness/simulation/redis/commands/command.ts";
+import { COMMANDS } from "../../../../../harness/simulation/redis/commands/table.ts";
 import { ownerScript } from "../../../../../harness/simulation/redis/lua.ts";
 import { RedisModel, type RedisModelOptions } from "../../../../../harness/simulation/redis/model.ts";
-import { compareModel, serverKind } from "../../../../fixtures/simulation/compare-model.ts";
+import { commandsOfServer, compareModel, serverKind } from "../../../../fixtures/simulation/compare-model.ts";
+import { createDraw } from "../../../../fixtures/simulation/random-commands.ts";
 
 interface Task {
   atMs: number;
@@ -392,4 +394,47 @@ test("commands may arrive byte by byte, and bytes that are not RESP close the co
     connection.receive(Buffer.of(byte));
   connection.receive(Buffer.from("PING\r\n*1\r\n$x\r\n"));
   expect(got).toBe("$3\r\na\r\n\r\n+PONG\r\n+PONG\r\n-ERR Protocol error: invalid bulk length\r\nclosed");
+});
+
+test("the model has every command of a real server, or names it as a gap", async ({ skip }) => {
+  skip((await serverKind()) === undefined, "the model is not compared with this version of Redis");
+  const send = (command: string) =>
+    start({ onGap() {} })
+      .connect()
+      .send(command);
+  const names = (await commandsOfServer()).filter((name, _, all) => !all.some((one) => one.startsWith(`${name}|`)));
+  const unknown = names.filter((name) => /^-ERR unknown (sub)?command '/.test(send(`${name.replace("|", " ")} 1 2 3`)));
+  expect(names.length).toBeGreaterThan(200);
+  // Clients send these two when they connect, and go on after the error.
+  expect(unknown.filter((name) => !/^client.(setinfo|capa)$/.test(name))).toEqual([]);
+});
+
+test("a command with random arguments gets a reply, and throws nothing", () => {
+  const draw = createDraw(1);
+  const words =
+    `s l h t z x g 0 1 2 -1 1.5 1-1 * $ > + - (1 [a "" __proto__ 1e400 9223372036854775807 -9223372036854775807
+    COUNT LIMIT STREAMS GROUP BY GET SET LEFT MIN MAXLEN ~ WEIGHTS WITHSCORES FULL IDLE MATCH u8 AND`.split(/\s+/);
+  const { model, connect } = start({ onGap() {} });
+  const fill = [
+    "FLUSHALL",
+    "SET s 1",
+    "RPUSH l 1 2",
+    "HSET h 1 2",
+    "SADD t 1",
+    "ZADD z 1 1",
+    "XADD x 1-1 a b",
+    "XGROUP CREATE x g 0",
+  ];
+  for (const [name, { arity }] of COMMANDS) {
+    model.crash();
+    fill.forEach((command) => void connect().send(command));
+    for (let round = 0; round < 20; round++) {
+      const length = Math.abs(arity) - name.split(" ").length + (arity < 0 ? draw.below(4) : 0);
+      const command = [
+        name,
+        ...Array.from({ length }, (_, at) => words[draw.below(at === 0 && round % 2 ? 6 : words.length)]),
+      ].join(" ");
+      expect(() => connect().send(command), command).not.toThrow();
+    }
+  }
 });
