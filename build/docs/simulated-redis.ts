@@ -56,7 +56,7 @@ export function simulatedRedisPage(): string {
         "- The only user is `default`, without a password.",
         "- The order of members and keys, the pages of `SCAN` and random draws are its own, within what Redis documents.",
         "- `MAXLEN ~` trims blocks by their number of entries. Redis also ends a block at 4 KB.",
-        "- Scripts and functions do not reach a simulated replica. `FUNCTION RESTORE` takes only what the model has dumped.",
+        "- `FUNCTION RESTORE` takes only what the model has dumped.",
         "- `INFO` and `CLIENT LIST` have few fields.",
         `- \`CONFIG\` knows ${names(Object.keys(ACTIVE_DIRECTIVES))}. These are only stored, and change nothing: ${names(Object.keys(IDLE_DIRECTIVES))}.`,
       ].join("\n"),

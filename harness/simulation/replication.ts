@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
 import { commandHasFlag, parseInteger, READ_ONLY, Wait } from "./redis/commands/command.ts";
 import { infoOf, NotSimulatedError, type ServerCommand } from "./redis/commands/server.ts";
-import type { KeyChange } from "./redis/model.ts";
+import type { Change } from "./redis/model.ts";
 import { MapReply, OK, type Reply } from "./redis/resp.ts";
 import type { SimulatedServer } from "./servers.ts";
 
@@ -11,7 +11,7 @@ const RETRY_MS = 1_000;
 
 /** The writes of a primary since its start or its promotion. The keys that it had then come first. */
 interface Log {
-  changes: KeyChange[];
+  changes: Change[];
   /** How many of the changes each replica has confirmed. */
   confirmed: Map<string, number>;
 }
@@ -61,7 +61,7 @@ export class ReplicatingNode {
     this.link = undefined;
     this.primary = primary;
     this.copied = undefined;
-    this.log = { changes: [...this.server.model.entries()], confirmed: new Map() };
+    this.log = { changes: this.server.model.snapshot(), confirmed: new Map() };
     if (primary) this.soon(() => void this.copyFrom(primary));
   }
 
@@ -75,7 +75,7 @@ export class ReplicatingNode {
       const from = this.copied?.log === log ? this.copied.count : -1;
       const count = await link.call("PSYNC", name, from).catch(() => sleep(RETRY_MS));
       if (typeof count !== "number" || primary.log !== log || this.link !== link) continue;
-      if (from < 0) model.start(Number.NEGATIVE_INFINITY);
+      if (from < 0) model.startEmpty();
       model.apply(log.changes.slice(Math.max(0, from), count));
       this.copied = { log, count };
     }

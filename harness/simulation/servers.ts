@@ -111,7 +111,8 @@ export class SimulatedServer implements Listener {
   start(keysOfMs?: number): void {
     if (this.isAlive) this.kill();
     this.process = new VirtualProcess(this.name, this.time, this.process.address);
-    this.model.start(keysOfMs);
+    if (keysOfMs === Number.NEGATIVE_INFINITY) this.model.startEmpty();
+    else this.model.start(keysOfMs);
     this.onStart();
   }
 }

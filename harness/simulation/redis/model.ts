@@ -42,6 +42,9 @@ export interface KeyChange {
   entry: StoredEntry | undefined;
 }
 
+/** What a replica repeats: the change of a key, or all functions after a change of them. */
+export type Change = KeyChange | Pick<Server, "libraries">;
+
 /** One connection, as the server sees it. */
 export interface Connection {
   /** @throws NotSimulatedError, see `onGap` */
@@ -84,8 +87,8 @@ export class RedisModel {
   refusal: (command: string, isQueued?: boolean) => string | undefined = () => undefined;
   /** Commands that this model has besides those of the table, or in their place. Replicas and sentinels add some. */
   serverCommands: CommandTable = {};
-  /** Like `onKeyChange`, for replication. */
-  onChange: ((change: KeyChange) => void) | undefined;
+  /** For replication. */
+  onChange: ((change: Change) => void) | undefined;
   readonly #past: { atMs: number; db: number; key: string; before: StoredEntry | undefined }[] = [];
   readonly #present = new Map<string, StoredEntry | undefined>();
 
@@ -107,6 +110,10 @@ export class RedisModel {
       exactNowMs: options.nowMs,
       random: (limit) => this.#random(limit),
       setting: (name) => this.#setting(name),
+      setLibraries: (libraries) => {
+        this.#server.libraries = libraries;
+        this.onChange?.({ libraries });
+      },
       configure: (name, value) => this.#configure(name, value),
       follow: (primary) => this.follow(primary),
       commandNames: () => [...COMMANDS.keys()],
@@ -157,9 +164,10 @@ export class RedisModel {
     for (const client of [...this.#clients]) this.#drop(client);
   }
 
-  /** Functions are data: a restart without data loses them. */
-  forgetFunctions(): void {
+  /** Starts again without keys and functions. A flush leaves the functions. */
+  startEmpty(): void {
     this.#server.libraries = new Map();
+    this.start(Number.NEGATIVE_INFINITY);
   }
 
   /** Does what REPLICAOF does. Undefined: NO ONE. */
@@ -169,11 +177,19 @@ export class RedisModel {
   }
 
   /** Repeats the changes of another server. */
-  apply(changes: readonly KeyChange[]): void {
-    for (const { db, key, entry } of changes) {
-      if (entry) this.#databases[db]!.put(key, cloneValue(entry.value), entry.expiresAtMs);
-      else this.#databases[db]!.delete(key);
+  apply(changes: readonly Change[]): void {
+    for (const change of changes) {
+      // A copy of a library has Lua variables of its own.
+      if ("libraries" in change) this.#server.libraries = structuredClone(change.libraries);
+      else if (!change.entry) this.#databases[change.db]!.delete(change.key);
+      else this.#databases[change.db]!.put(change.key, cloneValue(change.entry.value), change.entry.expiresAtMs);
     }
+  }
+
+  /** The changes that give an empty server the data of this one. */
+  snapshot(): Change[] {
+    const { libraries } = this.#server;
+    return [...this.entries(), ...(libraries.size > 0 ? [{ libraries }] : [])];
   }
 
   /** Publishes a message of the server itself. */

@@ -72,7 +72,7 @@ export class ServedModel {
     this.#runTimers();
   }
 
-  /** Like a kill: connections are reset, and the port refuses new ones. */
+  /** Like a kill: connections end, and the port refuses new ones. */
   async stop(): Promise<void> {
     const listener = this.#listener;
     this.#listener = undefined;
@@ -86,10 +86,7 @@ export class ServedModel {
   /** Listens again. Scripts and what CONFIG SET has changed are forgotten. Keys and functions stay, unless `keepData` is false. */
   async start({ keepData = true } = {}): Promise<void> {
     if (this.#listener) return;
-    if (!keepData) {
-      this.flush();
-      this.model.forgetFunctions();
-    }
+    if (!keepData) this.model.startEmpty();
     const listener = createServer({ noDelay: true }, (socket) => this.#accept(socket));
     this.#listener = listener;
     try {

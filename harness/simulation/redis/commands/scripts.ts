@@ -32,12 +32,12 @@ export const scriptCommands: Record<string, ServerCommand> = {
   "function list": { arity: -2, run: listFunctions },
   "function delete": acting(3, ({ args, server }) => {
     if (!server.libraries.has(args[2]!)) fail("Library not found");
-    server.libraries = new Map([...server.libraries].filter(([name]) => name !== args[2]));
+    server.setLibraries(new Map([...server.libraries].filter(([name]) => name !== args[2])));
   }),
   "function flush": acting(-2, ({ args, server }) => {
     if (args.length > 3) failSubcommand(args);
     if (!/^a?sync$/i.test(args[2] ?? "sync")) fail("FUNCTION FLUSH only supports SYNC|ASYNC option");
-    server.libraries = new Map();
+    server.setLibraries(new Map());
   }),
   "function dump": {
     arity: 2,
@@ -205,7 +205,7 @@ function loadFunctions({ args, server }: ServerCall): Reply {
   for (const option of options) if (option.toUpperCase() !== "REPLACE") fail(`Unknown option given: ${option}`);
   const libraries = new Map(server.libraries);
   const name = addLibrary(libraries, args.at(-1)!, options.length > 0);
-  server.libraries = libraries;
+  server.setLibraries(libraries);
   return name;
 }
 
@@ -222,7 +222,7 @@ function restoreFunctions({ args, server }: ServerCall): void {
     );
   const libraries = new Map(policy === "FLUSH" ? [] : server.libraries);
   for (const code of codes) addLibrary(libraries, Buffer.from(code, "base64").toString("latin1"), policy === "REPLACE");
-  server.libraries = libraries;
+  server.setLibraries(libraries);
 }
 
 function listFunctions({ args, server }: ServerCall): Reply {

@@ -32,12 +32,14 @@ export interface Server extends Readonly<Call["server"]> {
   readonly clients: ReadonlySet<Client>;
   /** By their SHA-1. */
   readonly scripts: Map<string, string>;
+  /** By their names. Only `setLibraries` changes it. */
   libraries: ReadonlyMap<string, Library>;
   statistics: Statistics;
   /** The address that REPLICAOF has named. Undefined: this is a primary. */
   primary: readonly [host: string, port: number] | undefined;
   /** The clock with its fraction of a millisecond. */
   exactNowMs(): number;
+  setLibraries(libraries: Server["libraries"]): void;
   configure(name: string, value: string): void;
   follow(primary: Server["primary"]): void;
   /** The names in the command table. */

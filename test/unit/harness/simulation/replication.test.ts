@@ -60,6 +60,20 @@ test("a primary that restarts without keys empties its replicas", () =>
     expect(await connect(second).get("k")).toBeNull();
   }));
 
+test("functions reach the replicas, and go with the data", () =>
+  withSentinels(async (client, [first, second]) => {
+    await client.function(
+      "LOAD",
+      "#!lua name=l\nredis.register_function{function_name='f', callback=function() return 7 end, flags={'no-writes'}}",
+    );
+    await client.wait(2, 0);
+    expect(await connect(second).fcall_ro("f", 0)).toBe(7);
+    first.start(Number.NEGATIVE_INFINITY);
+    await sleep(2_000);
+    for (const node of [first, second])
+      await expect(connect(node).fcall_ro("f", 0)).rejects.toThrow("Function not found");
+  }));
+
 test("sentinels promote the replica that has most, and later make the former primary a replica", () =>
   withSentinels(async (client, [first, second]) => {
     second.kill();
