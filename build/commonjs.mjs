@@ -18,6 +18,9 @@ export function bundleForJest(esbuild, { root, outdir }) {
   });
 }
 
+/** Node's own `require`, also within the sandbox of Jest. */
+const NODES_REQUIRE = `const load = require("node:vm").runInThisContext("process").getBuiltinModule("module").createRequire(__filename);\n`;
+
 /**
  * Writes `<entry>.cjs` beside a built ES module, and its types: what `require` gets is the same module, so that classes
  * and state exist once. Node loads ES modules by `require` from 20.19 on. It is loaded at the first use of an export other than `testRedis`.
@@ -25,10 +28,10 @@ export function bundleForJest(esbuild, { root, outdir }) {
 export async function writeCommonJs({ outdir, entry, names, types }) {
   const name = basename(entry);
   const getters = names.map((key) => {
-    const file = key === "testRedis" ? "../test-redis/test-redis.cjs" : `./${name}.js`;
-    return `Object.defineProperty(exports, "${key}", { enumerable: true, get: () => require("${file}").${key} });\n`;
+    const module = key === "testRedis" ? 'require("../test-redis/test-redis.cjs")' : `load("./${name}.js")`;
+    return `Object.defineProperty(exports, "${key}", { enumerable: true, get: () => ${module}.${key} });\n`;
   });
-  writeFileSync(join(outdir, `${entry}.cjs`), `"use strict";\n\n${getters.join("")}`);
+  writeFileSync(join(outdir, `${entry}.cjs`), `"use strict";\n\n${NODES_REQUIRE}\n${getters.join("")}`);
   if (!types) return;
   const module = await import(pathToFileURL(join(outdir, `${entry}.js`)).href);
   const from = `"./${name}.js", { with: { "resolution-mode": "import" } }`;

@@ -63,8 +63,8 @@ export function effectOf({ name, ms = 0, isBefore }: FaultVariant): string {
   return effects[name];
 }
 
-/** The fault as a sentence. @param command how the command is shown */
-export function describeFault(fault: CommandFault, command = fault.at.command): string {
-  const { process, nth } = fault.at;
+/** The fault as a sentence. */
+export function describeFault(fault: CommandFault): string {
+  const { process, command, nth } = fault.at;
   return `${process} sent ${command}${nth === 1 ? "" : ` (no. ${nth})`}, and ${effectOf(fault)}.`;
 }

@@ -13,6 +13,7 @@ import { modelScripts } from "./model.ts";
 import { proxyAccuracy } from "./proxy-accuracy.ts";
 import { proxyOverhead } from "./proxy-overhead.ts";
 import { simulation } from "./simulation.ts";
+import { simulations } from "./simulations.ts";
 import { startup } from "./startup.ts";
 import { testRedisReady } from "./test-redis.ts";
 
@@ -27,6 +28,7 @@ export const benchmarks: readonly Benchmark[] = [
   testRedisReady,
   checks,
   simulation,
+  simulations,
   modelScripts,
   convergeRunner,
   convergeLibraries,

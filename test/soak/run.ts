@@ -5,6 +5,8 @@
 // npm run soak -- matrix [--lock NAME] [--scenario NAME]
 // npm run soak -- known-bugs [yjs@13.2.0 ...]
 // npm run soak -- defects [npm|broken|LOCK ...] [--seed N] [--real [--at-once N]]
+// npm run soak -- simulations [NAME ...] [--seeds N] [--real N] [--schedules N] [--twice N]
+// npm run soak -- simulated-bugs [PACKAGE ...] [--real]
 // Long runs that look for what a test cannot: each file says what. All end with 1 when something is wrong.
 import { soakAccused } from "./accused.ts";
 import { soakDefects } from "./defects.ts";
@@ -12,6 +14,8 @@ import { soakKnownBugs } from "./known-bugs.ts";
 import { soakMatrix } from "./matrix.ts";
 import { soakModel } from "./model.ts";
 import { soakFaults } from "./random-faults.ts";
+import { soakPublicBugs } from "./simulations/public-bugs.ts";
+import { soakShipped } from "./simulations/shipped.ts";
 import { soakVirtual } from "./virtual.ts";
 
 const soaks: Readonly<Record<string, (args: string[]) => Promise<number>>> = {
@@ -22,6 +26,8 @@ const soaks: Readonly<Record<string, (args: string[]) => Promise<number>>> = {
   defects: soakDefects,
   matrix: soakMatrix,
   "known-bugs": soakKnownBugs,
+  simulations: soakShipped,
+  "simulated-bugs": soakPublicBugs,
 };
 
 const [name = "", ...args] = process.argv.slice(2);

@@ -8,8 +8,6 @@ import { findSimulation, type NamedSimulation } from "./find.ts";
 
 export const COUNTEREXAMPLE_FILE = "counterexample.json";
 export const TIMELINE_FILE = "timeline.txt";
-/** With this name, no test runner runs it until the user copies it. */
-export const TEST_FILE = "counterexample.regression.mjs";
 const SCHEMA = "harness.simulation-counterexample/1";
 
 const knownSchema = faultScheduleSchema.extend({ property: z.string() });
@@ -67,9 +65,10 @@ export function readCounterexample(
 }
 
 const ASSERT = 'import { explore } from "holdfast";\nimport { assertHolds } from "holdfast/assert";';
+const REQUIRE = 'const { explore } = require("holdfast");\nconst { assertHolds } = require("holdfast/assert");';
 const RUNNERS = {
   vitest: { imports: `${ASSERT}\nimport { test } from "vitest";`, options: "{ timeout: 600_000 }, ", after: "" },
-  jest: { imports: ASSERT, options: "", after: ", 600_000" },
+  jest: { imports: REQUIRE, options: "", after: ", 600_000" },
   "node:test": {
     imports: `import { test } from "node:test";\n${ASSERT}`,
     options: "{ timeout: 600_000 }, ",
@@ -89,9 +88,10 @@ function runnerOf(cwd: string): keyof typeof RUNNERS {
 }
 
 /** A test that fails while the simulation has this violation, for the test runner of the project. */
-export function regressionTest(simulation: string, { faults, ...known }: KnownCounterexample, cwd: string): string {
-  const { imports, options, after } = RUNNERS[runnerOf(cwd)];
-  return `${imports}
+export function regressionTest(simulation: string, { faults, ...known }: KnownCounterexample, cwd: string) {
+  const runner = runnerOf(cwd);
+  const { imports, options, after } = RUNNERS[runner];
+  const text = `${imports}
 
 // This runs one schedule. If it passes, a search follows, because the code may send other commands now.
 test(${JSON.stringify(known.property)}, ${options}async () => {
@@ -103,4 +103,6 @@ test(${JSON.stringify(known.property)}, ${options}async () => {
   assertHolds(await explore({ simulation: ${JSON.stringify(simulation)}, counterexample }));
 }${after});
 `;
+  // With this name, no test runner runs it until the user copies it.
+  return { file: `counterexample.regression.${runner === "jest" ? "js" : "mjs"}`, text };
 }

@@ -11,7 +11,7 @@ import { verdictOf } from "../../verdict/verdict.ts";
 import type { CommandIo } from "../io.ts";
 import type { ResolvedRequest } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
-import { COUNTEREXAMPLE_FILE, counterexampleText, regressionTest, TEST_FILE, TIMELINE_FILE } from "./counterexample.ts";
+import { COUNTEREXAMPLE_FILE, counterexampleText, regressionTest, TIMELINE_FILE } from "./counterexample.ts";
 import type { NamedSimulation } from "./find.ts";
 import type { SimulationRequest } from "./request.ts";
 
@@ -122,11 +122,11 @@ function store(
   const { property, message, place } = violation;
   const entries = withReplies(timeline.entries);
   const known = { property, ...schedule };
-  const test = mode === "real" ? undefined : TEST_FILE;
+  const test = mode === "real" ? undefined : regressionTest(simulation.name, known, cwd);
   run.storing(() => {
     run.folder.writeFile(COUNTEREXAMPLE_FILE, counterexampleText(simulation.name, known));
     run.folder.writeFile(TIMELINE_FILE, timelineText(entries));
-    if (test) run.folder.writeFile(test, regressionTest(simulation.name, known, cwd));
+    if (test) run.folder.writeFile(test.file, test.text);
   });
   return {
     property,
@@ -138,6 +138,6 @@ function store(
     foundAfter,
     needsExactTiming,
     replay: `npx harness replay ${shellQuote(relative(cwd, join(run.folder.path, COUNTEREXAMPLE_FILE)))}`,
-    test,
+    test: test?.file,
   };
 }

@@ -20,6 +20,6 @@ export async function runOnRealStage(order: RealOrder, { supervisor, signal }: P
     return await channel.call("run", order);
   } finally {
     signal.removeEventListener("abort", abort);
-    child.kill("SIGKILL");
+    if (child.pid !== undefined) child.kill("SIGKILL");
   }
 }

@@ -56,7 +56,7 @@ export class RealProcess implements StagedProcess {
   }
 
   signal(signal: NodeJS.Signals): void {
-    this.child.kill(signal);
+    if (this.child.pid !== undefined) this.child.kill(signal);
   }
 
   send(data: unknown): void {

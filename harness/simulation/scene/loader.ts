@@ -3,7 +3,7 @@ import Module, { createRequire, isBuiltin } from "node:module";
 import { dirname, join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { compileFunction } from "node:vm";
-import type { Jiti } from "jiti";
+import { createJiti, type Jiti } from "jiti";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { typeScriptLoader } from "../../core/load-module.ts";
 import { remembered } from "../remembered.ts";
@@ -57,13 +57,15 @@ export async function prepareLoader(): Promise<void> {
 export function resolveFile(name: string, from: string, way: "import" | "require" = "import"): string {
   const file = remembered(resolved, `${way}\0${dirname(from)}\0${name}`, () => {
     const byRequire = (parent: string) => createRequire(parent).resolve(name);
-    const byImport = (parent: string) => {
-      const url = jiti.esmResolve(name, { parentURL: pathToFileURL(parent).href, conditions: ["node", way] });
+    const byImport = (parent: string, resolver = jiti) => {
+      const url = resolver.esmResolve(name, { parentURL: pathToFileURL(parent).href, conditions: ["node", way] });
       return realpathSync(fileURLToPath(url));
     };
     const parents = /^[./]/.test(name) ? [from] : [from, join(process.cwd(), "package.json")];
+    const byAlias = (parent: string) => byImport(parent, createJiti(parent, { tsconfigPaths: true, fsCache: false }));
+    const ways = way === "import" ? [byImport, byRequire] : [byRequire, byImport];
     for (const parent of parents) {
-      for (const find of way === "import" ? [byImport, byRequire] : [byRequire, byImport]) {
+      for (const find of TYPESCRIPT.test(from) ? [...ways, byAlias] : ways) {
         try {
           return find(parent);
         } catch {

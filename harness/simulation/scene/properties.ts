@@ -16,7 +16,7 @@ export interface Violation {
   atMs: number;
 }
 
-const sources = new Map<string, string[]>();
+const assertions = new Map<string, string>();
 const OWN_CODE = /[/\\]node_modules[/\\](?!holdfast[/\\]dist[/\\]workloads)|[/\\]dist[/\\](chunks|harness)[/\\]/;
 
 /** The innermost `file:line` of a stack that is in a file of the user. */
@@ -28,22 +28,37 @@ export function placeIn(stack: string | undefined): string | undefined {
   return undefined;
 }
 
-/** An assertion is named by its own code: `assert.equal(sent(), 1)`. */
-export function assertionAt(place: string): string {
-  const [, file = "", line] = /^(.*):(\d+)$/.exec(place) ?? [];
-  const lines = remembered(sources, file, () => readFileSync(file, "utf8").split("\n"));
-  const [first = "", ...rest] = lines.slice(Number(line) - 1, Number(line) + 3).map((text) => text.trim());
-  const code = first.endsWith("(") ? `${first}${rest.join(" ")}`.replace(/,? \);.*/, ")") : first;
-  return cut(withoutMessage(code.replace(/;$/, "")), 100);
-}
+const STRINGS = /"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|`(?:[^`\\]|\\.)*`/g;
 
-/** The message of an assertion describes its failure, so it is no part of its name. */
-function withoutMessage(code: string): string {
-  const [, call, method = "ok", args = ""] =
-    /^(.*?\bassert(?:\.(\w+))?\()(.*), (?:"[^"]*"|'[^']*'|`[^`]*`)\)$/.exec(code) ?? [];
-  let outermost = args.replace(/"[^"]*"|'[^']*'|`[^`]*`/g, "");
-  for (let depth = 0; depth < 5; depth++) outermost = outermost.replace(/[([{][^()[\]{}]*[)\]}]/g, "");
-  return call && (method === "ok" || outermost.includes(",")) ? `${call}${args})` : code;
+/** An assertion is named by its own code, without the message that describes its failure: `assert.equal(sent(), 1)`. */
+export function assertionAt(place: string): string {
+  return remembered(assertions, place, () => {
+    const [, file = "", line] = /^(.*):(\d+)$/.exec(place) ?? [];
+    const lines = readFileSync(file, "utf8")
+      .split("\n")
+      .slice(Number(line) - 1, Number(line) + 9);
+    const begin = Math.max(0, lines[0]?.search(/(?<!["'\w:])(assert|expect)\b/) ?? 0);
+    const code = lines.join("\n").slice(begin).trim();
+    const commas: number[] = [];
+    let [depth, end] = [0, 0];
+    for (const sign of code.replace(STRINGS, (text) => "_".repeat(text.length)).split("")) {
+      if (depth === 0 && ";,)}\n".includes(sign)) break;
+      if (depth === 1 && sign === "," && !/^,\s*\)/.test(code.slice(end))) commas.push(end);
+      depth += Number("([{".includes(sign)) - Number(")]}".includes(sign));
+      end += 1;
+    }
+    const beforeMessage = /^assert(\.ok)?\(/.test(code) ? commas[0] : code.startsWith("assert") ? commas[1] : undefined;
+    const call = beforeMessage === undefined ? code.slice(0, end) : `${code.slice(0, beforeMessage)})`;
+    return (
+      cut(
+        call
+          .replace(/\(\n\s*/g, "(")
+          .replace(/,?\n\s*\)/g, ")")
+          .replace(/\s+/g, " "),
+        100,
+      ) || place
+    );
+  });
 }
 
 export const isAssertion = (error: unknown): boolean =>

@@ -1,4 +1,5 @@
 import { inspect } from "node:util";
+import { describeFault } from "../../contracts/command-fault.ts";
 import type { OutputLine, ProcessExit, ProcessMessage } from "../../contracts/simulation.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
@@ -9,7 +10,7 @@ import { assertionAt, ENDS, isAssertion, NO_CRASH, placeIn, type Violation, viol
 import type { Stage } from "./stage.ts";
 import { Steering } from "./steering.ts";
 import { Switchboard } from "./switchboard.ts";
-import { cut, Timeline } from "./timeline.ts";
+import { cut, Timeline, withTitles } from "./timeline.ts";
 import { TEST, Traffic } from "./traffic.ts";
 
 /** One run of a simulation: its processes, faults and properties. `sim.ts` gives the user a handle on it. */
@@ -173,7 +174,13 @@ export class Scene {
       commands: traffic.commands(keeps === "commands"),
       times: keeps && { ttlsMs: [...traffic.ttlsMs], timeoutsMs: [...this.timeoutsMs], windowMs },
       shape: traffic.shape,
-      timeline: timeline && { ...timeline, steps: traffic.steps, order: traffic.order, starts },
+      timeline: timeline && {
+        entries: timeline.entries.map((entry) => ({ ...entry, text: withTitles(entry.text) })),
+        hashes: timeline.hashes,
+        steps: traffic.struck.map((fault) => withTitles(describeFault(fault))),
+        order: traffic.order,
+        starts,
+      },
       endMs: this.stage.nowMs(),
     };
   }

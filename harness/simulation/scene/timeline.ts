@@ -39,15 +39,17 @@ export function kindOfCommand([word = "", first = "", second = ""]: readonly str
 /** Replaces each part that has a digit, or that is too long for a word. */
 export const withoutIds = (text: string): string => text.replace(/[^:/.]*\d[^:/.]*|[^:/.]{21,}/g, "*").slice(0, 80);
 
-/** A kind of command for a reader: a script has its title in place of its hash. */
-export const shownKind = (kind: string): string =>
-  kind.replace(/^EVAL (\w+)$/, (whole, hash: string) => (titles.get(hash) ? `EVAL "${titles.get(hash)}"` : whole));
+/** Gives each script in a text its title in place of its hash. A client may send the hash long before the script. */
+export const withTitles = (text: string): string =>
+  text.replace(/\bEVAL ([\da-f]{6})\b/, (whole, hash: string) =>
+    titles.get(hash) ? `EVAL "${titles.get(hash)}"` : whole,
+  );
 
 export function shownCommand(words: readonly string[], kind: string): string {
   if (!kind.startsWith("EVAL ")) return [words[0]!.toUpperCase(), ...words.slice(1, 8).map(shownValue)].join(" ");
   // A script with many keys is one of a library, whose arguments tell a reader nothing.
   const args = words.length > 8 ? [] : words.slice(3);
-  return [shownKind(kind), ...args.map(shownValue)].join(" ");
+  return [kind, ...args.map(shownValue)].join(" ");
 }
 
 /** A reply in RESP, in a few words. */

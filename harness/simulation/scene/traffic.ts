@@ -1,10 +1,10 @@
-import { type CommandFault, type CommandPlace, describeFault, effectOf } from "../../contracts/command-fault.ts";
+import { type CommandFault, type CommandPlace, effectOf } from "../../contracts/command-fault.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import type { SeenCommand } from "../search/strategy.ts";
 import type { Actor } from "./actor.ts";
 import type { Link, LinkWatcher } from "./link.ts";
 import type { TimedCommand } from "./steering.ts";
-import { shownKind, type Timeline } from "./timeline.ts";
+import type { Timeline } from "./timeline.ts";
 
 /** The lane of the simulation's own code. */
 export const TEST = "test";
@@ -35,7 +35,6 @@ export interface TrafficOptions {
 /** Counts the commands of the processes, and lets each fault strike at its command. */
 export class Traffic implements LinkWatcher {
   readonly struck: CommandFault[] = [];
-  readonly steps: string[] = [];
   readonly order: TimedCommand[] = [];
   readonly ttlsMs = new Set<number>();
   shape = 0;
@@ -85,11 +84,9 @@ export class Traffic implements LinkWatcher {
 
   private strike(fault: CommandFault, link: Link, actor: Actor): void {
     const note = (kind: TimelineEntry["kind"], text: string) => this.record?.(link, kind, text);
-    const command = shownKind(fault.at.command);
     this.struck.push(fault);
     this.sent = [];
-    if (this.record) this.steps.push(describeFault(fault, command));
-    note("fault", `${command}: ${effectOf(fault)}`);
+    note("fault", `${fault.at.command}: ${effectOf(fault)}`);
     this.options.strike(fault, link, actor, () => note("life", `${fault.name} is over`));
   }
 

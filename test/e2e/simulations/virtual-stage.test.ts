@@ -45,8 +45,9 @@ describe("a file as a process", () => {
       "new.mjs":
         'import { createRequire } from "node:module"; const require = createRequire(import.meta.url); export default await require("./a.json").a;',
       "a.json": '{ "a": 7 }',
+      "tsconfig.json": '{ "compilerOptions": { "paths": { "@/*": ["./*"] } } }',
     };
-    const main = `import { greet } from "./cycle.ts"; import old from "./old.cjs";
+    const main = `import { greet } from "@/cycle"; import old from "./old.cjs";
       enum Kind { A = 3 } export const name = process.argv[2];
       console.log(greet(), Kind.A, old.isMain, (await old.later()).default);`;
     expect(await printedBy("main.ts", main, { files, options: { args: ["ada"] } })).toEqual(["hello ada 3 false 7"]);
@@ -169,7 +170,9 @@ describe("properties", () => {
   });
 
   test("an assertion that holds is a property, too, and one that is not reached is none", async () => {
-    const { checked } = await run('assert.ok(true, "a");\nif (false) assert.ok(2);\nassert.equal("b", "b");');
+    const { checked } = await run(
+      'assert.ok(true, "a");\nif (false) assert.ok(2);\nif (1) assert.equal(\n"b",\n"b",\n); sim.nowMs;',
+    );
     expect(checked).toEqual(["the simulation runs to its end", "assert.ok(true)", 'assert.equal("b", "b")']);
   });
 

@@ -1,0 +1,54 @@
+import { copyFileSync, existsSync, mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { parseArgs } from "node:util";
+import { execa } from "execa";
+import { happensForReal, harness, RESULTS } from "./explore.ts";
+
+const SOURCES = "test/soak/simulations/public-bugs";
+
+/** The table "Public bugs" of docs/simulations.md. */
+const BUGS = [
+  { name: "rate-limit-redis", affected: "3.0.1", fixed: "3.0.2", beside: ["ioredis@4"] },
+  { name: "ioredis", affected: "4.28.3", fixed: "5.0.0", beside: [] },
+  { name: "redis", affected: "4.0.0", fixed: "4.0.1", beside: [] },
+  { name: "bull", affected: "3.18.0", fixed: "4.1.0", beside: [] },
+  { name: "bullmq", affected: "5.7.8", fixed: "5.7.15", beside: [] },
+];
+
+/** Searches old versions of packages from the registry, with the default options. A bug counts if the fixed version passes. */
+export async function soakPublicBugs(args: string[]): Promise<number> {
+  const { values, positionals: only } = parseArgs({
+    args,
+    allowPositionals: true,
+    options: { real: { type: "boolean" } },
+  });
+  let missed = 0;
+  for (const { name, affected, fixed, beside } of BUGS.filter((bug) => only.length === 0 || only.includes(bug.name))) {
+    for (const version of [affected, fixed]) {
+      const folder = await projectWith(name, version, beside);
+      const result = await harness(["explore", "recovers.sim.mjs", "--seed", "1"], folder);
+      const { status, schedules, counterexample, statusReason } = result;
+      if (status !== (version === affected ? "failed" : "passed")) missed += 1;
+      const real = values.real && counterexample ? ` On real processes: ${await happensForReal(result, folder)}.` : "";
+      console.log(
+        `${name}@${version}: ${status} after ${schedules} schedules. ${counterexample?.steps.join(" ") ?? statusReason}${real}`,
+      );
+    }
+  }
+  return missed > 0 ? 1 : 0;
+}
+
+async function projectWith(name: string, version: string, beside: readonly string[]): Promise<string> {
+  const folder = join(RESULTS, `${name}@${version}`);
+  mkdirSync(folder, { recursive: true });
+  copyFileSync(join(SOURCES, "recovers.sim.mjs"), join(folder, "recovers.sim.mjs"));
+  copyFileSync(join(SOURCES, `${name}.cjs`), join(folder, "program.cjs"));
+  if (existsSync(join(folder, "node_modules", name))) return folder;
+  writeFileSync(join(folder, "package.json"), '{ "private": true }');
+  // Without --before, an old package would get its dependencies with later fixes.
+  const published = JSON.parse((await execa("npm", ["view", name, "time", "--json"])).stdout)[version];
+  const before = new Date(Date.parse(published) + 3_600_000).toISOString();
+  const flags = ["--ignore-scripts", "--legacy-peer-deps", "--omit=optional", "--no-audit", `--before=${before}`];
+  await execa("npm", ["install", ...flags, `${name}@${version}`, ...beside], { cwd: folder });
+  return folder;
+}

@@ -1,0 +1,79 @@
+import { fork } from "node:child_process";
+import { createHash } from "node:crypto";
+import { resolve } from "node:path";
+import { parseArgs } from "node:util";
+import { COMMAND_FAULTS } from "../../../harness/contracts/command-fault.ts";
+import { Channel, childProcessPort } from "../../../harness/core/channel.ts";
+import { lengthsOf, Strategy, variantsOf } from "../../../harness/simulation/search/strategy.ts";
+import { simulationRegistry } from "../../../workloads/simulations/registry.ts";
+import { happensForReal, harness } from "./explore.ts";
+
+const count = (byDefault: number) => ({ type: "string", default: String(byDefault) }) as const;
+
+/**
+ * The shipped simulations. Each broken version must be found with each seed, with at most two faults. 90 % of the findings must happen on
+ * real processes. Each correct version must pass, and give the same bytes in two processes. A count of 0 leaves a part out.
+ */
+export async function soakShipped(args: string[]): Promise<number> {
+  const options = { seeds: count(20), real: count(20), schedules: count(10_000), twice: count(1_000) };
+  const { values, positionals: only } = parseArgs({ args, allowPositionals: true, options });
+  const [seeds, real, schedules, twice] = [values.seeds, values.real, values.schedules, values.twice].map(Number);
+  let [wrong, replayed, happened] = [0, 0, 0];
+  const report = (isRight: boolean, line: string) => {
+    wrong += Number(!isRight);
+    console.log(`${isRight ? "ok   " : "WRONG"} ${line}`);
+  };
+  for (const { name } of simulationRegistry.filter((one) => only.length === 0 || only.includes(one.name))) {
+    for (let seed = 1; seed <= seeds; seed++) {
+      const result = await harness(["explore", `broken/${name}`, "--seed", String(seed)]);
+      const { schedule, foundAfter, needsExactTiming } = result.counterexample ?? {};
+      const isReal = schedule && seed <= real ? await happensForReal(result) : undefined;
+      replayed += Number(isReal !== undefined);
+      happened += Number(isReal === true);
+      const found = `schedule ${foundAfter}, faults ${schedule?.faults.map((fault) => fault.name)}, marked ${needsExactTiming}, real ${isReal}`;
+      report(schedule !== undefined && schedule.faults.length <= 2, `broken/${name}, seed ${seed}: ${found}`);
+    }
+    if (schedules > 0) {
+      const { status, statusReason, id } = await harness([
+        "explore",
+        name,
+        "--seed",
+        "1",
+        "--schedules",
+        String(schedules),
+      ]);
+      report(status === "passed", `${name}: ${statusReason} (${id})`);
+    }
+    if (twice > 0) {
+      const [first, second] = [await hashOfSchedules(name, twice), await hashOfSchedules(name, twice)];
+      report(first === second, `${name}: ${twice} schedules in two processes: ${first}, ${second}`);
+    }
+  }
+  if (replayed > 0)
+    report(happened >= 0.9 * replayed, `${happened} of ${replayed} findings happened on real processes`);
+  return wrong > 0 ? 1 : 0;
+}
+
+/** A hash of every command, reply and output of the first schedules of a search, with their times. It is the same on every machine. */
+async function hashOfSchedules(name: string, schedules: number): Promise<string> {
+  const child = fork(resolve("dist/harness/simulation/virtual/entry.js"), { serialization: "advanced", execArgv: [] });
+  const channel = new Channel(childProcessPort(child, "The simulation"), { pulse() {} });
+  const simulation = { file: resolve(`dist/workloads/simulations/${name}/${name}.sim.ts`), member: "default" };
+  try {
+    const { commands, times } = await channel.call("run", simulation, {
+      schedule: { seed: 1, faults: [] },
+      keeps: "commands",
+    });
+    const strategy = new Strategy(1, commands, variantsOf(COMMAND_FAULTS, lengthsOf(times)));
+    const hash = createHash("sha256");
+    for (let number = 0; number < schedules; number++) {
+      const schedule = strategy.next();
+      const run = await channel.call("run", simulation, { schedule, keeps: "timeline" });
+      strategy.learn(schedule, run.commands);
+      hash.update(run.timeline.hashes.join());
+    }
+    return hash.digest("hex").slice(0, 16);
+  } finally {
+    child.kill("SIGKILL");
+  }
+}
