@@ -57,6 +57,8 @@ const convergeFailureSchema = z.object({
   comparedWith: z.int().optional(),
   expected: z.string(),
   actual: z.string(),
+  /** What a new replica shows. */
+  valueAtStart: z.string().optional(),
   /** What each region shows at the time of the failure. */
   values: z.array(z.string()).optional(),
   replay: z.string(),

@@ -86,7 +86,10 @@ function replicasSentence({ crdt, failure }: Example): string {
 
 /** What happened in the faulty step of an example, and what was expected instead. */
 export function exampleSentence(
-  failure: Pick<ConvergeFailure, "oracle" | "steps" | "failedAt" | "expected" | "actual" | "region" | "comparedWith">,
+  failure: Pick<
+    ConvergeFailure,
+    "oracle" | "steps" | "failedAt" | "expected" | "actual" | "region" | "comparedWith" | "valueAtStart"
+  >,
   regionIds: readonly string[],
 ): string {
   const { oracle, steps, failedAt, expected, actual } = failure;
@@ -96,7 +99,7 @@ export function exampleSentence(
   if (step === undefined) return `${endText(failure, regionIds)}. ${values}`;
   if (oracle === "CRASH" || oracle === REFUSED)
     return `When ${visible(step.text, 200)}, ${visible(actual, 200)}. Expected: ${visible(expected, 200)}.`;
-  const change = changesOfStep({ steps }, failedAt).find(({ place }) => place !== "" && expected.startsWith(place));
+  const change = changesOfStep(failure, failedAt).find(({ place }) => place !== "" && expected.startsWith(place));
   const changed =
     change === undefined
       ? ""
@@ -119,13 +122,16 @@ export function endText(
 }
 
 /** The differences between the values of a replica before and after one of its steps. */
-export function changesOfStep({ steps }: Pick<ConvergeFailure, "steps">, index: number): Change[] {
+export function changesOfStep(
+  { steps, valueAtStart }: Pick<ConvergeFailure, "steps" | "valueAtStart">,
+  index: number,
+): Change[] {
   const step = steps[index];
   if (step?.value === undefined) return [];
   const before = steps.slice(0, index).findLast(({ region, value }) => region === step.region && value !== undefined);
-  const changes = changesBetween(before?.value, step.value);
-  if (before !== undefined || step.kind !== "operation") return changes;
-  // The value before the first step is not stored. So the empty fields look as if the operation had changed them.
+  const changes = changesBetween(before?.value ?? valueAtStart, step.value);
+  if (before !== undefined || valueAtStart !== undefined || step.kind !== "operation") return changes;
+  // Version 0.1 did not store the value before the first step. So the empty fields look as if the operation had changed them.
   const named = changes.filter(({ place }) => step.text.includes(` ${place}`));
   return named.length > 0 ? named : changes;
 }

@@ -109,6 +109,12 @@ const PUSHES = 4;
 
 type OperationStep = Extract<RecordedStep, { event: "operation" }>;
 
+/** Steps that a value may not survive, and their name in a warning. */
+interface Way {
+  where: string;
+  steps: RecordedStep[];
+}
+
 interface Outcome {
   failure: Failure | undefined;
   /** The code with which the last operation was refused. */
@@ -132,7 +138,7 @@ class Probe {
     const registers = this.adapter.fields.filter(isRegister);
     const deletions = registers
       .filter(({ deletable }) => deletable !== false)
-      .map((field) => [...write(field, 0), operation(field, { kind: "delete" })]);
+      .map((field) => [...write(field, 1), operation(field, { kind: "delete" })]);
     for (const steps of [[{ event: "restart", region: WRITER } as const], ...deletions]) {
       for (;;) {
         const { failure } = await this.run(steps);
@@ -156,10 +162,10 @@ class Probe {
     ];
     const pushes: RecordedStep[] = [];
     for (let push = 0; push < PUSHES && fields[0] !== undefined; push++) {
-      pushes.push(...write(fields[0], push), ...transfer(WRITER, FIRST, encoding, push));
+      pushes.push(...write(fields[0], push + 1), ...transfer(WRITER, FIRST, encoding, push));
       for (const ending of endings) {
         const steps = [...pushes, ...ending];
-        if ((await this.run(steps)).failure === undefined) continue;
+        if (await this.passes(steps)) continue;
         const late = { ...this.traits, writesLate: true as const };
         if ((await this.run(steps, late, false)).failure !== undefined) continue;
         this.traits = late;
@@ -170,7 +176,7 @@ class Probe {
   }
 
   async findUnsupported(field: Field): Promise<Unsupported[]> {
-    const first = write(field, 0);
+    const first = write(field, 1);
     const { failure, refusal } = await this.run(first);
     if (first.length === 0 || failure !== undefined || refusal !== undefined) return [];
     if (isRegister(field)) {
@@ -193,8 +199,8 @@ class Probe {
     declared: boolean | undefined,
     step: Partial<OperationStep>,
   ): Promise<Unsupported[]> {
-    if (declared !== undefined || (await this.run([...write(field, 0), ...write(field, 1)])).failure) return [];
-    const { failure, refusal, hadEffect } = await this.run([...write(field, 0), operation(field, step)]);
+    if (declared !== undefined || !(await this.passes([...write(field, 1), ...write(field, 2)]))) return [];
+    const { failure, refusal, hadEffect } = await this.run([...write(field, 1), operation(field, step)]);
     const found = { field: field.name, kind };
     if (failure?.thrown) return [{ ...found, how: failure.actual }];
     if (refusal !== undefined) return [{ ...found, how: `refused with ${refusal}`, isRefused: true }];
@@ -202,21 +208,39 @@ class Probe {
   }
 
   private async findValues(field: Field): Promise<Unsupported[]> {
-    const ways: { where: string; steps: RecordedStep[] }[] = [];
+    const ways: Way[] = [];
     for (const way of this.waysOut()) {
-      if ((await this.run([...write(field, 0), ...way.steps])).failure === undefined) ways.push(way);
+      if (await this.passes([...write(field, 1), ...way.steps])) ways.push(way);
     }
+    // A type can mistake one value for another, such as -0 for 0, and skip the write.
+    const others = (await this.passes([...write(field, 1), ...write(field, 0), ...write(field, 1)]))
+      ? write(field, 0)
+      : [];
     const found: Unsupported[] = [];
     for (const [index, value] of DEFAULT_VALUES.entries()) {
       const set = operation(field, { kind: "set", value: storeValue(value) });
-      for (const { where, steps } of [{ where: "", steps: [] }, ...(isBeyondJson(value) ? ways : [])]) {
-        const { failure } = await this.run([set, ...steps]);
-        if (failure === undefined) continue;
-        found.push({ field: field.name, kind: "value", index, how: `${howOf(failure)}${where}` });
-        break;
-      }
+      const overwrites = others.map((other) => ({
+        where: " when it replaces a similar value",
+        steps: [other, set, other],
+      }));
+      const leaves = isBeyondJson(value) ? ways.map(({ where, steps }) => ({ where, steps: [set, ...steps] })) : [];
+      const how = await this.firstFailure([{ where: "", steps: [set] }, ...overwrites, ...leaves]);
+      if (how !== undefined) found.push({ field: field.name, kind: "value", index, how });
+      else if (others.length > 0) others.push(set);
     }
     return found;
+  }
+
+  private async firstFailure(ways: readonly Way[]): Promise<string | undefined> {
+    for (const { where, steps } of ways) {
+      const { failure } = await this.run(steps);
+      if (failure !== undefined) return `${howOf(failure)}${where}`;
+    }
+    return undefined;
+  }
+
+  private async passes(steps: RecordedStep[]): Promise<boolean> {
+    return (await this.run(steps)).failure === undefined;
   }
 
   private async findElements(field: Field): Promise<Unsupported[]> {
@@ -229,7 +253,7 @@ class Probe {
   }
 
   /** Each way on which a value leaves the writer: its save, and its messages. */
-  private *waysOut(): Iterable<{ where: string; steps: RecordedStep[] }> {
+  private *waysOut(): Iterable<Way> {
     const { encodings, codec, server } = this.adapter;
     yield { where: " after a restart", steps: [{ event: "restart", region: WRITER }] };
     for (const { name, kind } of encodings) {
@@ -276,14 +300,13 @@ const operation = (field: Field, step: Partial<OperationStep>): OperationStep =>
   ...step,
 });
 
-/** The plainest operation of a field. None if its value cannot be recorded. */
+/** The plainest operation of a field. None if its value cannot be recorded. Most probes avoid number 0, which a type may mistake for nothing. */
 function write(field: Field, number: number): OperationStep[] {
   if (field.type === "set") return [operation(field, { kind: "add", element: elementOf(field) })];
   if (field.type.endsWith("counter")) return [operation(field, { kind: "increment", amount: 1 })];
   const kind = isRegister(field) ? "set" : field.type === "unique" ? "claim" : "insert";
   try {
-    // Number 0 is left out: a type that mistakes 0 for nothing should still be probed.
-    return [operation(field, { kind, value: storeValue(valueNumber(field, number + 1)) })];
+    return [operation(field, { kind, value: storeValue(valueNumber(field, number)) })];
   } catch (error) {
     if (error instanceof UnstorableValue) return [];
     throw error;

@@ -60,6 +60,24 @@ const clockNotSaved: Rule = ({ oracle, steps, failedAt }) =>
     fix: "Save the last stamp, and let load() continue from it.",
   };
 
+/** One write and a clock step: there is no rival whose stamp could explain the loss. */
+const lostAfterClockStep: Rule = ({ oracle, steps, failedAt }, needed) => {
+  const kinds = needed.map(({ kind }) => kind);
+  const isAlone = kinds.filter((kind) => kind === "operation").length === 1 && kinds.includes("clock");
+  if (!isAlone || (oracle !== "LOST-UPDATE" && oracle !== "ADD-LOST")) return undefined;
+  if (steps[failedAt]?.kind === "restart") {
+    return { cause: "load() drops the write, but only after a wall clock has stepped.", fix: TAKE_SAVED_STAMP };
+  }
+  return (
+    steps[failedAt]?.kind === "deliver" && {
+      cause: "receive() accepts the message and drops its write, but only after a wall clock has stepped.",
+      fix: 'If this is a drift guard, let receive() return "CLOCK_DRIFT", so that the message is sent again.',
+    }
+  );
+};
+
+const TAKE_SAVED_STAMP = "Take over the saved stamp as it is. A drift guard is for the stamps of other replicas.";
+
 const changedByRestart: Rule = ({ oracle, steps, failedAt }, needed) => {
   const restarts = [steps[failedAt], ...needed].some((step) => step?.kind === "restart");
   if (!restarts && oracle !== "LIVE-RELOAD") return undefined;
@@ -127,6 +145,7 @@ const RULES: readonly Rule[] = [
   earlyAcknowledgement,
   clockNotSaved,
   undeclaredDefault,
+  lostAfterClockStep,
   changedByRestart,
   cutTo32Bits,
   withoutMerge,
@@ -139,7 +158,7 @@ const loadAfterClockStep: Rule = ({ actual }, needed) =>
   actual.startsWith("load() threw") &&
   needed.some(({ kind }) => kind === "clock") && {
     cause: "load() throws only after a wall clock has stepped.",
-    fix: "Take over the saved stamp as it is. A drift guard is for the stamps of other replicas.",
+    fix: TAKE_SAVED_STAMP,
   };
 
 const undeclaredGuard: Rule = ({ actual }, needed) =>

@@ -111,7 +111,7 @@ interface Described {
 type Run = (runner: Runner, watcher: Watcher) => Awaitable<Failure | undefined>;
 
 function* describe(runner: Runner, run: Run, described: Described): Task<Counterexample> {
-  const { steps, recorded, failure, failedAt, values } = yield* trace(runner, run, described);
+  const { steps, recorded, failure, failedAt, values, valueAtStart } = yield* trace(runner, run, described);
   const field = runner.world.adapter.fields.find(({ name }) => name === failure?.about);
   const recording = recorded && { ...recordingOf(runner, described), steps: recorded };
   return {
@@ -127,6 +127,7 @@ function* describe(runner: Runner, run: Run, described: Described): Task<Counter
     expected: failure?.expected ?? "",
     actual: failure?.thrown ? `${yield* throwerOf(runner, run)}${failure.actual}` : (failure?.actual ?? ""),
     values,
+    valueAtStart,
     recording,
   };
 }
@@ -300,6 +301,7 @@ interface Trace {
   failedAt: number;
   /** What every region shows at the moment of the failure, or at the end. */
   values: string[];
+  valueAtStart: string | undefined;
 }
 
 /** Runs a schedule and writes down every step that it takes, up to its failure. */
@@ -311,10 +313,14 @@ function* trace(runner: Runner, run: Run, { events, kindOf }: Described): Task<T
     steps.push(describeStep(world, kindOf(event), didSomething));
     if (didSomething) recorded = withStep(recorded, world, kindOf(event));
   };
+  let valueAtStart: string | undefined;
   const final = new FinalSteps(world);
   const failure = yield* wait(
     run(runner, {
-      before: (event) => event === events && final.begin(world.cuts > 0 || steps.some(({ kind }) => kind === "clock")),
+      before(event) {
+        if (event === 0) valueAtStart = shownBy(world.regions[0]!.replica);
+        if (event === events) final.begin(world.cuts > 0 || steps.some(({ kind }) => kind === "clock"));
+      },
       after: note,
       finish: final,
     }),
@@ -324,7 +330,7 @@ function* trace(runner: Runner, run: Run, { events, kindOf }: Described): Task<T
   const ending = final.stepsFor(failure);
   const failedAt = failure !== undefined && failure.event < events ? failure.event : steps.length + ending.failedAt;
   const values = world.regions.map((region) => shownBy(region.replica));
-  return { steps: [...steps, ...ending.steps], recorded, failure, failedAt, values };
+  return { steps: [...steps, ...ending.steps], recorded, failure, failedAt, values, valueAtStart };
 }
 
 /** Appends the step in `world.action`. Undefined: this step or an earlier step cannot be stored. */

@@ -34,6 +34,16 @@ describe("values", () => {
     expect(warnings[0]).toContain("null (threw TypeError: only primitives), [] (threw");
   });
 
+  test("that a replica mistakes for the present one are warnings", async () => {
+    const replica = (correct) => ({
+      apply: (operation) =>
+        operation.value === 0 && correct.value().title === 0 ? undefined : correct.apply(operation),
+      stamp: undefined,
+    });
+    const { warnings } = await search(register({ replica }), 1);
+    expect(warnings[0]).toMatch(/^title does not support -0 \(shows 0 when it replaces a similar value\)\./);
+  });
+
   test("of JSON that only a message loses are failures: the replicas diverge", async () => {
     const replica = (correct) => ({
       export: () => (correct.value().title === "" ? { ...correct.export(), cell: undefined } : correct.export()),

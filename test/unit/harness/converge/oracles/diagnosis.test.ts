@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { diagnose } from "../../../../../harness/converge/oracles/diagnosis.ts";
+import { replayRecording } from "../../../../../harness/converge/search/counterexample.ts";
 import { counterValue, pnCounterType } from "../../../../../workloads/crdts/types/pn-counter.ts";
 import { pureAdapter } from "../../../../../workloads/crdts/types/pure-adapter.ts";
 import { register } from "../../../../fixtures/converge/register.mjs";
@@ -42,6 +43,21 @@ test("a load that runs the saved stamp through the drift guard", async () => {
 
 test("a guard that throws, and is not declared", async () => {
   expect(await causeOf(register({ declared: { hlc: undefined } }))).toMatch(/only after a wall clock has stepped/);
+});
+
+test("a guard that drops a message without saying so", async () => {
+  const replica = (correct, { clock }) => ({
+    receive: (message) => (message.time.l - clock.now() > 60_000 ? undefined : correct.receive(message)),
+  });
+  const adapter = register({ replica, declared: { hlc: undefined } });
+  const steps = [
+    { event: "operation", region: "fra", kind: "set", field: "title", value: 1 },
+    { event: "clock", region: "cai", ms: -120_000 },
+    { event: "send", region: "fra", to: "cai", encoding: "state", message: 0 },
+    { event: "deliver", message: 0 },
+  ];
+  const failure = replayRecording(adapter, { regions: 2, cells: [], finish: 0, random: 0, steps });
+  expect(diagnose(failure).fix).toContain('return "CLOCK_DRIFT"');
 });
 
 test("a default that is not declared", async () => {
