@@ -13,13 +13,13 @@ import { asItems, asPairs, NOTHING, pathUp, readGroup, readView, unexpectedKey }
 export function judge(world: World, region: Region): boolean {
   const { truth } = world;
   const { index } = region;
-  const view = refusePromise(region.replica.value(), "value", world.adapter);
+  const view = region.replica.value();
   const learnt = truth.learnt[index]!;
   // If an immutable view is the same object as at the last check, and the region has learnt nothing, the view is still right.
   const trusting = world.immutable && !world.deep;
   if (trusting && view === region.view && learnt === region.judgedAt) return true;
   const before = region.view;
-  region.view = view;
+  region.view = refusePromise(view, "value", world.adapter);
   region.judgedAt = learnt;
   if (typeof view !== "object" || view === null || view instanceof Map) {
     world.fail("CRASH", index, "value() returns an object with a property per field", `value() returned ${show(view)}`);
@@ -31,20 +31,28 @@ export function judge(world: World, region: Region): boolean {
   }
   const { fields } = world.pool;
   for (let at = 0; at < fields.length; at++) {
-    const { name, groups, isMap } = fields[at]!;
-    const shown = (view as Record<string, unknown>)[name];
+    const field = fields[at]!;
+    const shown = (view as Record<string, unknown>)[field.name];
     const learntHere = truth.learntOf[index * truth.fields + at]!;
     const isObject = typeof shown === "object" && shown !== null;
     if (trusting && isObject && shown === region.shownFields[at] && learntHere === region.judgedFields[at]) continue;
     region.shownFields[at] = shown;
     region.judgedFields[at] = learntHere;
-    for (let place = 0; place < groups.length; place++) {
-      const group = groups[place]!;
-      if (!isRight(world, index, group, readGroup(view, shown, group))) return false;
-    }
-    if (isMap && !judgeMapKeys(world, index, fields[at]!, shown)) return false;
+    if (!judgeField(world, index, field, view, shown)) return false;
   }
   return true;
+}
+
+function judgeField(world: World, region: number, field: FieldGroups, view: object, shown: unknown): boolean {
+  const { groups, isMap } = field;
+  let present = 0;
+  for (let place = 0; place < groups.length; place++) {
+    const group = groups[place]!;
+    const value = readGroup(view, shown, group);
+    if (value !== ABSENT) present++;
+    if (!isRight(world, region, group, value)) return false;
+  }
+  return !isMap || (shown instanceof Map && shown.size === present) || judgeMapKeys(world, region, field, shown);
 }
 
 /**
@@ -91,6 +99,10 @@ function vanishedFrom(world: World, region: number, group: Group, before: unknow
 function isRight(world: World, region: number, group: Group, shown: unknown): boolean {
   if (world.undos > 0 && isOpenAfterUndo(world, group)) return true;
   if (!world.hasGaps || world.partial) return judgeGroup(world, region, group, shown);
+  return judgeWithOpen(world, region, group, shown);
+}
+
+function judgeWithOpen(world: World, region: number, group: Group, shown: unknown): boolean {
   world.supposes = true;
   try {
     if (judgeGroup(world, region, group, shown) || followsFromMore(world, region, group, shown)) return true;

@@ -191,7 +191,10 @@ export class Generator {
   private endWith(end: number, events: readonly (readonly number[])[]): void {
     const start = end - events.length * STRIDE;
     if (start < HEADER) return;
-    for (let at = 0; at < events.length; at++) this.buffer.set(events[at]!, start + at * STRIDE);
+    for (let at = 0; at < events.length; at++) {
+      const event = events[at]!;
+      for (let part = 0; part < event.length; part++) this.buffer[start + at * STRIDE + part] = event[part]!;
+    }
   }
 
   /**

@@ -34,7 +34,8 @@ export function* finish(world: World, stepTierOnly: boolean, skipsExchange: bool
   if (world.failure !== undefined) return;
   if (!stepTierOnly && !judgeEnd(world, "before the exchange")) return;
   if ((world.deep && !(yield* judgeLaws(world))) || skipsExchange) return;
-  yield* exchangeUntilAllKnow(world);
+  yield* exchange(world, 1);
+  if (world.hasServer || world.buffered) yield* exchangeUntilAllKnow(world);
   if (world.failure !== undefined || !judgeAll(world) || !judgeEnd(world, "after the exchange")) return;
   if (
     stepTierOnly ||
@@ -51,7 +52,7 @@ export function* finish(world: World, stepTierOnly: boolean, skipsExchange: bool
 }
 
 function heal(world: World): void {
-  world.cut.fill(0);
+  if (world.cuts > 0) world.cut.fill(0);
   world.cuts = 0;
 }
 
@@ -87,7 +88,6 @@ function merge(world: World, region: Region, message: number): Awaitable<void> {
  * get it.
  */
 function* exchangeUntilAllKnow(world: World): Task<void> {
-  yield* exchange(world, 1);
   for (let round = 1; world.hasServer && round < SERVER_ROUNDS && world.failure === undefined; round++) {
     world.isServerComplete = true;
     yield* exchange(world, 1);
@@ -106,7 +106,15 @@ function* exchangeUntilAllKnow(world: World): Task<void> {
 function judgeAll(world: World): boolean {
   // `needsLateRound` has replaced the views without judging them.
   if (world.writesLate) for (const region of world.regions) region.judgeAnew();
-  for (const region of world.regions) if (!judge(world, region)) return false;
+  const { regions, truth, immutable, hasGaps, deep } = world;
+  const first = regions[0]!;
+  // A replica that knows and shows the same as the first one is right too. Sharing its view spares the comparison at the end.
+  const isAlike = immutable && !hasGaps && !deep && truth.isKnownAlike();
+  for (let index = 0; index < regions.length; index++) {
+    const region = regions[index]!;
+    if (isAlike && index > 0 && same(region.replica.value(), first.view)) region.view = first.view;
+    else if (!judge(world, region)) return false;
+  }
   return true;
 }
 

@@ -145,14 +145,18 @@ async function readOthersAgain(refusal: string | undefined, { regions, learnedPa
   return refusal;
 }
 
+function changedProperty(original: Operation, given: Operation): keyof Operation | undefined {
+  for (const key in given) if (!Object.is(given[key as never], original[key as never])) return key as keyof Operation;
+  return undefined;
+}
+
 /** INPUT-MUTATED: the replica changed the operation. */
 function* applyAndCompare(world: World, region: Region, operation: Operation): Task<string | undefined> {
   const given = copyOf(operation);
-  const before = fingerprint(operation);
+  const before = fingerprint(operation.value);
   const refusal = yield* wait(applyTo(world, region, given));
-  if (fingerprint(given) !== before) {
-    const name =
-      (Object.keys(given) as (keyof Operation)[]).find((key) => !same(given[key], operation[key])) ?? "value";
+  const name = fingerprint(given.value) === before ? changedProperty(operation, given) : "value";
+  if (name !== undefined) {
     const expected = `apply() leaves the ${name} of its operation at ${show(operation[name])}`;
     world.fail("INPUT-MUTATED", region.index, expected, `apply() changed it to ${show(given[name])}`);
   }

@@ -36,6 +36,7 @@ class Context implements ReplicaContext {
   private readonly environment: ScheduleEnvironment;
   private randomNumbers: Random | undefined;
 
+  /** Which random numbers it gets. Negative for a copy of a replica. */
   private readonly stream: number;
 
   constructor(region: Region, id: string, number: number, stream: number, environment: ScheduleEnvironment) {
@@ -70,7 +71,8 @@ class Context implements ReplicaContext {
   }
 
   learned(region: number): void {
-    this.environment.learned(this.index, region);
+    // What a copy reads, its original does not know.
+    if (this.stream > 0) this.environment.learned(this.index, region);
   }
 }
 
@@ -192,15 +194,7 @@ export class Region {
 
   /** A context for copies of the replica. They have the same id, but random numbers of their own, so the original is not disturbed. */
   contextForCopies(environment: ScheduleEnvironment): ReplicaContext {
-    const apart: ScheduleEnvironment = {
-      reaches: (region, other) => environment.reaches(region, other),
-      learned: () => {},
-      get sharedService() {
-        return environment.sharedService;
-      },
-      randomSeed: environment.randomSeed,
-    };
-    return new Context(this, this.id, this.context.number, -this.context.number, apart);
+    return new Context(this, this.id, this.context.number, -this.context.number, environment);
   }
 }
 

@@ -319,8 +319,11 @@ export class Truth {
     const { words } = this;
     this.learnt[region]!++;
     for (let field = 0; field < this.fields; field++) this.learntOf[region * this.fields + field]!++;
-    for (const masks of [this.known, this.received, this.dominated, this.possible]) {
-      masks.fill(0, region * words, (region + 1) * words);
+    for (let at = region * words; at < (region + 1) * words; at++) {
+      this.known[at] = 0;
+      this.received[at] = 0;
+      this.dominated[at] = 0;
+      this.possible[at] = 0;
     }
     this.sums.fill(0, region * this.cells, (region + 1) * this.cells);
   }
@@ -331,7 +334,12 @@ export class Truth {
    */
   knowledgeOf(region: number, pending: boolean): Knowledge {
     const { words, known, received, possible } = this;
-    const of = (masks: Int32Array) => masks.slice(region * words, (region + 1) * words);
+    // Plain arrays: making a typed one takes as long as a whole event.
+    const of = (masks: Int32Array) => {
+      const mask: number[] = [];
+      for (let word = 0; word < words; word++) mask.push(masks[region * words + word]!);
+      return mask;
+    };
     return { known: of(known), received: of(pending ? received : known), possible: of(possible) };
   }
 
@@ -340,15 +348,15 @@ export class Truth {
     const { words } = this;
     const forgot = !this.coveredBy(known, region);
     this.forget(region);
-    this.learn(region, known, 0);
     for (let word = 0; word < words; word++) {
+      if (known[word] !== 0) this.learnWord(region, word, known[word]!);
       this.received[region * words + word] = received[word]!;
       this.possible[region * words + word] = possible[word]!;
     }
     return forgot;
   }
 
-  private coveredBy(mask: Int32Array, region: number): boolean {
+  private coveredBy(mask: ArrayLike<number>, region: number): boolean {
     const { words, known } = this;
     for (let word = 0; word < words; word++) if ((known[region * words + word]! & ~mask[word]!) !== 0) return false;
     return true;
@@ -571,9 +579,9 @@ export class Truth {
 
 /** What one region knows: masks of operations, see `Truth`. */
 export interface Knowledge {
-  readonly known: Int32Array;
-  readonly received: Int32Array;
-  readonly possible: Int32Array;
+  readonly known: readonly number[];
+  readonly received: readonly number[];
+  readonly possible: readonly number[];
 }
 
 /** Remembers the order of list items. Two items must never change their order. */

@@ -265,7 +265,7 @@ export class World implements ScheduleEnvironment {
     this.truth.begin(operations, this.pool.cellFields);
     this.mail.begin(this.truth.words);
     this.lists?.begin(this.truth.words, operations);
-    this.cut.fill(0);
+    if (this.cuts > 0) this.cut.fill(0);
     this.cuts = 0;
     if (this.usesVersions) {
       this.peerVersion.fill(undefined);
@@ -281,8 +281,9 @@ export class World implements ScheduleEnvironment {
     this.replicaNumber = 0;
     this.service = undefined;
     this.isCoordinated = false;
-    this.learnedPairs.length = 0;
-    this.typed.length = 0;
+    // Setting a length is slow, and these lists are mostly empty.
+    if (this.learnedPairs.length > 0) this.learnedPairs.length = 0;
+    if (this.typed.length > 0) this.typed.length = 0;
     for (const region of this.regions) region.begin(startMs);
   }
 
