@@ -18,6 +18,8 @@ import type { Field, Operation } from "./crdt-fields.ts";
 export interface CrdtAdapter<Message = unknown, Saved = unknown, Version = unknown> {
   /** The name in results. */
   name: string;
+  /** For readers of the code. No report shows it. */
+  summary?: string;
   /** The other regions that a write waits for, as a phrase for reports. Absent: writes do not wait. */
   writesWaitFor?: string;
   style: "immutable" | "mutable";
@@ -259,6 +261,8 @@ export interface ReplicaContext<Saved = unknown> {
   reaches(region: number): boolean;
   /** An object that all replicas of a schedule share. With it, a type can have a service outside the regions, such as a leader. */
   readonly sharedService: Map<string, unknown>;
+  /** @deprecated The former name of `sharedService`. */
+  readonly world?: Map<string, unknown>;
   /**
    * For types whose replicas read each other directly, without messages. Call it when this replica has read the whole state of the region with
    * this number, before it does the operation that uses this state.
@@ -268,6 +272,8 @@ export interface ReplicaContext<Saved = unknown> {
 
 export interface OwnOperation {
   name: string;
+  /** For readers of the code. No report shows it. */
+  summary?: string;
   /** The possible values of `Operation.value`. Default: [undefined]. */
   arguments?: readonly unknown[];
 }

@@ -1,6 +1,10 @@
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { fork } from "node:child_process";
+import { once } from "node:events";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { basename, join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { execa } from "execa";
 
 /** These tests know a package only as its users do: by what its package.json names. */
 
@@ -21,6 +25,43 @@ export function linkPackage(root: string, project: string): void {
   mkdirSync(join(project, "node_modules"), { recursive: true });
   writeFileSync(join(project, "package.json"), '{ "type": "module" }\n');
   symlinkSync(root, join(project, "node_modules/holdfast"));
-  for (const name of ["ioredis", "vitest", "@types"])
+  for (const name of ["ioredis", "vitest", "zod"])
     symlinkSync(join(root, "node_modules", name), join(project, "node_modules", name));
+}
+
+export const releases = readdirSync(RELEASES).flatMap((name) =>
+  name.endsWith(".tar.gz") ? basename(name, ".tar.gz") : [],
+);
+
+/** A new project with the files of a release, and today's package installed. The caller removes it. */
+export async function unpack(release: string): Promise<string> {
+  const project = mkdtempSync(join(tmpdir(), `holdfast-${release}-`));
+  await execa("tar", ["-xzf", join(RELEASES, `${release}.tar.gz`)], { cwd: project });
+  linkPackage(thisPackage, project);
+  return project;
+}
+
+export interface Ended {
+  stdout: string;
+  stderr: string;
+  exitCode: number;
+}
+
+/** The command of a package, for one call after the other in the folder `cwd`. */
+export function openCommand(root: string, cwd: string) {
+  // The place by which `harness compare --run` knows a build of any version.
+  const entry = join(root, "dist/harness/cli/bin.js");
+  const child = fork(fileURLToPath(new URL("command-loop.mjs", import.meta.url)), [entry], { cwd, execArgv: [] });
+  const closed = once(child, "exit");
+  return {
+    async run(...args: string[]): Promise<Ended> {
+      child.send(args);
+      const died = closed.then(() => Promise.reject(new Error(`harness ${args.join(" ")} ended its process`)));
+      return (await Promise.race([once(child, "message"), died]))[0];
+    },
+    async close(): Promise<void> {
+      if (child.connected) child.disconnect();
+      await closed;
+    },
+  };
 }

@@ -2,7 +2,7 @@ import { cpSync, mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync, w
 import { cpus, homedir, hostname, release, tmpdir } from "node:os";
 import { join } from "node:path";
 import { execa } from "execa";
-import { commandOf, linkPackage } from "./package.ts";
+import { commandOf, linkPackage, manifestOf } from "./package.ts";
 
 const shortLoad = ["--workers", "2", "--rate", "4/s", "--duration", "1s", "--rounds", "1", "--seed", "7"];
 const slowJobs = ["--ttl", "200ms", "--visibility", "300ms", "--job-time", "constant(500ms)"];
@@ -59,6 +59,9 @@ export async function recordFiles(root: string, commands: readonly string[], arc
     for (const name of ["harness-results", "node_modules", "package.json", "worker.js", "start.js"])
       rmSync(join(work, name), { recursive: true });
     anonymise(work, root);
+    cpSync(join(root, "dist/types"), join(work, "declarations/dist/types"), { recursive: true });
+    const { type, exports } = manifestOf(root);
+    writeFileSync(join(work, "declarations/package.json"), JSON.stringify({ type, exports }));
     await execa("tar", ["--numeric-owner", "-czf", archive, "."], { cwd: work });
   } finally {
     rmSync(work, { recursive: true, force: true });

@@ -1,4 +1,5 @@
-// jiti test/compatibility/record.ts CHECKOUT COMMIT: records what the release in a built checkout promises to its users.
+// jiti test/compatibility/record.ts CHECKOUT COMMIT: records what the release in a checkout promises to its users.
+// Build it first, with `npm ci && npm run build`.
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { RELEASES, SURFACE } from "./package.ts";

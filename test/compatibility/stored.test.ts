@@ -1,20 +1,20 @@
-import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { basename, join } from "node:path";
+import { cpSync, existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { commandOf, linkPackage, RELEASES, thisPackage } from "./package.ts";
-
-const releases = readdirSync(RELEASES).flatMap((name) => (name.endsWith(".tar.gz") ? basename(name, ".tar.gz") : []));
+import { commandOf, openCommand, releases, thisPackage, unpack } from "./package.ts";
 
 describe.each(releases)("the files of %s", (release) => {
   let cwd = "";
+  let command: ReturnType<typeof openCommand>;
   beforeAll(async () => {
-    cwd = mkdtempSync(join(tmpdir(), "holdfast-"));
-    await execa("tar", ["-xzf", join(RELEASES, `${release}.tar.gz`)], { cwd });
-    linkPackage(thisPackage, cwd);
+    cwd = await unpack(release);
+    command = openCommand(thisPackage, cwd);
   });
-  afterAll(() => rmSync(cwd, { recursive: true, force: true }));
+  afterAll(async () => {
+    await command.close();
+    rmSync(cwd, { recursive: true, force: true });
+  });
 
   const text = (path: string) => readFileSync(join(cwd, path), "utf8");
   const json = (path: string) => JSON.parse(text(path));
@@ -22,7 +22,7 @@ describe.each(releases)("the files of %s", (release) => {
 
   /** A verdict may be corrected, so any verdict will do. A refusal or a crash will not. */
   async function harness(...args: string[]) {
-    const ended = await execa("node", [commandOf(thisPackage), ...args], { cwd, reject: false });
+    const ended = await command.run(...args);
     expect(ended.exitCode, `${args.join(" ")}: ${ended.stderr}`).toBeLessThanOrEqual(2);
     return ended;
   }
@@ -54,8 +54,8 @@ describe.each(releases)("the files of %s", (release) => {
     }
     cpSync(join(cwd, "lock"), join(cwd, "binary"), { recursive: true });
     for (const name of ["history.ndjson", "history.json"]) rmSync(join(cwd, "binary", name));
-    await harness("export", "binary", "--format", "json");
-    expect(json("binary/history.json").events).toMatchObject(eventsIn("lock"));
+    await harness("export", "binary", "--format", "json", "--to", "new/folder");
+    expect(json("new/folder/history.json").events).toMatchObject(eventsIn("lock"));
   });
 
   test("check finds in the histories what the release found", async () => {
@@ -71,10 +71,110 @@ describe.each(releases)("the files of %s", (release) => {
     // A plan names built-in workloads by their place in the package that wrote it.
     const withoutPaths = JSON.parse(text("lock/plan.json"), (key, value) => (key === "path" ? undefined : value));
     expect(json("harness-results/latest/plan.json")).toMatchObject(withoutPaths);
+    for (const file of stored("explore/defect-1.json"))
+      expect((await resultOf("replay", file, "--virtual")).status).toBe("failed");
   });
 
   test("compare takes stored results", async () => {
     expect((await resultOf("compare", "lock", "lock")).kind).toBe("compare");
+  });
+
+  test("a default convergence result compares with one of today, without --force", async () => {
+    await harness("converge", "--schedules", "20", "--seed", "7", "--threads", "1", "--reporter", "terminal");
+    // Results of two major versions of Node never compare.
+    const old = json("converge-default/result.json");
+    writeFileSync(
+      join(cwd, "base.json"),
+      JSON.stringify({ ...old, environment: { ...old.environment, node: process.version } }),
+    );
+    expect(await resultOf("compare", "base.json", "latest")).toMatchObject({ comparable: true, findings: [] });
+  });
+
+  test("a seed gives the same schedules, or its generator is refused by name", async () => {
+    const { exitCode, stdout, stderr } = await command.run("replay", "converge", "--json");
+    const [old] = json("converge/result.json").crdts;
+    if (json(`converge/${old.failures[0].file}`).schema === "harness.counterexample/1") {
+      expect([exitCode, stderr]).toEqual([64, expect.stringContaining("schedule generator 1")]);
+      return;
+    }
+    const { crdts, generator } = JSON.parse(stdout);
+    expect(generator).toBe(2);
+    expect(crdts[0]).toMatchObject({ events: old.events, histogram: old.histogram, failed: old.failed });
+  });
+
+  test("merge joins the shards of a campaign, with their counterexamples", async () => {
+    const { crdts } = await resultOf("merge", "converge-1", "converge-2");
+    const files = (crdt) => crdt.failures.map(({ file }) => file);
+    const ofShards = ["converge-1", "converge-2"].flatMap((shard) => files(json(`${shard}/result.json`).crdts[0]));
+    expect(crdts[0].schedules).toBe(4);
+    expect(files(crdts[0]).sort()).toEqual(ofShards.sort());
+    for (const file of ofShards) expect(json(`harness-results/latest/${file}`).crdt.name).toBe("row-lww");
+  });
+
+  test("every counterexample fails again, by the same oracle and the same steps", async () => {
+    const [{ failures }] = json("converge/result.json").crdts;
+    const program = `import { replay } from "holdfast";
+      for (const file of process.argv.slice(1))
+        console.log(JSON.stringify((await replay("converge/" + file, { threads: 0 })).failure));`;
+    const { stdout } = await execa(
+      "node",
+      ["--input-type=module", "-e", program, ...failures.map(({ file }) => file)],
+      { cwd },
+    );
+    // The final exchange is no part of the file, and reports may show more of it.
+    const course = ({ oracle, steps, values, eventsAfter }) => ({
+      oracle,
+      values,
+      steps: steps.slice(0, eventsAfter).map(({ kind, region }) => [kind, region]),
+    });
+    expect(stdout.split("\n").map((line) => course(JSON.parse(line)))).toEqual(failures.map(course));
+  });
+
+  test("replay takes a counterexample with its keys in any order, and stores it in the current format", async () => {
+    const [{ file, oracle }] = json("converge/result.json").crdts[0].failures;
+    const reversed = Object.fromEntries(Object.entries(json(`converge/${file}`)).reverse());
+    writeFileSync(join(cwd, "reversed.json"), JSON.stringify(reversed, undefined, 2));
+    expect((await resultOf("replay", "reversed.json")).crdts[0].failed).toEqual({ [oracle]: 1 });
+    expect(json("harness-results/latest/counterexamples/reversed.json")).toMatchObject({
+      schema: "harness.counterexample/2",
+      oracle,
+    });
+  });
+
+  test("emitted tests run, and fail by their finding", async () => {
+    for (const file of stored("explore/defect-1.regression.mjs")) cpSync(join(cwd, file), join(cwd, "defect.test.mjs"));
+    const vitest = join(thisPackage, "node_modules/vitest/vitest.mjs");
+    await execa("node", [vitest, "run", "--maxWorkers", "1", "--reporter", "json", "--outputFile", "tests.json"], {
+      cwd,
+      reject: false,
+    });
+    const messages = json("tests.json").testResults.flatMap((file) =>
+      file.assertionResults.map((one) => one.failureMessages[0]),
+    );
+    const ofReplicas = text("emitted.test.ts")
+      .match(/^test\(/gm)
+      .map(() => expect.stringMatching(/^AssertionError/));
+    const ofLocks = stored("defect.test.mjs").map(() => expect.stringMatching(/FAILED|did not hold/));
+    expect(messages.sort()).toEqual([...ofReplicas, ...ofLocks]);
+  });
+
+  test.runIf(release === "acc76cc")("a replica still finds its shared service in context.world", async () => {
+    const adapter = `import inner from "./init/my-crdt.ts";
+      const { create, ...rest } = inner.createAdapter();
+      export const createAdapter = () => ({ ...rest, create: (context) => context.world.set("leader", 0) && create(context) });`;
+    writeFileSync(join(cwd, "leader.ts"), adapter);
+    const { status } = await resultOf("converge", "--crdt", "./leader.ts", "--schedules", "3", "--threads", "0");
+    expect(status).not.toBe("failed");
+  });
+
+  test("the files of init work: a configuration, which variables override, a lock and a data type", async () => {
+    const config = ["--config", "init/harness.config.ts", "--reporter", "terminal"];
+    const env = { HARNESS_SCHEDULES: "20", HARNESS_THREADS: "0" };
+    const converged = await execa("node", [commandOf(thisPackage), "converge", ...config, "--json"], { cwd, env });
+    expect(JSON.parse(converged.stdout).crdts).toMatchObject([{ name: "my-crdt", schedules: 20, failures: [] }]);
+    // A dry run loads each lock, and makes one of it.
+    const { arms } = await resultOf("lock", ...config, "--dry-run");
+    expect(arms.map(({ name }) => name)).toEqual(expect.arrayContaining(["set-nx", "my-lock"]));
   });
 
   test("merge joins the cells of a matrix", async () => {

@@ -1,8 +1,8 @@
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { execa } from "execa";
-import { commandOf, linkPackage, manifestOf } from "./package.ts";
+import { linkPackage, manifestOf, openCommand } from "./package.ts";
 
 interface JsonSchema {
   properties?: Record<string, JsonSchema>;
@@ -25,12 +25,13 @@ interface Entry {
 /** All that a user can name in a built package, one sorted line for each: `flag lock --workers`. */
 export async function surfaceOf(root: string): Promise<string[]> {
   const cwd = mkdtempSync(join(tmpdir(), "holdfast-"));
-  const harness = async (...args: string[]) => (await execa("node", [commandOf(root), ...args], { cwd })).stdout;
+  const { run, close } = openCommand(root, cwd);
+  const harness = async (...args: string[]) => (await run(...args)).stdout;
   const completions = async (...args: string[]) => (await harness("--complete", ...args)).split("\n").filter(Boolean);
   const lines = Object.keys(manifestOf(root).bin).map((name) => `bin ${name}`);
   try {
     linkPackage(root, cwd);
-    lines.push(...(await exportsOf(root, cwd)));
+    lines.push(...(await exportsOf(root, cwd)), ...variablesOf(root));
     for (const command of (await completions("")).filter((word) => !word.startsWith("-")))
       lines.push(`command ${command}`, ...flagsIn(await harness(command, "--help"), command));
     for (const { name: list } of JSON.parse(await harness("list", "--json")) as Entry[])
@@ -43,9 +44,18 @@ export async function surfaceOf(root: string): Promise<string[]> {
       );
     }
   } finally {
+    await close();
     rmSync(cwd, { recursive: true, force: true });
   }
   return [...new Set(lines)].sort();
+}
+
+/** The reference of the package is made from its options, and a test keeps it current. */
+function variablesOf(root: string): string[] {
+  const reference = readFileSync(join(root, "docs/reference/commands.md"), "utf8");
+  return [...reference.matchAll(/^\| `(--[a-z-]+).*?` \| `(HARNESS_\w+)`/gm)].map(
+    ([, flag, name]) => `variable ${name} ${flag}`,
+  );
 }
 
 /** The flags in a help text, and the words that each takes, such as `--trace auto|on|off`. */

@@ -1,6 +1,6 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { dirname, join } from "node:path";
+import { dirname, join, relative, resolve } from "node:path";
 import { simulationRegistry } from "../../../workloads/simulations/registry.ts";
 import { shippedFolder } from "../../api/simulation/find.ts";
 import { flag, option, shellQuote, text } from "../../core/config/option.ts";
@@ -28,7 +28,7 @@ export const command = defineCommand({
     { command: "init rate-limiter", does: "writes a simulation and its program, to begin your own with" },
   ],
   run({ options: { values }, positionals: [simulation] }, io) {
-    const folder = join(io.cwd, values.dir);
+    const folder = resolve(io.cwd, values.dir);
     const application = applicationCommand(manifestOf(folder));
     for (const { path, does, contents } of simulation ? filesOfSimulation(simulation) : filesFor(application)) {
       const file = join(folder, path);
@@ -48,7 +48,7 @@ export const command = defineCommand({
       io.stdout(`\nThe examples import ${name}, which this package does not name: npm i -D ${source}\n`);
     }
     if (simulation) {
-      const file = shellQuote(`./${join(values.dir, "simulations", simulation, `${simulation}.sim.ts`)}`);
+      const file = shellQuote(`./${relative(io.cwd, join(folder, "simulations", simulation, `${simulation}.sim.ts`))}`);
       io.stdout(`\nNext: npx harness explore ${file}\nIts broken version: npx harness explore ${file}#broken\n`);
       return 0;
     }

@@ -66,6 +66,10 @@ class Context implements ReplicaContext {
     return this.environment.reaches(this.index, region);
   }
 
+  get world(): Map<string, unknown> {
+    return this.sharedService;
+  }
+
   get sharedService(): Map<string, unknown> {
     return this.environment.sharedService;
   }

@@ -1,0 +1,107 @@
+import { existsSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { execa } from "execa";
+import ts from "typescript";
+import { expect, onTestFinished, test } from "vitest";
+import { manifestOf, releases, thisPackage, unpack } from "./package.ts";
+
+/** What users write and hand in. A value of the released type must still fit. */
+const GIVEN =
+  /Options$|Module$|Field$|Outcome$|^(Config|CrdtAdapter|Replica|Encoding|Own\w+|Lock|CreateLock|LockCapabilities|Queue(Consumer|Producer)|Reporter\w*|Check|ComparedSide)$/;
+/** What users get and read. It must still have each field, with its type. A field may have more words than before. */
+const READ =
+  /.Result$|Context$|^(Replayed|LockNode|LockPlan|Operation|OracleFacts|Job|JobExecution|HistoryEvent|Finding)$/;
+
+const options: ts.CompilerOptions = {
+  strict: true,
+  noEmit: true,
+  skipLibCheck: true,
+  module: ts.ModuleKind.NodeNext,
+  target: ts.ScriptTarget.ES2023,
+  lib: ["lib.es2023.d.ts"],
+  types: ["node"],
+  typeRoots: [join(thisPackage, "node_modules/@types")],
+};
+
+const declarationsOf = (root: string, entry: string): string =>
+  join(root, manifestOf(root).exports[entry].import.types);
+
+/** Parsing the declarations of packages takes most of the time, so all programs share them. */
+const host = ts.createCompilerHost(options);
+const parsed = new Map();
+const parse = host.getSourceFile;
+host.getSourceFile = (name, ...rest) => parsed.get(name) ?? parsed.set(name, parse(name, ...rest)).get(name);
+
+/** Users' functions get today's arguments, which READ covers. So only what they return is compared. */
+const HELPERS = `
+type Given<T, Depth extends 0[] = []> = Depth["length"] extends 5 ? unknown
+  : T extends Promise<infer Value> ? Promise<Given<Value, Depth>>
+  : T extends (...args: never[]) => infer Value ? (...args: never[]) => Given<Value, [...Depth, 0]>
+  : T extends object ? { [Key in keyof T]: Given<T[Key], [...Depth, 0]> } : T;
+type Read<T, Depth extends 0[] = []> = Depth["length"] extends 7 ? unknown
+  : T extends string ? string : T extends Function ? Function
+  : T extends object ? { [Key in keyof T]: Read<T[Key], [...Depth, 0]> } : T;
+type Arguments<T> = T extends (...args: infer All) => unknown ? All : unknown;
+type Keys<T> = T extends object ? keyof T : never;`;
+
+/** A program that uses each export of an entry as the release declared it. */
+function programFor(project: string, entry: string): string {
+  const file = declarationsOf(join(project, "declarations"), entry);
+  const program = ts.createProgram([file], options, host);
+  const checker = program.getTypeChecker();
+  const uses = checker
+    .getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(file)))
+    .flatMap((symbol) => {
+      const { name } = symbol;
+      const { flags } = symbol.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol;
+      // A constant that `export type *` lets through is of no use to a program.
+      if (flags & ts.SymbolFlags.Value && /^[A-Z_]+$/.test(name)) return [];
+      if (flags & ts.SymbolFlags.Value)
+        return `const call_${name}: Given<Arguments<typeof Now.${name}>> = {} as Arguments<typeof Old.${name}>;`;
+      const type = name === "Reporter" ? "Reporter<never>" : name;
+      return [
+        `const keys_${name}: Keys<Now.${type}> = null as unknown as Keys<Old.${type}>;`,
+        ...(GIVEN.test(name) ? [`const given_${name}: Given<Now.${type}> = {} as Old.${type};`] : []),
+        ...(READ.test(name) ? [`const read_${name}: Read<Old.${type}> = {} as Now.${type};`] : []),
+      ];
+    });
+  expect(uses.length).toBeGreaterThan(1);
+  return `import type * as Old from "${file.replace(/\.d\.ts$/, ".js")}";
+import * as Now from "${join("holdfast", entry)}";
+${HELPERS}
+${uses.join("\n")}`;
+}
+
+/** Where 7cfd61a0 changed a type of acc76cc, only one of the two can hold. docs/compatibility.md lists these. */
+const CHANGED_BY_7CFD61A0 =
+  /-acc76cc-.* const (\w+_Check|read_Replayed|read_ReplicaContext|keys_ReplayFile|keys_FaultDescription):/;
+
+test("programs that were written against the declarations of a release still compile", async () => {
+  if (!existsSync(declarationsOf(thisPackage, ".")))
+    await execa("node", ["build.mjs", "--types"], { cwd: thisPackage });
+  const files: string[] = [];
+  for (const release of releases) {
+    const project = await unpack(release);
+    onTestFinished(() => rmSync(project, { recursive: true, force: true }));
+    writeFileSync(join(project, "main.ts"), programFor(project, "."));
+    writeFileSync(join(project, "assert.ts"), programFor(project, "./assert"));
+    const own = [
+      "main.ts",
+      "assert.ts",
+      "emitted.test.ts",
+      "init/my-lock.ts",
+      "init/my-crdt.ts",
+      "init/harness.config.ts",
+    ];
+    files.push(...own.map((name) => join(project, name)));
+  }
+  const program = ts.createProgram(files, options, host);
+  const errors = files.flatMap((name) =>
+    program.getSemanticDiagnostics(program.getSourceFile(name)).map(({ file, start, messageText }) => {
+      const line = file.text.split("\n")[file.getLineAndCharacterOfPosition(start).line];
+      const causes = ts.flattenDiagnosticMessageText(messageText, "\n").split("\n");
+      return `${name}: ${line.trim()} ${causes.slice(-2).map((cause) => cause.trim().slice(0, 300))}`;
+    }),
+  );
+  expect(errors.filter((error) => !CHANGED_BY_7CFD61A0.test(error))).toEqual([]);
+});
