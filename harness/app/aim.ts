@@ -85,6 +85,7 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
   const lockedJobs = profile.jobLocks.length > leaders.size;
   /** The locks that faults have taken. Many queues give a job up when it loses its second worker, and no usual incident does that. */
   const hit = new Set<string>();
+  let lastHitNs = 0;
   const noMore = new AbortController();
   const ending = AbortSignal.any([stage.signal, noMore.signal]);
   setMaxListeners(0, ending);
@@ -113,12 +114,7 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
       .flatMap(wordsOf);
     const isDone = ({ key }: LiveHold) =>
       live.grantedNs(key) > sinceNs &&
-      (leaders.has(lockName(key))
-        ? live.workedNs() > live.grantedNs(key)
-        : !live.holds().some((hold) => hold.key === key && hold.sinceNs <= firstGrantNs(key)));
-    const firstGrants = new Map<string, number>();
-    const firstGrantNs = (key: string) =>
-      firstGrants.get(key) ?? firstGrants.set(key, live.grantedNs(key)).get(key) ?? 0;
+      (leaders.has(lockName(key)) ? live.workedNs() > live.grantedNs(key) : live.releasedNs(key) > sinceNs);
     const isOver = () =>
       holds.length > 0
         ? holds.every(isDone)
@@ -185,7 +181,7 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
     });
     try {
       const limitNs =
-        (AIM_LIMIT_MS * slowdown() + 2 * profile.paceMs + (leaders.size > 0 ? profile.timeoutsMs : 0)) * 1e6;
+        (AIM_LIMIT_MS + 2 * stage.startupMs + 2 * profile.paceMs + (leaders.size > 0 ? profile.timeoutsMs : 0)) * 1e6;
       for (let freeNs = journal.now(); waiting.length > 0 && !ending.aborted; ) {
         if (journal.now() - Math.max(freeNs, lastHitNs) > limitNs) break;
         await sleepUnlessAborted(STEP_MS, ending);
@@ -196,9 +192,7 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
         const aim = isFree ? waiting.find((each) => fits(each, held, holds, heldSinceNs)) : undefined;
         if (aim) {
           waiting.splice(waiting.indexOf(aim), 1);
-          const firing = fire(aim);
-          firings.push(firing);
-          const { over } = await firing;
+          const { over } = await fire(aim);
           lastHitNs = journal.now();
           await replies.open();
           await Promise.race([
@@ -215,8 +209,6 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
     }
   }
 
-  let lastHitNs = 0;
-  const firings: Promise<Injected>[] = [];
   const gates = workers.all.map((_, index) => gate(stage, index + 1, "replies"));
   const closedNs = await Promise.all(gates.map((each) => each.close()));
   const watching = Promise.all(gates.map((each, index) => watch(index + 1, each, closedNs[index] ?? 0)));
@@ -231,7 +223,7 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
     () => noMore.abort(),
     () => {},
   );
-  const fired = watching.finally(() => noMore.abort()).then(() => firings.length);
+  const fired = watching.finally(() => noMore.abort()).then(() => injected.length);
   const over = fired.then(async () => void (await Promise.all(injected)));
   over.catch(() => {});
   return { fired, over };

@@ -66,12 +66,11 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
 }
 
 /** What broke, or else what could not be tested, or else what the pass stands on. */
-function reasonOf(plan: AppPlan, { properties, jobs, outcomes }: AppJudgement): string {
+function reasonOf(plan: AppPlan, { properties, findings, jobs, outcomes }: AppJudgement): string {
   if (properties.length === 0) return "Nothing was recorded.";
-  for (const state of ["violated", "not tested"]) {
-    const messages = properties.flatMap((one) => (one.state === state && "message" in one ? [one.message] : []));
-    if (messages.length > 0) return messages.join(" ");
-  }
+  const ofEachCheck = findings.filter(({ check }, index) => findings.findIndex((one) => one.check === check) === index);
+  const untested = properties.flatMap((one) => (one.state === "not tested" ? [one] : []));
+  for (const said of [ofEachCheck, untested]) if (said.length > 0) return said.map(({ message }) => message).join(" ");
   const faults = [...new Set(outcomes.map(({ name }) => name))];
   return [
     faults.length === 0

@@ -4,6 +4,7 @@ import { duration } from "../core/words.ts";
 import { type FaultWindow, faultWindows } from "../history/fault-windows.ts";
 import { indexRound } from "../history/round-index.ts";
 import { commandsByJob, jobCommandOf, lockName, partsOf, processOf, type SeenHold, seenHolds } from "./locks.ts";
+import { GIVEN_STEP } from "./plan.ts";
 import { wordsOf } from "./redis-commands.ts";
 
 /** A fault as it happened. */
@@ -57,6 +58,13 @@ export function judgedRound(armRound: ArmRound, jobLocks: ReadonlySet<string>): 
   };
 }
 
+/** Whether Redis has lost writes by this time, and the user has not asked for it. No program can prevent what follows. */
+export function hasLostWrites({ faults, marks }: JudgedRound, atNs = Number.POSITIVE_INFINITY): boolean {
+  const losing = faults.filter(({ effects, startNs }) => effects.takesKeys && startNs < atNs);
+  const areGiven = marks("step").every(({ detail }) => detail?.name === GIVEN_STEP);
+  return losing.length > 0 && (!areGiven || losing.every(({ injected }) => injected?.outcome === "observed"));
+}
+
 export const who = ({ worker }: Pick<HistoryEvent, "worker">): string =>
   worker === 0 ? "a worker" : `worker ${worker}`;
 
@@ -69,10 +77,17 @@ export function whatHappened({ name, effects, workers: [worker], startNs, endNs 
   if (effects.clock?.of === "worker") return `the test set the clock of worker ${worker} ahead`;
   if (name === "refuse") return `the test closed and refused connections for ${lasted}`;
   if (name === "redis-restart") return "the test restarted Redis";
+  if (name === "sentinel-failover") return "the sentinels promoted a replica";
   if (name.endsWith("failover")) return "the test made Redis fail over";
   if (effects.server !== undefined) return `the test stopped Redis for ${lasted}`;
   return `the test injected ${name}${endNs - startNs > 1e8 ? ` for ${lasted}` : ""}`;
 }
+
+/** One fault in words, or several by their names. */
+export const whatHappenedIn = (faults: readonly FaultWindow[]): string =>
+  faults.length === 1 && faults[0]
+    ? whatHappened(faults[0])
+    : `the test injected ${[...new Set(faults.map(({ name }) => name))].join(", ")}`;
 
 /** The end of a process as a part of a sentence. */
 export function howEnded({ worker, outcome, detail = {} }: HistoryEvent): string {

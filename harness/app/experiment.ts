@@ -108,11 +108,12 @@ export async function runAppExperiment(
         tell("No fault took work from a worker. So they are aimed again.");
       else steps = steps.slice(played.steps);
     }
-    const skipped = options.skipped.map((name) => `${name} (--skip-faults)`);
-    return {
-      faultsReason: reason,
-      leftOut: [...skipped, ...(signal.aborted ? [] : steps.map(({ name }) => `${name} (no time after the failure)`))],
-    };
+    const unplayed = signal.aborted ? [] : steps.map(({ name }) => name);
+    const leftOut = [
+      ...(options.skipped.length > 0 ? [`${options.skipped.join(", ")} (--skip-faults)`] : []),
+      ...(unplayed.length > 0 ? [`${unplayed.join(", ")} (the run had failed, and its time was up)`] : []),
+    ];
+    return { faultsReason: reason, leftOut };
   } finally {
     await servers.close();
   }

@@ -1,8 +1,10 @@
 import { once } from "node:events";
 import {
+  type ClientRequest,
   createServer,
   request as httpRequest,
   type IncomingMessage,
+  type RequestOptions,
   type Server,
   type ServerResponse,
 } from "node:http";
@@ -56,8 +58,16 @@ interface BalancerOptions {
   onAnswer(answer: Answer): void;
 }
 
+export interface Balancer extends LocalServer {
+  /**
+   * Sends a request of the run itself. It does not go through `url`: on a busy machine, it would wait there until its client has given up.
+   * Resolves with the status. 0: there was no answer.
+   */
+  send(request: RequestOptions, body: string | undefined): Promise<number>;
+}
+
 /** One address for all workers. It takes them in turn, skips those that do not listen, and never sends a request twice. */
-export function startBalancer({ ports, takesRequests, onAnswer }: BalancerOptions): Promise<LocalServer> {
+export async function startBalancer({ ports, takesRequests, onAnswer }: BalancerOptions): Promise<Balancer> {
   let turn = 0;
   async function pick(): Promise<{ worker: number; socket: Socket } | undefined> {
     const first = turn++;
@@ -69,51 +79,61 @@ export function startBalancer({ ports, takesRequests, onAnswer }: BalancerOption
     return undefined;
   }
 
+  /** Resolves with the head of a worker's answer, or with undefined if there is none. */
+  async function forward(
+    options: RequestOptions,
+    write: (request: ClientRequest) => void,
+  ): Promise<IncomingMessage | undefined> {
+    const { worker = 0, socket } = (await pick()) ?? {};
+    const startedMs = performance.now();
+    const answer = await new Promise<IncomingMessage | undefined>((resolve) => {
+      if (!socket) return resolve(undefined);
+      const request = httpRequest({ ...options, createConnection: () => socket }, resolve);
+      request.on("error", () => resolve(undefined)).once("close", () => socket.destroy());
+      write(request);
+    }).catch(() => void socket?.destroy());
+    onAnswer({
+      worker,
+      request: `${options.method} ${options.path}`,
+      status: answer?.statusCode ?? 0,
+      tookMs: performance.now() - startedMs,
+    });
+    return answer;
+  }
+
   async function pass(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { method, url: path, headers } = request;
-    const startedMs = performance.now();
-    const { worker = 0, socket } = (await pick()) ?? {};
-    let isReported = false;
-    const report = (status: number) => {
-      if (!isReported)
-        onAnswer({ worker, request: `${method} ${path}`, status, tookMs: performance.now() - startedMs });
-      isReported = true;
-    };
-    const fail = () => {
-      report(0);
-      if (response.headersSent) response.destroy();
-      else response.writeHead(502).end();
-    };
-    if (!socket || request.socket.destroyed) {
-      socket?.destroy();
-      return fail();
-    }
-    const upstream = httpRequest({ method, path, headers, createConnection: () => socket }, (answer) => {
-      const { statusCode = 502 } = answer;
-      report(statusCode);
-      response.writeHead(statusCode, answer.headers);
-      answer.on("error", fail).pipe(response);
-    }).on("error", fail);
-    response.once("close", () => {
-      report(0);
-      upstream.destroy();
-      socket.destroy();
-    });
-    request.on("error", () => {}).pipe(upstream);
+    const gone = new AbortController();
+    response.once("close", () => gone.abort());
+    const answer = await forward({ method, path, headers, signal: gone.signal }, (upstream) => request.pipe(upstream));
+    if (!answer) return void response.writeHead(502).end();
+    response.writeHead(answer.statusCode ?? 502, answer.headers);
+    answer.on("error", () => response.destroy()).pipe(response);
   }
-  return serve(
-    createServer(
-      { requestTimeout: 0 },
-      (request, response) => void pass(request, response).catch(() => response.destroy()),
-    ),
-  );
+  const server = createServer({ requestTimeout: 0 }, (request, response) => {
+    pass(
+      request.on("error", () => {}),
+      response,
+    ).catch(() => response.destroy());
+  });
+  return {
+    ...(await serve(server)),
+    async send(options, body) {
+      const answer = await forward(options, (request) => {
+        const timer = setTimeout(() => request.destroy(), options.timeout);
+        request.once("close", () => clearTimeout(timer)).end(body);
+      });
+      answer?.on("error", () => {}).resume();
+      return answer?.statusCode ?? 0;
+    },
+  };
 }
 
 const TRIES = 4;
 const FIRST_BACKOFF_MS = 200;
 
 interface SendOptions {
-  url: string;
+  balancer: Balancer;
   timeoutMs: number;
   signal: AbortSignal;
 }
@@ -123,27 +143,21 @@ interface SendOptions {
  * status of 500 or more. Resolves with the last status. 0: there was no answer.
  */
 export async function sendRequest(
-  { method, path, headers, data }: Extract<Work, { from: "requests" }>,
+  work: Extract<Work, { from: "requests" }>,
   id: string,
-  { url, timeoutMs, signal }: SendOptions,
+  { balancer, timeoutMs, signal }: SendOptions,
 ): Promise<number> {
+  const { method } = work;
   const fill = (text: string) => text.replaceAll("{id}", id);
-  const body = /^(GET|HEAD|DELETE|OPTIONS)$/.test(method) ? undefined : fill(data);
-  const allHeaders = {
+  const body = /^(GET|HEAD|DELETE|OPTIONS)$/.test(method) ? undefined : fill(work.data);
+  const headers = {
+    host: new URL(balancer.url).host,
     "idempotency-key": id,
     ...(body === undefined ? {} : { "content-type": "application/json" }),
-    ...Object.fromEntries(Object.entries(headers).map(([name, value]) => [name.toLowerCase(), fill(value)])),
+    ...Object.fromEntries(Object.entries(work.headers).map(([name, value]) => [name.toLowerCase(), fill(value)])),
   };
   for (let tries = 1; ; tries++) {
-    const status = await new Promise<number>((resolve) => {
-      const options = { method, headers: allHeaders, agent: false, timeout: timeoutMs, signal };
-      const request = httpRequest(url + fill(path), options, (answer) => {
-        answer.on("error", () => {}).resume();
-        resolve(answer.statusCode ?? 0);
-      });
-      request.on("timeout", () => request.destroy()).on("error", () => resolve(0));
-      request.end(body);
-    });
+    const status = await balancer.send({ method, path: fill(work.path), headers, timeout: timeoutMs, signal }, body);
     if ((status > 0 && status < 500) || tries === TRIES || signal.aborted) return status;
     await sleepUnlessAborted(FIRST_BACKOFF_MS * 2 ** (tries - 1), signal);
   }

@@ -5,7 +5,7 @@ import { count, duration } from "../core/words.ts";
 import type { AppResult } from "../results/app-schema.ts";
 import { capital } from "../results/causes.ts";
 import { type Diagnosis, diagnoseLoss, diagnoseRepeat } from "./diagnosis.ts";
-import type { JudgedRound } from "./evidence.ts";
+import { hasLostWrites, type JudgedRound } from "./evidence.ts";
 import { type Count, countJobs, tallyOf, whichJobs } from "./jobs.ts";
 import { type Judged, judged, listOf } from "./judged.ts";
 import { effectsOf, processOf, repeatedJobs } from "./locks.ts";
@@ -115,8 +115,7 @@ function excuseOf(
   atNs: number,
 ): Wrong["excuse"] {
   const before = round.faults.filter(({ startNs }) => startNs < atNs);
-  const isChosen = round.marks("step").some(({ detail }) => detail?.name !== "trouble");
-  if (isChosen && before.some(({ effects }) => effects.takesKeys)) return "lost writes";
+  if (hasLostWrites(round, atNs)) return "lost writes";
   if (plan.guarantee !== allows || fault?.effects.worker === "told to end") return undefined;
   const others = [...round.ofWorkers("crashed"), ...round.marks("restarted"), ...round.marks("hour-passed")];
   return before.some(({ effects }) => effects.worker !== "told to end") || others.some((one) => one.atNs < atNs)

@@ -6,11 +6,19 @@ import { intersects, reachesWorker } from "../history/fault-windows.ts";
 import type { FaultOutcome } from "../results/app-schema.ts";
 import { capital } from "../results/causes.ts";
 import { diagnoseLoss } from "./diagnosis.ts";
-import { type AppFault, eventsOfFault, eventsOfHold, type JudgedRound, whatHappened, who } from "./evidence.ts";
+import {
+  type AppFault,
+  eventsOfFault,
+  eventsOfHold,
+  type JudgedRound,
+  whatHappened,
+  whatHappenedIn,
+  who,
+} from "./evidence.ts";
 import { whichJobs } from "./jobs.ts";
 import { type Judged, judged, listOf } from "./judged.ts";
 import { processOf } from "./locks.ts";
-import type { AppPlan } from "./plan.ts";
+import { type AppPlan, servesHttp } from "./plan.ts";
 import type { Stuck } from "./recovery.ts";
 
 type Found = Omit<Finding, "arm">;
@@ -37,11 +45,15 @@ export function judgeRecovery(
     if (stuck && isOursToSay && helped === "hour-passed") {
       const kept = listOf(round.marks("hour-passed")[0]?.detail?.kept).join(", ");
       limits.push(
-        `The job of a dead worker waits for longer than ${duration(stuck.boundMs * 1e6)}, in ${kept}. It was done when the run let an hour pass in Redis.`,
+        `A job waits for longer than ${duration(stuck.boundMs * 1e6)}, in ${kept}. It was done when the run let an hour pass in Redis.`,
       );
     } else if (stuck?.longTimeoutMs && isOursToSay && !helped && !stuck.isSilent) {
       doubts.push(
         `Jobs were still waiting, and the program has a timeout of ${duration(stuck.longTimeoutMs * 1e6)}. Use a shorter one for the test, or wait for it with --recover-within.`,
+      );
+    } else if (stuck && !helped && !stuck.isSilent && stuck.keys.length + stuck.jobs + stuck.left.length === 0) {
+      doubts.push(
+        `Worker ${stuck.workers.join(" and ")} got no work after a fault, and neither did a new one. Spread the work over all workers, or use --workers 1.`,
       );
     } else if (mark && stuck) findings.push(stuckFinding(round, mark, stuck, helped));
     return round.faults.map((fault) => {
@@ -85,27 +97,26 @@ function stuckFinding(round: JudgedRound, mark: HistoryEvent, stuck: Stuck, help
   const { startNs } = stepAround(round, mark.atNs);
   const faults = round.faults.filter((fault) => fault.startNs >= startNs);
   const [only] = faults;
-  const after =
-    only && faults.length === 1
-      ? `${capital(whatHappened(only))}. Afterwards`
-      : `After ${[...new Set(faults.map(({ name }) => name))].join(", ") || "the start"}`;
+  const after = faults.length === 0 ? "Before any fault" : `${capital(whatHappenedIn(faults))}. Afterwards`;
   const undone = listOf(round.marks("copies-ended")[0]?.detail?.undone);
   const names = stuck.names.length > 0 ? stuck.names : undone;
-  const within = `within ${duration(boundMs * 1e6)}`;
+  const bound = duration(boundMs * 1e6);
+  const within = `within ${bound}`;
   const where = left.length === 0 ? "" : ` in ${left.slice(0, 3).join(", ")}`;
   const waits =
     jobs > 0
       ? `${whichJobs(jobs, names)} ${jobs === 1 ? "is" : "are"} stuck${where}`
       : left.length > 0 && `work is stuck${where}`;
   const what = isSilent
-    ? [`no work was done ${within}`]
+    ? [`no work was done for ${bound}`]
     : [
         workers.length > 0 && `worker ${workers.join(" and ")} did not work again ${within}`,
         keys.length > 0 && `nobody got the lock ${keys.slice(0, 3).join(", ")} again ${within}`,
       ];
   const facts = [...what, waits].filter(Boolean).join(", and ");
-  const waited = facts.includes(within) ? "" : ` Nothing moved for ${duration(boundMs * 1e6)}.`;
-  const said = [...round.ofWorkers("refused"), ...round.ofWorkers("error")].filter(
+  const waited = facts.includes(bound) ? "" : ` Nothing moved for ${bound}.`;
+  const failed = round.events.filter(({ op, phase }) => op === "deliver" && phase === "fail");
+  const said = [...round.ofWorkers("refused"), ...round.ofWorkers("error"), ...failed].filter(
     ({ atNs }) => atNs > startNs && atNs < mark.atNs,
   );
   const lastSaid = [...groupBy(said, ({ worker, outcome }) => `${worker} ${outcome}`).values()].flatMap((all) =>
@@ -158,7 +169,8 @@ function stuckFinding(round: JudgedRound, mark: HistoryEvent, stuck: Stuck, help
 }
 
 /** What the program did during a fault, and how soon it worked again. */
-function outcomeOf({ work }: AppPlan, round: JudgedRound, fault: AppFault): FaultOutcome {
+function outcomeOf(plan: AppPlan, round: JudgedRound, fault: AppFault): FaultOutcome {
+  const { work } = plan;
   const { id, name, target, startNs, injected } = fault;
   // A wrong clock lasts for the whole step. Any other fault of one instant is over when the run has carried it out.
   const endNs =
@@ -183,9 +195,10 @@ function outcomeOf({ work }: AppPlan, round: JudgedRound, fault: AppFault): Faul
   );
   const offeredNs =
     work.from === "program" || batch?.op === "arrive" ? startNs : during.find(({ op }) => op === "arrive")?.atNs;
-  const addedNs = during.find(
-    ({ op, phase, outcome }) => (op === "arrive" && phase === "ok") || outcome === "load-end",
-  )?.atNs;
+  // A client's request is confirmed only after its work.
+  const addedNs = servesHttp(plan)
+    ? undefined
+    : events.find(({ op, phase, outcome }) => (op === "arrive" && phase === "ok") || outcome === "load-end")?.atNs;
   const sentNs = ({ atNs, detail }: HistoryEvent) => atNs - Number(detail?.tookMs) * 1e6;
   const answers = events.filter(
     (event) => event.op === "deliver" && sentNs(event) >= startNs && sentNs(event) <= overNs,

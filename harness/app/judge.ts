@@ -5,7 +5,17 @@ import { intersects, isInterruption, reachesWorker } from "../history/fault-wind
 import type { AppResult, FaultOutcome } from "../results/app-schema.ts";
 import { capital } from "../results/causes.ts";
 import type { Limit, Property } from "../verdict/property.ts";
-import { eventsOfFault, eventsOfHold, howEnded, type JudgedRound, judgedRound, whatHappened, who } from "./evidence.ts";
+import {
+  type AppFault,
+  eventsOfFault,
+  eventsOfHold,
+  hasLostWrites,
+  howEnded,
+  type JudgedRound,
+  judgedRound,
+  whatHappenedIn,
+  who,
+} from "./evidence.ts";
 import { judgeGuarantee } from "./judge-guarantee.ts";
 import { judgeRecovery } from "./judge-recovery.ts";
 import { type Judged, judged, listOf } from "./judged.ts";
@@ -53,7 +63,10 @@ export function judgeApp(plan: AppPlan, armRounds: readonly ArmRound[], missed =
   ].filter((one) => typeof one === "object");
   return {
     properties: rounds.length === 0 ? [] : all.map(({ property }) => property),
-    findings: all.flatMap(({ findings }) => findings),
+    // What broke first leads the report.
+    findings: all
+      .flatMap(({ findings }) => findings)
+      .sort((a, b) => (a.evidence[0]?.round ?? 1) - (b.evidence[0]?.round ?? 1)),
     limits: all.flatMap(({ limits }) => limits),
     jobs: guarantee.jobs,
     locks,
@@ -70,14 +83,17 @@ interface Case {
 const casesOf = (rounds: readonly JudgedRound[], eventsOf: (round: JudgedRound) => HistoryEvent[]): Case[] =>
   rounds.flatMap((round) => eventsOf(round).map((event) => ({ round, event })));
 
-/** The fault that began last before an event, if the step of the event has one. */
-function faultBefore({ round, event }: Case) {
+/** The faults of an event's step that began before it, and could reach its worker. */
+function faultsBefore({ round, event }: Case): AppFault[] {
   const stepNs = round.marks("step").findLast(({ atNs }) => atNs <= event.atNs)?.atNs ?? 0;
   const faults = round.faults.filter((fault) => fault.startNs >= stepNs && fault.startNs <= event.atNs);
-  return faults.findLast((fault) => event.worker === 0 || reachesWorker(fault, event.worker)) ?? faults.at(-1);
+  const reaching = faults.filter((fault) => event.worker === 0 || reachesWorker(fault, event.worker));
+  return (reaching.length > 0 ? reaching : faults).slice(-MAX_FAULTS);
 }
 
-/** One finding for these events, with the first few and the fault before them as its evidence. */
+const MAX_FAULTS = 6;
+
+/** One finding for these events, with the first few and the faults before them as its evidence. */
 function findingOf(
   check: string,
   name: string,
@@ -86,22 +102,19 @@ function findingOf(
 ): Omit<Finding, "arm">[] {
   const [first] = cases;
   if (!first) return [];
-  const fault = faultBefore(first);
+  const faults = faultsBefore(first);
   const shown = cases.filter(({ round }) => round === first.round).slice(0, 4);
-  const evidence = [...(fault ? eventsOfFault(fault) : []), ...shown.map(({ event }) => event)].sort(
+  const evidence = [...faults.flatMap(eventsOfFault), ...shown.map(({ event }) => event)].sort(
     (a, b) => a.atNs - b.atNs,
   );
-  const when = fault ? `Before that, ${whatHappened(fault)}.` : "There was no fault.";
+  const when = faults.length === 0 ? "There was no fault." : `Before that, ${whatHappenedIn(faults)}.`;
   return [{ check, class: name, count: cases.length, message: `${capital(say(first.event))}. ${when}`, evidence }];
 }
 
 function check(command: string, rounds: readonly JudgedRound[]): Judged {
   const runs = casesOf(rounds, (round) => round.marks("check"));
   const failed = runs.filter(({ event: { detail } }) => detail?.failure !== undefined && !detail.wasEnded);
-  const hasLostWrites = ({ round }: Case) =>
-    round.faults.some(({ effects }) => effects.takesKeys) &&
-    round.marks("step").every(({ detail }) => detail?.name !== "trouble");
-  const counted = failed.filter((one) => !hasLostWrites(one));
+  const counted = failed.filter(({ round }) => !hasLostWrites(round));
   const [first] = counted;
   const faults = first?.round.faults ?? [];
   const when =

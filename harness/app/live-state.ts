@@ -32,6 +32,7 @@ export interface LiveState {
   activeNs(worker: number): number;
   /** When this key was last acquired. */
   grantedNs(key: string): number;
+  releasedNs(key: string): number;
   isWork(key: string): boolean;
   /** The locks of jobs that have not been released, also those whose lease has ended. */
   holds(): LiveHold[];
@@ -49,6 +50,7 @@ export function liveState({ now, jobLocks }: LiveOptions): LiveState {
   const released = new Set<string>();
   const held = new Map<string, LiveHold>();
   const [worked, asked, granted] = [new Map<number, number>(), new Map<number, number>(), new Map<string, number>()];
+  const releases = new Map<string, number>();
   let effects = 0;
   const isWork = (key: string) => (jobLocks ?? released).has(lockName(key));
   const holds = () => [...held.values()].filter(({ key }) => isWork(key));
@@ -74,12 +76,14 @@ export function liveState({ now, jobLocks }: LiveOptions): LiveState {
         granted.set(key, atNs);
       } else if (step === "released") {
         held.delete(key);
+        releases.set(key, atNs);
         if (holder === worker) released.add(lockName(key));
       } else if (hold) Object.assign(hold, step === "refused" ? { refusedNs: atNs } : { renewedNs: atNs, untilNs });
     },
     workedNs: (worker) => (worker === undefined ? Math.max(0, ...worked.values()) : (worked.get(worker) ?? 0)),
     activeNs: (worker) => Math.max(worked.get(worker) ?? 0, asked.get(worker) ?? 0),
     grantedNs: (key) => granted.get(key) ?? 0,
+    releasedNs: (key) => releases.get(key) ?? 0,
     isWork,
     holds,
     workInHand(worker) {

@@ -7,7 +7,7 @@ import { messageOf, UnavailableError, UsageError } from "../core/errors.ts";
 import { sleepUnlessAborted } from "../core/waiting.ts";
 import type { Journal } from "../history/journal.ts";
 import { clientOptions } from "../redis/topologies/external.ts";
-import { sendRequest } from "./http.ts";
+import { type Balancer, sendRequest } from "./http.ts";
 import type { Tally } from "./jobs.ts";
 import type { Work } from "./plan.ts";
 import type { AppServers } from "./servers.ts";
@@ -23,8 +23,8 @@ interface LoadOptions {
   onLine(line: string): void;
   journal: Journal;
   servers: AppServers;
-  /** The address of the balancer, and how long a request of the run waits for its answer. */
-  http: { url: string; timeoutMs: number };
+  /** The balancer, and how long a request of the run waits for its answer. */
+  http: { balancer: Balancer; timeoutMs: number } | undefined;
   /** How many requests have failed at the balancer so far. */
   failedRequests(): number;
   /** True: the producer sends requests to the workers, and does not write to Redis. */
@@ -105,7 +105,7 @@ export function createLoad(options: LoadOptions): Load {
   /** Resolves with true if the job was accepted. */
   async function addOne(id: string): Promise<boolean> {
     if (work.from === "bullmq") return (await queue?.add(JSON.parse(work.data.replaceAll("{id}", id)))) === true;
-    if (work.from === "requests") {
+    if (work.from === "requests" && http) {
       const status = await sendRequest(work, id, { ...http, signal });
       return status >= 200 && status < 300;
     }

@@ -60,6 +60,9 @@ export const DEFAULT_FAULTS = [
   "redis-pause",
 ] as const;
 
+/** The name of the step that has the faults of `--faults`. */
+export const GIVEN_STEP = "trouble";
+
 /** The plan of `harness app`. The default faults are made later, when the first round has shown how the program works. */
 export const appPlanSchema = z.object({
   schema: z.literal("harness.plan/1"),

@@ -1,8 +1,9 @@
+import { sleepUnlessAborted } from "../core/waiting.ts";
 import { type Count, countJobs } from "./jobs.ts";
 import { lockName } from "./locks.ts";
 import type { AppPlan } from "./plan.ts";
 import type { Profile } from "./profile.ts";
-import { type Stage, slowdown, until } from "./stage.ts";
+import { type Stage, slowdown } from "./stage.ts";
 
 /** Clients wait up to about this long between two tries to connect, and after an error, in ms. */
 const RECONNECT_MS = 30_000;
@@ -15,6 +16,8 @@ const RESTART_GRACE_MS = 2_000;
 const SETTLE_MS = 700;
 /** While a worker has not shown that it works, it is offered a job this often, in ms. */
 const OFFER_EVERY_MS = 700;
+const MAX_OFFER = 8;
+const LOOK_EVERY_MS = 250;
 
 /** How long work may take to resume after a fault has healed, in ms. */
 export const recoveryBoundMs = (
@@ -72,8 +75,8 @@ export async function untilRecovered(stage: Stage, healedNs = stage.journal.now(
   const { plan, servers, workers, live, journal, mark, show } = stage;
   const profile = stage.profile as Profile;
   show("waiting for recovery");
-  // The user's bound is a promise. Ours is a guess at the program's patience, which a busy machine stretches.
-  const extraMs = plan.recoverWithinMs === undefined ? (slowdown() - 1) * RESTARTED_MS : 0;
+  // The user's bound is a promise. The default one allows for workers that start again, and for a busy machine.
+  const extraMs = plan.recoverWithinMs === undefined ? stage.startupMs + (slowdown() - 1) * RESTARTED_MS : 0;
   const bounds = {
     resumeMs: recoveryBoundMs(plan, { ...profile, timeoutsMs: 0 }),
     boundMs: recoveryBoundMs(plan, profile),
@@ -91,8 +94,8 @@ export async function untilRecovered(stage: Stage, healedNs = stage.journal.now(
     await workers.restart(RESTART_GRACE_MS, meanwhile);
     const sinceNs = journal.now();
     const boundMs = (RESTARTED_MS + 2 * profile.paceMs) * slowdown();
-    const still = await awaitWork(stage, sinceNs, { resumeMs: boundMs, boundMs, extraMs: 0 });
-    const hasHelped = !still || (open.isSilent && !still.isSilent) || (open.workers.length > 0 && open.jobs === 0);
+    const still = await awaitWork(stage, sinceNs, { resumeMs: boundMs, boundMs, extraMs: stage.startupMs });
+    const hasHelped = !still || (open.isSilent && !still.isSilent);
     mark("retried", { by: outcome, hasHelped });
     return hasHelped;
   };
@@ -116,92 +119,94 @@ interface Bounds {
   extraMs: number;
 }
 
+/** What has not shown since `sinceNs` that it works: workers, and locks. `leftBehind` has the locks that nobody has touched since then. */
+function lagging({ plan, profile, live, workers: processes, journal }: Stage, sinceNs: number) {
+  const { isSpread, asks, recurring, jobLocks } = profile as Profile;
+  const isEndless = plan.work.from === "program";
+  // A worker can show that it is back only if it gets work, or asks for work by itself.
+  const judged = isSpread && (plan.work.from !== "command" || asks.size > 0) ? plan.workers : 0;
+  const hasLeader = jobLocks.some(({ ofLeader }) => ofLeader);
+  const leftBehind = live
+    .holds()
+    .filter(
+      ({ renewedNs, worker, incarnation }) =>
+        renewedNs <= sinceNs && !(hasLeader && incarnation === processes.incarnationOf(worker)),
+    );
+  const blocking = leftBehind.filter(({ untilNs, refusedNs }) => untilNs > journal.now() && refusedNs > sinceNs);
+  const unused = recurring.filter((key) => isEndless && live.grantedNs(key) > 0 && live.grantedNs(key) <= sinceNs);
+  return {
+    workers: Array.from({ length: judged }, (_, index) => index + 1).filter(
+      (worker) => live.activeNs(worker) <= sinceNs,
+    ),
+    keys: [...new Set([...blocking.map(({ key }) => key), ...unused])],
+    leftBehind,
+  };
+}
+
 /** Resolves with what is still open when the time is over, or with undefined as soon as nothing is. */
 async function awaitWork(stage: Stage, sinceNs: number, bounds: Bounds): Promise<Stuck | undefined> {
   const { plan, servers, live, load, journal, observation, signal } = stage;
-  const profile = stage.profile as Profile;
+  const { jobLocks, asks, paceMs, timeoutsMs } = stage.profile as Profile;
   const isEndless = plan.work.from === "program";
-  const isOneByOne = "perSecond" in plan.work;
-  // A worker can show that it is back only if it gets work, or asks for work by itself.
-  const judgesWorkers = profile.isSpread && (isEndless || isOneByOne || profile.asks.size > 0);
-  const recurring = isEndless ? profile.recurring.filter((key) => live.grantedNs(key) > 0) : [];
-  let [offeredNs, movedNs, leastDepth] = [0, sinceNs, Number.POSITIVE_INFINITY];
-  let hasOffered = isEndless || load.calledNs >= sinceNs;
-  let result: Stuck | undefined;
+  const msSince = (ns: number) => (journal.now() - ns) / 1e6;
+  const stalledBeforeMs = stage.stalledMs();
+  let [movedNs, leastDepth] = [sinceNs, Number.POSITIVE_INFINITY];
+  for (; ; await sleepUnlessAborted(LOOK_EVERY_MS, signal)) {
+    signal.throwIfAborted();
+    const count = countOf(stage);
+    const missing = Math.max(0, (count?.missing ?? 0) - stage.lostJobs);
+    const stored = isEndless ? new Map<string, number>() : await openWork(stage, missing > 0);
+    const [depth, workedNs] = [sum(stored.values()), live.workedNs()];
+    const { workers, keys, leftBehind } = lagging(stage, sinceNs);
+    const isWaiting = missing + depth + load.pending() > 0;
+    const hasOffered = isEndless || load.calledNs >= sinceNs;
+    const isSilent = workedNs <= sinceNs && (hasOffered || missing + load.pending() > 0);
 
-  await until(
-    signal,
-    async () => {
-      const count = countOf(stage);
-      const missing = Math.max(0, (count?.missing ?? 0) - stage.lostJobs);
-      const stored = isEndless ? new Map<string, number>() : await openWork(stage, missing > 0);
-      const [nowNs, depth] = [journal.now(), sum(stored.values())];
-      const msSince = (ns: number) => (nowNs - ns) / 1e6;
-      const hasWorked = live.workedNs() > sinceNs;
-      const workers = Array.from({ length: judgesWorkers ? plan.workers : 0 }, (_, index) => index + 1).filter(
-        (worker) => live.activeNs(worker) <= sinceNs,
-      );
-      const holds = live.holds().filter(({ renewedNs }) => renewedNs <= sinceNs);
-      const blocking = holds.filter(({ untilNs, refusedNs }) => untilNs > nowNs && refusedNs > sinceNs);
-      const keys = [
-        ...new Set([...blocking.map(({ key }) => key), ...recurring.filter((key) => live.grantedNs(key) <= sinceNs)]),
-      ];
-      const isWaiting = missing + depth + load.pending() > 0;
+    // Only new work shows whether a program works again. Offers become rarer while they find no taker.
+    const needsWork =
+      plan.work.from === "command"
+        ? workedNs <= sinceNs && !isWaiting && !hasOffered
+        : ((workedNs <= sinceNs && !isAtWork(stage)) || workers.length > 0) &&
+          (!hasOffered || msSince(load.calledNs) > Math.max(OFFER_EVERY_MS, msSince(sinceNs) / 5));
+    if (needsWork && stage.canAdd()) {
+      await load.add(Math.min(plan.workers, MAX_OFFER));
+      continue;
+    }
+    // If workers only put a job back again and again, this is no progress. Without effects, only the queue shows progress.
+    if (depth < leastDepth) movedNs = journal.now();
+    leastDepth = load.pending() > 0 ? depth : Math.min(leastDepth, depth);
+    const idleMs = msSince(
+      isEndless ? sinceNs : Math.max(movedNs, plan.effects || plan.http || depth === 0 ? workedNs : 0),
+    );
+    const hasResumed = !isSilent && workers.length + keys.length === 0;
+    const boundMs = !hasResumed && jobLocks.length > 0 && leftBehind.length === 0 ? bounds.resumeMs : bounds.boundMs;
+    const isLate =
+      (hasResumed ? idleMs : msSince(sinceNs)) > boundMs + bounds.extraMs + stage.stalledMs() - stalledBeforeMs;
 
-      const needsWork = isOneByOne
-        ? (!hasWorked && !isAtWork(stage)) || workers.length > 0
-        : !hasWorked && !isWaiting && !hasOffered;
-      if (needsWork && stage.canAdd() && msSince(offeredNs) > Math.max(OFFER_EVERY_MS, msSince(sinceNs) / 5)) {
-        [offeredNs, hasOffered] = [nowNs, true];
-        await load.add(isOneByOne ? Math.min(plan.workers, 8) : 1);
-        return false;
-      }
-      const isSilent = !hasWorked && (hasOffered || missing + load.pending() > 0);
-      // If workers only put a job back again and again, this is no progress. Without effects, only the queue shows progress.
-      if (depth < leastDepth) movedNs = nowNs;
-      leastDepth = load.pending() > 0 ? depth : Math.min(leastDepth, depth);
-      const idleMs = msSince(Math.max(movedNs, plan.effects || plan.http || depth === 0 ? live.workedNs() : 0));
-      const open = {
-        isSilent,
-        workers,
-        keys,
-        jobs: missing,
-        names: count?.names.slice(0, 50) ?? [],
-        left: [...stored.keys()],
-      };
-
-      const hasResumed = !isSilent && workers.length + keys.length === 0;
-      const needsNoTimeout = !hasResumed && profile.jobLocks.length > 0 && holds.length === 0;
-      const saidMs = needsNoTimeout ? bounds.resumeMs : bounds.boundMs;
-      const boundMs = saidMs + bounds.extraMs;
-      if (!hasResumed && msSince(sinceNs) <= boundMs) return false;
-      // The job of a lock that nobody has released may be done again when the lease is over.
-      const isLockOpen = holds.some(({ untilNs }) => msSince(untilNs) < UNSEEN_MS && untilNs - sinceNs < boundMs * 1e6);
-      const isLate = idleMs > boundMs || (isEndless && msSince(sinceNs) > boundMs);
-      if (hasResumed && !isWaiting) {
-        const isOver = isEndless ? msSince(sinceNs) > 2 * SETTLE_MS : isQuiet(stage, sinceNs, profile.paceMs);
-        return isLate || (isOver && (!isLockOpen || (servers.node.owned && profile.asks.size > 0 && !isEndless)));
-      }
-      // Jobs of which Redis has no trace are lost, unless they are under way.
-      const isGone =
-        hasResumed &&
-        depth + load.pending() === 0 &&
-        servers.node.owned &&
-        !holds.some(({ untilNs }) => untilNs > nowNs);
-      if (
-        hasResumed &&
-        !isLate &&
-        !(isGone && idleMs > (UNSEEN_MS + 2 * profile.paceMs) * slowdown() + profile.timeoutsMs)
-      )
-        return false;
-      await observation.effects.caughtUp();
-      if (hasResumed && live.workedNs() > nowNs && plan.effects) return false;
-      if (isGone) stage.lostJobs += missing;
-      else result = { ...open, boundMs: saidMs, jobs: missing + (stage.isClient() ? load.pending() : 0) };
-      return true;
-    },
-    Number.POSITIVE_INFINITY,
-    250,
-  );
-  return result;
+    if (hasResumed && !isWaiting) {
+      // Where the run cannot see the queue, the job of a lock that nobody has released may come again when the lease is over.
+      const seesQueue = servers.node.owned && asks.size > 0 && !isEndless;
+      const mayReturn =
+        !seesQueue &&
+        leftBehind.some(({ untilNs }) => msSince(untilNs) < UNSEEN_MS && untilNs - sinceNs < boundMs * 1e6);
+      if (isLate || (!mayReturn && (isEndless ? idleMs > 2 * SETTLE_MS : isQuiet(stage, sinceNs, paceMs))))
+        return undefined;
+      continue;
+    }
+    // Jobs of which Redis has no trace are lost, unless they are under way.
+    const isGone =
+      hasResumed && depth + load.pending() === 0 && leftBehind.every(({ untilNs }) => untilNs < journal.now());
+    const isLost =
+      isGone && servers.node.owned && idleMs > (UNSEEN_MS + 2 * paceMs) * slowdown() + timeoutsMs + stage.startupMs;
+    if (!isLate && !isLost) continue;
+    await observation.effects.caughtUp();
+    if (hasResumed && plan.effects && live.workedNs() > workedNs) continue;
+    if (isGone) {
+      stage.lostJobs += missing;
+      return undefined;
+    }
+    // A request that hangs while others are answered is stuck work, too.
+    const jobs = missing + (stage.isClient() && hasResumed ? load.pending() : 0);
+    return { boundMs, isSilent, workers, keys, jobs, names: count?.names.slice(0, 50) ?? [], left: [...stored.keys()] };
+  }
 }

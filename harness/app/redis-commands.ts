@@ -58,7 +58,8 @@ function readCommand([word = "", ...args]: readonly string[], worker: number): C
 }
 
 function keyIndexes(name: string, args: readonly string[]): number[] {
-  if (!exists(name)) return [0];
+  // The commands of modules have their key first.
+  if (!exists(name)) return name === "sentinel" ? [] : [0];
   try {
     return getKeyIndexes(name, [...args]);
   } catch {

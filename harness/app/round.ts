@@ -2,11 +2,12 @@ import { setMaxListeners } from "node:events";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TopologyName } from "../contracts/fault.ts";
+import type { FaultDetail } from "../contracts/history.ts";
 import { UsageError } from "../core/errors.ts";
 import { endForeign, type Supervisor } from "../core/supervisor/parent.ts";
 import { sleepUnlessAborted, unlessAborted } from "../core/waiting.ts";
 import { type Journal, journalPath, openJournal } from "../history/journal.ts";
-import { connectTo, type LocalServer, startBalancer } from "./http.ts";
+import { type Balancer, connectTo, startBalancer } from "./http.ts";
 import { liveState } from "./live-state.ts";
 import { createLoad, type Load } from "./load.ts";
 import { createMoments } from "./moments.ts";
@@ -87,8 +88,10 @@ export async function playRound(options: RoundOptions, steps: readonly [Step, ..
   mkdirSync(join(folder, "output"), { recursive: true });
   const logOf = (who: string) => join("output", `${first.name}-${who}.log`);
   const producerOutput = "command" in plan.work ? outputFile(join(folder, logOf("start"))) : undefined;
-  const stopWatchingMachine = watchMachine(journal);
-  let [workers, observation, balancer, load]: [Workers?, Observation?, LocalServer?, Load?] = [];
+  const machine = watchMachine(journal);
+  let [workers, observation, balancer, load]: [Workers?, Observation?, Balancer?, Load?] = [];
+
+  let stopWatchingSentinels: (() => void) | undefined;
 
   const variablesOf = (worker: number) => ({
     ...servers.variablesOf(worker),
@@ -112,6 +115,9 @@ export async function playRound(options: RoundOptions, steps: readonly [Step, ..
     const takesRequests = (worker: number) => workers?.isEnding(worker) === false;
     if (plan.http)
       balancer = await startBalancer({ ports, takesRequests, onAnswer: (one) => observation?.noteAnswer(one) });
+    stopWatchingSentinels = await servers.topology.sentinelGroup?.onFailover(({ former }) =>
+      recordFailover(journal, former),
+    );
     const incarnationOf = (worker: number) => workers?.incarnationOf(worker) ?? 1;
     const seen = await observeRound({ ...options, shell: shell(), journal, live, moments, incarnationOf });
     observation = seen;
@@ -139,7 +145,7 @@ export async function playRound(options: RoundOptions, steps: readonly [Step, ..
         isClient,
       },
       onLine: (line) => producerOutput?.write(line),
-      http: { url: balancer?.url ?? "", timeoutMs: profile ? slowestMs : REQUEST_TIMEOUT_MS.calm },
+      http: balancer && { balancer, timeoutMs: profile ? slowestMs : REQUEST_TIMEOUT_MS.calm },
       failedRequests: seen.failedRequests,
       producedNs: seen.producedNs,
     });
@@ -150,7 +156,15 @@ export async function playRound(options: RoundOptions, steps: readonly [Step, ..
     let step = first;
     const stage: Stage = {
       ...{ plan, profile, servers, journal, live, workers, moments, startedAtMonotonicNs, signal, isClient, load },
-      ...{ topology: options.topology, observation, loadStartNs: 0, faults: [], lostJobs: 0 },
+      ...{
+        topology: options.topology,
+        observation,
+        loadStartNs: 0,
+        startupMs: 0,
+        stalledMs: machine.stalledMs,
+        faults: [],
+        lostJobs: 0,
+      },
       canAdd: () =>
         plan.work.from === "command"
           ? adding.calls === 0 || (adding.pending() === 0 && makesNewJobs())
@@ -177,7 +191,9 @@ export async function playRound(options: RoundOptions, steps: readonly [Step, ..
     broken.catch(() => {});
     const played: Pick<PlayedRound, "steps" | "outcome"> = { steps: 0, outcome: "done" };
     const play = async () => {
+      const startedMs = performance.now();
       await untilStarted(stage, connected, ports);
+      stage.startupMs = performance.now() - startedMs;
       seen.startAdding();
       stage.loadStartNs = journal.now();
       stage.mark("load-start", {
@@ -229,7 +245,8 @@ export async function playRound(options: RoundOptions, steps: readonly [Step, ..
     return { ...played, idleKinds: seen.idleKinds, producerUsesRedis, isProducerProxied: servers.connected.has(0) };
   } finally {
     over.abort();
-    stopWatchingMachine();
+    machine.stop();
+    stopWatchingSentinels?.();
     await Promise.all([workers?.close(), load?.close(), balancer?.close()]);
     await Promise.all([observation?.close(), producerOutput?.close()]);
     // A daemon of this round would take jobs of the next.
@@ -258,17 +275,27 @@ function environmentOf({ plan, environment }: RoundOptions, worker: number, vari
   return { env, fill };
 }
 
+/** Sentinels also promote a replica when a busy machine lets the primary wait. Such a failover loses writes, too. */
+function recordFailover(journal: Journal, former: string): void {
+  const effects = { server: "gone", takesKeys: "failover" } as const;
+  const named = { id: `failover-${journal.now()}`, name: "sentinel-failover", target: former, params: {} };
+  const detail: FaultDetail = { ...named, effects, action: "observed", plannedAtMs: null, lasts: false };
+  journal.record({ op: "fault", phase: "info", outcome: "observed", detail: { ...detail } });
+}
+
 const STALL_MS = 250;
 
 /** Records when the machine gives this process no time. Workers then get none either, which excuses what is late. */
-function watchMachine(journal: Journal): () => void {
+function watchMachine(journal: Journal): { stalledMs(): number; stop(): void } {
+  let stalledMs = 0;
   let lastNs = journal.now();
   const timer = setInterval(() => {
     const loopDelayMaxMs = (journal.now() - lastNs) / 1e6 - LOOK_EVERY_MS;
     lastNs = journal.now();
+    stalledMs += Math.max(0, loopDelayMaxMs);
     if (loopDelayMaxMs > STALL_MS) journal.record({ op: "sample", phase: "info", detail: { loopDelayMaxMs } });
   }, LOOK_EVERY_MS);
-  return () => clearInterval(timer);
+  return { stalledMs: () => stalledMs, stop: () => clearInterval(timer) };
 }
 
 /** Runs the user's check. The workers still run, so that it can ask them. */

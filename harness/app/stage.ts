@@ -33,6 +33,10 @@ export interface Stage {
   startedAtMonotonicNs: string;
   /** When the work of the round began, ns. The planned times of faults count from here. */
   loadStartNs: number;
+  /** How long the workers of this round took to start, in ms. */
+  startupMs: number;
+  /** For how long the machine has given this process no time in this round, in ms. */
+  stalledMs(): number;
   /** For each fault or set of faults that has begun: the names of those that are in force. */
   faults: (() => string[])[];
   /** So many jobs of this round are known to be lost. Nobody waits for them any more. */

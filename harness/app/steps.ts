@@ -7,7 +7,7 @@ import { sleepUnlessAborted } from "../core/waiting.ts";
 import { quoteIfNeeded } from "../faults/plan-language/parse.ts";
 import { installedFaketime } from "../redis/faketime.ts";
 import { type Aim, aimFaults, showsJobs } from "./aim.ts";
-import { type AppPlan, jobsOf } from "./plan.ts";
+import { type AppPlan, GIVEN_STEP, jobsOf } from "./plan.ts";
 import type { Profile } from "./profile.ts";
 import { isQuiet, untilRecovered } from "./recovery.ts";
 import { announcesAddresses } from "./servers.ts";
@@ -200,7 +200,7 @@ function aimedStep(
       await load.add(hasAllJobs ? jobsOf(plan.work) : shareOf(stage));
       for (let addedNs = 0; hits === undefined && !signal.aborted; await sleepUnlessAborted(300, signal)) {
         const isDry = load.pending() === 0 && isQuiet(stage, addedNs, 0) && live.workedNs() > 0;
-        if (!stage.canAdd() || (plan.work.from === "command" && !isDry)) continue;
+        if (!stage.canAdd() || (plan.work.from === "command" ? !isDry : load.pending() > 2 * plan.workers)) continue;
         addedNs = stage.journal.now();
         await load.add(1);
       }
@@ -256,7 +256,7 @@ globalThis.Date = new Proxy(Date, {
 
 /** The faults that the user has chosen, with the jobs of `--jobs`. */
 export const givenStep = (faults: readonly PlannedFault[], roundMs: number): Step => ({
-  name: "trouble",
+  name: GIVEN_STEP,
   lastsMs: roundMs,
   async play(stage) {
     const { plan, load, live, workers, moments, journal, loadStartNs } = stage;

@@ -60,12 +60,13 @@ export function storedWork(primaries: () => Promise<readonly Redis[]>): StoredWo
   };
 }
 
-/** An hour in the unit of this score: s or ms. Undefined: the score is not a time within two days of now. */
+/** How many units of a score make a second: seconds, ms, and BullMQ's ms with twelve bits for a counter. */
+const UNITS_PER_SECOND = [1, 1_000, 1_000 * 4_096];
+
+/** An hour in the unit of this score. Undefined: the score is not a time within two days of now. */
 function hourOn(score: number): number | undefined {
-  const isNear = (now: number, hour: number) => Math.abs(score - now) < 48 * hour;
-  const nowMs = Date.now();
-  if (isNear(nowMs, 1000 * HOUR_S)) return 1000 * HOUR_S;
-  return isNear(nowMs / 1000, HOUR_S) ? HOUR_S : undefined;
+  const units = UNITS_PER_SECOND.find((each) => Math.abs(score / each - Date.now() / 1000) < 48 * HOUR_S);
+  return units && units * HOUR_S;
 }
 
 async function workIn(admin: Redis, countsAllSets: boolean): Promise<(readonly [string, number])[]> {

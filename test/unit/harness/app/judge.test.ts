@@ -161,6 +161,16 @@ describe("the guarantee", () => {
     expect(judge(skipped, { effects: { in: "requests", identity: { in: "path" } } }).verdict).toBe("failed");
   });
 
+  test("what follows from writes that Redis lost is a limit, unless the user has asked for this fault", () => {
+    const story = "1 0 adds 7;; 2 1 does 7;; 5 0 fault redis-failover node:1 10;; 30 2 does 7";
+    expect(judge(story)).toMatchObject({
+      verdict: "passed",
+      limits: [{ message: expect.stringContaining("lost writes") }],
+    });
+    const given = [roundOf(1, calmStory), roundOf(2, ended(story).replace("crash", "trouble"))];
+    expect(verdictOf(judgeApp({ ...plan, ...oneByOne }, given).properties)).toBe("failed");
+  });
+
   test("more different effects than jobs is never a pass", () => {
     expect(judge("1 0 adds 7;; 1 0 fault worker-kill worker:3;; 2 1 does 7,a;; 3 2 does 7,b").verdict).toBe("unknown");
   });
@@ -198,7 +208,7 @@ describe("recovery", () => {
       first: {
         class: "stuck process",
         message:
-          "The test closed and refused connections for 9 s. Afterwards, no work was done within 30 s, and job 8 is stuck in waiting. New workers went on, so the processes were stuck.",
+          "The test closed and refused connections for 9 s. Afterwards, no work was done for 30 s, and job 8 is stuck in waiting. New workers went on, so the processes were stuck.",
       },
       outcomes: [{ did: "hung", recoveredAfterMs: null }],
     });
