@@ -48,7 +48,7 @@ export function simulationReplay({ path, real, ...output }: ReplayRequest, cwd: 
       );
       const observed = await runOnRealStage({ simulation, schedule, virtual, redis }, owner);
       const why = virtual.violation
-        ? "It happens in virtual time. Real delays vary, so another run may show it."
+        ? "It happens in virtual time. Real delays vary, so another run may show it. timeline.txt in the run's folder has this one."
         : "It no longer happens in virtual time either.";
       // Another violation in a real run may come from a slow machine, and does not confirm this one.
       const other = observed.violation?.property === property ? undefined : observed.violation;

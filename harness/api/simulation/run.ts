@@ -83,11 +83,12 @@ export function recordExplored(
       warnings: soFar.found ? [`The search saw "${soFar.found}" violated, and had not yet confirmed it.`] : [],
     });
     run.begin(unfinished);
-    const { confirmed, ...explored } = await work(
-      { supervisor: await run.supervisor(), signal: io.signal },
-      run,
-      soFar,
-    );
+    const {
+      confirmed,
+      timeline = confirmed?.timeline,
+      ...explored
+    } = await work({ supervisor: await run.supervisor(), signal: io.signal }, run, soFar);
+    if (timeline) run.storing(() => run.folder.writeFile(TIMELINE_FILE, timelineText(withReplies(timeline.entries))));
     const counterexample = confirmed && store(confirmed, request, run, io.cwd);
     return {
       ...unfinished(reasonOf(explored, mode)),
@@ -120,12 +121,10 @@ function store(
 ): SimulationCounterexample {
   const { schedule, violation, timeline, foundAfter, needsExactTiming } = confirmed;
   const { property, message, place } = violation;
-  const entries = withReplies(timeline.entries);
   const known = { property, ...schedule };
   const test = mode === "real" ? undefined : regressionTest(simulation.name, known, cwd);
   run.storing(() => {
     run.folder.writeFile(COUNTEREXAMPLE_FILE, counterexampleText(simulation.name, known));
-    run.folder.writeFile(TIMELINE_FILE, timelineText(entries));
     if (test) run.folder.writeFile(test.file, test.text);
   });
   return {
@@ -134,7 +133,7 @@ function store(
     place: place && relative(cwd, place),
     schedule,
     steps: timeline.steps,
-    timeline: excerptOf(entries),
+    timeline: excerptOf(withReplies(timeline.entries)),
     foundAfter,
     needsExactTiming,
     replay: `npx harness replay ${shellQuote(relative(cwd, join(run.folder.path, COUNTEREXAMPLE_FILE)))}`,

@@ -39,6 +39,7 @@ export function judgeReplay(schedule: FaultSchedule, run: Observed, property: st
     limits: [],
     warnings: tally.warnings(),
     schedules: 1,
+    timeline,
     confirmed: violation && { schedule, violation, timeline: timeline! },
   };
 }

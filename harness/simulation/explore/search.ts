@@ -44,6 +44,8 @@ export interface Explored {
   schedules: number;
   covered?: Covered | undefined;
   confirmed?: Confirmed | undefined;
+  /** What happened in a replay, also if nothing was violated. */
+  timeline?: RecordedTimeline | undefined;
 }
 
 /** Without `--time`, the first pass may take this much processor time. */

@@ -23,6 +23,8 @@ export class Actor implements InjectedWorker {
   /** The ports on which it listens now. */
   readonly ports = new Map<number, Accept>();
   starts = 0;
+  /** True: it runs, and has not listened since its start. */
+  isStarting = false;
   private readonly launch: Launch;
   private readonly restarts: boolean;
   private readonly stage: Stage;
@@ -54,6 +56,7 @@ export class Actor implements InjectedWorker {
 
   start(): void {
     const start = ++this.starts;
+    this.isStarting = true;
     this.pauses = 0;
     this.wasSignalled = false;
     this.cancelRestart = undefined;
@@ -70,6 +73,7 @@ export class Actor implements InjectedWorker {
         sent: (data) => this.events.sent(this, data),
         listens: (port, accept) => {
           if (!isCurrent()) return;
+          this.isStarting = false;
           if (accept) this.ports.set(port, accept);
           else this.ports.delete(port);
           this.events.listens(this);
@@ -85,6 +89,7 @@ export class Actor implements InjectedWorker {
 
   private ended(how: Omit<ProcessExit, "process" | "atMs">, error?: unknown): void {
     this.process = undefined;
+    this.isStarting = false;
     this.ports.clear();
     // As under a supervisor: only a process that has finished its work stays down.
     if (this.restarts && (how.code !== 0 || this.wasSignalled))

@@ -14,8 +14,6 @@ const LONGEST_MS = 6 * 86_400e3;
 /** The faults that act on a thread of one of our own workers. */
 const NEED_A_THREAD = new Set(["worker-block", "worker-slow"]);
 
-let injections = 0;
-
 export interface InjectionTarget extends Omit<SystemUnderTest, "workers"> {
   definitionOf?: (name: string) => FaultDefinition;
 }
@@ -45,7 +43,7 @@ export async function injectFaults(
   if (planned.some((fault) => fault.trigger.kind === "on" && !awaitsCommand(fault)))
     throw refused("the only event is on=command(NAME)");
   // The proxy knows a fault by its id.
-  const faults = planned.map((fault) => ({ ...fault, id: `f${++injections}` }));
+  const faults = planned.map((fault) => ({ ...fault, id: `i${scene.injections}${fault.id}` }));
   for (const { name } of faults) definitionOf?.(name);
   const ending = new AbortController();
   const now = () => Number(process.hrtime.bigint());

@@ -34,8 +34,8 @@ export class Scene {
   runs = 0;
   windowMs = 0;
   hasSettled = false;
-  /** True: the simulation has injected a fault itself. */
-  hasInjected = false;
+  /** How often the simulation has injected faults itself. */
+  injections = 0;
   isChecking = false;
   isOver = false;
   /** An error that is not the result of a run, such as a wrong call of `sim`. */
@@ -98,7 +98,7 @@ export class Scene {
   }
 
   private crashed({ name, group }: Actor, exit: ProcessExit, error: unknown): void {
-    const hasHadFaults = this.hasInjected || this.traffic.struck.length > 0;
+    const hasHadFaults = this.injections > 0 || this.traffic.struck.length > 0;
     if (isAssertion(error) || error instanceof HarnessError) this.threw(error);
     else if (hasHadFaults) this.crashes.add(`${group} ${endOf(exit)}`);
     else {

@@ -97,7 +97,7 @@ export async function perform(scene: Scene, file: string, definition: Simulation
     },
     sleep: async (duration) => sleep(msOf("sleep", duration)),
     async inject(faults) {
-      scene.hasInjected = true;
+      scene.injections += 1;
       scene.note(TEST, "fault", faults);
       heals.push(await stage.inject(faults, switchboard.actors));
     },
@@ -162,7 +162,7 @@ function spawn(scene: Scene, file: string, options: SpawnOptions): ProcessGroup 
       fetch: (path, init) => fetchFrom(scene, [actor], path, init),
       send: (data) => actor.send(data),
       kill(signal = "SIGTERM") {
-        scene.hasInjected = true;
+        scene.injections += 1;
         scene.note(actor.name, "fault", `gets ${signal}`);
         actor.signal(signal);
       },
@@ -176,7 +176,9 @@ function spawn(scene: Scene, file: string, options: SpawnOptions): ProcessGroup 
 
 /** Sends a request to the first of these processes that listens. */
 async function fetchFrom(scene: Scene, actors: readonly Actor[], path: string, init?: RequestInit): Promise<Response> {
-  const listening = () => actors.find(({ ports }) => ports.size > 0);
+  // A real process takes a while to listen. The request must wait for it, to go where it went in virtual time.
+  const first = () => actors.find(({ ports, isStarting }) => ports.size > 0 || (scene.steering && isStarting));
+  const listening = () => (first()?.ports.size ? first() : undefined);
   if (!listening()) {
     await new Promise<void>((resolve) => {
       const goOn = () => {

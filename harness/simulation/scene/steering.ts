@@ -20,7 +20,8 @@ export class Steering {
   private readonly numbers: Map<string, number>;
   private readonly waiting = new Map<number, () => void>();
   private next = 0;
-  /** How far this run is behind the other. */
+  /** The latest moment of the other run that this one has reached, and how much later it did. */
+  private reachedMs = 0;
   private lagMs = 0;
 
   constructor(order: readonly TimedCommand[], stage: Stage) {
@@ -45,7 +46,7 @@ export class Steering {
       cancel();
       waiting.delete(number);
       this.next = Math.max(this.next, number + 1);
-      this.lagMs = stage.nowMs() - this.order[number]!.atMs;
+      this.reach(this.order[number]!.atMs);
       go();
       // Redis must read this command before the next one, which may take another connection.
       stage.after(1, () => waiting.get(this.next)?.());
@@ -56,13 +57,20 @@ export class Steering {
   /** Calls `act` when this run has come as far as the other one did in this time. */
   after(ms: number, act: () => void): void {
     const { stage } = this;
-    const dueMs = stage.nowMs() - this.lagMs + ms;
+    const dueMs = this.reachedMs + ms;
     const look = () => {
       const overdueMs = stage.nowMs() - this.lagMs - dueMs;
       const isBehind = (this.order[this.next]?.atMs ?? dueMs) < dueMs - LOOK_EVERY_MS && !this.waiting.has(this.next);
-      if (overdueMs >= 0 && (!isBehind || overdueMs > PATIENCE_MS)) act();
-      else stage.after(Math.max(LOOK_EVERY_MS, -overdueMs), look);
+      if (overdueMs >= 0 && (!isBehind || overdueMs > PATIENCE_MS)) {
+        this.reach(dueMs);
+        act();
+      } else stage.after(Math.max(LOOK_EVERY_MS, -overdueMs), look);
     };
     stage.after(ms, look);
+  }
+
+  private reach(atMs: number): void {
+    this.reachedMs = Math.max(this.reachedMs, atMs);
+    this.lagMs = this.stage.nowMs() - this.reachedMs;
   }
 }

@@ -137,6 +137,7 @@ describe("nothing escapes", () => {
       'require("node:net").connect(5432, "db.example").on("error", () => {}).write("\\0\\0")',
       /connects to db\.example:5432/,
     ],
+    ['new (require("ioredis"))().geoadd("a", 1, 2, "b").catch(() => {})', /GEOADD/],
     ['process.dlopen({}, "/fast.node")', /native addon \/fast\.node/],
   ])("%s is refused by name", async (code, message) => {
     const { gap, violation, folder } = await run('sim.spawn("./a.cjs"); await sim.run("1s");', { "a.cjs": code });
