@@ -1,20 +1,22 @@
 import { ORACLES } from "../../harness/converge/oracles/registry.ts";
+
 import { propertyOfOracle } from "../../harness/converge/properties.ts";
-import { checkRegistry } from "../../harness/lock/checks/registry.ts";
+import { checkers } from "../../harness/lock/checks/registry.ts";
 import { zoo } from "../../workloads/crdts/zoo.ts";
+
 import { code, page, sentence, table } from "./markdown.ts";
 
 export function checksPage(): string {
   return page(
     "Checks",
-    "Every kind of finding: what happened, why, and what helps. [checks.md](../checks.md) says how the checks judge.",
-    checkRegistry.flatMap(({ name, summary, classes, needsTrace }) => [
-      `## ${name}`,
-      `${sentence(summary)}${needsTrace ? " This check needs a command trace (`--trace`)." : ""}`,
-      ...Object.entries(classes).flatMap(([kind, { title, why, fix }]) => [
-        `### ${name}: ${kind}`,
-        `**${sentence(title)}** ${why}`,
-        `What helps: ${fix}`,
+    "Every kind of finding, below its property. A kind with a fix is a cause. The others get their cause from the events, if these show one. [verdicts.md](../verdicts.md) says how a verdict is reached.",
+    checkers.flatMap(({ property, violatedWhen, classes }) => [
+      `## ${property}`,
+      `Violated when: ${sentence(violatedWhen)}`,
+      ...Object.entries(classes).flatMap(([tag, { title, why, fix, suspicion }]) => [
+        `### ${tag}`,
+        `**${sentence(title)}** ${why}${suspicion ? " This is a warning." : ""}`,
+        ...(fix === undefined ? [] : [`Fix: ${fix}`]),
       ]),
     ]),
   );

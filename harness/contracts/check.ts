@@ -77,8 +77,8 @@ export interface FindingText {
   title: string;
   /** Why it happens. One or more sentences. */
   why: string;
-  /** What to do about it. One or more sentences. */
-  fix: string;
+  /** What to do about it. One or more sentences. Absent: it can have many causes, and no one fix. */
+  fix?: string;
 }
 
 /** A kind of finding: how a report explains it, and how a run judges it. */
@@ -92,6 +92,8 @@ export interface FindingClass extends FindingText {
   outlivedLease?: true;
   /** True: the finding does no harm if every write has a fencing token. The write of a late holder is then refused. */
   harmlessWhenFenced?: true;
+  /** True: it is a mistake of the lock also after Redis has lost writes. */
+  despiteLostWrites?: true;
   /** True: a busy machine can cause this finding. So it does not count on a busy machine. */
   timed?: true;
   /** True: a call of the lock never returned. */
@@ -108,18 +110,8 @@ export interface Check {
   name: string;
   /** What is true of a correct lock. One sentence, without a full stop at the end. */
   summary: string;
-  /** The classes of findings that it reports. */
-  classes: Readonly<Record<string, FindingClass>>;
-  /** True for all classes: a busy machine can cause them. */
-  timed?: true;
-  /** True: all classes are suspicions. */
-  suspicions?: true;
-  /** True: if a call of a lock never returns, other workers wait for it, and this check has findings too. */
-  followsFromHang?: true;
-  /** Classes that reports show first: the lock failed although everything that it depends on was there. */
-  gravest?: readonly string[];
-  /** Classes that reports show last: a danger that had no effect in this run. */
-  lesser?: readonly string[];
+  /** What it says about each class of its findings. */
+  classes?: Readonly<Record<string, FindingClass>>;
   /** True: the check needs a command trace of the servers. Without one, it finds nothing. */
   needsTrace?: boolean;
   check(run: CheckedRun): Finding[];

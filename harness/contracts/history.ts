@@ -99,6 +99,10 @@ export interface SampleDetail {
   handles?: number;
   /** What still exists after the lock was closed, such as `Timeout` or `TCPSocketWrap`. */
   leftOpen?: readonly string[];
+  /** The packages or files that started the timers among them. */
+  leftBy?: readonly string[];
+  /** `close` had not returned after this time. */
+  closingForMs?: number;
   /** The error of `close`. */
   closeError?: string;
   /** The message of an unhandled rejection or an uncaught exception. */
@@ -107,7 +111,7 @@ export interface SampleDetail {
 
 /**
  * The detail of a `trace` event. In the event itself, `atNs` is the time at which the run got the message, and `key` is the key of the lock.
- * `physicalKey` is the key in Redis. Only keys with the role `lock` are traced. Commands of the harness itself are left out.
+ * `physicalKey` is the key in Redis. `key` is set only for the keys that `redisKeys` declares as the lock: the judge learns the others. Commands of the harness itself are left out.
  */
 export type TraceDetail =
   | {
@@ -126,14 +130,23 @@ export type TraceDetail =
       args: readonly string[];
       /** The address of the client. `lua`: a script called the command. `fault`: the harness sent it, as part of a fault. */
       client: string;
-      /** The worker that sent the command. Absent: not known. */
-      worker?: number;
+      /** The worker that sent the command, or called its script. Absent: not known. */
+      worker?: number | undefined;
+      /** The server ran the command at most this long before the time of the event, ns. Absent: `serverMs` tells when it did. */
+      timeErrorNs?: number | undefined;
       /** For `lua`: the arguments of the script. */
       scriptArgs?: readonly string[] | undefined;
     }
   | {
       /** A keyspace event. It comes over another connection than the commands. So its place in their order is not certain. */
       kind: "expired" | "evicted";
+      node: number;
+      db?: number;
+      physicalKey: string;
+    }
+  | {
+      /** From here on, the trace does not know what becomes of this key. */
+      kind: "unknown";
       node: number;
       db?: number;
       physicalKey: string;

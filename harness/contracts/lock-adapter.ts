@@ -72,6 +72,10 @@ export interface LockCapabilities {
   fencing: "atomic" | "non-atomic" | "none";
   /** How many independent Redis servers the lock needs: 1, or more for a lock that needs a majority, such as 5. */
   nodes: number;
+  /** How many workers may hold one name at the same time, as in a semaphore. Default: 1. */
+  holders?: number;
+  /** Only with `lease: "own"`. True: the lease is never shorter than the TTL that the lock was asked for. */
+  keepsTtl?: boolean;
   /** False: the lock always grants, because something else decides, such as a queue. Its answers are not judged. */
   decides?: boolean;
   /** False: a release does not report whether the worker still had the lock. An example is `withLock(name, work)`. */
@@ -291,7 +295,15 @@ function lockModuleOf({ using, capabilities: given }: RoutineLockModule): LockMo
     tellsLoss: false,
     ...given,
   };
-  return { capabilities, createLock: async (context) => adapt(await using(context), capabilities) };
+  return {
+    capabilities,
+    async createLock(context) {
+      const lock = await using(context);
+      // A function that takes the TTL promises it, unless the lock declares a lease.
+      const keepsTtl = given?.lease === undefined && lock.run?.length >= 3;
+      return adapt(lock, keepsTtl ? { keepsTtl, ...capabilities } : capabilities);
+    },
+  };
 }
 
 function adapt(lock: RoutineLock, capabilities: LockCapabilities): Lock {

@@ -125,6 +125,8 @@ const planWithoutTrials = z.object({
   slowsFloods: z.boolean().optional(),
   /** True: the run records all commands of the lock's servers. This costs throughput. */
   trace: z.boolean().optional(),
+  /** `proxy`: the trace is what the fault proxy saw, and the servers get no command for it. Absent: MONITOR. */
+  traceBy: z.literal("proxy").optional(),
   /** True: Holdfast chose this situation, as in a search. What no lock can prevent in it is a limit, and no violation. */
   excusesLimits: z.boolean().optional(),
   /** The modules with the user's own checks. */
@@ -166,6 +168,28 @@ export type PlannedArm = z.infer<typeof plannedArm>;
 export type PlannedArrival = z.infer<typeof plannedArrival>;
 export type PlannedRound = z.infer<typeof plannedRound>;
 export type PlannedTrial = z.infer<typeof plannedTrial>;
+
+/** The times of a plan that the run and the checks have a rule for. */
+const KNOWN_TIMES = new Set([
+  "ttlMs",
+  "renewEveryMs",
+  "visibilityMs",
+  "claimIntervalMs",
+  "commandTimeoutMs",
+  "roundMs",
+]);
+
+/**
+ * The sum of all other times of a plan, ms. Any of them may make a worker wait. So a round waits this much longer for its last jobs, and the
+ * checks allow as much: a new option needs no change there.
+ */
+export function otherTimesMs(plan: LockPlan): number {
+  return Object.entries(plan).reduce(
+    (sum, [name, value]) =>
+      name.endsWith("Ms") && !KNOWN_TIMES.has(name) && typeof value === "number" ? sum + value : sum,
+    0,
+  );
+}
 
 interface Contradiction {
   path: (string | number)[];

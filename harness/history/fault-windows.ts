@@ -1,6 +1,5 @@
 import { type FaultEffects, parseTargets } from "../contracts/fault.ts";
 import type { FaultDetail, HistoryEvent } from "../contracts/history.ts";
-import type { LockPlan } from "../contracts/lock-plan.ts";
 import { oncePerObject } from "../core/collections.ts";
 import { capabilitiesOf, loopDelayMs, type RoundIndex, SAMPLE_EVERY_NS } from "./round-index.ts";
 
@@ -55,27 +54,30 @@ export function reachesWorker({ workers }: FaultWindow, worker: number): boolean
   return workers.length === 0 || workers.includes(worker);
 }
 
-/**
- * Finds the interruptions that touch a stretch of time. A long run has thousands of them, and asks this for every job. So a binary
- * search finds the first one that may last until then.
- */
-export const interruptionsDuring = oncePerObject((index: RoundIndex): ((span: Span) => FaultWindow[]) => {
-  const interruptions = faultWindows(index).filter(isInterruption);
-  const longestNs = interruptions.reduce((longest, { startNs, endNs }) => Math.max(longest, endNs - startNs), 0);
+/** Makes a function that finds the spans that touch a stretch of time. A long run has thousands, and asks this for every job. */
+export function spansDuring<Some extends Span>(spans: readonly Some[]): (span: Span) => Some[] {
+  const sorted = spans.toSorted((a, b) => a.startNs - b.startNs);
+  const longestNs = sorted.reduce((longest, { startNs, endNs }) => Math.max(longest, endNs - startNs), 0);
   return ({ startNs, endNs }) => {
-    let [from, to] = [0, interruptions.length];
+    // The first one that may last until then.
+    let [from, to] = [0, sorted.length];
     while (from < to) {
       const middle = (from + to) >> 1;
-      if (interruptions[middle]!.startNs < startNs - longestNs) from = middle + 1;
+      if (sorted[middle]!.startNs < startNs - longestNs) from = middle + 1;
       else to = middle;
     }
-    const touching: FaultWindow[] = [];
-    for (let at = from; at < interruptions.length && interruptions[at]!.startNs <= endNs; at += 1) {
-      if (interruptions[at]!.endNs >= startNs) touching.push(interruptions[at]!);
+    const touching: Some[] = [];
+    for (let at = from; at < sorted.length && sorted[at]!.startNs <= endNs; at += 1) {
+      if (sorted[at]!.endNs >= startNs) touching.push(sorted[at]!);
     }
     return touching;
   };
-});
+}
+
+/** Finds the interruptions that touch a stretch of time. */
+export const interruptionsDuring = oncePerObject((index: RoundIndex) =>
+  spansDuring(faultWindows(index).filter(isInterruption)),
+);
 
 /** Did the fault stop a server, or cut it off from everybody? Then no client can reach it. */
 export function makesServerUnreachable({ effects: { server, link }, isAimedAtNode }: FaultWindow): boolean {
@@ -273,14 +275,6 @@ function clockSteps({ effects, startNs, endNs, injected, healed }: FaultWindow) 
   if ((effects.clock?.speed ?? 1) !== 1) return [{ startNs, endNs, event: injected }];
   const atInjection = { startNs, endNs: doneNs(injected), event: injected };
   return healed ? [atInjection, { startNs: endNs, endNs, event: healed }] : [atInjection];
-}
-
-/**
- * How long a job or a free lock may wait before it is a finding, ns: the interval between two tries, and one second. The time in
- * which a fault interrupts the worker comes on top.
- */
-export function allowedWaitNs({ claimIntervalMs }: LockPlan): number {
-  return claimIntervalMs * 1e6 + 1e9;
 }
 
 /**

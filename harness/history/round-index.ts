@@ -267,29 +267,34 @@ export function lockRounds(run: CheckedRun): ArmRound[] {
 }
 
 type KnownCapabilities = Pick<LockCapabilities, "renewal" | "nodes"> &
-  Required<Pick<LockCapabilities, "lease" | "decides" | "tellsLoss">> & {
+  Required<Pick<LockCapabilities, "lease" | "decides" | "tellsLoss" | "holders" | "keepsTtl" | "usesRedis">> & {
     /** The lock may take another TTL than the one of the plan. */
     choosesTtl: boolean;
+    hasTokens: boolean;
+    /** The round ran in virtual time. */
+    isSimulated: boolean;
     budgetMs?: number | undefined;
   };
 
 /** What the lock can do, as its workers report when they are ready. Without a report, the simplest lock is assumed. */
 export const capabilitiesOf = oncePerObject(({ incarnations }: RoundIndex): KnownCapabilities => {
-  for (const { ready } of incarnations.values()) {
-    const reported = ready?.detail?.capabilities;
-    if (typeof reported !== "object" || reported === null) continue;
-    const { renewal, lease, nodes, budgetMs, decides, tellsLoss } = reported as Record<string, unknown>;
-    return {
-      renewal: renewal === "auto" || renewal === "manual" ? renewal : "none",
-      lease: lease === "connection" ? "connection" : "ttl",
-      choosesTtl: lease === "own",
-      nodes: typeof nodes === "number" ? nodes : 1,
-      decides: decides !== false,
-      tellsLoss: tellsLoss !== false,
-      budgetMs: typeof budgetMs === "number" ? budgetMs : undefined,
-    };
-  }
-  return { renewal: "none", lease: "ttl", choosesTtl: false, nodes: 1, decides: true, tellsLoss: true };
+  const detail = [...incarnations.values()].find(({ ready }) => ready?.detail?.capabilities)?.ready?.detail;
+  const reported: Partial<LockCapabilities> = detail?.capabilities ?? {};
+  const { renewal, lease, fencing = "none", nodes = 1, holders = 1, budgetMs } = reported;
+  return {
+    renewal: renewal === "auto" || renewal === "manual" ? renewal : "none",
+    lease: lease === "connection" ? "connection" : "ttl",
+    choosesTtl: lease === "own",
+    keepsTtl: reported.keepsTtl === true,
+    hasTokens: fencing !== "none",
+    isSimulated: detail?.simulated === true,
+    nodes,
+    holders,
+    decides: reported.decides !== false,
+    tellsLoss: reported.tellsLoss !== false,
+    usesRedis: reported.usesRedis !== false && lease !== "connection",
+    budgetMs,
+  };
 });
 
 /**

@@ -1,36 +1,23 @@
-import type { ArmRound, CheckedRun, Finding } from "../contracts/check.ts";
+import type { ArmRound, Check, CheckedRun, Finding } from "../contracts/check.ts";
 import type { LockPlan, PlannedArm, PlannedTrial } from "../contracts/lock-plan.ts";
 import type { Scenario } from "../contracts/scenario.ts";
-import { builtFile } from "../core/folders.ts";
 import { duration } from "../core/words.ts";
 import { loadStartNs } from "../history/fault-windows.ts";
 import { indexRound, type RoundIndex } from "../history/round-index.ts";
-import { groupByCause, tagOf, uniteFindings } from "../results/causes.ts";
+import { MAX_LATE_NS, traceLateness } from "../history/trace-times.ts";
+import { tagOf, uniteFindings } from "../results/causes.ts";
 import type { ArmResult, ExploredLock, FaultRecord, LockResult, TrialResult } from "../results/lock-schema.ts";
 import { sum } from "../statistics/sums.ts";
-import type { Property } from "../verdict/property.ts";
 import { mergeProperties } from "../verdict/verdict.ts";
-import { chosenTtlMs, renewalOf } from "./checks/hold-commands.ts";
-import { holdsOf } from "./checks/holds.ts";
-import {
-  type CheckOutcome,
-  certainFindings,
-  checkRegistry,
-  classOf,
-  gravestFirst,
-  isTraced,
-  runChecks,
-  showHarm,
-} from "./checks/registry.ts";
-import { MAX_LATE_NS, traceLateness } from "./checks/trace-times.ts";
+import { checkRegistry, gravestFirst } from "./checks/registry.ts";
+import { lockRoundOf } from "./checks/round.ts";
 import { crossSlotWarnings } from "./cluster-warnings.ts";
-import { judgeLock } from "./judge.ts";
-import { excused, isLimit, nobodyRenews, unreached, whyTooLate } from "./matrix/judge-cell.ts";
+import { type Doubt, type Judgement, judgeLock, limitLines } from "./judge.ts";
 import { adviceOf } from "./result/advice.ts";
 import { armResultOf } from "./result/arm-figures.ts";
 import { faultRecordsOf } from "./result/fault-records.ts";
 import { roundFactsOf } from "./result/round-facts.ts";
-import { boundsOf, costOnly, powerOf, statusOf } from "./result/status.ts";
+import { boundsOf, conclude, costOnly, powerOf } from "./result/status.ts";
 
 /** The parts of a result that are neither in the plan nor in the history. */
 export interface LockRunMeta
@@ -46,161 +33,107 @@ export interface LockRunMeta
   unknown?: readonly string[];
 }
 
-interface JudgedRun extends CheckOutcome {
+/** The judgements of the comparison, the trials and the searches, as one. */
+interface JudgedRun
+  extends Pick<Judgement, "properties" | "leftOut" | "warnings" | "limits" | "doubts" | "checkErrors"> {
+  /** The violations with their causes, and the limits of the comparison. */
+  findings: Finding[];
   trials: TrialResult[];
-  properties: Property[];
+  /** The names of the checks. */
+  checks: string[];
 }
 
-interface JudgeOptions {
+interface RunOptions {
   scenarios: readonly Scenario[];
-  /** The results of the searches in virtual time for the user's own locks. */
+  /** The results of the searches in virtual time. */
   explored?: readonly ExploredLock[] | undefined;
+  /** The user's own checks. */
+  checks?: readonly Check[] | undefined;
 }
 
 /** Judges a run that has just ended, and makes its result. */
-export function resultOfRun(run: CheckedRun, meta: LockRunMeta, options: JudgeOptions): LockResult {
+export function resultOfRun(run: CheckedRun, meta: LockRunMeta, options: RunOptions): LockResult {
   const warnings = [...(meta.warnings ?? []), ...traceWarnings(run)];
   const unknown = [...(meta.unknown ?? []), ...unansweredServers(run.armRounds)];
   return assembleLockResult(run, judgeRun(run, options), { ...meta, unknown, warnings });
 }
 
-/** Checks the comparison and each trial, each by its own plan. The findings of all of them become one list. */
-export function judgeRun({ plan, armRounds }: CheckedRun, { scenarios, explored = [] }: JudgeOptions): JudgedRun {
-  const compared = roundsOfPlan(armRounds, plan);
-  const { findings: found, ...comparison } = runChecks({ plan, armRounds: compared });
-  const suspicions = suspicionsIn(found, plan, explored);
-  const findings = found
-    .filter((finding) => !suspicions.includes(finding))
-    .map((finding) => (followsFromChosenTtl(finding, found, compared) ? { ...finding, inherent: true } : finding));
+/** The trial of a defect needs nothing but its faults. */
+const SCENARIO_OF_DEFECT = { reach: [] };
+
+/** Judges the comparison and each trial, each by its own plan. */
+export function judgeRun(
+  { plan, armRounds }: CheckedRun,
+  { scenarios, explored = [], checks = [] }: RunOptions,
+): JudgedRun {
+  const comparison = judgeLock({ plan, armRounds: roundsOfPlan(armRounds, plan) }, { checks });
   const trials = (plan.trials ?? []).flatMap((trial) => {
     const scenario = trial.defect ? SCENARIO_OF_DEFECT : scenarios.find(({ name }) => name === trial.scenario);
     const [round] = roundsOfPlan(armRounds, trial.plan);
-    return scenario && round ? [judgeTrial(trial, scenario, round, explored)] : [];
+    return scenario && round ? [judgeTrial(trial, round, { scenario, checks })] : [];
   });
+  const all = [comparison, ...trials];
+  const real = uniteFindings(all.map(({ findings }) => findings));
+  const searched = explored.flatMap(({ findings = [] }) => findings as Finding[]);
+  const isNew = (one: Finding) =>
+    !one.inherent && !real.some((other) => other.arm === one.arm && tagOf(other) === tagOf(one));
+  const findings = gravestFirst([...real, ...searched.filter(isNew)]);
+  const properties = mergeProperties([...all, ...explored].flatMap((one) => one.properties ?? []));
+  const isExplained = (one: Finding) => findings.some((other) => other.arm === one.arm && tagOf(other) === tagOf(one));
   return {
-    findings: gravestFirst(uniteFindings([findings, ...trials.map((trial) => trial.findings)])),
-    properties: mergeProperties([
-      ...judgeLock({ plan, armRounds: compared }).properties,
-      ...(plan.trials ?? []).flatMap((trial) => {
-        const run = { plan: { ...trial.plan, excusesLimits: true }, armRounds: roundsOfPlan(armRounds, trial.plan) };
-        return judgeLock(run).properties;
-      }),
-      ...explored.flatMap(({ properties = [] }) => properties),
-    ]),
-    judged: comparison.judged,
-    doubts: [...comparison.doubts, ...doubtsAbout(suspicions, explored)],
-    notJudged: [comparison, ...trials].flatMap(({ notJudged }) => notJudged),
+    properties,
+    leftOut: comparison.leftOut.filter((line) => !properties.some(({ name }) => line.startsWith(`${name}: `))),
+    findings: [...findings, ...comparison.limits],
+    warnings: uniteFindings(all.map(({ warnings }) => warnings)).filter((one) => !isExplained(one)),
+    limits: [...all.flatMap(({ limits }) => limits), ...searched.filter(({ inherent }) => inherent)],
+    doubts: all.flatMap(({ doubts }) => doubts),
+    checkErrors: [...new Set(all.flatMap(({ checkErrors }) => checkErrors))],
     trials: trials.map(({ result }) => result),
+    checks: [...checkRegistry, ...checks].map(({ name }) => name),
   };
 }
 
-/**
- * The findings that do not count: a command of a user's lock looks wrong, but did no harm. Such a lock may work in
- * another way than the checks expect. These findings do count if the search in virtual time found mistakes of this
- * lock.
- */
-function suspicionsIn(
-  findings: readonly Finding[],
-  { arms }: Pick<LockPlan, "arms">,
-  explored: readonly ExploredLock[],
-): Finding[] {
-  const isSuspected = ({ name, lock }: PlannedArm) =>
-    !lock.path.startsWith(builtFile("workloads")) &&
-    !explored.some(({ arm, mistakes }) => arm === name && mistakes.length > 0);
-  const names = arms.filter(isSuspected).map(({ name }) => name);
-  const own = findings.filter(({ arm, inherent }) => !inherent && names.includes(arm));
-  return groupByCause(own, classOf)
-    .map((cause) => own.filter((finding) => cause.findings.includes(finding)))
-    .filter((group) => !showHarm(group))
-    .flat();
-}
-
-/** A doubt for each suspicion of a lock that was not searched in virtual time. It is not known whether the command can do harm. */
-const doubtsAbout = (suspicions: readonly Finding[], explored: readonly ExploredLock[]): string[] =>
-  suspicions
-    .filter(({ arm }) => !explored.some((one) => one.arm === arm))
-    .map(
-      (finding) =>
-        `Something looks wrong in ${finding.arm} (${classOf(finding)?.title ?? tagOf(finding)}), but no harm came of it in this run. ` +
-        "`harness explore` looks for a situation in which it does harm.",
-    );
-
-/**
- * Whether the finding follows from a short TTL that the lock chose itself. If a fault lasts longer than this TTL, even
- * a lock that renews itself loses its holds. No lock can prevent that.
- */
-function followsFromChosenTtl(finding: Finding, all: readonly Finding[], compared: readonly ArmRound[]): boolean {
-  const own = all.filter(({ arm }) => arm === finding.arm);
-  const rounds = compared.filter(({ arm }) => arm === finding.arm).map(indexRound);
-  return rounds.some(
-    (index) => chosenTtlMs(index) !== undefined && renewalOf(index) === "auto" && isLimit(finding, own, index),
-  );
-}
-
-/** The trial of a defect has no reach conditions and no premises. Its faults alone decide which findings are excused. */
-const SCENARIO_OF_DEFECT = { reach: [], premises: [] };
-
-/**
- * Judges one trial: a scenario, or a `defect` that the search in virtual time found and real processes are to show.
- * "When a finding counts" in checks/README.md explains the steps.
- */
+/** Judges one trial: a scenario, or a `defect` that the search in virtual time found and real processes are to show. */
 function judgeTrial(
   { scenario: name, plan: planned, defect }: PlannedTrial,
-  scenario: Pick<Scenario, "reach" | "premises">,
-  round: ArmRound,
-  explored: readonly ExploredLock[],
-): { result: TrialResult; findings: Finding[]; notJudged: CheckOutcome["notJudged"] } {
-  const { findings: found, notJudged, doubts } = runChecks({ plan: planned, armRounds: [round] });
-  const index = indexRound(round);
-  const plan = { ...planned, ttlMs: chosenTtlMs(index) ?? planned.ttlMs };
-  const hasFencingTokens = holdsOf(index).some(({ acquire }) => acquire.end.fencingToken !== undefined);
-  const fenced = hasFencingTokens && plan.fencing === "on";
-  const avoidable = found.filter((finding) => !finding.inherent);
-  const isExcused = (finding: Finding) =>
-    finding.inherent === true ||
-    excused(finding, scenario, fenced) ||
-    ((defect !== undefined || nobodyRenews(planned, index)) && isLimit(finding, avoidable, index)) ||
-    // The job is longer than the lease, so the lock is right to abort it.
-    (nobodyRenews(planned, index) && tagOf(finding) === "lost work: never executed");
-  const unexcused = found.filter((finding) => !isExcused(finding));
-  const suspicions = defect ? [] : suspicionsIn(unexcused, planned, explored);
-  const harmful = unexcused.filter((finding) => !suspicions.includes(finding));
-  // On a machine that was too busy, findings that depend on times do not count.
-  const late = whyTooLate([round], plan);
-  const certain = late === undefined ? harmful : certainFindings(harmful);
-  const findings = defect ? certain.filter((finding) => tagOf(finding) === defect.tag) : certain;
-  const faults = faultRecordsOf([round], plan);
-  // Why a trial without findings is unknown. The trial of a defect must run on time and have its faults. Any other trial may run late,
-  // if this took no finding away.
-  const doubt = defect
-    ? (late ?? missingFault(faults))
-    : late !== undefined && unexcused.length > findings.length
-      ? late
-      : (unreached(scenario, [round], plan) ?? doubts[0] ?? doubtsAbout(suspicions, explored)[0]);
+  armRound: ArmRound,
+  options: { scenario: Pick<Scenario, "reach" | "premises">; checks: readonly Check[] },
+): Judgement & { result: TrialResult } {
+  const plan = { ...planned, excusesLimits: true };
+  const judgement = judgeLock({ plan, armRounds: [armRound] }, { ...options, defect: defect?.tag });
+  const { findings, limits, doubts } = judgement;
+  const round = lockRoundOf(armRound, plan);
+  const faults = faultRecordsOf([armRound], plan);
+  const doubt = findings.length > 0 ? undefined : (doubts[0]?.message ?? (defect && missingFault(faults)));
   const seen = defect ? "Found in virtual time, and then seen on real processes." : `Seen in the trial ${name}.`;
-  const countExcused = (check: string) =>
-    found
-      .filter((finding) => finding.check === check && isExcused(finding))
-      .reduce((total, { count }) => total + count, 0);
+  const countLimits = (check: string) => sum(limits, (one) => (one.check === check ? one.count : 0));
+  const { arm } = armRound;
+  const ofTrial = ({ property = "mutual exclusion", message }: Doubt) => ({
+    arm,
+    property,
+    message: `The trial ${name} of ${arm} has no verdict: ${message}`,
+  });
   return {
+    ...judgement,
     findings: findings.map((finding) => ({ ...finding, message: `${finding.message} ${seen}` })),
-    notJudged,
+    // The search has judged a defect already. Its trial only shows it.
+    doubts: defect ? [] : doubts.map(ofTrial),
     result: {
       scenario: name,
       defect,
-      arm: round.arm,
-      round: round.round,
-      ttlMs: planned.ttlMs,
-      givenTtlMs: plan.ttlMs === planned.ttlMs ? undefined : plan.ttlMs,
+      arm,
+      round: armRound.round,
+      ttlMs: plan.ttlMs,
+      givenTtlMs: round.ttlMs === plan.ttlMs ? undefined : round.ttlMs,
       roundMs: plan.roundMs,
-      loadStartNs: loadStartNs(index),
+      loadStartNs: loadStartNs(round.index),
       verdict: findings.length > 0 ? "broke" : doubt === undefined ? "held" : "unknown",
-      doubt: findings.length > 0 ? undefined : doubt,
-      takeOvers: takeOversOf(index),
-      outlivedLeases: countExcused("exclusion"),
-      ranTwice: countExcused("duplicates"),
-      fenced,
-      renewed: renewalOf(index) === "auto",
+      doubt,
+      takeOvers: round.holds.length - new Set(round.holds.map(({ key }) => key)).size,
+      outlivedLeases: countLimits("exclusion"),
+      ranTwice: countLimits("duplicates"),
+      fenced: round.isFenced,
+      renewed: round.renewal === "auto",
       faults,
     },
   };
@@ -212,15 +145,6 @@ function missingFault(faults: readonly FaultRecord[]): string | undefined {
   return missing && `The fault ${missing.name} did not happen.`;
 }
 
-/** How often a key was granted again after its first holder. */
-function takeOversOf(index: RoundIndex): number {
-  const keys = holdsOf(index).map(({ key }) => key);
-  return keys.length - new Set(keys).size;
-}
-
-/** The beginning of the warning if a check throws an error. */
-export const CHECK_ERROR = "There was an error in a check:";
-
 /**
  * Makes the result of a lock run. A pure function. The trials do not count in the figures.
  * @param outcome empty for a run that is not judged yet
@@ -230,7 +154,7 @@ export function assembleLockResult(
   outcome: Partial<JudgedRun>,
   meta: LockRunMeta,
 ): LockResult {
-  const { findings = [], trials = [], judged, notJudged = [], doubts = [] } = outcome;
+  const { findings = [], trials = [], properties = [], limits = [], checkErrors = [], doubts = [] } = outcome;
   const armRounds = roundsOfPlan(all, plan);
   const facts = armRounds.map((armRound) => roundFactsOf(armRound, plan));
   const factsOf = ({ name }: PlannedArm) => facts.filter(({ arm }) => arm === name);
@@ -242,24 +166,17 @@ export function assembleLockResult(
   const bounds = plan.arms.filter((arm) => !isControl(arm)).map((arm) => boundsOf(arm.name, roundsOf(arm)));
   const { id, startedAt, durationMs, argv, config, replay, tool, environment, warnings = [] } = meta;
   const { unknown = [], interrupted } = meta;
+  const stored = (finding: Finding) => ({ ...finding, evidence: finding.evidence.map((event) => ({ ...event })) });
+  const ofRun = [...unknown, ...faultsGoneWrong(faults)].map((message) => ({ message }));
   return {
     schema: "harness.result/1",
     kind: "lock",
     id,
     startedAt,
     durationMs,
-    ...statusOf({
-      plan,
-      arms,
-      findings,
-      trials,
-      faults,
-      power,
-      bounds,
-      notJudged,
-      unknown: [...unknown, ...doubts],
-      interrupted,
-    }),
+    ...conclude({ plan, arms, findings, power, bounds, properties, doubts: [...ofRun, ...doubts], interrupted }),
+    leftOut: outcome.leftOut,
+    limits: limitLines(limits),
     seed: plan.seed,
     argv,
     config,
@@ -275,9 +192,9 @@ export function assembleLockResult(
       rounds: plan.rounds.length,
       ttlMs: plan.ttlMs,
     },
-    checks: judged,
-    properties: outcome.properties,
-    findings: findings.map((finding) => ({ ...finding, evidence: finding.evidence.map((event) => ({ ...event })) })),
+    checks: outcome.checks,
+    findings: findings.map(stored),
+    suspicions: outcome.warnings?.map(stored),
     faults,
     arms,
     power,
@@ -285,9 +202,19 @@ export function assembleLockResult(
     advice: adviceOf(facts, findings, plan),
     removed: preventedDuplicates(arms, plan),
     trials: trials.length > 0 ? [...trials] : undefined,
-    warnings: [...warnings, ...notJudged.map(({ check, error }) => `${CHECK_ERROR} ${check}: ${error}`)],
+    warnings: [...warnings, ...checkErrors],
     doubts: unknown.length > 0 ? [...unknown] : undefined,
   };
+}
+
+function faultsGoneWrong(faults: readonly FaultRecord[]): string[] {
+  const [first, ...others] = faults.filter(({ error }) => error !== undefined);
+  if (!first) return [];
+  const { id, name, target, arm, round, error } = first;
+  const more = others.length > 0 ? ` (and ${others.length} more)` : "";
+  return [
+    `The run did not go as planned: the fault ${name} (${id}) on ${target}, ${arm}, round ${round}, ${error}${more}`,
+  ];
 }
 
 /** The rounds that belong to this plan. Each trial has a plan of its own. */
@@ -330,7 +257,6 @@ export function traceWarnings({ plan, armRounds }: CheckedRun): string[] {
     .filter((arm) => !isControl(arm))
     .map(({ name }) => ({ name, rounds: armRounds.filter(({ arm }) => arm === name).map(indexRound) }));
   return [
-    ...(plan.trace ? locks.flatMap(missingTrace) : []),
     ...locks.flatMap(traceGaps),
     ...locks.flatMap(traceDelays),
     ...locks.flatMap(({ name, rounds }) => crossSlotWarnings(name, rounds[0]?.trace ?? [])),
@@ -342,21 +268,13 @@ interface TracedLock {
   rounds: readonly RoundIndex[];
 }
 
-function missingTrace({ name, rounds }: TracedLock): string[] {
-  if (rounds.length === 0 || rounds.some(({ trace }) => trace.some(isTraced))) return [];
-  const checks = checkRegistry.filter(({ needsTrace }) => needsTrace).map((check) => check.name);
-  return [
-    `There is no command trace of ${name}: Redis got no command with a key that contains the name of the lock. So these checks did not judge it: ${checks.join(", ")}.`,
-  ];
-}
-
 function traceGaps({ name, rounds }: TracedLock): string[] {
   const gaps = rounds.flatMap(({ trace }) => trace.filter(({ detail }) => detail?.kind === "gap"));
   if (gaps.length === 0) return [];
   const totalNs = sum(gaps, ({ detail }) => Number(detail?.forNs));
   const times = gaps.length === 1 ? "once" : `${gaps.length} times`;
   return [
-    `The command trace of ${name} was interrupted ${times}, for ${duration(totalNs)} in all. This happens when a server ends. The checks validity and ownership did not judge locks that were held in this time.`,
+    `The command trace of ${name} was interrupted ${times}, for ${duration(totalNs)} in all. This happens when a server ends. The keys of locks that were held in this time were not judged.`,
   ];
 }
 

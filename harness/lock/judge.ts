@@ -1,18 +1,22 @@
 import type { Check, CheckedRun, Finding } from "../contracts/check.ts";
 import type { Scenario } from "../contracts/scenario.ts";
-import { faultWindows, isInterruption } from "../history/fault-windows.ts";
-import { indexRound, lockRounds } from "../history/round-index.ts";
-import { groupByCause, tagOf } from "../results/causes.ts";
-import type { Property } from "../verdict/property.ts";
-import { renewalOf } from "./checks/hold-commands.ts";
-import { holdsOf } from "./checks/holds.ts";
-import { linearizability, linearizabilityWithin } from "./checks/linearizability.ts";
-import { checkRegistry, classOf, runChecks, showHarm } from "./checks/registry.ts";
-import { excused, isLimit } from "./matrix/judge-cell.ts";
+import { groupBy } from "../core/collections.ts";
+import { messageOf } from "../core/errors.ts";
+import { brokenAssumptionsBetween, faultWindows, isInterruption } from "../history/fault-windows.ts";
+import { tagOf } from "../results/causes.ts";
+import type { Limit, Property } from "../verdict/property.ts";
+import { unreached, whyNotAsPlanned, whyTooLate } from "./checks/as-planned.ts";
+import type { Case, Checker } from "./checks/checker.ts";
+import { findingsOf, type Judged } from "./checks/findings.ts";
+import { jobs, lostJobs } from "./checks/jobs.ts";
+import { checkers, gravestFirst } from "./checks/registry.ts";
+import { type LockRound, lockRoundOf } from "./checks/round.ts";
 
 export interface Judgement {
   /** One row for each lock and property. */
   properties: Property[];
+  /** The properties that are not in the table, with the reason: `fencing: the lock has no tokens`. */
+  leftOut: string[];
   /** The violations, and the warnings that explain them. */
   findings: Finding[];
   /** What looks wrong, and did no harm. */
@@ -21,80 +25,193 @@ export interface Judgement {
   limits: Finding[];
   /** True: something broke, if only by a limit. */
   broke: boolean;
+  /** The table has these already. They also hold against other rounds that tested the same property. */
+  doubts: Doubt[];
   /** A sentence for each check that threw. */
   checkErrors: string[];
 }
 
+/** Why a property cannot count as held. Without `arm` or `property`: of all. */
+export interface Doubt {
+  arm?: string | undefined;
+  property?: string | undefined;
+  message: string;
+}
+
 export interface JudgeOptions {
+  /** The rounds are a run of this scenario. They must be on time, and what it needs must happen. */
   scenario?: Pick<Scenario, "reach" | "premises"> | undefined;
-  /** A tag that counts as a violation, also if it is a warning or a limit. An emitted test names it. */
+  /** A tag that counts as a violation, also if it is a warning or a late grant. An emitted test names it. */
   defect?: string | undefined;
-  /** The user's own checks. */
+  /** The user's own checks. Each is a property. */
   checks?: readonly Check[] | undefined;
 }
 
-const PROPERTIES: Readonly<Record<string, readonly string[]>> = {
-  "mutual exclusion": ["exclusion", "late effects"],
-  ownership: ["ownership"],
-  "valid grant": ["validity"],
-  renewal: ["renewal"],
-  release: ["orphan lock"],
-  progress: ["liveness", "hang", "linearizability"],
-  fencing: ["fencing"],
-  jobs: ["duplicates", "lost work"],
-  "no crash": ["hygiene"],
+/** Judges rounds of locks. It is the only judge: the same plan and events always get the same judgement. */
+export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): Judgement {
+  const { plan, armRounds } = run;
+  const { scenario, checks = [] } = options;
+  const rounds = armRounds.map((armRound) => lockRoundOf(armRound, plan));
+  const doubts: Doubt[] = [];
+  const checkErrors: string[] = [];
+  /** If a check throws, the others still count. */
+  const guarded = <Found>(property: string, find: () => Found[]): Found[] => {
+    try {
+      return find();
+    } catch (error) {
+      checkErrors.push(`${CHECK_ERROR} ${property}: ${messageOf(error).replace(/\.$/, "")}.`);
+      doubts.push({ property, message: checkErrors.at(-1)! });
+      return [];
+    }
+  };
+  let judged = rounds.flatMap((round) =>
+    (round.isControl ? [jobs] : checkers).flatMap((checker) =>
+      guarded(checker.property, () => {
+        const { property } = checker;
+        const arm = round.isControl ? undefined : round.index.armRound.arm;
+        doubts.push(...(checker.doubts?.(round) ?? []).map((message) => ({ arm, property, message })));
+        return (round.isControl ? lostJobs(round) : checker.cases(round)).flatMap((found) =>
+          sort(found, round, checker, options),
+        );
+      }),
+    ),
+  );
+  if (scenario) {
+    // On a machine that was too busy, what depends on times does not count.
+    const late = whyTooLate(armRounds, plan);
+    const isInDoubt = (one: Judged) => late !== undefined && one.kind === "violation" && one.text.timed === true;
+    doubts.push(...judged.filter(isInDoubt).map(({ property }) => ({ property, message: late! })));
+    judged = judged.filter((one) => !isInDoubt(one));
+    const missed = whyNotAsPlanned(armRounds) ?? unreached(scenario, armRounds, plan);
+    if (missed !== undefined) doubts.unshift({ message: missed });
+  }
+  const { findings, warnings, limits } = findingsOf(judged);
+  const locks = rounds.filter(({ isControl }) => !isControl);
+  for (const check of checks) {
+    const ofLocks = { plan, armRounds: locks.map(({ index }) => index.armRound) };
+    for (const finding of guarded(check.name, () => ownFindings(check, ofLocks, doubts)))
+      ({ violation: findings, warning: warnings, limit: limits })[finding.kind!].push(finding);
+  }
+  const { rows, leftOut } = tableOf(locks, checks, scenario !== undefined);
+  return {
+    properties: withDoubts(withViolations(rows, findings), doubts),
+    leftOut,
+    findings: gravestFirst(findings),
+    warnings,
+    limits,
+    broke: findings.length > 0 || limits.some(({ limit }) => limit !== "redelivery"),
+    doubts,
+    checkErrors,
+  };
+}
+
+/** The beginning of the sentence about a check that threw. */
+export const CHECK_ERROR = "There was an error in a check:";
+
+/** Decides whether a case is a violation, a warning or a limit. */
+function sort(found: Case, round: LockRound, checker: Checker, { scenario, defect }: JudgeOptions): Judged[] {
+  const { index, plan } = round;
+  const text = checker.classes[found.tag]!;
+  const judged = (kind: Judged["kind"], limit?: Case["limit"]) => [
+    { ...found, round, text, property: checker.property, kind, limit },
+  ];
+  const isHarmless = found.isHarmless ?? text.suspicion === true;
+  const isPremise = scenario?.premises?.some((premise) => tagOf(premise) === found.tag) === true;
+  const isAfterLoss = checker.property !== "no crash" && brokenAssumptionsBetween(index, 0, found.atNs).length > 0;
+  const limit = found.limit ?? (isAfterLoss && !text.despiteLostWrites ? "lost writes" : undefined);
+  if (limit === "late grant") return found.tag === defect ? judged("violation") : judged("limit", limit);
+  if (limit === "redelivery") return judged("limit", limit);
+  if (isHarmless && (isPremise || (limit && plan.excusesLimits))) return [];
+  if (isHarmless) return judged(found.tag === defect ? "violation" : "warning");
+  // A lock that renews a short TTL of its own choice cannot outlast the faults that were sized for the TTL of the plan.
+  const outlastsOwnTtl =
+    limit === "outlived lease" &&
+    round.chosenTtlMs !== undefined &&
+    round.renewal === "auto" &&
+    faultWindows(index).some(isInterruption);
+  if (limit && (plan.excusesLimits || outlastsOwnTtl)) return judged("limit", limit);
+  const isFenced = text.harmlessWhenFenced && (scenario || plan.excusesLimits) && round.isFenced;
+  return isPremise || isFenced ? judged("limit", limit ?? "outlived lease") : judged("violation");
+}
+
+function ownFindings(check: Check, run: CheckedRun, doubts: Doubt[]): Finding[] {
+  const { name: property } = check;
+  if (
+    check.needsTrace &&
+    !run.armRounds.some(({ events }) => events.some(({ detail }) => detail?.kind === "command"))
+  ) {
+    doubts.push({ property, message: "This check needs a command trace. Use `--trace on`." });
+    return [];
+  }
+  doubts.push(...(check.doubts?.(run) ?? []).map((message) => ({ property, message })));
+  return check.check(run).map((finding) => {
+    const { title = finding.class, why, fix, suspicion } = check.classes?.[finding.class] ?? {};
+    const diagnosis = why === undefined ? undefined : ({ cause: why, certainty: "proven", fix } as const);
+    const kind = finding.inherent ? "limit" : suspicion ? "warning" : "violation";
+    return { title, diagnosis, ...finding, property, kind };
+  });
+}
+
+/** The table before anything is known of violations. A scenario is about some of the properties, and leaves out the others. */
+function tableOf(
+  rounds: readonly LockRound[],
+  checks: readonly Check[],
+  isScenario: boolean,
+): { rows: Property[]; leftOut: string[] } {
+  const leftOut = new Set<string>();
+  const rows = [...groupBy(rounds, ({ index }) => index.armRound.arm)].flatMap(([arm, own]) => [
+    ...checkers.flatMap(({ property: name, unit, tested, whyNotTested }): Property[] => {
+      const answers = own.map(tested);
+      const counts = answers.filter((answer) => typeof answer === "number");
+      const total = counts.reduce((sum, count) => sum + count, 0);
+      if (total > 0) return [{ arm, name, state: "held", tested: { [unit]: total } }];
+      if (counts.length === 0) leftOut.add(`${name}: ${answers[0]}`);
+      const hasNoOccasion = isScenario && (unit !== "grants" || own.every(({ holds }) => holds.length === 0));
+      return counts.length === 0 || hasNoOccasion
+        ? []
+        : [{ arm, name, state: "not tested", message: whyNotTested(own[0]!) }];
+    }),
+    ...checks.map(({ name }): Property => ({ arm, name, state: "held", tested: { rounds: own.length } })),
+  ]);
+  return { rows, leftOut: [...leftOut] };
+}
+
+function withViolations(rows: readonly Property[], findings: readonly Finding[]): Property[] {
+  const table = new Map(rows.map((row) => [`${row.arm}\n${row.name}`, row]));
+  const violations = gravestFirst(findings.filter(({ kind }) => kind === "violation"));
+  for (const [id, own] of groupBy(violations, ({ arm, property }) => `${arm}\n${property}`)) {
+    const { arm, property: name = "", message } = own[0]!;
+    table.set(id, { arm, name, state: "violated", message, findings: own.map(tagOf) });
+  }
+  return [...table.values()];
+}
+
+/** A violation stands. Any other row that a doubt concerns is not tested. */
+export function withDoubts(properties: readonly Property[], doubts: readonly Doubt[]): Property[] {
+  return properties.map((row) => {
+    const { arm, name, state } = row;
+    const doubt = doubts.find((one) => (one.arm ?? arm) === arm && (one.property ?? name) === name);
+    return doubt && state !== "violated" ? { arm, name, state: "not tested", message: doubt.message } : row;
+  });
+}
+
+const LIMIT_LINES: Readonly<Record<NonNullable<Finding["limit"]>, string>> = {
+  "outlived lease":
+    "A job, a pause or an outage that lasts longer than the lease lets a second worker in. Use fencing tokens.",
+  "lost writes": "If Redis loses acknowledged writes, as in a restart or a failover, a second worker can get the lock.",
+  "late grant":
+    "A reply that arrives after the lease has ended still grants the lock. Refuse it if acquire took longer than the TTL.",
+  redelivery: "A job runs again if its worker dies, or its acknowledgement is lost. Make jobs idempotent.",
 };
 
-const builtIn = checkRegistry.map((check) => (check === linearizability ? linearizabilityWithin(1_000) : check));
-
-/** Judges rounds of locks. The same plan and events always get the same judgement. */
-export function judgeLock(
-  run: CheckedRun,
-  { scenario = { reach: [] }, defect, checks = [] }: JudgeOptions = {},
-): Judgement {
-  const { plan } = run;
-  const { findings: found, notJudged } = runChecks(run, [...builtIn, ...checks]);
-  const rounds = lockRounds(run).map(indexRound);
-  const holds = rounds.flatMap(holdsOf);
-  const hasTokens = holds.some(({ acquire }) => acquire.end.fencingToken !== undefined);
-  const isCalm =
-    !rounds.flatMap(faultWindows).some(isInterruption) &&
-    plan.rounds.every(({ arrivals }) => arrivals.every(({ durationUs }) => durationUs < plan.ttlMs * 1_000));
-  const relevant = found.filter(({ inherent, check }) => !inherent && !(isCalm && check === "late effects"));
-  const unexcused = relevant.filter((one) => !excused(one, scenario, hasTokens && plan.excusesLimits === true));
-  const isLimited = (one: Finding) =>
-    tagOf(one) !== defect &&
-    (!unexcused.includes(one) ||
-      (plan.excusesLimits && !isCalm && rounds.some((index) => isLimit(one, relevant, index))));
-  const marked = (finding: Finding, kind: Finding["kind"]): Finding => ({
-    ...finding,
-    kind,
-    inherent: kind === "limit" || undefined,
-    property: Object.keys(PROPERTIES).find((name) => PROPERTIES[name]!.includes(finding.check)) ?? finding.check,
+/** One line for each lock and kind of limit. */
+export function limitLines(limits: readonly Pick<Finding, "arm" | "limit" | "property" | "message">[]): Limit[] {
+  return [...groupBy(limits, ({ arm, limit, property }) => `${arm}\n${limit ?? property}`).values()].map(([first]) => {
+    const { arm, limit, property, message } = first!;
+    return {
+      arm,
+      property: limit === "lost writes" ? undefined : property,
+      message: limit ? LIMIT_LINES[limit] : message,
+    };
   });
-  const counting = relevant.filter((one) => !isLimited(one));
-  const harmful = groupByCause(counting, classOf)
-    .map((cause) => counting.filter((one) => cause.findings.includes(one)))
-    .filter((group) => showHarm(group) || group.map(tagOf).includes(defect ?? ""))
-    .flat();
-  const findings = counting.filter((one) => harmful.includes(one)).map((one) => marked(one, "violation"));
-  const isOffered = (name: string) =>
-    name === "fencing" ? hasTokens : name !== "renewal" || rounds.some((index) => renewalOf(index) !== "none");
-  const properties = [...new Set(rounds.map(({ armRound }) => armRound.arm))].flatMap((arm) =>
-    Object.keys(PROPERTIES).flatMap((name): Property[] => {
-      const own = findings.filter((one) => one.arm === arm && one.property === name);
-      if (own[0]) return [{ arm, name, state: "violated", message: own[0].message, findings: own.map(tagOf) }];
-      const tested = { grants: holds.filter(({ acquire }) => acquire.end.arm === arm).length };
-      if (tested.grants === 0) return [{ arm, name, state: "not tested", message: "The lock was never granted." }];
-      return isOffered(name) ? [{ arm, name, state: "held", tested }] : [];
-    }),
-  );
-  return {
-    properties,
-    findings,
-    warnings: counting.filter((one) => !harmful.includes(one)).map((one) => marked(one, "warning")),
-    limits: relevant.filter(isLimited).map((one) => marked(one, "limit")),
-    broke: showHarm(unexcused),
-    checkErrors: notJudged.map(({ check, error }) => `The check ${check} threw an error: ${error.split("\n")[0]}.`),
-  };
 }

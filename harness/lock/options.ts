@@ -115,6 +115,12 @@ export const lockOptions = {
     examples: ["set-nx", "./my-lock.ts", "my-lock.ts(retries=3)"],
     summary: "The lock to test: a name, or a module of your own",
   }),
+  check: listOption({
+    group: lock,
+    type: text("FILE"),
+    examples: ["./my-check.ts"],
+    summary: "A module with checks of your own. Each is judged as one more property",
+  }),
   control: flag({
     group: lock,
     default: "true",
@@ -197,7 +203,8 @@ export const lockOptions = {
     group: trouble,
     type: oneOf("auto", "on", "off"),
     default: "auto",
-    summary: "Record every Redis command on the lock's keys. Some checks need this. auto: only with faults",
+    summary:
+      "Record the commands of the lock. auto: only with faults, and with --redis by the proxy in place of MONITOR",
   }),
   virtual: flag({
     group: load,

@@ -15,7 +15,7 @@ export interface Cause {
   /** The finding that the title describes. Its count says how often it happened. */
   told: ShownFinding;
   why: string;
-  /** Undefined: an older version made the finding, and its explanation is no longer known. */
+  /** Undefined: no cause is known, so there is nothing to advise. */
   fix: string | undefined;
   /** True: no lock can prevent it, so it does not fail the run. */
   inherent: boolean;
@@ -52,7 +52,8 @@ export function groupByCause(findings: readonly ShownFinding[], classOf: ClassOf
 }
 
 function rootOf(finding: ShownFinding, all: readonly ShownFinding[], classOf: ClassOf): ShownFinding {
-  const reasons = classOf(finding)?.followsFrom ?? [];
+  // The judge says what a finding follows from. In older results, only its class does.
+  const reasons = finding.kind ? [finding.causedBy ?? ""] : (classOf(finding)?.followsFrom ?? []);
   // A limit of all locks and a mistake of this lock never have the same cause.
   const isAlike = (other: ShownFinding) => other.arm === finding.arm && !other.inherent === !finding.inherent;
   const [root] = all
@@ -70,12 +71,18 @@ function causeOf(root: ShownFinding, group: readonly ShownFinding[], classOf: Cl
   // If two workers held one lock, their evidence explains more than the evidence of the reason, which may be a single command.
   const shown = find("exclusion") ?? root;
   const reason = told === root || root.check === "exclusion" ? "" : `${text?.title ?? tagOf(root)}. `;
+  const diagnosis = told.diagnosis ?? root.diagnosis;
+  const isGuess = diagnosis?.certainty === "likely";
+  const why = diagnosis?.cause ?? text?.why;
   return {
     arm: root.arm,
-    title: classOf(told)?.title ?? tagOf(told),
+    title: told.title ?? classOf(told)?.title ?? tagOf(told),
     told,
-    why: text === undefined ? root.message : `${reason}${text.why}`,
-    fix: text?.fix,
+    why:
+      why === undefined
+        ? root.message
+        : `${isGuess ? "Likely cause: " : ""}${why.startsWith(reason.trim()) ? "" : reason}${why}`,
+    fix: root.kind ? diagnosis?.fix : text?.fix,
     inherent: root.inherent === true,
     root,
     findings: [shown, ...group.filter((finding) => finding !== shown)],

@@ -3,6 +3,8 @@ import type { VirtualProcess, VirtualTime } from "./virtual-time.ts";
 /** One end of a connection. The other end calls these functions. */
 export interface Side {
   readonly process: VirtualProcess;
+  /** Of a client's end. With the address of its process, it names the connection. */
+  readonly localPort?: number | undefined;
   receive(bytes: Buffer): void;
   /** The other end sends nothing more: a FIN has arrived. */
   finished(): void;
@@ -20,6 +22,8 @@ export interface Listener {
 /** The network of a simulation. Each packet has a random delay. Packets in one direction keep their order. */
 export class VirtualNetwork {
   readonly listeners = new Map<number, Listener>();
+  /** The local port of the last connection that a client made. */
+  lastClientPort = 40_000;
   private lastPort = 20_000;
   private readonly time: VirtualTime;
   private readonly random: () => number;

@@ -6,6 +6,8 @@ import type { VirtualEvent, VirtualProcess, VirtualTime } from "./virtual-time.t
 
 /** The fault proxy of a run, in a process of the simulation: the same code, with the same faults. */
 export class SimulatedProxy implements FaultNetwork {
+  /** Whose connections the proxy has made, by the address that a server sees. */
+  readonly sources = new Map<string, string>();
   private readonly core: ProxyCore;
   private readonly watches = new Map<string, () => void>();
   private readonly process: VirtualProcess;
@@ -21,7 +23,8 @@ export class SimulatedProxy implements FaultNetwork {
     // Simulated sockets call back when data arrive, so the proxy needs no polling.
     const busyPoll = new BusyPoll({ now: () => this.time.nowMs, nextTurn() {} });
     const delayLine = new DelayLine((onTime) => exactTimer(process, onTime));
-    const events = { watchedCommand: tell, connected: () => {}, replied: () => {} };
+    const connected = (source: string, address: string) => void this.sources.set(address, source);
+    const events = { watchedCommand: tell, connected, replied: () => {} };
     this.core = new ProxyCore(seed, events, () => {}, { busyPoll, delayLine });
   }
 

@@ -83,9 +83,9 @@ export class SimulatedServer implements Listener {
       finish();
       return { process, receive() {}, finished() {}, lost() {} };
     }
-    // The trace recognises the orchestrator's commands by this name. Each other connection gets a unique name, as on a
+    // The trace recognises the orchestrator's commands by this name. Each other connection has its address as its name, as on a
     // real server.
-    const name = client.process.name === ORCHESTRATOR ? ORCHESTRATOR : undefined;
+    const name = client.process.name === ORCHESTRATOR ? ORCHESTRATOR : `${client.process.address}:${client.localPort}`;
     const connection = this.model.connect(send, finish, name);
     return {
       process,

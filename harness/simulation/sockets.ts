@@ -18,6 +18,8 @@ export class VirtualSocket extends Duplex implements Side {
   connecting = false;
   remoteAddress: string | undefined;
   remotePort: number | undefined;
+  localAddress: string | undefined;
+  localPort: number | undefined;
   readonly process: VirtualProcess;
   private readonly network: VirtualNetwork;
   private readonly way: Way = { lastNs: 0 };
@@ -44,6 +46,8 @@ export class VirtualSocket extends Duplex implements Side {
     const listener = args.find((arg) => typeof arg === "function");
     if (listener) this.once("connect", listener as () => void);
     this.connecting = true;
+    this.localAddress = this.process.address;
+    this.localPort = ++this.network.lastClientPort;
     this.remotePort = Number(options.port);
     this.remoteAddress = options.host ?? "localhost";
     this.onread = options.onread;

@@ -1,5 +1,4 @@
 import type { Finding } from "../../harness/contracts/check.ts";
-import { isTheft } from "../../harness/lock/checks/registry.ts";
 import type { Cause } from "../../harness/results/causes.ts";
 import type { ExploredDefect, ExploreResult } from "../../harness/results/explore-schema.ts";
 import type { ReportDocument, ShownCause } from "../document.ts";
@@ -127,11 +126,15 @@ function withMistakeInTitle(findings: readonly Finding[]): Cause {
   const root = findings.find((finding) => finding === cause.root)!;
   const text = textOfFinding(root);
   if (!text || root.check === "exclusion") return cause;
-  const mistake = isTheft(root) ? `A worker ${root.class} the lock of another worker` : text.title;
+  const mistake = text.title;
   if (cause.told === root) return { ...cause, title: mistake };
   if (cause.told.check !== "exclusion") return cause;
   const because = mistake.replace(/^(The|An?) /, (article) => article.toLowerCase());
-  return { ...cause, title: `Two workers held the same lock, because ${because}`, why: text.why };
+  return {
+    ...cause,
+    title: `Two workers held the same lock, because ${because}`,
+    why: cause.why.replace(`${mistake}. `, ""),
+  };
 }
 
 /** Says how many faults the defect needs, and how long the search took. */

@@ -11,7 +11,7 @@ const broken: readonly BrokenEntry[] = [
     name: "broken-release-without-owner",
     summary: "set-nx whose release deletes the key without checking its owner",
     wrongThought: "Whoever releases a lock is its holder",
-    caughtBy: { scenario: "overrun-release", check: "ownership" },
+    caughtBy: { scenario: "overrun-release", check: "ownership", and: ["linearizability"] },
   },
   {
     name: "broken-get-then-del",
@@ -47,7 +47,7 @@ const broken: readonly BrokenEntry[] = [
     name: "broken-wall-clock",
     summary: "A lease as a time of day in the value, judged by each client's own clock",
     wrongThought: "All machines agree on what time it is",
-    caughtBy: { scenario: "client-clock-step", check: "exclusion", and: ["linearizability"] },
+    caughtBy: { scenario: "client-clock-step", check: "exclusion", and: ["ownership"] },
   },
   {
     name: "broken-reentrant-by-process",
@@ -83,13 +83,13 @@ const broken: readonly BrokenEntry[] = [
     name: "broken-grants-on-error",
     summary: "set-nx that is granted when Redis answers with an error",
     wrongThought: "When Redis is down, the jobs must go on",
-    caughtBy: { scenario: "contention", check: "exclusion", and: ["validity", "linearizability"] },
+    caughtBy: { scenario: "contention", check: "exclusion", and: ["validity"] },
   },
   {
     name: "broken-refused-by-itself",
     summary: "set-nx that sends a command again when no answer came",
     wrongThought: "A command that was not answered did nothing",
-    caughtBy: { scenario: "redis-stop", check: "linearizability" },
+    caughtBy: { scenario: "redis-stop", check: "liveness" },
   },
 ];
 

@@ -109,6 +109,7 @@ export const exploreOptions = {
     examples: ["set-nx", "./my-lock.ts"],
     summary: "The lock to test: a name, or a module of your own",
   }),
+  check: { ...lockOptions.check, group: "Search" },
   time: option({
     group: "Search",
     type: duration(),

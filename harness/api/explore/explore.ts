@@ -23,6 +23,7 @@ import {
 } from "../../lock/explore/schedule.ts";
 import type { Budget } from "../../lock/explore/search.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
+import { findChecks } from "../../lock/own-checks.ts";
 import type { ExploredDefect, ExploreResult } from "../../results/explore-schema.ts";
 import { defectFile, serializePlan } from "../../results/store.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
@@ -66,7 +67,7 @@ export async function makeExploreRequest(
       `${lock!.name} is the lock inside a queue, which cannot be searched yet. \`harness matrix --lock ${lock!.name}\` tests it.`,
     );
   }
-  const subject = await subjectOf(lock!);
+  const subject = await subjectOf(lock!, await findChecks(values.check, baseFolder(origins.check, context)));
   const schedule = given.schedule === undefined ? undefined : parseSchedule(given.schedule);
   const defect = given.defect === undefined ? undefined : parseKnownDefect(given.defect);
   // The faults of a schedule wait for certain commands. Without `defect`, a lock that sends other commands would pass untried.
@@ -91,10 +92,10 @@ export async function makeExploreRequest(
   };
 }
 
-export async function subjectOf(lock: MatrixLock): Promise<Subject> {
+export async function subjectOf(lock: MatrixLock, checks?: readonly string[]): Promise<Subject> {
   const workloads = await matrixWorkloads();
   const jobs = Object.fromEntries(["webhook", "invoice", "fails-once"].map((name) => [name, workloads.job(name)]));
-  return { lock, queue: workloads.queue("streams").module, jobs };
+  return { lock, queue: workloads.queue("streams").module, jobs, checks };
 }
 
 /** The name of the lock in commands and tests. For a module of the user, this is its path from this folder. */
@@ -246,7 +247,14 @@ function store(
   const title = `${subject.lock.name}: ${causeInSchedule(findings).title}`;
   const { tag, foundAfter } = defect;
   const found = { tag, seed: known?.seed ?? seed, foundAfter };
-  const text = regressionTest({ runner: testRunner, lock: lockInTests, title, schedule, defect: found });
+  const text = regressionTest({
+    runner: testRunner,
+    lock: lockInTests,
+    check: subject.checks?.map((path) => relative(cwd, path).replaceAll(sep, "/")),
+    title,
+    schedule,
+    defect: found,
+  });
   if (test) run.storing(() => run.folder.writeFile(test, text));
   return {
     ...defect,
@@ -271,6 +279,8 @@ interface RegressionTest {
   runner: TestRunner;
   /** The option `lock` of `explore`, such as `./my-lock.ts`. */
   lock: string;
+  /** The option `check` of `explore`. */
+  check?: readonly string[] | undefined;
   /** The name of the test. It describes the defect. */
   title: string;
   schedule: Schedule;
@@ -278,11 +288,11 @@ interface RegressionTest {
 }
 
 /** A test file that fails while the lock has a defect. The same defect gives the same bytes. */
-export function regressionTest({ runner, lock, title, schedule, defect }: RegressionTest): string {
+export function regressionTest({ runner, lock, check, title, schedule, defect }: RegressionTest): string {
   const { jobs, faults, ...settings } = writtenSchedule(schedule);
   const given = Object.entries(settings).filter(([, value]) => value !== undefined);
   const [begin, judge] = runner === "vitest" ? VITEST : NODE_TEST;
-  const call = `await explore({ lock: ${JSON.stringify(lock)}, schedule, defect })`;
+  const call = `await explore({ lock: ${JSON.stringify(lock)}, ${check ? `check: ${JSON.stringify(check)}, ` : ""}schedule, defect })`;
   return `${begin}
 // This plays one schedule. If the lock passes it, a short search looks for the same defect, because the lock may send other commands now.
 test(${JSON.stringify(title)}, { timeout: 120_000 }, async () => {

@@ -16,6 +16,7 @@ import { refuseIfUnable } from "../../faults/toxiproxy-api/toxiproxy-network.ts"
 import { planTrials } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { countParts, type LockValues, lockOptions, refuseImpossible } from "../../lock/options.ts";
+import { findChecks } from "../../lock/own-checks.ts";
 import { parseRecordedMs, type WrittenJobTime } from "../../lock/plan/job-time.ts";
 import { type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
@@ -106,6 +107,7 @@ async function planRun(
       changedDefaults,
     })),
     lockInQueue: locks.some(({ found }) => queueOfLock(found) !== undefined),
+    checks: await findChecks(values.check, folderOf("check")),
     control: controlModule(),
     faults,
     faultContext,

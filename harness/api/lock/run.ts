@@ -11,6 +11,7 @@ import { HISTORY_FILE, JOURNALS_FOLDER, storeHistory } from "../../history/journ
 import { readStoredHistory, tornWarnings } from "../../history/read.ts";
 import { assembleLockResult, type LockRunMeta, resultOfRun } from "../../lock/judge-run.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
+import { loadChecks } from "../../lock/own-checks.ts";
 import { faultsText, planNotes } from "../../lock/plan/make-lock-plan.ts";
 import type { RemoteHosts } from "../../lock/remote/hosts.ts";
 import { newToken } from "../../lock/remote/wire.ts";
@@ -308,6 +309,6 @@ async function judge(
   return resultOfRun(
     { plan, armRounds: history.armRounds },
     { ...meta, warnings },
-    { scenarios: scenarioRegistry, explored },
+    { scenarios: scenarioRegistry, explored, checks: await loadChecks(plan) },
   );
 }

@@ -52,6 +52,7 @@ export function searchOwnLocks(
       try {
         const { explored, trials, doubt, warnings } = await exploreShortly(lock, {
           seed: plan.seed,
+          checks: plan.checks,
           timeMs,
           run,
           cwd: io.cwd,
@@ -113,13 +114,14 @@ async function exploreShortly(
   lock: MatrixLock,
   {
     seed,
+    checks,
     timeMs,
     run,
     cwd,
     signal,
-  }: { seed: number; timeMs: number; run: Run<"lock">; cwd: string; signal: AbortSignal },
+  }: Pick<LockPlan, "seed" | "checks"> & { timeMs: number; run: Run<"lock">; cwd: string; signal: AbortSignal },
 ): Promise<{ explored: ExploredLock; trials: PlannedTrial[] } & Pick<Explored, "doubt" | "warnings">> {
-  const subject = await subjectOf(lock);
+  const subject = await subjectOf(lock, checks);
   const { tried, defects, doubt, warnings } = await explore(subject, {
     seed,
     budget: { timeMs },

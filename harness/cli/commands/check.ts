@@ -15,7 +15,7 @@ import {
 import { loadReporters, runReporters } from "../../api/reporters.ts";
 import { exitCodeOf } from "../../api/run.ts";
 import { findRunFolder, newestOf } from "../../api/stored-run.ts";
-import { findMatrixLocks, matrixWorkloads } from "../../api/workloads.ts";
+import { findMatrixLocks } from "../../api/workloads.ts";
 import { assembleAppResult } from "../../app/assemble-result.ts";
 import { appPlanSchema } from "../../app/plan.ts";
 import { flag } from "../../core/config/option.ts";
@@ -23,6 +23,8 @@ import { impossible, UsageError } from "../../core/errors.ts";
 import { readStoredHistory, tornWarnings, whatIsMissing } from "../../history/read.ts";
 import { assembleMatrixResult } from "../../lock/matrix/assemble-matrix.ts";
 import { recheckCells } from "../../lock/matrix/judge-stored.ts";
+import { lockOptions } from "../../lock/options.ts";
+import { findChecks } from "../../lock/own-checks.ts";
 import { recheck } from "../../lock/result/recheck.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
@@ -36,6 +38,7 @@ export const command = defineCommand({
   positionals: [runFolderArgument],
   options: {
     write: flag({ group: "Output and configuration", summary: "Store the new result and its reports in the folder" }),
+    check: { ...lockOptions.check, group: "Output and configuration" },
     ...storedRunOptions,
   },
   examples: [
@@ -47,7 +50,11 @@ export const command = defineCommand({
     if (values.write) refuseRunInParts(folder);
     const names = values.write ? values.reporter : values.reporter.filter((name) => name === "terminal");
     const reporters = await loadReporters(names, baseFolder(origins.reporter, { file, cwd: io.cwd }));
-    const result = await recheckAny(folder, io);
+    const result = await recheckAny(
+      folder,
+      await findChecks(values.check, baseFolder(origins.check, { file, cwd: io.cwd })),
+      io,
+    );
     if (values.write) writeFileSync(join(folder, RESULT_FILE), resultText(result));
     return exitCodeOf(result.status, await runReporters(result, { reporters, folder, json: values.json, io }));
   },
@@ -81,8 +88,14 @@ function refuseRunInParts(folder: string): void {
 }
 
 /** Checks a run again from its history, or a matrix from the histories of its cells. */
-async function recheckAny(folder: string, io: CommandIo): Promise<AppResult | LockResult | MatrixResult> {
+async function recheckAny(
+  folder: string,
+  checks: readonly string[] | undefined,
+  io: CommandIo,
+): Promise<AppResult | LockResult | MatrixResult> {
   const stored = readResult(folder);
+  if (checks && stored.kind !== "lock")
+    throw impossible(`--check is for runs of a lock, and this is of kind ${stored.kind}.`);
   if (stored.kind === "matrix") return await recheckMatrix(folder, stored);
   if (stored.kind === "app") {
     const plan = readStoredPlan(join(folder, PLAN_FILE), "app", (value) => appPlanSchema.parse(value));
@@ -101,7 +114,7 @@ async function recheckAny(folder: string, io: CommandIo): Promise<AppResult | Lo
       };
     return assembleAppResult({ plan, armRounds: history.armRounds, meta: { ...stored, interrupted } });
   }
-  const { result, run } = await recheck(folder, scenarioRegistry);
+  const { result, run } = await recheck(folder, scenarioRegistry, checks);
   for (const warning of tornWarnings(run)) io.stderr(`${warning}\n`);
   return result;
 }
@@ -113,7 +126,7 @@ async function recheckMatrix(folder: string, stored: MatrixResult): Promise<Matr
   const locks = await findMatrixLocks(plan.locks, ".");
   const cells = cellsOfPlan(plan, { locks, scenarios });
   const expectations = expectationsOfPlan(plan);
-  const outcomes = await recheckCells(folder, cells, await matrixWorkloads());
+  const outcomes = await recheckCells(folder, cells);
   const { config } = stored;
   const failOn = failOnOf(config);
   const interrupted =

@@ -132,11 +132,11 @@ const rowOf = ({ name, summary, ...more }: Listed): Row => {
   return [name, needsPackage === undefined ? summary : `${summary} (needs ${needsPackage})`];
 };
 
-function checkText({ name, summary, classes }: Check, width: number): string[] {
+function checkText({ name, summary, classes = {} }: Check, width: number): string[] {
   const rows = Object.entries(classes).flatMap(([kind, { title, why, fix }]): Row[] => [
     [`  ${kind}`, `${title}.`],
     ["", why],
-    ["", `What helps: ${fix}`],
+    ...(fix === undefined ? [] : [["", `Fix: ${fix}`] satisfies Row]),
   ]);
   return [name, ...wrap(`${summary}.`, width - 2).map((line) => `  ${line}`), ...table(rows, width)];
 }

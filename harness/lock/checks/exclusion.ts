@@ -1,461 +1,386 @@
-import type { Check, CheckedRun, Evidence, Finding } from "../../contracts/check.ts";
-import type { CommandDetail, FaultDetail, HistoryEvent } from "../../contracts/history.ts";
-import { greatest, groupBy, oncePerObject } from "../../core/collections.ts";
+import type { HistoryEvent } from "../../contracts/history.ts";
+import { oncePerObject } from "../../core/collections.ts";
 import { count, duration, withArticle } from "../../core/words.ts";
 import {
   type BrokenAssumption,
   brokenAssumptionsBetween,
   type FaultWindow,
-  faultWindows,
-  makesServerUnreachable,
-  pausesWorker,
+  isInterruption,
+  machineDelayMs,
   reachesNode,
-  reachesWorker,
   workerPauseAt,
+  workerPauses,
 } from "../../history/fault-windows.ts";
-import { capabilitiesOf, type Execution, indexRound, lockRounds, type RoundIndex } from "../../history/round-index.ts";
-import { commandOf, endsAfter, excerpt, withEnd, worker } from "./findings.ts";
-import {
-  commandsByToken,
-  lastStoredKeyOf,
-  renewalCommandsOf,
-  renewalOf,
-  storedKeysOf,
-  storedKeysOfToken,
-} from "./hold-commands.ts";
-import { certainPart, type Hold, holdsOf, type PromiseOptions, promiseOf } from "./holds.ts";
-import type { StoredKey } from "./key-replay/known-keys.ts";
-import { findMistake, type Lease, type Mistake } from "./overlap-mistakes.ts";
-import { isChange, isTry, ttlOf } from "./redis-commands.ts";
-import { lateByMachineMs } from "./renewal.ts";
-import { serverKeys } from "./server-keys.ts";
-import { carriedOutNs } from "./trace-times.ts";
+import { lastChangeOf } from "../../history/keys.ts";
+import { SAMPLE_EVERY_NS } from "../../history/round-index.ts";
+import { type Case, type Checker, NEVER_GRANTED, type Note, worker } from "./checker.ts";
+import { effectsByJob } from "./effects.ts";
+import { certainPart, type Hold, type LeasePromise } from "./holds.ts";
+import type { LockRound } from "./round.ts";
+import { type Explanation, explainTakeover } from "./takeover.ts";
+import { lateGrantOf } from "./valid-grant.ts";
+
+const FENCE = "Let the resource check a fencing token.";
 
 /**
- * At most one execution at a time believes that it holds a key. In an overlap, two do:
+ * In an overlap, more workers believe that they hold a lock than it allows:
  *
  * ```
  * earlier   granted ├───────────────┤ released
  * later             granted ├───────────────┤ released
  *                   startNs ╰───────╯ endNs
  * ```
- *
- * `overlapsOf` finds the overlaps. Not every overlap is a mistake of the lock, so `causeOf` decides what is to blame.
- * `toFinding` puts it into words.
  */
-export const exclusion: Check = {
-  name: "exclusion",
-  summary: "Only one worker at a time holds a lock",
+export const mutualExclusion: Checker = {
+  property: "mutual exclusion",
+  violatedWhen: "A lock has more holders than its limit (1, or N for a semaphore)",
   classes: {
-    "broken promise": {
+    "exclusion: broken promise": {
       title: "Two workers held the same lock at the same time",
-      why: "The lock let a second worker in, although the first one could still rely on it. The lock itself is wrong.",
-      fix: "Follow the steps: which command gives the key to the second worker, or takes it from the first? Correct the lock there, or use another one. If the key expired, the renewals stopped or came too late: go on after an error, count the lease from the moment at which a renewal was sent, and tell the job before the lease ends. With several servers, count only those that still had the key.",
+      why: "The lock let another worker in, although the first one could still rely on it.",
       followsFrom: [
+        "ownership: deleted",
+        "ownership: replaced",
         "validity: no key",
         "validity: no majority",
         "validity: another's key",
-        "validity: dead grant",
+        "validity: short lease",
         "validity: long promise",
-        "ownership: deleted",
-        "ownership: replaced",
+        "validity: dead grant",
+        "renewal: shortened lease",
         "renewal: ran out",
       ],
     },
-    "released early": {
+    "exclusion: released early": {
       title: "Two workers held the same lock, because it was released while a job still ran",
-      why: "The worker that had the lock deleted the key in Redis before its job had ended. So the next worker could take it.",
-      fix: "Find the code that sends this command too early. If your lock runs a function, it must wait for it before the release: in a `try` block, write `return await work()`, not `return work()`. If another job of the same process sent it, keep the token with each hold, and not with the key.",
+      why: "The worker that had the lock deleted its key before the job had ended.",
       followsFrom: ["exclusion: same holder", "ownership: deleted"],
     },
-    "same holder": {
+    "exclusion: same holder": {
       title: "Two jobs of one worker held the same lock at the same time",
-      why: "For both jobs, the lock sent Redis the same value to say who the holder is. So it treated the second job as the holder, and let it in.",
-      fix: "Make a new random value for each acquire, not one for each process. If a job may acquire a lock that it already has, tell the jobs of a process apart, such as with AsyncLocalStorage.",
+      why: "For both jobs, the lock sent Redis the same value to say who the holder is. So it treated the second job as the holder.",
+      fix: "Make a new random value for each acquire, not one for each process or object. If a job may acquire a lock that it already has, tell the jobs of a process apart, such as with AsyncLocalStorage.",
     },
-    "expired hold": {
+    "exclusion: worker's clock": {
+      title: "Two workers held the same lock, because the lock trusted a worker's clock",
+      why: "The wall clock of a worker may be wrong, and it may jump. The lock used it to decide until when a lease runs.",
+      fix: "Let Redis end the lease (SET with PX). If a script compares times, take them from Redis (TIME). Measure time in the worker with a monotonic clock, such as performance.now().",
+    },
+    "exclusion: expired hold": {
       title: "Two workers held the same lock, because a lease had ended",
       why: "One worker went on working after its lease had ended. The key was free by then, and another worker took it.",
-      fix: "Renew the lock while the job runs, or take a TTL that is longer than the longest job. If the renewals fail, stop the job before the lease ends. A worker that stands still cannot renew: only a fencing token that the resource checks helps then.",
+      fix: "Renew the lock while the job runs, or take a TTL that is longer than the longest job. A paused worker cannot renew: only a fencing token that the resource checks helps then.",
       followsFrom: ["renewal: ran out", "renewal: shortened lease", "validity: short lease", "validity: dead grant"],
       outlivedLease: true,
       harmlessWhenFenced: true,
       timed: true,
     },
-    "broken assumption": {
+    "exclusion: broken assumption": {
       title: "Two workers held the same lock, because Redis lost the key or its clock moved",
-      why: "A lock in Redis relies on a server that keeps its keys and measures time correctly. A fault took this away, and the first lease ended too early.",
-      fix: "Let the resource check a fencing token, and keep the counter of the tokens where such a fault cannot reach it. A longer TTL or renewal does not help.",
+      why: "A lock in Redis relies on a server that keeps its keys and measures time correctly. A fault took this away.",
+      fix: `${FENCE} Keep the counter of the tokens where such a fault cannot reach it. A longer TTL or renewal does not help.`,
     },
-    "worker's clock": {
-      title: "Two workers held the same lock, because the lock trusted a worker's clock",
-      why: "The wall clock of a worker may be wrong, and it may jump. The lock used it to decide until when a lease runs.",
-      fix: "Let Redis end the lease (SET with PX). If a script compares times, take them from Redis (TIME). Measure time in the worker with a monotonic clock, such as performance.now().",
+    "late effects: after a lost signal": {
+      title: "A worker wrote although it had been told that its lock was lost",
+      why: "The lock reported the loss, and the job went on.",
+      fix: "Pass the lost signal on to the work, and check it again right before each write.",
+    },
+    "late effects: after a long stop": {
+      title: "A worker wrote after a pause that was longer than its lease",
+      why: "The whole worker was paused, as in a long garbage collection. The lease ended meanwhile.",
+      fix: `Renewal does not help, because it is paused too. ${FENCE}`,
+      followsFrom: ["exclusion: expired hold"],
+      outlivedLease: true,
+      harmlessWhenFenced: true,
+      timed: true,
+    },
+    "late effects: after the promise": {
+      title: "A worker wrote after its lease had expired",
+      why: "The job ended later than the lease, and the lease was not renewed in time.",
+      fix: "Renew the lock while the job runs, or take a longer TTL. A fencing token that the resource checks stops the writes that are still late.",
+      followsFrom: ["exclusion: expired hold", "validity: dead grant"],
+      outlivedLease: true,
+      harmlessWhenFenced: true,
+      timed: true,
     },
   },
-  gravest: ["broken promise", "released early", "same holder"],
-  check(run) {
-    const overlaps = overlapsByRound(run)
-      .flat()
-      .filter((overlap) => machineDelayOf(overlap) === undefined);
-    const groups = groupBy(overlaps, (overlap) =>
-      [overlap.index.armRound.arm, overlap.class, "assumption" in overlap ? overlap.assumption.name : ""].join("\n"),
+  unit: "contested acquires",
+  tested(round) {
+    const asking = [...round.index.executions.values()];
+    const contested = asking.filter(
+      (execution) =>
+        execution.acquires.length > 0 &&
+        round
+          .holdsNamed(execution.key ?? "")
+          .slice(0, 1)
+          .some((first) => first.execution !== execution),
     );
-    return [...groups.values()].map(toFinding);
+    const hasFaults = round.plan.rounds.some(({ faults }) => faults.length > 0);
+    return contested.length === 0 && (!hasFaults || round.plan.load.kind === "max")
+      ? "no two workers asked for one lock"
+      : contested.length;
   },
-  doubts(run) {
-    return overlapsByRound(run).flatMap((overlaps): string[] => {
-      const late = overlaps.find((overlap) => machineDelayOf(overlap) !== undefined);
-      if (!late) return [];
-      const { earlier, later, startNs, endNs } = late;
-      return [
-        `The machine was too busy: ${holders(earlier.execution, later.execution)} both held ${earlier.key} for ${duration(endNs - startNs)}, and ${worker(earlier.execution)} had to wait up to ${duration(machineDelayOf(late)! * 1e6)} for a processor when it wanted to renew its lock.`,
-      ];
-    });
-  },
+  whyNotTested: ({ holds }) =>
+    holds.length === 0
+      ? NEVER_GRANTED
+      : "No two workers asked for the same lock. Use stronger faults, such as `--faults article`, or fewer keys (--keys).",
+  cases: (round) => [
+    ...overlapsOf(round).flatMap((overlap) => (starvedMs(round, overlap) === undefined ? [overlap.case] : [])),
+    ...lateEffectsOf(round),
+  ],
+  doubts: (round) =>
+    overlapsOf(round).flatMap((overlap) => {
+      const waitedMs = starvedMs(round, overlap);
+      if (waitedMs === undefined) return [];
+      const who = worker(overlap.earlier.execution);
+      return `The machine was too busy: ${whoHeld(overlap)}, and ${who} had to wait up to ${duration(waitedMs * 1e6)} for a processor when it wanted to renew its lock.`;
+    }),
 };
 
-type Overlap = Cause & { index: RoundIndex; earlier: Hold; later: Hold; startNs: number; endNs: number };
-
-/** Why two holds overlap. */
-type Cause =
-  | { class: "expired hold"; lease: Lease }
-  | { class: "broken assumption"; assumption: NamedEvent }
-  | Mistake
-  | { class: "broken promise"; lease: Lease };
-
-type NamedEvent = Pick<BrokenAssumption, "name" | "event" | "nodes">;
-
-/** A lock notices by a timer that a lease has ended, and notifies its job within this time, ns. */
-const NOTICES_WITHIN_NS = 25e6;
-
-const wasLossReported = ({ execution, startNs, endNs }: Hold): boolean =>
-  execution.lost.some(({ atNs }) => atNs >= startNs && atNs <= endNs);
-
-const overlapsByRound = oncePerObject((run: CheckedRun) =>
-  lockRounds(run).map((armRound) => overlapsOf(indexRound(armRound), run)),
-);
-
-/** Every pair of holds of one key that share more than a point in time. */
-function overlapsOf(index: RoundIndex, run: CheckedRun): Overlap[] {
-  const overlaps: Overlap[] = [];
-  const active = new Map<string, Hold[]>();
-  const certain = holdsOf(index).map(certainPart);
-  if (certain.some(({ errorNs }) => errorNs > 0)) certain.sort((a, b) => a.startNs - b.startNs);
-  for (const later of certain) {
-    const holders = (active.get(later.key) ?? []).filter(
-      (earlier) => earlier.endNs > later.startNs + (wasLossReported(earlier) ? NOTICES_WITHIN_NS : 0),
-    );
-    if (later.endNs > later.startNs) {
-      for (const earlier of holders) {
-        const endNs = Math.min(earlier.endNs, later.endNs);
-        overlaps.push({ index, earlier, later, startNs: later.startNs, endNs, ...causeOf(index, run, earlier, later) });
-      }
-      holders.push(later);
-    }
-    active.set(later.key, holders);
-  }
-  return overlaps;
+export interface Overlap {
+  /** The holder whose lease explains the overlap, or else the first one. */
+  earlier: Hold;
+  later: Hold;
+  /** All who held the lock, with `later`. */
+  holders: readonly Hold[];
+  startNs: number;
+  endNs: number;
 }
 
+/** A lock notices by a timer that a lease has ended, and notifies its job within this time, ns. */
+export const NOTICES_WITHIN_NS = 25e6;
 /** Servers and wall clocks count whole milliseconds. So a lease may end 1 ms early. */
 const ROUNDING_NS = 1e6;
 
-/** Tries the causes in order. The first one that fits counts. */
-function causeOf(index: RoundIndex, run: CheckedRun, earlier: Hold, later: Hold): Cause {
-  const { startNs } = later;
-  const leases = [leaseAt(index, run, earlier, startNs), leaseAt(index, run, later, startNs)] as const;
-
-  // 1. A lease may have ended. Its worker then holds nothing any more, whatever a fault did to the server or to a clock.
-  const expired = leases.find(({ hold, promise }) => promise.endNs - hold.errorNs - ROUNDING_NS <= startNs);
-  if (expired) return { class: "expired hold", lease: expired };
-
-  // 2. The server lost the key, or a fault moved the clock of the server.
-  const assumption = assumptionBehind(index, earlier, later);
-  if (assumption) return { class: "broken assumption", assumption };
-
-  // 3. The lock is wrong. The history may show which mistake it made.
-  return (
-    findMistake(index, { earlier, later, leases, ttlMs: run.plan.ttlMs }) ?? {
-      class: "broken promise",
-      lease: leases[0],
-    }
-  );
-}
-
-/**
- * The broken assumption that let the second worker in. With several servers, it must have hit a server on which the first worker had its key,
- * and the second worker must have needed this server for its majority.
- */
-function assumptionBehind(index: RoundIndex, earlier: Hold, later: Hold): NamedEvent | undefined {
-  const { nodes } = capabilitiesOf(index);
-  const fromNs = Math.min(askedNs(earlier), askedNs(later));
-  const ofEarlier = storedKeysOfToken(index)(earlier.key, earlier.acquire.end.token);
-  const broken = [
-    ...brokenAssumptionsBetween(index, fromNs, later.startNs),
-    ...(nodes > 1 ? ofEarlier : ofEarlier.slice(-1)).flatMap((stored) => lossInTrace(stored, later.startNs) ?? []),
-  ];
-  // If the trace does not show the majority of the first worker, any server may have belonged to it.
-  if (nodes === 1 || new Set(ofEarlier.map(({ node }) => node)).size <= nodes / 2) return broken[0];
-  const gaps = serverKeys(index).gaps.filter((gap) => gap.startNs <= later.startNs && gap.endNs >= fromNs);
-  const mayHaveHeld = [...ofEarlier, ...gaps].map(({ node }) => node);
-  const hitting = (node: number) => broken.find((one) => mayHaveHeld.includes(node) && reachesNode(one, node));
-  const taken = nodesHeldAtGrant(index, later);
-  if (taken.filter((node) => !hitting(node)).length > nodes / 2) return undefined;
-  return [...taken, ...mayHaveHeld].map(hitting).find((one) => one !== undefined);
-}
-
-/** The servers that certainly had the key of a hold when it was granted. */
-function nodesHeldAtGrant(index: RoundIndex, hold: Hold): number[] {
-  const isBefore = (event: HistoryEvent) => carriedOutNs(index)(event) <= hold.startNs;
-  return storedKeysOf(index)(hold)
-    .filter(({ set, end, doubtful }) => isBefore(set) && !doubtful && !(end && isBefore(end.event)))
-    .map(({ node }) => node);
-}
-
-const LOSSES: Readonly<Record<string, NamedEvent["name"]>> = {
-  evicted: "eviction",
-  flushed: "flush",
-  "server died": "amnesia",
-};
-
-/** A server can also lose a key without a planned fault, such as when its memory is full. */
-function lossInTrace({ node, end, goneNotice }: StoredKey, untilNs: number): NamedEvent | undefined {
-  if (goneNotice?.detail?.kind === "evicted" && goneNotice.atNs <= untilNs)
-    return { name: "eviction", event: goneNotice, nodes: [node] };
-  const name = end && LOSSES[end.how];
-  return name && end.event.atNs <= untilNs ? { name, event: end.event, nodes: [node] } : undefined;
-}
-
-/** The earliest time at which the worker may have asked for the lock. */
-const askedNs = ({ acquire, startNs, errorNs }: Hold): number => (acquire.invoke?.atNs ?? startNs) - errorNs;
-
-/** What the lock had promised to a holder at this time. */
-function leaseAt(index: RoundIndex, { plan, askedTtlMs }: CheckedRun, hold: Hold, atNs: number): Lease {
-  const chosenTtlMs = capabilitiesOf(index).choosesTtl ? givenTtlMs(index, hold, atNs) : undefined;
-  const promise = promiseOf(hold, {
-    // A key may outlive the lease that the lock was asked for.
-    ttlMs: Math.min(chosenTtlMs || plan.ttlMs, askedTtlMs ?? plan.ttlMs),
-    renewsByItself: renewalOf(index) === "auto",
-    atNs,
-    renewalStopped: renewalStoppedAt(index, hold, atNs),
-  });
-  return { hold, promise };
-}
-
-/**
- * The TTL that the key of a hold had been given by then. A release may give the key another TTL, so that the key stays
- * as a marker.
- */
-function givenTtlMs(index: RoundIndex, hold: Hold, atNs: number): number | undefined {
-  const { set, extensions } = lastStoredKeyOf(index, hold) ?? {};
-  const given = [set, ...(extensions ?? [])].filter((event) => event && carriedOutNs(index)(event) <= atNs).at(-1);
-  return given && ttlOf(given);
-}
-
-/** The fault that keeps the worker from renewing its lock at this moment, and from noticing that the lock is lost. */
-function renewalStoppedAt(index: RoundIndex, hold: Hold, atNs: number): PromiseOptions["renewalStopped"] {
-  const { lease, tellsLoss } = capabilitiesOf(index);
-  const pause = lease === "ttl" ? workerPauseAt(index, hold.execution.worker, atNs) : undefined;
-  if (pause) return pause.startNs >= hold.startNs ? pause : undefined;
-  // The worker runs. So no fault excuses a lock that has promised to report a loss.
-  if (tellsLoss || hold.acquire.end.detail?.watchesLease === true) return undefined;
-  const fault = expiredUnderFault(index, hold, atNs);
-  // Redis may stop while its reply to the acquire is on the way.
-  return fault && fault.startNs >= (hold.acquire.invoke?.atNs ?? hold.startNs) ? fault : undefined;
-}
-
-/** Redis may need this long to delete an expired key after it stood still, ns. */
-const DELETES_WITHIN_NS = 200e6;
-
-/**
- * The fault during which the key expired because its worker or the server stood still, or because the network held up
- * the renewals. Only string keys are tracked. A key of another type is assumed to be gone when another worker got the
- * lock. Then any fault since the grant may be the reason.
- */
-function expiredUnderFault(index: RoundIndex, hold: Hold, takenNs: number): PromiseOptions["renewalStopped"] {
-  const stored = lastStoredKeyOf(index, hold);
-  if (stored && stored.end?.how !== "expired") return undefined;
-  const expiredNs = stored?.end?.event.atNs ?? takenNs;
-  const fromNs = stored ? expiredNs - DELETES_WITHIN_NS : hold.startNs;
-  for (const window of faultWindows(index)) {
-    if (window.startNs > expiredNs || window.endNs < fromNs) continue;
-    const isReached = reachesWorker(window, hold.execution.worker);
-    if (makesServerUnreachable(window) || (pausesWorker(window) && isReached)) return window;
-    const { link, hitsOneCommand } = window.effects;
-    const heldUp = link !== undefined && !hitsOneCommand && isReached;
-    const lastNs = heldUp ? lastRenewalInTimeNs(index, hold, window, expiredNs) : undefined;
-    if (lastNs !== undefined) return { startNs: lastNs, injected: window.injected };
+/** Each grant that made more holders than the limit, for more than a point in time. */
+export const overlapsOf = oncePerObject((round: LockRound): (Overlap & { case: Case })[] => {
+  const overlaps: (Overlap & { case: Case })[] = [];
+  const active = new Map<string, Hold[]>();
+  const certain = round.holds.map((hold) => ({ ...certainPart(hold), hold })).sort((a, b) => a.startNs - b.startNs);
+  for (const { hold: later, startNs, endNs } of certain) {
+    const others = (active.get(later.key) ?? []).filter(
+      (hold) => certainPart(hold).endNs > startNs + (hold.endedBy === "lost" ? NOTICES_WITHIN_NS : 0),
+    );
+    active.set(later.key, endNs > startNs ? [...others, later] : others);
+    if (endNs <= startNs) continue;
+    // Holders past their lease must not hide that too many others were within theirs.
+    const valid = others.filter((hold) => !hasExpired(hold, leaseAt(round, hold, startNs), startNs));
+    const shown = valid.length >= round.capabilities.holders ? valid : others;
+    if (shown.length < round.capabilities.holders) continue;
+    const earlier = shown.find((hold) => !valid.includes(hold)) ?? shown[0]!;
+    const holders = [...shown, later];
+    const overlap = { earlier, later, holders, startNs, endNs: Math.min(endNs, certainPart(earlier).endNs) };
+    overlaps.push({ ...overlap, case: caseOf(round, overlap) });
   }
-  return undefined;
-}
+  return overlaps;
+});
 
-/**
- * The time of the last renewal before the network held up the next renewals. Any of these shows that it did:
- * - A renewal arrived after the key had expired.
- * - No renewal has arrived since the fault or the hold began.
- * - The fault holds replies back, and the lock may wait for each reply.
- *
- * Undefined: the lock stopped renewing by itself.
- */
-function lastRenewalInTimeNs(
-  index: RoundIndex,
-  hold: Hold,
-  { startNs, effects }: FaultWindow,
-  expiredNs: number,
-): number | undefined {
-  const atNs = carriedOutNs(index);
-  const inTime = renewalCommandsOf(index)(hold).filter(({ event }) => atNs(event) <= expiredNs);
-  const lastNs = Math.max(hold.startNs, ...inTime.map(({ event }) => atNs(event)));
-  const own = commandsByToken(index).get(hold.acquire.end.token ?? "") ?? [];
-  const comesLate = () =>
-    own.some(({ event }) => atNs(event) > expiredNs && inTime.some((before) => isSameCall(before.event, event)));
-  const cannotSend = inTime.length === 0 || lastNs < startNs || effects.holdsReplies === true;
-  return cannotSend || comesLate() ? lastNs : undefined;
-}
+const hasExpired = ({ errorNs }: Hold, { endNs }: LeasePromise, atNs: number): boolean =>
+  endNs - errorNs - ROUNDING_NS <= atNs;
 
-/** Are both the same command? For EVAL and EVALSHA, the script must be the same, too. */
-function isSameCall(one: HistoryEvent, other: HistoryEvent): boolean {
-  const [a, b] = [one, other].map(({ detail }) => detail as CommandDetail);
-  return a!.command === b!.command && (!/^EVAL/.test(a!.command) || a!.args[0] === b!.args[0]);
-}
-
-/** For a lock that renews itself: how long a busy machine delayed the worker, ms. Undefined: the machine is not the reason. */
-function machineDelayOf({ index, earlier, class: kind }: Overlap): number | undefined {
-  const isAboutTime = kind === "broken promise" || kind === "expired hold";
-  return isAboutTime && renewalOf(index) === "auto" ? lateByMachineMs(index, earlier) : undefined;
-}
-
-function toFinding(overlaps: readonly Overlap[]): Finding {
-  const longest = greatest(overlaps, ({ startNs, endNs }) => endNs - startNs);
-  const { index, earlier, later } = longest;
-  const [first, second] = [earlier.execution, later.execution];
-  const others = overlaps.length > 1 ? ` ${count(overlaps.length, "overlap")} in all; this one is the longest.` : "";
+function caseOf(round: LockRound, overlap: Overlap): Case {
+  const { earlier, later, holders, startNs, endNs } = overlap;
+  const { reason, notes, ...explained } =
+    endedLease(round, overlap) ?? lostKey(round, overlap) ?? explainTakeover(round, overlap);
+  const ending = earlier.endNs <= later.endNs ? earlier : later;
   return {
-    check: exclusion.name,
-    class: longest.class,
-    arm: index.armRound.arm,
-    count: overlaps.length,
-    message:
-      `${holders(first, second)} both held ${earlier.key} for ` +
-      `${duration(longest.endNs - longest.startNs)}: ${reason(longest)}.${describeTakeover(longest)}${others}`,
-    evidence: evidenceOf(longest),
+    ...explained,
+    atNs: startNs,
+    executions: holders.map(({ execution }) => execution),
+    weight: endNs - startNs,
+    message: () => `${whoHeld(overlap)}: ${reason}.`,
+    notes: () => [
+      [earlier.acquire.invoke, `${worker(earlier.execution)} asks for ${earlier.key}`],
+      ...holders.map((hold): Note => {
+        const note = `${worker(hold.execution)} is granted ${hold.key}`;
+        const ends = { holdEndsAtNs: Math.round(hold.endNs) };
+        return [hold.acquire.end, hold === later ? `${note} too, while the first still holds it` : note, ends];
+      }),
+      ...notes,
+      [ending.endEvent, `${worker(ending.execution)} ends its hold (${ending.endedBy})`],
+    ],
   };
 }
 
-function holders(first: Execution, second: Execution): string {
-  const [one, other] = [worker(first), worker(second)];
-  return one === other ? `Two executions of ${one}` : `${one} and ${other}`;
+function whoHeld({ earlier, holders, startNs, endNs }: Overlap): string {
+  const names = [...new Set(holders.map(({ execution }) => worker(execution)))];
+  const who =
+    names.length === holders.length ? names.join(" and ") : `${count(holders.length, "job")} of ${names.join(" and ")}`;
+  return `${who} ${holders.length === 2 ? "both" : "all"} held ${earlier.key} for ${duration(endNs - startNs)}`;
 }
 
-function reason(overlap: Overlap): string {
-  switch (overlap.class) {
-    case "expired hold":
-      return whyExpired(overlap.lease, overlap.startNs);
-    case "broken assumption":
-      return `${withArticle(overlap.assumption.name)} had happened in between`;
-    case "broken promise":
-      return overlap.lease.promise.basis === "automatic renewal"
-        ? `${worker(overlap.earlier.execution)} had not been told that its lock was lost`
-        : "the leases of both still ran";
-    default:
-      return overlap.reason;
-  }
+/** A worker whose lease has ended holds nothing any more, whatever a fault did to the server or to a clock. */
+function endedLease(round: LockRound, { earlier, later, startNs }: Overlap): Explanation | undefined {
+  const leases = [earlier, later].map((hold) => ({ hold, lease: leaseAt(round, hold, startNs) }));
+  const ended = leases.find(({ hold, lease }) => hasExpired(hold, lease, startNs));
+  if (!ended) return undefined;
+  const { hold, lease } = ended;
+  const [who, since] = [worker(hold.execution), duration(startNs - lease.endNs)];
+  const leftNs = lease.endNs - lease.from.atNs;
+  const note =
+    leftNs < 0
+      ? `${who} got the lock after its lease had ended`
+      : `the lease of ${who} ends ${duration(leftNs)} after this`;
+  const tag = "exclusion: expired hold";
+  // A lock on several servers must refuse a grant that comes too late.
+  const limit = lateGrantOf(round, hold)?.isViolation ? undefined : "outlived lease";
+  const promised: Note = [hold.acquire.end, "it relies on its lease", { promiseEndsAtNs: Math.round(lease.endNs) }];
+  if (lease.basis !== "automatic renewal")
+    return {
+      tag,
+      limit,
+      reason: `the lease of ${who} had expired ${since} earlier`,
+      notes: [promised, [lease.from, note]],
+    };
+  const fault = `${lease.from.detail?.name ?? "a fault"} had begun ${since} earlier`;
+  return {
+    tag,
+    limit,
+    reason: `${fault}, and ${who} could not renew its lease`,
+    notes: [promised, [lease.from, `${who} cannot renew from here`]],
+  };
 }
 
-function whyExpired({ hold, promise }: Lease, atNs: number): string {
-  const [holder, since] = [worker(hold.execution), duration(atNs - promise.endNs)];
-  // A lock that renews itself loses its hold only when its process, Redis or the network between them stands still.
-  if (promise.basis === "automatic renewal") {
-    const { effects }: Partial<FaultDetail> = promise.from.detail ?? {};
-    if (effects?.worker !== undefined) return `${holder} had stopped ${since} earlier, and could not renew its lease`;
-    const cause = effects?.server === undefined ? "the network had held up its commands" : "Redis had stopped";
-    return `${cause} ${since} earlier, and ${holder} could not renew its lease`;
-  }
-  return `the lease of ${holder} had expired ${since} earlier`;
+/** What the lock had promised to a holder at this time. A lock that renews itself promises until it reports a loss, if it can. */
+function leaseAt(round: LockRound, hold: Hold, atNs: number): LeasePromise {
+  if (round.renewal !== "auto") return round.promiseOf(hold, atNs);
+  const fault = renewalStoppedBy(round, hold, atNs);
+  const endNs = fault?.startNs ?? (hold.endedBy === "lost" ? hold.endNs : Number.POSITIVE_INFINITY);
+  return { endNs, from: fault?.injected ?? hold.acquire.end, basis: "automatic renewal" };
+}
+
+/** True if the lock has promised to tell this holder of a loss. */
+export const tellsHolder = ({ capabilities }: LockRound, { acquire }: Hold): boolean =>
+  capabilities.tellsLoss || acquire.end.detail?.watchesLease === true;
+
+/** The fault that keeps a worker from renewing its lock, and from noticing that the lock is lost. */
+function renewalStoppedBy(round: LockRound, hold: Hold, atNs: number): FaultWindow | undefined {
+  const { worker: number } = hold.execution;
+  const pause = round.capabilities.lease === "ttl" ? workerPauseAt(round.index, number, atNs) : undefined;
+  if (pause && pause.startNs >= hold.startNs) return pause;
+  if (tellsHolder(round, hold)) return undefined;
+  const key = round.decidingKeyOf(hold);
+  if (key && key.end?.how !== "expired" && key.end?.how !== "unknown") return undefined;
+  // One error must not end the renewals. Nor must a pause after which most of the lease is left.
+  const leavesTime = ({ effects, endNs }: FaultWindow) =>
+    key?.end?.how === "expired" &&
+    !effects.link &&
+    effects.server !== "gone" &&
+    key.endNs - endNs > 0.6 * round.ttlMs * 1e6;
+  const sinceNs = key ? lastChangeOf(key).atNs - round.errorNs : (hold.acquire.invoke?.atNs ?? hold.startNs);
+  return round
+    .faultsDuring({ startNs: sinceNs, endNs: key?.end?.how === "expired" ? key.endNs : atNs }, number)
+    .find((fault) => isInterruption(fault) && !fault.effects.hitsOneCommand && !leavesTime(fault));
 }
 
 /**
- * Which commands took the key from the first worker and gave it to the second, as a sentence. Empty if the trace does
- * not show them.
+ * The fault that took the key away. With several servers, it must have hit one on which the first worker had its key, and the second worker
+ * must have needed this server for its majority.
  */
-function describeTakeover({ index, earlier, later, class: kind }: Overlap): string {
-  const before = lastStoredKeyOf(index, earlier);
-  const end = before?.end;
-  const set = lastStoredKeyOf(index, later)?.set;
-  if (kind !== "broken promise" || !set) return "";
-  const [first, second] = [worker(earlier.execution), worker(later.execution)];
-  if (!end || end.event === set || end.event.atNs > later.startNs)
-    return ` ${commandOf(set)} gave the key to ${second}.`;
-  const given = `${commandOf(set)} gave it to ${second}`;
-  if (end.how !== "expired") return ` The key of ${first} was ${end.how} by ${commandOf(end.event)}, and ${given}.`;
-  const last = before?.extensions.at(-1);
-  const renewed = last
-    ? `${duration(end.event.atNs - carriedOutNs(index)(last))} after its last renewal (${commandOf(last)})`
-    : "and no command had renewed it";
-  return ` The key of ${first} had expired in Redis, ${renewed}. Then ${given}.`;
-}
-
-function evidenceOf(overlap: Overlap): Evidence[] {
-  const { earlier, later, endNs } = overlap;
-  const ending = earlier.endNs === endNs ? earlier : later;
-  const events = excerpt(
-    [earlier.acquire.invoke, `${worker(earlier.execution)} asks for ${earlier.key}`],
-    [earlier.acquire.end, `${worker(earlier.execution)} is granted ${earlier.key}`],
-    ...eventsOfCause(overlap),
-    [later.acquire.end, `${worker(later.execution)} is granted ${later.key} too, while the first still holds it`],
-    [ending.endEvent, `${worker(ending.execution)} ends its hold (${ending.endedBy}): only now is there one holder`],
+function lostKey(round: LockRound, { earlier, later }: Overlap): Explanation | undefined {
+  const askedNs = Math.min(
+    ...[earlier, later].map(({ acquire, startNs, errorNs }) => (acquire.invoke?.atNs ?? startNs) - errorNs),
   );
-  const held = [earlier, later].reduce(
-    (all, hold) => withEnd(all, hold.acquire.end, "holdEndsAtNs", hold.endNs),
-    events,
-  );
-  if (overlap.class !== "expired hold") return held;
-  const { hold, promise } = overlap.lease;
-  return withEnd(held, hold.acquire.end, "promiseEndsAtNs", promise.endNs);
-}
-
-type NotedEvent = [event: HistoryEvent | undefined, note: string];
-
-function eventsOfCause(overlap: Overlap): NotedEvent[] {
-  switch (overlap.class) {
-    case "expired hold": {
-      const { hold, promise } = overlap.lease;
-      const holder = worker(hold.execution);
-      const leftNs = promise.endNs - promise.from.atNs;
-      const note =
-        leftNs >= 0 ? endsAfter(`the lease of ${holder}`, leftNs) : `${holder} got the lock after its lease had ended`;
-      return [[promise.from, note]];
-    }
-    case "broken assumption":
-      return [[overlap.assumption.event, overlap.assumption.name]];
-    case "broken promise":
-      return takeoverCommands(overlap);
-    default:
-      return [...(overlap.call ? [overlap.call] : []), [overlap.event, overlap.note]];
-  }
-}
-
-/** If it is not known which command gave the key away, the evidence shows at most this many candidates. */
-const MAX_COMMANDS = 4;
-
-/** The commands that gave the key to the second worker while the first worker still relied on its lease. */
-function takeoverCommands({ index, earlier, later }: Overlap): NotedEvent[] {
-  const [first, second] = [worker(earlier.execution), worker(later.execution)];
-  const { end, extensions = [] } = lastStoredKeyOf(index, earlier) ?? {};
-  const { set } = lastStoredKeyOf(index, later) ?? {};
-  if (set === undefined) {
-    const atNs = carriedOutNs(index);
-    return index.trace
-      .filter((event) => event.key === later.key && isChange(event))
-      .filter((event) => atNs(event) > earlier.startNs && atNs(event) < later.startNs)
-      .slice(-MAX_COMMANDS)
-      .map((event) => [event, `this ${isTry(event) ? "asks for" : "changes"} the key while ${first} has the lock`]);
-  }
-  const isGone = end && end.event !== set && end.event.atNs <= later.startNs;
-  return [
-    [isGone && end.how === "expired" ? extensions.at(-1) : undefined, `${first} renews its key for the last time`],
-    [isGone ? end.event : undefined, `the key of ${first} is gone here: ${end?.how}`],
-    [set, `this command gives the key to ${second}`],
+  const keys = round.keysOf(earlier);
+  const broken: Pick<BrokenAssumption, "name" | "event" | "nodes">[] = [
+    ...brokenAssumptionsBetween(round.index, askedNs, later.startNs),
+    // A server can also lose a key without a planned fault, such as when its memory is full.
+    ...keys.flatMap(({ node, end, endNs }) => {
+      const name = end?.event?.detail.kind === "command" ? "flush" : "eviction";
+      return end?.how === "lost" && end.event && endNs <= later.startNs
+        ? [{ name, event: end.event, nodes: [node] } as const]
+        : [];
+    }),
   ];
+  const mayHaveKey = (node: number) =>
+    keys.some((key) => key.node === node) ||
+    round.isUnknown(earlier.key, { startNs: askedNs, endNs: later.startNs }, node);
+  const hitting = (node: number) => broken.find((one) => reachesNode(one, node) && mayHaveKey(node));
+  const taken = round.keysOf(later).map(({ node }) => node);
+  const isKnown = round.capabilities.nodes > 1 && keys.length >= round.quorum;
+  if (isKnown && taken.filter((node) => !hitting(node)).length >= round.quorum) return undefined;
+  const fault = isKnown ? [...taken, ...keys.map(({ node }) => node)].map(hitting).find(Boolean) : broken[0];
+  if (!fault) return undefined;
+  const reason = `${withArticle(fault.name)} had happened in between`;
+  return { tag: "exclusion: broken assumption", limit: "lost writes", reason, notes: [[fault.event, fault.name]] };
+}
+
+/** For a lock that renews itself: the holder's wait for a processor, ms, if this wait explains why its key expired. */
+function starvedMs(round: LockRound, { earlier }: Overlap): number | undefined {
+  const key = round.decidingKeyOf(earlier);
+  if (round.renewal !== "auto" || key?.end?.how !== "expired" || round.capabilities.isSimulated) return undefined;
+  const next = round.renewalsOf(earlier).find((event) => round.timeOf(event) > key.endNs);
+  const actedNs = next ? round.timeOf(next) : earlier.endedBy === "release" ? Number.POSITIVE_INFINITY : earlier.endNs;
+  const longestMs = longestWaitMs(round, earlier, lastChangeOf(key).atNs, Math.min(actedNs, earlier.endNs));
+  return Math.min(actedNs, earlier.endNs) - key.endNs <= longestMs * 1e6 ? longestMs : undefined;
+}
+
+/** How long the worker of a hold had to wait for a processor between two moments, ms. */
+export function longestWaitMs({ index }: LockRound, { execution }: Hold, fromNs: number, toNs: number): number {
+  const isWithin = ({ worker: number, atNs }: HistoryEvent) =>
+    number === execution.worker && atNs >= fromNs && atNs <= toNs + SAMPLE_EVERY_NS;
+  return Math.max(0, ...index.samples.filter(isWithin).map((sample) => machineDelayMs(index, sample)));
+}
+
+/** Writes of a worker that could no longer rely on its lock. */
+function lateEffectsOf(round: LockRound): Case[] {
+  const done = new Set(
+    [...effectsByJob(round.index).values()].flatMap((effects) => effects.map(({ execution }) => execution)),
+  );
+  return round.holds
+    .filter(({ execution }) => done.has(execution.id))
+    .flatMap((hold) =>
+      hold.execution.effects.flatMap(({ invoke }) => (invoke && lateEffect(round, hold, invoke)) || []),
+    );
+}
+
+function lateEffect(round: LockRound, hold: Hold, effect: HistoryEvent): Case | undefined {
+  const { execution, startNs, acquire } = hold;
+  const { atNs } = effect;
+  const late = (kind: string, byNs: number, when: string, ...notes: Note[]): Case => ({
+    tag: `late effects: ${kind}`,
+    atNs,
+    executions: [execution],
+    weight: byNs,
+    limit: kind === "after a lost signal" || lateGrantOf(round, hold)?.isViolation ? undefined : "outlived lease",
+    message: () => `${worker(effect)} did the work of ${effect.job ?? execution.id} ${when}.`,
+    notes: () => [
+      [acquire.end, `${worker(execution)} is granted ${hold.key}`],
+      ...notes,
+      [effect, "it does its work anyway"],
+    ],
+  });
+  const lost = execution.lost.find((signal) => signal.atNs >= startNs && signal.atNs < atNs);
+  if (lost) {
+    const when = `${duration(atNs - lost.atNs)} after it had been told that its lock was lost`;
+    return late("after a lost signal", atNs - lost.atNs, when, [lost, "it is told that the lock is lost"]);
+  }
+  if (round.capabilities.lease !== "ttl") return undefined;
+  const ttlNs = round.ttlMs * 1e6;
+  const stop = workerPauses(round.index, execution.worker).find(
+    (pause) => Math.min(pause.endNs, atNs) - Math.max(pause.startNs, startNs) - hold.errorNs > ttlNs,
+  );
+  if (stop) {
+    const note: Note = [stop.healed ?? stop.injected, "its pause ends, longer than the TTL"];
+    return late("after a long stop", atNs - startNs - ttlNs, "after a pause that was longer than the TTL", note);
+  }
+  if (round.renewal === "auto") return undefined;
+  const { endNs, from, basis } = round.promiseOf(hold, atNs);
+  // Only a step of the worker's clock lets a promise end before the call of acquire. The lease itself still runs.
+  if (endNs > atNs || endNs < (acquire.invoke?.atNs ?? 0)) return undefined;
+  // The key may stay for longer than promised, and a lock that names no TTL may renew where the trace does not show it.
+  const key = round.decidingKeyOf(hold);
+  const { choosesTtl, tellsLoss } = round.capabilities;
+  // A wrapper such as `withLock` may have waited for its turn.
+  const mayStay = key ? key.endNs + round.errorNs > atNs : choosesTtl || (!tellsLoss && atNs < startNs + ttlNs);
+  if (basis === "ttl" && mayStay) return undefined;
+  const note: Note = [from, `the lease ends ${duration(endNs - from.atNs)} after this`];
+  const promised: Note = [acquire.end, "it relies on its lease", { promiseEndsAtNs: Math.round(endNs) }];
+  return late(
+    "after the promise",
+    atNs - endNs,
+    `${duration(atNs - endNs)} after its lease had expired`,
+    note,
+    promised,
+  );
 }

@@ -1,77 +1,96 @@
-import type { Evidence, Finding } from "../../contracts/check.ts";
-import { type CommandDetail, commandText, type HistoryEvent } from "../../contracts/history.ts";
+import type { Diagnosis, Finding, FindingClass } from "../../contracts/check.ts";
 import { greatest, groupBy } from "../../core/collections.ts";
-import { count, duration } from "../../core/words.ts";
-import type { RoundIndex } from "../../history/round-index.ts";
+import { type Case, evidenceOf } from "./checker.ts";
+import type { LockRound } from "./round.ts";
 
-/** One mistake that a check found. All mistakes of one kind together become one finding. */
-export interface Case {
-  index: RoundIndex;
-  class: string;
-  /** What happened, as a sentence. */
-  message: string;
-  /** How bad the case is. The finding shows the case with the greatest weight. In a tie, the first case wins. */
-  weight: number;
-  evidence(): Evidence[];
+/** A case, as the judge has sorted it. */
+export interface Judged extends Case {
+  round: LockRound;
+  property: string;
+  text: FindingClass;
+  kind: NonNullable<Finding["kind"]>;
 }
 
-/** Makes one finding of all cases of a kind, for each lock. It shows the worst case and counts the others. */
-export function findingsOf(check: string, cases: readonly Case[], what = "case"): Finding[] {
-  const groups = groupBy(cases, ({ index, class: kind }) => `${index.armRound.arm}\n${kind}`);
-  return [...groups.values()].map((group) => {
-    const shown = greatest(group, ({ weight }) => weight);
-    const more = group.length > 1 ? ` ${count(group.length, what)} in all.` : "";
-    return {
-      check,
-      class: shown.class,
-      arm: shown.index.armRound.arm,
-      count: group.length,
-      message: `${shown.message}${more}`,
-      evidence: shown.evidence(),
-    };
-  });
-}
-
-/** The note on an event that says when the promise ends. */
-export function endsAfter(promise: string, ns: number): string {
-  return Math.round(ns / 1000) === 0 ? `${promise} ends here` : `${promise} ends ${duration(ns)} after this`;
-}
-
-/** The evidence: events with notes, in the order of time. An event that has two notes appears once, with both. */
-export function excerpt(...entries: readonly (readonly [HistoryEvent | undefined, string])[]): Evidence[] {
-  const notes = new Map<HistoryEvent, string>();
-  for (const [event, note] of entries) {
-    if (!event) continue;
-    const before = notes.get(event);
-    notes.set(event, before ? `${before}; ${note}` : note);
+/** Makes one finding of all cases of a class, for each lock. A warning that explains a violation goes with the violations. */
+export function findingsOf(cases: readonly Judged[]): Record<"findings" | "warnings" | "limits", Finding[]> {
+  const idOf = ({ round, tag, kind, limit }: Judged) => `${round.index.armRound.arm}\n${tag}\n${kind}\n${limit}`;
+  const groups = groupBy(cases, idOf);
+  const shown = new Map([...groups].map(([id, group]) => [id, greatest(group, ({ weight = 0 }) => weight)]));
+  const explaining = new Set<string>();
+  for (const violation of [...shown.values()].filter(({ kind }) => kind === "violation")) {
+    for (let link = linkOf(violation, cases); link; link = linkOf(link.reason, cases)) {
+      // The evidence of a cause shows the same incident as that of its consequence.
+      if (!explaining.has(idOf(link.reason))) shown.set(idOf(link.reason), link.reason);
+      explaining.add(idOf(link.reason));
+    }
   }
-  return [...notes].map(([event, note]) => ({ ...event, note })).sort((a, b) => a.atNs - b.atNs);
+  const sorted = { findings: [] as Finding[], warnings: [] as Finding[], limits: [] as Finding[] };
+  for (const [id, one] of shown) {
+    const list =
+      one.kind === "limit" ? "limits" : one.kind === "violation" || explaining.has(id) ? "findings" : "warnings";
+    sorted[list].push(toFinding(one, groups.get(id)!.length, cases));
+  }
+  return sorted;
 }
 
-/** Adds to the evidence when a promise or a hold ended. The event of its grant carries this time. */
-export function withEnd(
-  evidence: readonly Evidence[],
-  grant: HistoryEvent,
-  end: "promiseEndsAtNs" | "holdEndsAtNs",
-  endNs: number,
-): Evidence[] {
-  if (!Number.isFinite(endNs)) return [...evidence];
-  return evidence.map((event) =>
-    event.op === grant.op && event.phase === grant.phase && event.atNs === grant.atNs && event.worker === grant.worker
-      ? { ...event, [end]: Math.round(endNs) }
-      : event,
+function toFinding(shown: Judged, count: number, cases: readonly Judged[]): Finding {
+  const { round, tag, kind, property, limit } = shown;
+  const [check = "", name = ""] = tag.split(": ");
+  const reason = linkOf(shown, cases)?.reason;
+  return {
+    check,
+    class: name,
+    arm: round.index.armRound.arm,
+    count,
+    message: `${shown.message()}${count > 1 ? ` ${count} cases in all.` : ""}`,
+    inherent: kind === "limit" || undefined,
+    kind,
+    property,
+    limit,
+    causedBy: reason?.tag,
+    diagnosis: diagnosisOf(shown, cases),
+    evidence: evidenceOf(round, shown),
+  };
+}
+
+interface Link {
+  reason: Judged;
+  /** True: it happened before, and to one of the same executions. False: only to the same lock. */
+  isProven: boolean;
+}
+
+/** The case that this one follows from. Its class says which kinds can cause it, and the events say whether one did. */
+function linkOf(found: Judged, cases: readonly Judged[]): Link | undefined {
+  const { round, text, executions, atNs } = found;
+  const candidates = (text.followsFrom ?? []).flatMap((name) =>
+    cases.filter(
+      (other) =>
+        other.round === round &&
+        (other.tag === name || other.tag.startsWith(`${name}: `)) &&
+        (other.kind === "limit") === (found.kind === "limit"),
+    ),
   );
+  const isEarlier = (other: Judged) => other.atNs <= atNs + round.errorNs;
+  const sharing = candidates.filter((other) => other.executions.some((execution) => executions.includes(execution)));
+  const proof = sharing.find(isEarlier);
+  if (proof) return { reason: proof, isProven: true };
+  const isOfSameLock = (other: Judged) => other.executions[0]?.key === executions[0]?.key && isEarlier(other);
+  const hasOwnCause = found.diagnosis?.()?.certainty === "proven" || text.fix !== undefined;
+  const reason = sharing[0] ?? (hasOwnCause ? undefined : candidates.find(isOfSameLock));
+  return reason && { reason, isProven: false };
 }
 
-export function worker(event: { worker: number; incarnation?: number }): string {
-  return (event.incarnation ?? 1) > 1
-    ? `worker ${event.worker} (process ${event.incarnation})`
-    : `worker ${event.worker}`;
-}
-
-/** A command of the trace as text, with the lock's name for its key: `DEL k1 in a script`. */
-export function commandOf({ key, detail }: HistoryEvent): string {
-  const { command, args, physicalKey, client } = detail as CommandDetail;
-  const named = args.map((arg) => (arg === physicalKey ? (key ?? arg) : arg));
-  return `${commandText({ command, args: named, physicalKey: key ?? physicalKey })}${client === "lua" ? " in a script" : ""}`;
+/** A class with a fix is a cause itself. Any other finding has a cause only if its case, or one that it follows from, shows it. */
+function diagnosisOf(found: Judged, cases: readonly Judged[]): Diagnosis | undefined {
+  const { why, fix } = found.text;
+  const own = found.diagnosis
+    ? found.diagnosis()
+    : fix === undefined
+      ? undefined
+      : ({ cause: why, certainty: "proven", fix } as const);
+  const link = linkOf(found, cases);
+  if (!link || (own?.certainty === "proven" && !link.isProven)) return own;
+  const deeper = diagnosisOf(link.reason, cases);
+  const certainty = link.isProven ? (deeper?.certainty ?? "proven") : "likely";
+  return deeper ? { ...deeper, certainty } : (own ?? { cause: `${link.reason.text.title}.`, certainty });
 }

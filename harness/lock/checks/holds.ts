@@ -9,12 +9,6 @@ import {
   type RoundIndex,
 } from "../../history/round-index.ts";
 
-// The checks know four times of a lock, and have one word for each:
-// - A hold (`Hold`): the worker believes that it has the lock. It begins with the grant, which is the return of acquire.
-// - A promise (`LeasePromise`): until when the lock reported that the worker may believe this.
-// - A stored key (`StoredKey`, from server-keys.ts): one server has the key, as the command trace shows.
-// - A taken time (`TakenTime`, in taken-times.ts): the key may be taken in Redis, as the calls of the workers show.
-
 /**
  * The time in which a worker believes that it has the lock, for one execution of a job. It starts when acquire returns, and
  * ends when release is called or the lock reports a loss. The time on the network lies outside. So two holds that overlap
@@ -143,40 +137,19 @@ export interface LeasePromise {
 }
 
 /**
- * The promise for a hold, as it was known at a given moment. Extensions that returned later do not count.
+ * The promise for a hold that the lock does not renew by itself, as it was known at a moment. Extensions that returned later do not count.
  * - The lock returned `validUntil`: this time counts. It is converted to the monotonic clock when the call returns, so that
  *   later jumps of the worker's clock do not change it.
- * - The lock renews itself: the promise lasts until it reports a loss, or until a fault stops the process. A stopped process
- *   can neither renew nor report.
  * - Otherwise the promise lasts for a TTL from the call of acquire, or of the last extension that succeeded.
  */
 export function promiseOf(
-  { acquire, execution, endedBy, endEvent }: Hold,
-  { ttlMs, renewsByItself, renewalStopped, atNs = Number.POSITIVE_INFINITY }: PromiseOptions,
+  { acquire, execution }: Hold,
+  { ttlMs, atNs }: { ttlMs: number; atNs: number },
 ): LeasePromise {
-  if (renewsByItself && renewalStopped) {
-    return { endNs: renewalStopped.startNs, from: renewalStopped.injected ?? acquire.end, basis: "automatic renewal" };
-  }
-  if (renewsByItself) {
-    const endNs = endedBy === "lost" && endEvent ? endEvent.atNs : Number.POSITIVE_INFINITY;
-    return { endNs, from: acquire.end, basis: "automatic renewal" };
-  }
-  let promise = promiseIn(acquire, acquire.end, ttlMs);
-  for (const extension of execution.extends) {
-    const { end } = extension;
-    if (end?.phase !== "ok" || end.atNs < acquire.end.atNs || end.atNs > atNs) continue;
-    promise = promiseIn(extension, end, ttlMs);
-  }
-  return promise;
-}
-
-export interface PromiseOptions {
-  ttlMs: number;
-  renewsByItself: boolean;
-  /** The fault that keeps the worker from renewing its lock at this moment, if there is one, and since when. */
-  renewalStopped?: { startNs: number; injected?: HistoryEvent | undefined } | undefined;
-  /** The moment, ns. Absent: the end of the hold. */
-  atNs?: number | undefined;
+  const extension = execution.extends.findLast(
+    ({ end }) => end?.phase === "ok" && end.atNs >= acquire.end.atNs && end.atNs <= atNs,
+  );
+  return promiseIn(extension ?? acquire, extension?.end ?? acquire.end, ttlMs);
 }
 
 function promiseIn({ invoke }: RecordedCall, returned: HistoryEvent, ttlMs: number): LeasePromise {

@@ -1,163 +1,272 @@
-import type { Check, CheckedRun } from "../../contracts/check.ts";
-import type { CommandDetail, HistoryEvent } from "../../contracts/history.ts";
-import { count, duration } from "../../core/words.ts";
-import { indexRound, lockRounds, type RoundIndex } from "../../history/round-index.ts";
-import { type Case, excerpt, findingsOf } from "./findings.ts";
-import { type Hold, holdsOf } from "./holds.ts";
-import type { Interference } from "./key-replay/commands.ts";
-import { keyIdOf, type StoredKey } from "./key-replay/known-keys.ts";
-import { isTry, keyChangeOf } from "./redis-commands.ts";
-import { serverKeys } from "./server-keys.ts";
-import { senderOfCommand } from "./trace-senders.ts";
-import { COMMAND_TIME_ERROR_NS, carriedOutNs } from "./trace-times.ts";
+import type { Diagnosis } from "../../contracts/check.ts";
+import { groupBy } from "../../core/collections.ts";
+import { duration } from "../../core/words.ts";
+import { keyChangeOf } from "../../history/key-changes.ts";
+import type { Change, Entry } from "../../history/keys.ts";
+import type { Execution } from "../../history/round-index.ts";
+import { type CommandEvent, isRequest, wordsOf } from "../../history/trace-events.ts";
+import {
+  type Case,
+  type Checker,
+  commandOf,
+  holdsWithKeys,
+  likely,
+  type Note,
+  proven,
+  whyNoKeys,
+  worker,
+} from "./checker.ts";
+import type { Hold } from "./holds.ts";
+import type { LockRound } from "./round.ts";
+import { clockBehind } from "./takeover.ts";
+import { askingDuring } from "./trace.ts";
 
-/** Only a command with the owner's token may delete, extend or replace a key. */
-export const ownership: Check = {
-  name: "ownership",
-  needsTrace: true,
-  summary: "A key is deleted, extended or replaced only with the token of its owner",
+export const ownership: Checker = {
+  property: "ownership",
+  violatedWhen: "A worker deletes, replaces or extends the lock of another",
   classes: {
-    deleted: {
-      suspicion: true,
-      title: "A worker deleted a lock that may belong to another worker",
-      why: "The check of the owner and the deletion must be one step. If the check is missing, or is a separate command, the key can belong to another worker by then.",
-      fix: "Compare the token and delete the key in one Lua script.",
+    "ownership: deleted": {
+      title: "A worker deleted the lock of another worker",
+      why: "The key belonged to another holder, whose lease still ran.",
+      followsFrom: ["exclusion: worker's clock"],
     },
-    extended: {
-      suspicion: true,
-      title: "A worker extended a lock that may belong to another worker",
-      why: "The check of the owner and the extension must be one step. If the check is missing, or is a separate command, the key can belong to another worker by then.",
-      fix: "Compare the token and extend the key in one Lua script.",
+    "ownership: extended": {
+      title: "A worker extended the lock of another worker",
+      why: "The key belonged to another holder, whose lease still ran.",
     },
-    replaced: {
-      suspicion: true,
-      title: "A key was overwritten while another worker held it",
-      why: "The command wrote a new value without asking whose key it was. Two workers then believe that they hold the lock.",
-      fix: "Take the key with SET NX, and renew it with a Lua script that compares the token first.",
+    "ownership: replaced": {
+      title: "A worker overwrote the lock of another worker",
+      why: "The key belonged to another holder, whose lease still ran.",
+      followsFrom: ["exclusion: worker's clock"],
     },
-    unguarded: {
+    "ownership: unguarded": {
+      title: "A worker changed its lock without checking in the same step that it was still its own",
+      why: "After its lease has ended, the same command changes the key of the next holder.",
+      fix: "Compare the token and change the key in one step: a Lua script, or a command with IFEQ.",
       suspicion: true,
-      title: "A worker changed its lock without checking that it was still its own",
-      why: "Nothing happened this time. After its lease has ended, the same command changes the key of the next holder.",
-      fix: "Compare the token and change the key in one Lua script.",
+    },
+    "hygiene: token used again": {
+      title: "Two holders of a lock had the same token",
+      why: "A late release or renewal by the first one also fits the key of the second.",
+      fix: "Make a new random token for each acquire, such as crypto.randomUUID().",
+      followsFrom: ["exclusion: same holder"],
+      suspicion: true,
     },
   },
-  lesser: ["unguarded"],
-  check(run) {
-    const cases = lockRounds(run).flatMap((armRound) => casesIn(indexRound(armRound), run));
-    return findingsOf(ownership.name, cases, "command");
-  },
-  doubts(run) {
-    return lockRounds(run).flatMap((armRound): string[] => {
-      const { doubts } = serverKeys(indexRound(armRound));
-      const [first] = doubts;
-      if (!first) return [];
-      const { command, node } = first.detail as CommandDetail;
-      const more = doubts.length > 1 ? `, and ${count(doubts.length - 1, "more such command")}` : "";
-      return [
-        `Whether ${armRound.arm} took away another's lock is not known: on node ${node} the key of ${first.key} was changed by ${command} with another token than its last known owner's, at a time when the order of the trace does not tell whether that owner still had it${more}.`,
-      ];
-    });
-  },
+  unit: "grants",
+  tested: holdsWithKeys,
+  whyNotTested: whyNoKeys,
+  cases: (round) => [
+    ...round.holds.flatMap((hold) => round.entriesOf(hold).flatMap((entry) => changesOf(round, hold, entry))),
+    ...tokensUsedAgain(round),
+  ],
 };
 
-function casesIn(index: RoundIndex, { plan: { ttlMs }, askedTtlMs = ttlMs }: CheckedRun): Case[] {
-  const { interferences, storedKeys, takenKeyIds } = serverKeys(index);
-  const isTaken = ({ set }: StoredKey) => takenKeyIds.has(keyIdOf(set.detail as CommandDetail));
-  const taken = new Set(storedKeys.filter(isTaken).map(({ key }) => key));
-  return interferences
-    .filter(({ stored }) => isTaken(stored) || !taken.has(stored.key))
-    .filter((interference) => wasStillHeld(index, interference, Math.min(ttlMs, askedTtlMs)))
-    .map((interference) => describe(index, interference));
+type Verb = "deleted" | "extended" | "replaced";
+
+/** One command that changed the entry of a hold. */
+interface Touch {
+  hold: Hold;
+  entry: Entry;
+  change: Change;
+  verb: Verb;
 }
 
-/**
- * True if the key still stood for a hold. A key may outlive its hold: some locks write a marker that the lock is free,
- * or keep the end of the lease in another key.
- */
-function wasStillHeld(index: RoundIndex, { stored, event, sender }: Interference, ttlMs: number): boolean {
-  const atNs = carriedOutNs(index);
-  // The times of the trace are not exact, so the owner's own deletion may seem to come after its release returned.
-  const changedNs = atNs(event) - (sender === "owner" ? COMMAND_TIME_ERROR_NS : 0);
-  const renewedNs = atNs(stored.extensions.findLast((one) => one !== event) ?? stored.set);
-  if (changedNs > renewedNs + ttlMs * 1e6) return false;
-  const own = holdsOf(index).filter(({ key, acquire }) => key === stored.key && acquire.end.token === stored.token);
-  const returnedNs = ({ execution, startNs, endNs }: Hold) =>
-    execution.releases.find(({ end }) => (end?.atNs ?? 0) >= startNs)?.end?.atNs ?? endNs;
-  return own.length === 0 || own.some((hold) => returnedNs(hold) - hold.errorNs >= changedNs);
+function changesOf(round: LockRound, hold: Hold, entry: Entry): Case[] {
+  const { how, by } = entry.end ?? {};
+  const touches: Touch[] = [
+    // A TTL for a key without one never makes a lease longer. So anybody may set it.
+    ...entry.changes
+      .filter(({ setsTtl }, at) => setsTtl && (entry.changes[at - 1] ?? entry.written).ttlMs !== null)
+      .map((change) => ({ hold, entry, change, verb: "extended" as const })),
+    ...(by ? [{ hold, entry, change: by, verb: how as Verb }] : []),
+  ];
+  return touches.flatMap((touch) => {
+    const { change } = touch;
+    if (change.event.detail.client === "fault") return [];
+    const thief = thiefOf(round, touch);
+    if (thief) return isTheft(round, touch) ? [theft(round, touch, thief)] : [];
+    const isShared = entry.type === "set" || round.capabilities.holders > 1;
+    // A script may write the key first, and then its TTL.
+    const isOfAcquire = change.atNs <= hold.startNs + round.errorNs && touch.verb !== "deleted";
+    const isOwn = (change.worker ?? hold.execution.worker) === hold.execution.worker;
+    return change.isChecked || isShared || isOfAcquire || !isOwn ? [] : [unguarded(touch)];
+  });
 }
 
-function describe(index: RoundIndex, { stored, kind, event, token, sender }: Interference): Case {
-  const command = String(event.detail?.command);
-  const [owner, other] = [stored.set, event].map((one) => senderOfCommand(index, one));
-  const isAnothers = owner !== undefined && other !== undefined && owner !== other;
-  const having = {
-    none: "without any token",
-    "another's": "with the token of another",
-    "the owner's": "without checking whose key it was",
-  }[token];
+/** Who else sent the command: another worker, or another job of the holder's worker. */
+function thiefOf(
+  round: LockRound,
+  { hold, entry, change, verb }: Touch,
+): Pick<Execution, "worker"> | Execution | undefined {
+  const { worker: sender, atNs } = change;
+  if (sender === undefined) return undefined;
+  const candidates = [
+    ...askingDuring(round.index)({ startNs: atNs, endNs: atNs }).map(({ execution }) => execution),
+    ...round.holdsNamed(hold.key).flatMap(({ execution, startNs }) => (startNs <= atNs ? [execution] : [])),
+  ].filter((execution) => execution.worker === sender && execution.key === hold.key && execution !== hold.execution);
+  const isReleasing = ({ releases }: Execution) =>
+    releases.some(({ invoke, end }) => invoke && invoke.atNs <= atNs && (end?.atNs ?? atNs) + round.errorNs >= atNs);
+  const releasing = candidates.find(isReleasing);
+  if (sender !== hold.execution.worker) return releasing ?? candidates.at(-1) ?? { worker: sender };
+  // A timer of an earlier job writes the token of that job.
+  const hasValue = ({ value }: Entry) => value !== entry.value && change.event.detail.args.includes(value);
+  if (verb === "replaced" && entry.type === "string" && !change.isChecked)
+    return round
+      .holdsNamed(hold.key)
+      .find((other) => candidates.includes(other.execution) && round.keysOf(other).some(hasValue))?.execution;
+  return verb === "deleted" && atNs < hold.endNs ? releasing : undefined;
+}
+
+/** The holder could still rely on the entry, and did not share it with others. */
+function isTheft(round: LockRound, { hold, entry, change, verb }: Touch): boolean {
+  if (change.atNs + 1e6 >= round.reliableUntilNs(hold, entry, change.atNs)) return false;
+  // The holders of a semaphore share the TTL of their key, and in a string also its value.
+  if (round.capabilities.holders > 1 && (verb === "extended" || entry.type === "string")) return false;
+  if (verb === "extended")
+    return entry.type !== "set" && entry === round.entriesOf(hold).find(({ node }) => node === entry.node);
+  // A hash may have other fields beside the owner. The lock is taken away when none of the holder's is left.
+  const siblings = round
+    .entriesOf(hold)
+    .filter(({ node, physicalKey }) => node === entry.node && physicalKey === entry.physicalKey);
+  const isLast = (other: Entry) =>
+    other.endNs < entry.endNs || (other.endNs === entry.endNs && siblings.indexOf(other) >= siblings.indexOf(entry));
+  return siblings.every(isLast);
+}
+
+function theft(round: LockRound, touch: Touch, thief: Pick<Execution, "worker"> | Execution): Case {
+  const { hold, entry, change, verb } = touch;
+  const { execution, key } = hold;
+  const isOtherJob = thief.worker === execution.worker && "id" in thief;
+  const [who, whose] = isOtherJob
+    ? [
+        `In worker ${thief.worker}, ${verb === "deleted" ? "the release" : "a command"} of job ${thief.job}`,
+        `job ${execution.job}`,
+      ]
+    : [`Worker ${thief.worker}`, worker(execution)];
+  const read = () => separateRead(round, touch);
+  const own = "id" in thief ? round.holdsNamed(key).find((other) => other.execution === thief) : undefined;
+  const ownKey = own && round.keysOf(own).find(({ node }) => node === entry.node);
   return {
-    index,
-    class: token !== "another's" && sender === "owner" ? "unguarded" : kind,
-    // A change of another worker's key is worse than a change of a key whose owner is not known.
-    weight: token === "another's" ? 2 : sender === "another" ? 1 : 0,
-    message: isAnothers
-      ? `Worker ${other} ${kind} the lock ${stored.key} of worker ${owner} on node ${stored.node}, by ${command} ${having}.`
-      : `On node ${stored.node} the key of ${stored.key} was ${kind} ${having}, by ${command}, ${whose(token, sender)}.`,
-    evidence: () =>
-      excerpt(
-        ...outdatedLook(index, stored, event),
-        [grantOf(index, stored), "it holds the lock from here"],
-        [stored.set, "the owner's token is written"],
-        [stored.extensions.filter(({ atNs }) => atNs < event.atNs).at(-1), "its TTL is renewed"],
-        [event, `${command} ${having}`],
-      ),
+    tag: `ownership: ${verb}`,
+    atNs: change.atNs,
+    executions: "id" in thief ? [execution, thief] : [execution],
+    message: () =>
+      `${who} ${verb === "replaced" ? "overwrote" : verb} the key of ${whose} for ${key} on node ${entry.node}, by ${commandOf(change.event)}.`,
+    diagnosis: () => diagnose(round, touch, { read: read(), ownKey }),
+    notes: (): Note[] => [
+      [ownKey?.written.event, `the key of worker ${thief.worker}`],
+      [
+        read(),
+        `worker ${thief.worker} reads the key, ${duration(change.atNs - round.timeOf(read() ?? change.event))} before it changes it`,
+      ],
+      [ownKey?.end?.how === "expired" ? ownKey.end.event : undefined, "its own key has expired"],
+      [entry.written.event, `this writes the key of ${whose}`],
+      [hold.acquire.end, `${whose} holds the lock from here`],
+      [change.event, `the key of ${whose} is ${verb}`],
+    ],
   };
 }
 
-/** The GET by which the sender of a command had looked at an earlier key, and what happened between the two. */
-function outdatedLook(index: RoundIndex, stored: StoredKey, sent: HistoryEvent): [HistoryEvent | undefined, string][] {
-  const { node, client, command, physicalKey } = sent.detail as CommandDetail;
-  const own = index.trace
-    .slice(0, index.trace.indexOf(sent))
-    .filter(({ detail }) => detail?.node === node && detail.client === client);
-  // After a pause, a renewal timer may fire between the GET and the command.
-  const isLateRenewal = ({ atNs, detail }: HistoryEvent) =>
-    atNs > stored.set.atNs && keyChangeOf(detail as CommandDetail)?.kind === "expire";
-  const onKey = own.filter(
-    (event) => event.detail?.physicalKey === physicalKey && !isTry(event) && !isLateRenewal(event),
+/** The last thing that the sender did with the key before, if that was a read outside of a script. */
+function separateRead(round: LockRound, { hold, entry, change }: Touch): CommandEvent | undefined {
+  const own = round
+    .commandsOn(hold.key, { startNs: 0, endNs: change.atNs })
+    .filter(isRequest)
+    .filter(
+      ({ detail }) =>
+        detail.worker === change.worker && detail.node === entry.node && detail.physicalKey === entry.physicalKey,
+    );
+  const kindOf = ({ detail }: CommandEvent) => keyChangeOf(detail).kind;
+  // After a pause, other timers and jobs of the worker may come between the two commands.
+  const before = own.filter((event) => event !== change.event && round.timeOf(event) < entry.startNs).at(-1);
+  const last = own.filter((event) => event !== change.event).at(-1);
+  return [before, last].find((event) => event && kindOf(event) === "read");
+}
+
+function diagnose(
+  round: LockRound,
+  { entry, change, verb }: Touch,
+  { read, ownKey }: { read: CommandEvent | undefined; ownKey: Entry | undefined },
+): Diagnosis | undefined {
+  const { command, client } = change.event.detail;
+  const act = { deleted: "delete", extended: "extend", replaced: "write" }[verb];
+  if (clockBehind(round, entry, change.event)) {
+    const cause = "The lock keeps the end of a lease as a time of day, and the clocks of the two workers differed.";
+    return proven(cause, "Let Redis end the lease (SET with PX), or take the time from Redis (TIME).");
+  }
+  if (!change.isChecked && read && client !== "lua") {
+    const isBefore = round.timeOf(read) < entry.startNs;
+    const cause = `The lock reads the key with ${read.detail.command}, and sends ${command} as a separate command.`;
+    const fix = `Compare the token and ${act} the key in one step: a Lua script, or a command with IFEQ.`;
+    return isBefore ? proven(`${cause} The key changed hands between the two.`, fix) : likely(cause, fix);
+  }
+  if (!change.isChecked) {
+    const fix =
+      verb === "replaced"
+        ? "Take the key with SET NX, and renew it in a Lua script that compares the token first."
+        : `Compare the token and ${act} the key in one Lua script.`;
+    return proven(`${command} does not check whose key it is.`, fix);
+  }
+  const token = [entry.value, entry.member].find((text) => text !== "" && wordsOf(change.event.detail).includes(text));
+  if (token === undefined) return undefined;
+  if (ownKey && [ownKey.value, ownKey.member].includes(token))
+    return proven(
+      `Both had the same token, ${token}. So the check of the owner passed for the wrong one.`,
+      "Make a new random token for each acquire, such as crypto.randomUUID().",
+    );
+  if (change.worker !== entry.written.worker) return undefined;
+  return likely(
+    "The lock keeps one token for each key or process, so the later acquire replaced that of the earlier one.",
+    "Keep the token with each hold.",
   );
-  const [before, read] = [onKey.at(-2), onKey.at(-1)];
-  if (client === "lua" || read?.detail?.command !== "GET" || read.atNs >= stored.set.atNs) return [];
-  const { end } =
-    serverKeys(index).storedKeys.findLast(
-      (one) => one.node === node && one.key === stored.key && one.set.atNs < read.atNs,
-    ) ?? {};
-  const watch = before?.detail?.command === "WATCH" ? before : undefined;
-  const unwatch =
-    watch &&
-    own.slice(own.indexOf(watch)).find(({ detail }) => /^(EXEC|DISCARD|UNWATCH)$/.test(String(detail?.command)));
-  return [
-    [watch, "the key is watched"],
-    [read, `the owner is checked ${duration(sent.atNs - read.atNs)} before the ${command}`],
-    [unwatch, "this ends every WATCH of the connection, also those of other jobs"],
-    [
-      end?.how === "expired" && end.event.atNs > read.atNs ? end.event : undefined,
-      "the key that was checked has expired",
+}
+
+function unguarded({ hold, entry, change, verb }: Touch): Case {
+  return {
+    tag: "ownership: unguarded",
+    atNs: change.atNs,
+    executions: [hold.execution],
+    message: () =>
+      `The key of ${hold.key} on node ${entry.node} was ${verb} by ${commandOf(change.event)}, which does not check whose key it is. This time it was the sender's own.`,
+    notes: () => [
+      [entry.written.event, "the key is written"],
+      [hold.acquire.end, `${worker(hold.execution)} holds the lock from here`],
+      [change.event, "this meets whoever holds the lock"],
     ],
-  ];
+  };
 }
 
-/** The call that got the lock for which the key was written. */
-function grantOf(index: RoundIndex, { key, token }: Interference["stored"]): HistoryEvent | undefined {
-  return [...index.executions.values()]
-    .flatMap(({ acquires }) => acquires)
-    .find(({ end }) => end?.phase === "ok" && end.token === token && end.key === key)?.end;
-}
-
-function whose(token: Interference["token"], sender: Interference["sender"]): string {
-  if (token === "another's") return "while another token owned it";
-  const anybody = "which meets whoever holds it";
-  if (sender === "another") return `${anybody}: here it came from another connection than its owner's`;
-  return sender === "owner" ? `${anybody}: here it was the sender's own` : anybody;
+/** Holds of different locks may share a token, and a process that keeps its own jobs apart may have one for all. */
+function tokensUsedAgain(round: LockRound): Case[] {
+  if (!round.capabilities.decides) return [];
+  const tokens = round.holds.flatMap((hold) => {
+    const { token } = hold.acquire.end;
+    const key = round.keysOf(hold).find(({ type, end }) => type === "string" && end?.by?.isChecked);
+    return [
+      ...(token === undefined ? [] : [{ hold, token, isInRedis: false }]),
+      ...(key && key.value !== token ? [{ hold, token: key.value, isInRedis: true }] : []),
+    ];
+  });
+  return [...groupBy(tokens, ({ hold, token }) => `${hold.key}\n${token}`).values()].flatMap(
+    ([first, ...others]): Case[] => {
+      const { hold, token, isInRedis } = first!;
+      const second = others.find((other) => !isInRedis || other.hold.execution.worker !== hold.execution.worker)?.hold;
+      if (!second) return [];
+      return [
+        {
+          tag: "hygiene: token used again",
+          atNs: second.startNs,
+          executions: [hold.execution, second.execution],
+          message: () =>
+            `Two holds of ${hold.key}, by ${worker(hold.execution)} and by ${worker(second.execution)}, had the same token, ${token}.`,
+          notes: () => [
+            [hold.acquire.end, "a hold is granted"],
+            [second.acquire.end, "another hold has the same token"],
+            [second.endEvent, "it ends"],
+          ],
+        },
+      ];
+    },
+  );
 }

@@ -3,14 +3,13 @@ import type { HistoryEvent } from "../../contracts/history.ts";
 import type { LockCapabilities } from "../../contracts/lock-adapter.ts";
 import type { ScenarioLock } from "../../contracts/scenario.ts";
 import { loadStartNs } from "../../history/fault-windows.ts";
-import { capabilitiesOf, indexRound, type RoundIndex } from "../../history/round-index.ts";
+import { indexRound } from "../../history/round-index.ts";
+import { type CommandEvent, isRequest } from "../../history/trace-events.ts";
 import { tagOf } from "../../results/causes.ts";
 import type { CellFault } from "../../results/matrix-schema.ts";
-import { chosenTtlMs, renewalOf } from "../checks/hold-commands.ts";
-import { holdsOf } from "../checks/holds.ts";
-import { serverKeys } from "../checks/server-keys.ts";
-import { senderOfCommand } from "../checks/trace-senders.ts";
+import type { LockRound } from "../checks/round.ts";
 import { faultsToShow } from "../matrix/judge-cell.ts";
+import { keysOf } from "../trace/interpreter.ts";
 import { contention, type Holder } from "./aimed-schedules.ts";
 import type { Judged, Player } from "./play.ts";
 import type { SuspiciousMoment } from "./random-schedules.ts";
@@ -31,11 +30,12 @@ export interface Outcome extends Omit<Judged, "round"> {
 
 export function outcomeOf({ round, ...judged }: Judged): Outcome {
   const { findings, warnings } = judged;
+  const { armRound } = round.index;
   return {
-    order: takeOverOrder(round),
-    commands: [...new Set(commandsOf(indexRound(round)).map(nameOfCommand))],
-    moments: Object.fromEntries([...findings, ...warnings].map((one) => [tagOf(one), momentsOf(one, round)])),
-    faults: findings.length === 0 ? [] : faultsToShow([round], Number.POSITIVE_INFINITY),
+    order: takeOverOrder(armRound),
+    commands: [...new Set(commandsOf(round).map(nameOfCommand))],
+    moments: Object.fromEntries([...findings, ...warnings].map((one) => [tagOf(one), momentsOf(one, armRound)])),
+    faults: findings.length === 0 ? [] : faultsToShow([armRound], Number.POSITIVE_INFINITY),
     ...judged,
   };
 }
@@ -56,14 +56,13 @@ export interface Observed {
 
 export async function observe(lock: ScenarioLock, play: Player): Promise<Observed> {
   const { renewal, warnings } = await observeRenewal(lock, play);
-  const index = indexRound((await play(contention(withRenewal(lock, renewal))))!.round);
-  const { doubt, warning } = gapsOf(index);
+  const { round } = (await play(contention(withRenewal(lock, renewal))))!;
   return {
     renewal,
-    holder: holderIn(index),
-    ownLeaseMs: capabilitiesOf(index).choosesTtl ? (chosenTtlMs(index) ?? 0) : 0,
-    warnings: warning ? [...warnings, warning] : warnings,
-    doubt,
+    holder: holderIn(round),
+    ownLeaseMs: round.chosenTtlMs ?? 0,
+    warnings,
+    doubt: doubtOf(round),
   };
 }
 
@@ -72,56 +71,33 @@ export const withRenewal = (lock: ScenarioLock, renewal: Observed["renewal"]): S
   capabilities: { ...lock.capabilities, renewal: renewal === "unknown" ? "none" : renewal },
 });
 
-/** A search finds little in a lock that never frees its key, or whose commands it does not see. */
-export function gapsOf(index: RoundIndex): { doubt?: string; warning?: string } {
+/** A search finds little in a lock that never frees its key. */
+export function doubtOf({ index }: LockRound): string | undefined {
   const releases = index.armRound.events.filter(({ op, phase }) => op === "release" && phase !== "invoke");
-  if (releases.length === 0) return {};
-  if (releases.every(({ error }) => error !== undefined))
-    return { doubt: `Without any fault, each release of the lock ended with an error: ${releases[0]!.error}` };
-  if (commandsOf(index).length > 0 || capabilitiesOf(index).lease === "connection") return {};
-  const namesKeys = index.trace.some(({ detail }) => detail?.kind === "watching");
-  return namesKeys ? { doubt: WRONG_KEYS } : { warning: KEYS_NOT_KNOWN };
+  if (releases.length === 0 || releases.some(({ error }) => error === undefined)) return undefined;
+  return `Without any fault, each release of the lock ended with an error: ${releases[0]!.error}`;
 }
-
-const WRONG_KEYS =
-  "The lock was granted, but Redis got no command for a key that `redisKeys` names. Make it name the keys that the lock writes.";
-
-const KEYS_NOT_KNOWN =
-  "The keys of this lock in Redis are not known. So no fault was aimed at its commands, and the checks did not judge them.";
 
 /** Runs one job that outlives the lease. This shows whether the lock renews itself, and whether it can tell the job of a loss. */
 async function observeRenewal(lock: ScenarioLock, play: Player): Promise<Pick<Observed, "renewal" | "warnings">> {
   if (lock.capabilities.renewal === "manual") return { renewal: "manual", warnings: [] };
-  const index = indexRound((await play(LONG_JOB))!.round);
-  const { choosesTtl, tellsLoss } = capabilitiesOf(index);
-  const holds = holdsOf(index);
-  const renewal = renewalOf(index);
+  const { holds, renewal, capabilities } = (await play(LONG_JOB))!.round;
   if (holds.length === 0) return { renewal, warnings: [] };
-  if (renewal === "none" && choosesTtl && serverKeys(index).storedKeys.length === 0)
-    return { renewal: "unknown", warnings: [RENEWAL_NOT_KNOWN] };
-  const canTell = tellsLoss || holds.some(({ acquire }) => acquire.end.detail?.watchesLease === true);
+  const canTell = capabilities.tellsLoss || holds.some(({ acquire }) => acquire.end.detail?.watchesLease === true);
   return { renewal, warnings: renewal === "auto" && !canTell ? [LOSS_NOT_TOLD] : [] };
 }
-
-const RENEWAL_NOT_KNOWN =
-  "It is not known whether this lock renews its key, because the key is not a string. So its renewals were not tested. " +
-  'If the lock renews itself, declare `capabilities: { renewal: "auto" }`.';
 
 const LOSS_NOT_TOLD =
   "This lock renews its key, but cannot tell a job that the lock is lost. Give the work an AbortSignal, and abort it when no renewal " +
   "has succeeded for nearly a lease. Then the search tests this, too.";
 
-export function holderIn(index: RoundIndex): Holder | undefined {
+export function holderIn(round: LockRound): Holder | undefined {
+  const { index } = round;
   const grant = index.armRound.events.find(({ op, phase }) => op === "acquire" && phase === "ok");
   if (!grant) return undefined;
-  const { worker, key, execution = "" } = grant;
+  const { worker, execution = "" } = grant;
   const releasedNs = index.executions.get(execution)?.releases[0]?.end?.atNs ?? Number.POSITIVE_INFINITY;
-  const sent = commandsOf(index).filter((event) => event.key === key && event.atNs <= releasedNs);
-  const known = sent.filter((event) => senderOfCommand(index, event) === worker);
-  // The checks know no senders if the key is a hash or a set. Then the connections that asked before the first grant count.
-  const connectionOf = ({ detail }: HistoryEvent) => `${detail?.node} ${detail?.client}`;
-  const ofAcquire = sent.filter(({ atNs }) => atNs <= grant.atNs).map(connectionOf);
-  const own = known.length > 0 ? known : sent.filter((event) => ofAcquire.includes(connectionOf(event)));
+  const own = commandsOf(round).filter((event) => event.detail.worker === worker && event.atNs <= releasedNs);
   const commands = own.map((event) => ({
     name: nameOfCommand(event),
     atMs: Math.floor((event.atNs - loadStartNs(index)) / 1e6),
@@ -152,12 +128,14 @@ function momentsOf({ evidence }: Finding, round: ArmRound): SuspiciousMoment[] {
   });
 }
 
-/** The commands that the lock sent for its keys, without those inside scripts. */
-const commandsOf = ({ trace }: RoundIndex): HistoryEvent[] =>
-  trace.filter(
-    ({ key, detail }) =>
-      key !== undefined && detail?.kind === "command" && detail.client !== "lua" && detail.client !== "fault",
-  );
+/** The commands that the lock sent, without those inside scripts. The trace has a command once for each of its keys. */
+const commandsOf = ({ trace }: LockRound): CommandEvent[] =>
+  trace
+    .filter(isRequest)
+    .filter(
+      ({ detail: { command, args, physicalKey } }) =>
+        physicalKey === (keysOf(command, args)[0] ?? "") && !/^(MULTI|EXEC|DISCARD|UNWATCH)$/.test(command),
+    );
 
 /** `EVAL` stands for scripts sent by their hash, too. */
 const nameOfCommand = ({ detail }: HistoryEvent): string =>

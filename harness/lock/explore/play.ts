@@ -1,4 +1,4 @@
-import type { ArmRound, Finding } from "../../contracts/check.ts";
+import type { Finding } from "../../contracts/check.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import type { ModuleRef } from "../../contracts/module-ref.ts";
 import { UsageError } from "../../core/errors.ts";
@@ -8,7 +8,9 @@ import type { MatrixLock, MatrixWorkloads } from "../../lock/matrix/cells.ts";
 import { jobOf } from "../../lock/worker/lock-worker.ts";
 import { remembered } from "../../simulation/remembered.ts";
 import type { Property } from "../../verdict/property.ts";
+import { type LockRound, lockRoundOf } from "../checks/round.ts";
 import { judgeLock } from "../judge.ts";
+import { loadChecks } from "../own-checks.ts";
 import { type LoadWorkloads, loadCopies } from "../virtual/load-copies.ts";
 import { simulateRounds } from "../virtual/simulate.ts";
 import type { StartProcess } from "../virtual/worker.ts";
@@ -21,6 +23,8 @@ export interface Subject {
   /** Where the queue and the jobs are that plans name. */
   queue: ModuleRef;
   jobs: Readonly<Record<string, ModuleRef & { needsFencing: boolean }>>;
+  /** The modules with the user's own checks. */
+  checks?: readonly string[] | undefined;
 }
 
 /**
@@ -35,6 +39,7 @@ export function planOf(schedule: Schedule, subject: Subject): LockPlan {
     proxied,
     slowsFloods: true,
     excusesLimits: true,
+    checks: subject.checks,
   };
 }
 
@@ -66,7 +71,7 @@ const workloadsOf = ({ queue, jobs }: Subject): MatrixWorkloads => ({
 
 /** What came of a schedule, and whether anything went wrong at all: also what no lock can prevent. */
 export interface Judged {
-  round: ArmRound;
+  round: LockRound;
   /** Violations with the warnings that explain them, and limits. */
   findings: readonly Finding[];
   /** What looks wrong, and did no harm. */
@@ -74,6 +79,7 @@ export interface Judged {
   broke: boolean;
   /** Most schedules do not test all properties. `mergeProperties` joins the tables of a search. */
   properties: Property[];
+  leftOut: string[];
   /** Set if a check threw an error, as a sentence. Then the schedule may have a defect that nobody saw. */
   checkError: string | undefined;
 }
@@ -83,6 +89,7 @@ export type Player = (schedule: Schedule) => Promise<Judged | undefined>;
 
 /** @param defect a tag that counts as a violation, also if it is a warning or a limit */
 export function createPlayer(subject: Subject, defect?: string): Player {
+  let checks: ReturnType<typeof loadChecks> | undefined;
   let copies: Promise<LoadWorkloads[]> | undefined;
   const startersByJob = new Map<string, Promise<StartProcess>>();
   // The jobs that ship have no state of their own, so all workers may share one.
@@ -96,14 +103,24 @@ export function createPlayer(subject: Subject, defect?: string): Player {
     const plan = planIfPossible(schedule, subject);
     if (!plan) return undefined;
     const startProcess = await remembered(startersByJob, plan.job.path, starterFor);
+    checks ??= loadChecks(plan);
+    await checks;
     const { areTimersExact } = schedule;
     const armRounds = await simulateRounds({ plan, startProcess, areTimersExact });
-    const { properties, findings, warnings, limits, broke, checkErrors } = judgeLock({ plan, armRounds }, { defect });
-    // The checks cannot yet tell a limit from a mistake after a command was sent twice, or Redis lost its keys.
-    const isBeyondChecks = schedule.faults.some(({ name }) =>
-      /^(reset|lose-reply|redis-(restart|failover))/.test(name),
+    const { findings, limits, checkErrors, ...judged } = judgeLock(
+      { plan, armRounds },
+      { defect, checks: await checks },
     );
-    const all = isBeyondChecks ? [] : [...findings, ...limits];
-    return { round: armRounds[0]!, findings: all, warnings, properties, broke, checkError: checkErrors[0] };
+    const { properties, leftOut, warnings, broke } = judged;
+    const round = lockRoundOf(armRounds[0]!, plan);
+    return {
+      round,
+      findings: [...findings, ...limits],
+      warnings,
+      properties,
+      leftOut,
+      broke,
+      checkError: checkErrors[0],
+    };
   };
 }

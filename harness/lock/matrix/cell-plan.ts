@@ -1,13 +1,17 @@
 import type { TopologyName } from "../../contracts/fault.ts";
 import type { LockPlan, PlannedArrival, PlannedTrial } from "../../contracts/lock-plan.ts";
 import type { Scenario, ScenarioPlan } from "../../contracts/scenario.ts";
+import { resolveOptions } from "../../core/config/option.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { expandFaults, type PlanContext, readFaultPlan } from "../../faults/plan-language/fault-plan.ts";
 import { faultRegistry } from "../../faults/registry.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
+import { lockOptions } from "../options.ts";
 import { lockName } from "../plan/lock-name.ts";
-import { defaultClaimIntervalMs, planArrivals } from "../plan/make-lock-plan.ts";
+import { planArrivals, settingsOf } from "../plan/make-lock-plan.ts";
 import type { Cell, MatrixLock, MatrixWorkloads } from "./cells.ts";
+
+const DEFAULTS = resolveOptions(lockOptions, []).values;
 
 /** The plan of a cell: a lock run of one arm and one round. Pure: the same cell always gives the same plan. */
 export function planOfCell({ lock, scenario, seed }: Cell, workloads: MatrixWorkloads): LockPlan {
@@ -30,36 +34,25 @@ export function planOfCell({ lock, scenario, seed }: Cell, workloads: MatrixWork
   const queue = workloads.queue(plan.queue?.name ?? lock.queue ?? "streams");
   const ack = queue.ack.includes(plan.ack ?? "inside") ? (plan.ack ?? "inside") : queue.ack[0]!;
   const options = plan.queue?.options;
+  const { faults: _, ...settings } = plan;
   return {
-    schema: "harness.plan/1",
-    kind: "lock",
+    ...settingsOf({ ...DEFAULTS, concurrency: 1, visibility: plan.visibilityMs }),
+    ...(Object.fromEntries(Object.entries(settings).filter(([, value]) => value !== undefined)) as Pick<
+      ScenarioPlan,
+      "roundMs"
+    >),
     seed,
     topology,
-    workers: plan.workers,
-    concurrency: plan.concurrency ?? 1,
-    ttlMs: plan.ttlMs,
-    renewEveryMs: plan.renewEveryMs,
-    visibilityMs: plan.visibilityMs,
-    claimIntervalMs: plan.claimIntervalMs ?? defaultClaimIntervalMs(plan.visibilityMs),
     ack,
-    onSkip: plan.onSkip ?? "leave",
-    fencing: "on",
     queue: options === undefined ? queue.module : { ...queue.module, options },
     queueOn: topology === "single" ? (plan.queueOn ?? "own") : "own",
     job: { name: job.name, path: job.path, time: timeOf(plan) },
-    commandTimeoutMs: plan.commandTimeoutMs,
     load: loadOf(plan),
-    roundMs: plan.roundMs,
     arms: [{ name: lock.name, role: "lock", lock: lock.module, look: ack === "inside" }],
     rounds: [{ round: 1, order: [0], arrivals: arrivalsOf(plan, seed), faults }],
     proxied: true,
     trace: true,
   };
-}
-
-/** Does the job of this cell write with the lock's fencing token, so that old ones are refused? */
-export function isFenced({ lock }: Cell, { job }: LockPlan, workloads: MatrixWorkloads): boolean {
-  return lock.capabilities.fencing !== "none" && workloads.job(job.name).needsFencing;
 }
 
 function loadOf({ load, roundMs, workers }: ScenarioPlan): LockPlan["load"] {

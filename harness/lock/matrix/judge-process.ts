@@ -77,7 +77,6 @@ export interface JudgeOrder {
     /** Module that exports `scenarioRegistry`. */
     scenarios: string;
     scenario: string;
-    fenced: boolean;
     durationMs: number;
   };
 }

@@ -5,10 +5,10 @@ import type { Scenario } from "../../contracts/scenario.ts";
 import { loadModule } from "../../core/load-module.ts";
 import { HISTORY_FILE, JOURNALS_FOLDER, journalsOf, mergeJournals } from "../../history/journal.ts";
 import { readStoredHistory, whatIsMissing } from "../../history/read.ts";
+import { whyTooLate } from "../checks/as-planned.ts";
 import { readPlan } from "../result/recheck.ts";
-import { isFenced } from "./cell-plan.ts";
-import type { Cell, CellOutcome, MatrixWorkloads } from "./cells.ts";
-import { judgeCell, whyTooLate, withoutTimed } from "./judge-cell.ts";
+import type { Cell, CellOutcome } from "./cells.ts";
+import { judgeCell } from "./judge-cell.ts";
 import type { Judgement, JudgeOrder } from "./judge-process.ts";
 import { cellFolder, storedOutcome } from "./stored-cells.ts";
 
@@ -16,26 +16,17 @@ import { cellFolder, storedOutcome } from "./stored-cells.ts";
  * Judges the stored histories of a matrix again, without a new run. Cells that had not ended are left out. A cell without a
  * stored history keeps its outcome.
  */
-export async function recheckCells(
-  folder: string,
-  cells: readonly Cell[],
-  workloads: MatrixWorkloads,
-): Promise<Map<string, CellOutcome>> {
+export async function recheckCells(folder: string, cells: readonly Cell[]): Promise<Map<string, CellOutcome>> {
   const outcomes = new Map<string, CellOutcome>();
   for (const cell of cells) {
     const stored = storedOutcome(folder, cell);
     if (!stored) continue;
-    outcomes.set(cell.id, await recheckCell(cellFolder(folder, cell), cell, stored, workloads));
+    outcomes.set(cell.id, await recheckCell(cellFolder(folder, cell), cell, stored));
   }
   return outcomes;
 }
 
-async function recheckCell(
-  folder: string,
-  cell: Cell,
-  stored: CellOutcome,
-  workloads: MatrixWorkloads,
-): Promise<CellOutcome> {
+async function recheckCell(folder: string, cell: Cell, stored: CellOutcome): Promise<CellOutcome> {
   if (!existsSync(join(folder, HISTORY_FILE))) return stored;
   const plan = readPlan(folder);
   const { durationMs } = stored;
@@ -45,10 +36,7 @@ async function recheckCell(
   const { armRounds } = history;
   // The cell ended early, and the history does not have the reason.
   if (!armRounds.some(({ events }) => events.some(({ outcome }) => outcome === "healed"))) return stored;
-  const fenced = isFenced(cell, plan, workloads);
-  const outcome = judgeCell({ plan, scenario: cell.scenario, armRounds, fenced, durationMs });
-  const late = whyTooLate(armRounds, plan);
-  return late === undefined ? outcome : withoutTimed(outcome, late);
+  return judgeCell({ plan, scenario: cell.scenario, armRounds, durationMs });
 }
 
 /**
@@ -59,15 +47,15 @@ export async function judgeRecordedCell({ folder, header, judge }: JudgeOrder): 
   await mergeJournals(journalsOf(folder), { to: join(folder, HISTORY_FILE), header });
   rmSync(join(folder, JOURNALS_FOLDER), { recursive: true, force: true });
   if (!judge) return undefined;
-  const { scenarios, fenced, durationMs } = judge;
+  const { scenarios, durationMs } = judge;
   const scenario = await scenarioNamed(judge.scenario, scenarios);
   const plan = readPlan(folder);
   const { armRounds } = await readStoredHistory(folder);
   const late = whyTooLate(armRounds, plan);
-  const outcome = judgeCell({ plan, scenario, armRounds, fenced, durationMs });
+  const outcome = judgeCell({ plan, scenario, armRounds, durationMs });
   return {
     outcome,
-    late: outcome.verdict === "held" ? undefined : late,
+    late: outcome.verdict === "unknown" ? late : undefined,
     sound: !leftInDoubt(armRounds),
   };
 }

@@ -11,9 +11,8 @@ import type { RedisInstallation } from "../../redis/find-system.ts";
 import { playTurns } from "../run/run.ts";
 import type { RunServers } from "../run/run-servers.ts";
 import { WorkerRefusal } from "../run/worker-process.ts";
-import { isFenced, planOfCell } from "./cell-plan.ts";
+import { planOfCell } from "./cell-plan.ts";
 import type { Cell, CellOutcome, MatrixWorkloads } from "./cells.ts";
-import { withoutTimed } from "./judge-cell.ts";
 import { createJudge, type JudgeProcess } from "./judge-process.ts";
 import { createServerPool, createWorkerPool, type ServerPool, type WorkerPool } from "./pools.ts";
 import {
@@ -78,11 +77,9 @@ export async function runCells(options: RunCellsOptions): Promise<void> {
     reportProgress();
     try {
       const plan = planOfCell(cell, workloads);
-      const fenced = isFenced(cell, plan, workloads);
       storePlan(folder, cell, plan);
       return await runCell(cell, {
         plan,
-        fenced,
         folder: cellFolder(folder, cell),
         temporaryFolder,
         serverPool,
@@ -126,7 +123,8 @@ export async function runCells(options: RunCellsOptions): Promise<void> {
     tries.set(cell, tried);
     // Other work may keep the machine busy for a while. So the last try comes at the end.
     if (tried < MAX_TRIES) return tried === MAX_TRIES - 1 ? "at the end" : "again";
-    keep(cell, withoutTimed(outcome, late));
+    const again = "It was also too busy when this cell ran again, with fewer cells beside it.";
+    keep(cell, outcome.verdict === "unknown" ? { ...outcome, reason: `${late} ${again}` } : outcome);
     return undefined;
   }
 
@@ -153,7 +151,6 @@ const MAX_TRIES = 3;
 
 interface RunCellOptions {
   plan: LockPlan;
-  fenced: boolean;
   /** The cell's own folder. The history of an earlier run is removed. */
   folder: string;
   temporaryFolder: string;
@@ -179,7 +176,7 @@ const FINISH_GRACE_MS = 3_500;
 
 /** Runs one cell on servers of the pool and judges it. Its history is in its folder afterwards. */
 async function runCell(cell: Cell, options: RunCellOptions): Promise<CellRun> {
-  const { plan, fenced, folder, serverPool, judge, scenarios, signal, enterStart } = options;
+  const { plan, folder, serverPool, judge, scenarios, signal, enterStart } = options;
   for (const stale of [HISTORY_FILE, JOURNALS_FOLDER]) rmSync(join(folder, stale), { recursive: true, force: true });
   const leave = await enterStart();
   const startedMs = performance.now();
@@ -190,7 +187,7 @@ async function runCell(cell: Cell, options: RunCellOptions): Promise<CellRun> {
     servers = await unlessAborted(signal, serverPool.take(plan));
     const header = await record(cell, { ...options, servers, leave });
     const durationMs = Math.round(performance.now() - startedMs);
-    const asked = { scenarios, scenario: cell.scenario.name, fenced, durationMs };
+    const asked = { scenarios, scenario: cell.scenario.name, durationMs };
     const judgement = await judge.judge({ folder, header, judge: asked });
     signal.throwIfAborted();
     if (!judgement) throw new Error("nothing was judged");

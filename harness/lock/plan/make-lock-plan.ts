@@ -12,11 +12,11 @@ import { formatJobTime } from "./job-time.ts";
 import { lockName } from "./lock-name.ts";
 
 /** How often a worker looks for jobs that other workers have left, by default. */
-export const defaultClaimIntervalMs = (visibilityMs: number): number => Math.max(10, Math.round(visibilityMs / 10));
+const defaultClaimIntervalMs = (visibilityMs: number): number => Math.max(10, Math.round(visibilityMs / 10));
 
 /** What a lock experiment is planned from: the options, and what they name. */
-export interface LockExperiment extends Pick<LockPlan, "seed" | "ack" | "queue" | "job"> {
-  values: Omit<LockValues, "seed" | "ack" | "queue" | "job" | "lock" | "faults" | "topology">;
+export interface LockExperiment extends Pick<LockPlan, "seed" | "ack" | "queue" | "job" | "checks"> {
+  values: Omit<LockValues, "seed" | "ack" | "queue" | "job" | "lock" | "faults" | "topology" | "check">;
   locks: readonly LockChoice[];
   /** True: one of the tested locks belongs to the queue. Then faults must reach the queue. */
   lockInQueue?: boolean;
@@ -25,6 +25,21 @@ export interface LockExperiment extends Pick<LockPlan, "seed" | "ack" | "queue" 
   faults: FaultPlan;
   faultContext: PlanContext;
 }
+
+/** The fields of a plan that options decide by themselves. Scenarios start from these, too, with the defaults of the options. */
+export const settingsOf = (values: LockExperiment["values"]) => ({
+  schema: "harness.plan/1" as const,
+  kind: "lock" as const,
+  workers: values.workers,
+  concurrency: values.concurrency,
+  ttlMs: values.ttl,
+  renewEveryMs: values.renewEvery,
+  visibilityMs: values.visibility,
+  claimIntervalMs: values.claimInterval ?? defaultClaimIntervalMs(values.visibility),
+  onSkip: values.onSkip,
+  fencing: values.fencing,
+  commandTimeoutMs: values.commandTimeout,
+});
 
 /** Decides everything random in a lock experiment. The same experiment always gives the same plan. */
 export function makeLockPlan(experiment: LockExperiment): LockPlan {
@@ -47,23 +62,14 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
   });
   const faults = rounds.flatMap((round) => round.faults);
   return {
-    schema: "harness.plan/1",
-    kind: "lock",
+    ...settingsOf(values),
     seed,
     topology,
-    workers: values.workers,
-    concurrency,
-    ttlMs: values.ttl,
-    renewEveryMs: values.renewEvery,
-    visibilityMs: values.visibility,
-    claimIntervalMs: values.claimInterval ?? defaultClaimIntervalMs(values.visibility),
     ack,
-    onSkip: values.onSkip,
-    fencing: values.fencing,
     queue,
     queueOn: values.queueOn ?? queuePlace(experiment, faults),
     job,
-    commandTimeoutMs: values.commandTimeout,
+    checks: experiment.checks,
     load: costOnly
       ? { kind: "max", inFlight: concurrency }
       : { kind: "open", perMinute: rate.perMinute, arrivals, keys },
@@ -72,14 +78,15 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
     rounds,
     proxied: faults.length > 0,
     trace: isTraced(experiment, faults) || undefined,
+    traceBy: topology === "external" && values.trace === "auto" && faults.length > 0 ? "proxy" : undefined,
     profile: experiment.faults.profile,
   };
 }
 
-/** A trace costs throughput. So a run that measures cost has none, and servers of the user have one only with `on`. */
-function isTraced({ values: { trace, rate }, faultContext }: LockExperiment, faults: readonly PlannedFault[]): boolean {
+/** A trace costs throughput. So a run that measures cost has none. */
+function isTraced({ values: { trace, rate } }: LockExperiment, faults: readonly PlannedFault[]): boolean {
   if (rate === "max") return false;
-  return trace === "auto" ? faults.length > 0 && faultContext.topology !== "external" : trace === "on";
+  return trace === "auto" ? faults.length > 0 : trace === "on";
 }
 
 /**

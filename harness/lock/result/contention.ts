@@ -1,14 +1,13 @@
-import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { groupBy } from "../../core/collections.ts";
-import { faultWindows, pausesWorker } from "../../history/fault-windows.ts";
 import { capabilitiesOf, type Execution, isUnsuccessful, type RoundIndex } from "../../history/round-index.ts";
 import type { Contention } from "../../results/lock-schema.ts";
 import { summariseLatencies } from "../../statistics/histogram.ts";
 import { sum } from "../../statistics/sums.ts";
-import { commandsOfHold } from "../checks/hold-commands.ts";
 import { type Hold, holdsOf, isGranted } from "../checks/holds.ts";
-import { longestOrphanNs } from "../checks/orphan-lock.ts";
-import { deadGrants } from "../checks/validity.ts";
+import { longestOrphanNs } from "../checks/release.ts";
+import { commandsOfHold } from "../checks/renewal.ts";
+import type { LockRound } from "../checks/round.ts";
+import { lateGrantOf } from "../checks/valid-grant.ts";
 
 /** Figures of a lock in a round in which several workers asked for the same keys. */
 export interface RoundContention {
@@ -24,7 +23,8 @@ export interface RoundContention {
   longestOrphanNs: number | undefined;
 }
 
-export function contentionOf(index: RoundIndex, plan: LockPlan): RoundContention {
+export function contentionOf(round: LockRound): RoundContention {
+  const { index } = round;
   const tries = triesOf(index);
   const holds = groupBy(holdsOf(index), ({ key }) => key);
   const byKey = groupBy(tries, ({ key }) => key);
@@ -36,14 +36,13 @@ export function contentionOf(index: RoundIndex, plan: LockPlan): RoundContention
       capabilitiesOf(index).nodes > 1
         ? [...byKey].reduce((sum, [key, own]) => sum + splitVotes(own, holds.get(key) ?? []), 0)
         : 0,
-    commandsOfHolds: isTraced ? commandsOfHolds(index) : undefined,
-    unseenDeadGrants: mayStandStill(index) ? deadGrants(index, plan).filter(({ excusedBy }) => excusedBy).length : 0,
-    longestOrphanNs: isTraced ? longestOrphanNs(index) : undefined,
+    commandsOfHolds: isTraced
+      ? round.holds.map((hold) => commandsOfHold(round, hold)).filter((count) => count > 0)
+      : undefined,
+    unseenDeadGrants: round.holds.filter((hold) => lateGrantOf(round, hold)?.isPaused).length,
+    longestOrphanNs: isTraced ? longestOrphanNs(round) : undefined,
   };
 }
-
-/** Whether a worker may have stood still. Only then can a lease end without the lock noticing it. */
-const mayStandStill = (index: RoundIndex): boolean => faultWindows(index).some(pausesWorker);
 
 /** A call of acquire that returned. */
 interface Try {
@@ -122,13 +121,6 @@ function splitVotes(tries: readonly Try[], holds: readonly Hold[]): number {
   }
   count();
   return votes;
-}
-
-function commandsOfHolds(index: RoundIndex): number[] {
-  return holdsOf(index).flatMap((hold) => {
-    const nodes = commandsOfHold(index)(hold);
-    return nodes.length === 0 ? [] : [Math.max(...nodes.map(({ length }) => length))];
-  });
 }
 
 export function contentionFigures(round: RoundContention): Contention {

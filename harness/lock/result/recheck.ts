@@ -8,7 +8,9 @@ import type { LockResult } from "../../results/lock-schema.ts";
 import type { Result } from "../../results/result-schema.ts";
 import { PLAN_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
-import { assembleLockResult, CHECK_ERROR, judgeRun } from "../judge-run.ts";
+import { CHECK_ERROR } from "../judge.ts";
+import { assembleLockResult, judgeRun } from "../judge-run.ts";
+import { loadChecks } from "../own-checks.ts";
 
 export type StoredRun = CheckedRun & StoredHistory;
 
@@ -22,8 +24,15 @@ interface Rechecked {
   result: LockResult;
 }
 
-/** Checks a stored run again, and makes a new result. Facts that are not in the history come from the stored result. */
-export async function recheck(folder: string, scenarios: readonly Scenario[]): Promise<Rechecked> {
+/**
+ * Checks a stored run again, and makes a new result. Facts that are not in the history come from the stored result.
+ * @param moreChecks modules with checks, beside those that the run had
+ */
+export async function recheck(
+  folder: string,
+  scenarios: readonly Scenario[],
+  moreChecks: readonly string[] = [],
+): Promise<Rechecked> {
   const stored = readResult(folder);
   if (stored.kind !== "lock") {
     throw new UsageError(
@@ -31,7 +40,8 @@ export async function recheck(folder: string, scenarios: readonly Scenario[]): P
     );
   }
   const run = await readStoredRun(folder);
-  const outcome = judgeRun(run, { scenarios, explored: stored.explored });
+  const checks = await loadChecks({ checks: [...new Set([...(run.plan.checks ?? []), ...moreChecks])] });
+  const outcome = judgeRun(run, { scenarios, explored: stored.explored, checks });
   const interrupted = stored.status === "interrupted" ? reasonOfInterruption(stored.statusReason) : undefined;
   const { file, sha256, faultsText } = stored.plan;
   const { parts } = stored;
@@ -42,7 +52,13 @@ export async function recheck(folder: string, scenarios: readonly Scenario[]): P
   const doubts = [...ofParts, ...(stored.doubts ?? [])];
   const gap = interrupted === undefined ? whatIsMissing(run) : undefined;
   // Findings do not count if events are missing.
-  const result = assembleLockResult(run, gap === undefined ? outcome : { ...outcome, findings: [], trials: [] }, {
+  const untested = outcome.properties.map(({ arm, name }) => ({
+    arm,
+    name,
+    state: "not tested" as const,
+    message: "",
+  }));
+  const result = assembleLockResult(run, gap === undefined ? outcome : { properties: untested }, {
     ...stored,
     durationMs: lacksLength(stored) ? recordedMs(run.armRounds) : stored.durationMs,
     plan: { file, sha256, faultsText },

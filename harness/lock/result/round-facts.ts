@@ -9,14 +9,15 @@ import {
   makesServerUnreachable,
   reachesWorker,
 } from "../../history/fault-windows.ts";
-import { type Execution, indexRound, type RecordedCall, type RoundIndex } from "../../history/round-index.ts";
+import type { Execution, RecordedCall, RoundIndex } from "../../history/round-index.ts";
 import type { JobCounts } from "../../results/lock-schema.ts";
 import { rateOverRounds } from "../../statistics/intervals.ts";
 import type { Start } from "../../statistics/starts.ts";
 import { duplicatesOf } from "../checks/duplicates.ts";
 import { differingRows, effectsByJob } from "../checks/effects.ts";
 import { type Hold, holdsOf } from "../checks/holds.ts";
-import { jobFates, lostUpdatesOf } from "../checks/lost-work.ts";
+import { jobFates, lostUpdatesOf } from "../checks/job-fates.ts";
+import { type LockRound, lockRoundOf } from "../checks/round.ts";
 import { contentionOf, type RoundContention } from "./contention.ts";
 
 /** The facts of one round of one arm, from which the figures are made. Times are ns since the start of the run. */
@@ -57,7 +58,8 @@ export interface RoundFacts {
 }
 
 export function roundFactsOf(armRound: ArmRound, plan: LockPlan): RoundFacts {
-  const index = indexRound(armRound);
+  const round = lockRoundOf(armRound, plan);
+  const { index } = round;
   const executions = [...index.executions.values()];
   const duplicates = duplicatesOf(index);
   const effects = effectsByJob(index);
@@ -72,7 +74,7 @@ export function roundFactsOf(armRound: ArmRound, plan: LockPlan): RoundFacts {
     index,
     loadStartNs: load.startNs,
     loadNs: load.lengthNs,
-    jobs: countsOf(index, plan),
+    jobs: countsOf(round),
     refusedDeliveries: executions.filter(({ looks }) => looks.some(({ end }) => end?.outcome === "stale")).length,
     crashes: armRound.events.filter(({ op, outcome }) => op === "worker" && outcome === "crashed").length,
     achieved: completedNs.filter((atNs) => atNs <= inTimeNs).length,
@@ -89,14 +91,15 @@ export function roundFactsOf(armRound: ArmRound, plan: LockPlan): RoundFacts {
       const begun = done.map(({ startNs }) => startNs).sort((a, b) => a - b);
       return begun.slice(1);
     }),
-    contention: isContended(armRound, plan) ? contentionOf(index, plan) : undefined,
+    contention: isContended(armRound, plan) ? contentionOf(round) : undefined,
   };
 }
 
-function countsOf(index: RoundIndex, plan: LockPlan): JobCounts {
+function countsOf(round: LockRound): JobCounts {
+  const { index, plan } = round;
   const duplicates = duplicatesOf(index);
   const effects = effectsByJob(index);
-  const { executed, dropped, lost, waiting, queued } = jobFates(index, plan);
+  const { executed, dropped, lost, waiting, queued } = jobFates(round);
   const concurrentDuplicates = duplicates.filter((duplicate) => duplicate.class === "concurrent").length;
   const { rate, interval } = rateOverRounds([{ seen: duplicates.length, n: executed.size }], plan);
   return {

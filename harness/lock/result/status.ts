@@ -6,40 +6,53 @@ import type { RoundIndex } from "../../history/round-index.ts";
 import { ENOUGH, powerOfCounts } from "../../results/add-figures.ts";
 import { groupByCause, type ShownFinding, sentence, timesText } from "../../results/causes.ts";
 import type { Status } from "../../results/common-schema.ts";
-import type { ArmResult, Bounds, FaultRecord, Power, TrialResult } from "../../results/lock-schema.ts";
+import type { ArmResult, Bounds, Power } from "../../results/lock-schema.ts";
 import { upperBound95 } from "../../statistics/intervals.ts";
 import { sum } from "../../statistics/sums.ts";
+import type { Property } from "../../verdict/property.ts";
+import { verdictOf } from "../../verdict/verdict.ts";
 import { type Duplicate, duplicatesOf } from "../checks/duplicates.ts";
 import { effectsByJob } from "../checks/effects.ts";
 import { classOf } from "../checks/registry.ts";
+import { type Doubt, withDoubts } from "../judge.ts";
 
-interface StatusInput {
+interface Concluding {
   plan: LockPlan;
   arms: readonly ArmResult[];
   findings: readonly ShownFinding[];
-  trials: readonly TrialResult[];
-  faults: readonly FaultRecord[];
+  properties: readonly Property[];
+  /** What holds against properties that were tested, such as a server that did not answer after the faults. */
+  doubts: readonly Doubt[];
   power: Power | null;
   bounds: readonly Bounds[];
-  /** Checks that could not judge. */
-  notJudged: readonly { check: string; error: string }[];
-  /** Other reasons why the run is unknown. For example, a server did not answer after the faults. */
-  unknown: readonly string[];
   /** Why the run was interrupted. Undefined: it was not. */
   interrupted: string | undefined;
 }
 
-/** The status and its reason. The first that applies counts: interrupted, failed, unknown, passed. */
-export function statusOf(input: StatusInput): { status: Status; statusReason: string } {
+/** The table of a run, with its doubts, and the status that follows from it. */
+export function conclude(input: Concluding): { properties: Property[]; status: Status; statusReason: string } {
+  const weak = whyWithoutPower(input);
+  const doubts = [...input.doubts, ...(weak ? [{ property: "jobs", message: weak }] : [])];
+  const properties = withDoubts(
+    input.properties,
+    doubts.map((doubt) => ({ ...doubt, message: sentence(doubt.message) })),
+  );
   const failures = input.findings.filter(({ inherent }) => !inherent);
   if (input.interrupted !== undefined) {
     const found = failures.length > 0 ? ` Until then: ${listed(failures)}` : "";
-    return { status: "interrupted", statusReason: `${sentence(input.interrupted)}${found}` };
+    return { properties, status: "interrupted", statusReason: `${sentence(input.interrupted)}${found}` };
   }
-  if (failures.length > 0) return { status: "failed", statusReason: listed(failures) };
-  const doubt = doubtOf(input);
-  if (doubt !== undefined) return { status: "unknown", statusReason: doubt };
-  return { status: "passed", statusReason: passedReason(input) };
+  const status = verdictOf(properties);
+  const messagesOf = (state: Property["state"]) =>
+    [...new Set(properties.flatMap((row) => (row.state === state && "message" in row ? row.message : [])))].join(" ");
+  const reasons = {
+    failed: () => listed(failures) || messagesOf("violated"),
+    unknown: () =>
+      messagesOf("not tested") ||
+      sentence(input.doubts[0]?.message ?? "Only controls ran, so there is no lock to judge"),
+    passed: () => passedReason(input),
+  };
+  return { properties, status, statusReason: reasons[status]() };
 }
 
 function listed(failures: readonly ShownFinding[]): string {
@@ -51,41 +64,10 @@ function listed(failures: readonly ShownFinding[]): string {
 export const NO_CONTROL =
   "The same jobs did not run without a lock. So it is not known whether these faults can make a job run twice. Only a run with a control can pass.";
 
-function doubtOf({ plan, arms, trials, faults, power, notJudged, unknown }: StatusInput): string | undefined {
-  if (notJudged.length > 0) {
-    return sentence(
-      `Not everything was judged, because of an error in the check ${notJudged.map(({ check }) => check).join(", ")}`,
-    );
-  }
-  if (unknown.length > 0) return unknown.map(sentence).join(" ");
-  const broken = faults.filter(({ error }) => error !== undefined);
-  if (broken[0]) {
-    const more = broken.length > 1 ? ` (and ${broken.length - 1} more)` : "";
-    const { id, name, target, arm, round, error } = broken[0];
-    return sentence(
-      `The run did not go as planned: the fault ${name} (${id}) on ${target}, ${arm}, round ${round}, ${error}${more}`,
-    );
-  }
-  if (costOnly(plan)) return nothingMeasured(arms, plan);
-  if (!arms.some(({ role }) => role === "lock")) return "Only controls ran, so there is no lock to judge.";
-  if (!power) return NO_CONTROL;
-  if (!power.enough) return powerReason(power, plan);
-  // This includes a mistake from virtual time that could not be played on real processes.
-  const open = trials.filter(({ verdict }) => verdict === "unknown");
-  if (open.length === 0) return undefined;
-  return open
-    .map(({ arm, scenario, doubt }) => sentence(`The trial ${scenario} of ${arm} has no verdict: ${doubt}`))
-    .join(" ");
-}
-
-/** Without a grant, there is no cost to measure. */
-function nothingMeasured(arms: readonly ArmResult[], plan: LockPlan): string | undefined {
-  const idle = arms.filter(({ role, acquire }) => role === "lock" && acquire.count === 0);
-  if (idle.length === 0) return undefined;
-  const names = idle.map(({ name }) => name).join(", ");
-  if (idle.some(({ jobs }) => jobs.offered > 0)) return `Nothing was measured: ${names} was never granted.`;
-  const ranMs = plan.roundMs * plan.rounds.length;
-  return `Nothing was measured: no job arrived in ${duration(ranMs * 1e6)}. Use a higher --rate or a longer --duration.`;
+/** That no job ran twice says nothing, unless jobs did without a lock. Undefined: they did, or the run measures only cost. */
+export function whyWithoutPower({ plan, power }: Pick<Concluding, "plan" | "power">): string | undefined {
+  if (costOnly(plan)) return undefined;
+  return power ? (power.enough ? undefined : powerReason(power, plan)) : NO_CONTROL;
 }
 
 /** Why the run could not have failed, and what helps. */
@@ -111,7 +93,7 @@ function powerReason({ concurrentDuplicatesInControl: seen, faultWindows }: Powe
 /** The needed time is estimated from few jobs, so it is multiplied by this. */
 const DURATION_FACTOR = 1.5;
 
-function passedReason({ plan, arms, bounds }: StatusInput): string {
+function passedReason({ plan, arms, bounds }: Concluding): string {
   if (costOnly(plan)) {
     const tookLonger = arms.some(({ role, jobs }) => role === "control" && jobs.duplicated > 0);
     const why = ` Some jobs took longer than the visibility timeout of ${duration(plan.visibilityMs * 1e6)}. The queue delivered them again, and without a lock they ran twice.`;

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { FaultDetail } from "../../contracts/history.ts";
-import type { LockPlan, PlannedArm, PlannedRound } from "../../contracts/lock-plan.ts";
+import { type LockPlan, otherTimesMs, type PlannedArm, type PlannedRound } from "../../contracts/lock-plan.ts";
 import type { QueueProducer } from "../../contracts/queue.ts";
 import { messageOf } from "../../core/errors.ts";
 import { sleepUnlessAborted, unlessAborted } from "../../core/waiting.ts";
@@ -143,8 +143,10 @@ async function verifyAnswers({ answers }: ArmRoundOptions, journal: Journal): Pr
 }
 
 /** How long a worker may need for one job: it waits until another's lease ends, and then does the longest job. */
-const longestExecutionMs = ({ ttlMs }: Pick<LockPlan, "ttlMs">, { arrivals }: PlannedRound): number =>
-  ttlMs + arrivals.reduce((longest, { durationUs }) => Math.max(longest, durationUs / 1000), 0);
+const longestExecutionMs = (plan: LockPlan, { arrivals }: PlannedRound): number =>
+  plan.ttlMs +
+  otherTimesMs(plan) +
+  arrivals.reduce((longest, { durationUs }) => Math.max(longest, durationUs / 1000), 0);
 
 async function endRound(options: ArmRoundOptions): Promise<void> {
   const { plan, round, journal, workers, witness, trace, finishGraceMs = FINISH_GRACE_MS, signal, onPhase } = options;

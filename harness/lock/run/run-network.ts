@@ -3,6 +3,7 @@ import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { FaultNetwork } from "../../faults/fault.ts";
+import type { Exchange } from "../../faults/proxy/connection/connection.ts";
 import { type FaultProxy, startFaultProxy } from "../../faults/proxy/fault-proxy.ts";
 import { canComeFrom, sourceAddress } from "../../faults/proxy/sources.ts";
 import { faultNamed } from "../../faults/registry.ts";
@@ -17,13 +18,17 @@ export interface RunNetwork {
   nodes: NodeNetwork;
   /** How a worker must mark its connections, once the nodes are added. Absent: this proxy cannot tell clients apart. */
   markOf?(worker: number): ClientMark;
+  /** Whose connections the proxy has made, by the address that a server sees. Absent: this proxy does not tell. */
+  sources?: ReadonlyMap<string, string>;
+  /** Listens to each request and its reply, if the plan takes its trace from the proxy. */
+  onExchange?(listener: (exchange: Exchange) => void): void;
   /** Rejects when the proxy ends by itself. */
   died: Promise<never>;
   close(): Promise<void>;
 }
 
 interface RunNetworkOptions {
-  plan: Pick<LockPlan, "seed" | "workers" | "topology" | "rounds">;
+  plan: Pick<LockPlan, "seed" | "workers" | "topology" | "rounds" | "traceBy">;
   runId: string;
   supervisor: Supervisor;
   /** A Toxiproxy server that takes the place of the built-in proxy. */
@@ -51,22 +56,30 @@ async function ownProxy({ plan, supervisor }: RunNetworkOptions): Promise<RunNet
     });
   });
   died.catch(() => {});
+  const sources = new Map<string, string>();
+  proxy.on("connected", (source, address) => sources.set(address, source));
+  const reportsCommands = plan.traceBy === "proxy";
+  const addNode: AddNode = (node) => proxy.addNode({ ...node, reportsCommands });
   return {
     faults: proxy,
+    sources,
+    onExchange: (listener) => proxy.on("replied", listener),
     died,
     close: () => proxy.close(),
-    ...(hasAddresses ? byAddresses(proxy) : byListeners(proxy, clients)),
+    ...(hasAddresses ? byAddresses(addNode) : byListeners(addNode, clients)),
   };
 }
 
+type AddNode = FaultProxy["addNode"];
+
 /** The proxy tells clients apart by the address from which they connect. */
-function byAddresses(proxy: FaultProxy): Pick<RunNetwork, "nodes" | "markOf"> {
+function byAddresses(addNode: AddNode): Pick<RunNetwork, "nodes" | "markOf"> {
   const ports: number[] = [];
   return {
     nodes: {
       sourceAddress,
       async addNode(node) {
-        const address = await proxy.addNode(node);
+        const address = await addNode(node);
         ports.push(address.port);
         return address;
       },
@@ -79,14 +92,14 @@ function byAddresses(proxy: FaultProxy): Pick<RunNetwork, "nodes" | "markOf"> {
  * For systems with only one loopback address: the proxy has a port for each client and node, and tells clients apart by the port.
  * Clients still get the common address of a node, since sentinels and replicas know only that one.
  */
-function byListeners(proxy: FaultProxy, clients: readonly string[]): Pick<RunNetwork, "nodes" | "markOf"> {
+function byListeners(addNode: AddNode, clients: readonly string[]): Pick<RunNetwork, "nodes" | "markOf"> {
   const ownPorts = new Map<string, Record<number, number>>(clients.map((client) => [client, {}]));
   return {
     nodes: {
       async addNode(node) {
-        const address = await proxy.addNode(node);
+        const address = await addNode(node);
         for (const [source, ports] of ownPorts) {
-          ports[address.port] = (await proxy.addNode({ ...node, source })).port;
+          ports[address.port] = (await addNode({ ...node, source })).port;
         }
         return address;
       },

@@ -24,6 +24,8 @@ import { startTopology } from "../../redis/topologies/registry.ts";
 import type { RunningTopology, SentinelGroup } from "../../redis/topologies/topology.ts";
 import { unplannedEnd } from "../../redis/topologies/topology.ts";
 import type { ClientMark } from "../messages.ts";
+import { workerOf } from "../trace/interpreter.ts";
+import type { ProxyTrace } from "../trace/proxy-trace.ts";
 import { startMutexServer } from "./mutex-server.ts";
 import { openNetwork, type RunNetwork } from "./run-network.ts";
 
@@ -37,6 +39,10 @@ export interface RunServers {
   queueNodeDirect: LockNode;
   witnessNode: LockNode;
   network: FaultNetwork | undefined;
+  /** The worker behind a connection of the proxy, by the address that a server sees. */
+  workerAt(address: string): number | undefined;
+  /** For each node, if the trace comes from the proxy. */
+  proxyTraces: readonly ProxyTrace[] | undefined;
   /** Address of the mutex server, for the lock `mutex-server`. */
   mutexAddress: string;
   /** How a worker must mark its connections, so that the proxy knows whose they are. */
@@ -97,6 +103,8 @@ export async function startRunServers(options: RunServersOptions): Promise<RunSe
     topology,
     lockNodes,
     network: network?.faults,
+    workerAt: (address) => workerOf(network?.sources?.get(address)),
+    proxyTraces: plan.traceBy === "proxy" ? await traceByProxy(clientNodes, network) : undefined,
     mutexAddress: mutex.address,
     queueNode: ownQueue ? loopback(ownQueue) : lockNode(first.address),
     queueNodeDirect: ownQueue
@@ -126,6 +134,14 @@ export async function startRunServers(options: RunServersOptions): Promise<RunSe
       await network?.close();
     },
   };
+}
+
+/** The model of Redis is loaded only here, because most runs do not need it. */
+async function traceByProxy(nodes: readonly RedisNodeHandle[], network: RunNetwork | undefined): Promise<ProxyTrace[]> {
+  const { ProxyTrace } = await import("../trace/proxy-trace.ts");
+  const traces = new Map(nodes.map(({ name }, index) => [name, new ProxyTrace(index + 1)]));
+  network?.onExchange?.((exchange) => traces.get(exchange.node)?.follow(exchange));
+  return [...traces.values()];
 }
 
 async function openTopology(options: RunServersOptions, runNetwork: RunNetwork | undefined): Promise<RunningTopology> {

@@ -13,7 +13,6 @@ import { unlessAborted } from "../../core/waiting.ts";
 import { JOURNALS_FOLDER, journalPath, openJournal } from "../../history/journal.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
-import type { RunningTopology } from "../../redis/topologies/topology.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import type { RemoteHosts } from "../remote/hosts.ts";
 import { startTrace, type TraceRecorder } from "../trace/node-trace.ts";
@@ -353,7 +352,7 @@ async function runTurn(turn: Turn, options: TurnOptions, onPhase: (phase: ArmRou
         writeAfterMs: JOURNAL_AFTER_MS,
         onFailure: breakOff,
       }),
-      trace: plan.trace ? armRoundTrace(servers.topology, BigInt(startedAtMonotonicNs)) : undefined,
+      trace: plan.trace ? armRoundTrace(servers, BigInt(startedAtMonotonicNs)) : undefined,
       system: { nodes: servers.topology.nodes, topology: servers.topology, network: servers.network },
       answers: servers.answers,
     });
@@ -366,7 +365,8 @@ async function runTurn(turn: Turn, options: TurnOptions, onPhase: (phase: ArmRou
 /** How long the end of a trace may wait for commands that are still being read, ms. */
 const TRACE_END_MS = 2_000;
 
-function armRoundTrace({ clientNodes, cluster }: RunningTopology, startNs: bigint): ArmRoundTrace {
+function armRoundTrace({ topology, workerAt, proxyTraces }: RunServers, startNs: bigint): ArmRoundTrace {
+  const { clientNodes, cluster } = topology;
   let recorder: Promise<TraceRecorder> | undefined;
   return {
     async start(templates, journal) {
@@ -376,6 +376,8 @@ function armRoundTrace({ clientNodes, cluster }: RunningTopology, startNs: bigin
         templates,
         journal,
         startNs,
+        workerAt,
+        byProxy: proxyTraces,
       });
       await recorder;
     },

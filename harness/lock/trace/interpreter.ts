@@ -1,21 +1,31 @@
 import { createHash } from "node:crypto";
-import type { CommandDetail } from "../../contracts/history.ts";
+import { exists as isRedisCommand } from "@ioredis/commands";
+import type { CommandDetail, TraceDetail } from "../../contracts/history.ts";
+import { keysOf as keysOfRequest } from "../../redis/cluster-slots.ts";
 import type { MonitorLine } from "../../redis/monitor-line.ts";
 import type { ReadKey } from "./key-templates.ts";
 
-/** A command from a line of MONITOR that concerns a lock. */
+/** A command of a server, once for each of its keys. */
 export interface TracedLine {
-  /** The name of the lock. Absent: the command names no key (EXEC) or means all keys (FLUSHALL). */
-  key?: string;
+  /** The name of the lock, if `redisKeys` declares the key. */
+  key?: string | undefined;
   detail: CommandDetail;
 }
+
+/** Writes an event of the trace. `atNs` counts from the start of the run. */
+export type RecordTrace = (atNs: number, entry: { key?: string | undefined; detail: TraceDetail }) => void;
 
 interface InterpreterOptions {
   node: number;
   readKey: ReadKey;
-  /** Who sent a command: the trace itself (`own`, left out), a fault, or a client of the lock. */
-  whose(client: string): "own" | "fault" | "client";
+  /** Whose connection it is: of a worker, of a fault, or of the trace itself (`own`, left out). Undefined: not known. */
+  senderOf(client: string): number | "own" | "fault" | undefined;
+  timeErrorNs?: number;
 }
+
+/** The number of the worker that the proxy calls `client:2`. */
+export const workerOf = (source: string | undefined): number | undefined =>
+  source?.startsWith("client:") ? Number(source.slice("client:".length)) : undefined;
 
 /** Longer texts of scripts are cut to this many characters. */
 const SCRIPT_LENGTH = 64;
@@ -24,24 +34,27 @@ export const ARGUMENT_LENGTH = 512;
 const ON_ALL_KEYS = new Set(["FLUSHALL", "FLUSHDB"]);
 const OF_TRANSACTIONS = new Set(["MULTI", "EXEC", "DISCARD", "UNWATCH"]);
 
-/**
- * Finds the commands that concern locks among the lines of one node, which must come in their order. A command that a script
- * called also gets the arguments of the script.
- */
-export function createInterpreter({ node, readKey, whose }: InterpreterOptions): (line: MonitorLine) => TracedLine[] {
-  let script: { sender: "own" | "fault" | "client"; args: readonly string[] } | undefined;
-  /** Clients that watch the key of a lock (WATCH). The transactions of all others are left out. */
+/** The keys of the queues that ship. A run without faults has its queue on the server of the lock. */
+const OF_QUEUE = /^holdfast:[^:]+:(queue$|bull:)/;
+
+/** Reads the lines of one node, which must come in their order. A command that a script called gets the sender and the arguments of the script. */
+export function createInterpreter(options: InterpreterOptions): (line: MonitorLine) => TracedLine[] {
+  const { node, readKey, senderOf, timeErrorNs } = options;
+  let sender: ReturnType<typeof senderOf>;
+  let scriptArgs: readonly string[] | undefined;
+  /** Clients that watch a key (WATCH). The transactions of all others are left out. */
   const watching = new Set<string>();
 
   return ({ serverMs, db, client, words }) => {
     const command = (words[0] ?? "").toUpperCase();
     const args = words.slice(1);
     const inner = client === "lua";
-    const by = inner ? (script?.sender ?? "client") : whose(client);
+    const isScript = SCRIPTS.has(command);
     if (!inner) {
-      script = isScript(command) ? { sender: by, args: scriptArguments(args).map(cut) } : undefined;
+      sender = senderOf(client);
+      scriptArgs = isScript ? args.slice(2).map(cut) : undefined;
     }
-    if (by === "own") return [];
+    if (sender === "own") return [];
     const detailOf = (physicalKey: string): CommandDetail => ({
       kind: "command",
       node,
@@ -49,9 +62,11 @@ export function createInterpreter({ node, readKey, whose }: InterpreterOptions):
       serverMs,
       command,
       physicalKey,
-      args: isScript(command) ? args.map((arg, at) => (at === 0 ? nameOf(arg) : cut(arg))) : args.map(cut),
-      client: by === "fault" ? "fault" : client,
-      scriptArgs: inner && script ? script.args : undefined,
+      args: isScript ? args.map((arg, at) => (at === 0 ? nameOf(arg) : cut(arg))) : args.map(cut),
+      client: sender === "fault" ? "fault" : client,
+      worker: typeof sender === "number" ? sender : undefined,
+      timeErrorNs,
+      scriptArgs: inner ? scriptArgs : undefined,
     });
 
     if (ON_ALL_KEYS.has(command)) return [{ detail: detailOf("") }];
@@ -60,14 +75,13 @@ export function createInterpreter({ node, readKey, whose }: InterpreterOptions):
       if (command !== "MULTI") watching.delete(client);
       return [{ detail: detailOf("") }];
     }
-    const traced: TracedLine[] = [];
-    const physicalKeys = keysOf(command, args);
-    for (const physicalKey of physicalKeys.length > 1 ? new Set(physicalKeys) : physicalKeys) {
-      const key = readKey(db, physicalKey);
-      if (key !== undefined) traced.push({ key, detail: detailOf(physicalKey) });
-    }
-    if (command === "WATCH" && traced.length > 0) watching.add(client);
-    return traced;
+    const keys = keysOf(command, args);
+    if (command === "WATCH") watching.add(client);
+    // A script may make the names of its keys itself.
+    if (isScript && keys.length === 0) return [{ detail: detailOf("") }];
+    return (keys.length > 1 ? [...new Set(keys)] : keys)
+      .filter((physicalKey) => !OF_QUEUE.test(physicalKey))
+      .map((physicalKey) => ({ key: readKey(db, physicalKey), detail: detailOf(physicalKey) }));
   };
 }
 
@@ -81,30 +95,13 @@ function nameOf(script: string): string {
 }
 
 const SCRIPTS = new Set(["EVAL", "EVALSHA", "EVAL_RO", "EVALSHA_RO", "FCALL", "FCALL_RO"]);
-const ALL_ARGUMENTS = new Set(["DEL", "UNLINK", "EXISTS", "TOUCH", "MGET", "WATCH"]);
-/** Their first two arguments are keys. */
-const FROM_KEY_TO_KEY = new Set("RENAME RENAMENX COPY SMOVE LMOVE BLMOVE RPOPLPUSH BRPOPLPUSH".split(" "));
-/** A channel of PUBLISH can have the name of a key. */
-const ON_NO_KEY = new Set([
-  ...["MULTI", "EXEC", "DISCARD", "UNWATCH", "FLUSHALL", "FLUSHDB", "PING", "ECHO", "SELECT"],
-  ...["PUBLISH", "SPUBLISH", "SUBSCRIBE", "SSUBSCRIBE", "PSUBSCRIBE", "UNSUBSCRIBE", "SUNSUBSCRIBE", "PUNSUBSCRIBE"],
-]);
+/** Locks send these all the time. Their first argument is their only key. */
+const ON_FIRST = new Set(["SET", "GET", "PEXPIRE", "DELEX", "DELIFEQ"]);
 
-/** The keys among the arguments of a command. For a command that is not known here, it is the first argument. */
+/** The keys among the arguments of a command. For a command of a later Redis or of Valkey, it is the first argument. */
 export function keysOf(command: string, args: readonly string[]): readonly string[] {
-  if (isScript(command)) return args.slice(2, 2 + Number(args[1] ?? 0));
-  if (ALL_ARGUMENTS.has(command)) return args;
-  if (FROM_KEY_TO_KEY.has(command)) return args.slice(0, 2);
-  if (command === "MSET" || command === "MSETNX") return args.filter((_, position) => position % 2 === 0);
-  return ON_NO_KEY.has(command) ? [] : args.slice(0, 1);
-}
-
-/** Does the command run a script? MONITOR shows the commands of the script after it. */
-function isScript(command: string): boolean {
-  return SCRIPTS.has(command);
-}
-
-/** The keys and arguments of a script, without its text and the number of keys. */
-function scriptArguments(args: readonly string[]): readonly string[] {
-  return args.slice(2);
+  if (SCRIPTS.has(command)) return args.slice(2, 2 + Number(args[1] ?? 0));
+  return ON_FIRST.has(command) || !isRedisCommand(command.toLowerCase())
+    ? args.slice(0, 1)
+    : keysOfRequest([command, ...args]);
 }

@@ -1,15 +1,17 @@
 import { randomBytes } from "node:crypto";
 import type { Socket } from "node:net";
 import { Redis } from "ioredis";
-import type { CommandDetail, TraceDetail } from "../../contracts/history.ts";
+import type { CommandDetail } from "../../contracts/history.ts";
 import { messageOf } from "../../core/errors.ts";
 import type { Journal } from "../../history/journal.ts";
+import { keyChangeOf } from "../../history/key-changes.ts";
 import { type MonitorConnection, watchServer } from "../../redis/monitor.ts";
 import { parseMonitorLine } from "../../redis/monitor-line.ts";
 import type { RedisNodeHandle } from "../../redis/node-handle.ts";
 import { clientOptions } from "../../redis/topologies/external.ts";
-import { ARGUMENT_LENGTH, createInterpreter, type TracedLine } from "./interpreter.ts";
+import { ARGUMENT_LENGTH, createInterpreter, type RecordTrace } from "./interpreter.ts";
 import { type KeyTemplate, keyReader } from "./key-templates.ts";
+import type { ProxyTrace } from "./proxy-trace.ts";
 
 /** The trace of one node: what happens to the keys of locks there. */
 interface NodeTrace {
@@ -28,8 +30,8 @@ interface NodeTraceOptions {
    * kept.
    */
   stamp(atNs: bigint): number;
-  /** `atNs`: as `stamp` gave it. */
-  record(atNs: number, entry: TracedLine | { key?: string; detail: TraceDetail }): void;
+  record: RecordTrace;
+  workerAt(address: string): number | undefined;
 }
 
 /** The keyspace events that Redis has to send: expired (x) and evicted (e) keys, with the event as the channel (E). */
@@ -40,7 +42,8 @@ const NEEDED_EVENTS = "Exe";
  * that are there.
  * @throws Error when the server does not allow it
  */
-async function traceNode({ handle, node, isCluster, templates, stamp, record }: NodeTraceOptions): Promise<NodeTrace> {
+async function traceNode(options: NodeTraceOptions): Promise<NodeTrace> {
+  const { handle, node, isCluster, templates, stamp, record, workerAt } = options;
   const readKey = keyReader(templates, node);
   const client = watchingClient(handle);
   const events = watchingClient(handle);
@@ -49,12 +52,14 @@ async function traceNode({ handle, node, isCluster, templates, stamp, record }: 
   const interpret = createInterpreter({
     node,
     readKey,
-    whose(address) {
+    senderOf(address) {
       if (own.some((connections) => connections.has(address))) return "own";
-      return harness.has(address) ? "fault" : "client";
+      return harness.has(address) ? "fault" : workerAt(address);
     },
   });
-  const databases = [...new Set(templates.filter((template) => template.node === node).map(({ db }) => db))];
+  const databases = [
+    ...new Set([handle.direct.db, ...templates.filter((template) => template.node === node).map(({ db }) => db)]),
+  ];
   const poller = createPoller({ client, node, isCluster, record });
   const markers = new Map<string, () => void>();
   let lastLineNs = process.hrtime.bigint();
@@ -72,7 +77,7 @@ async function traceNode({ handle, node, isCluster, templates, stamp, record }: 
       }
       for (const traced of interpret(read)) {
         record(stamp(atNs), traced);
-        if (traced.key !== undefined) poller.saw({ ...traced.detail, key: traced.key });
+        poller.saw(traced.detail, traced.key);
       }
     },
     onGap(sinceNs, untilNs) {
@@ -90,8 +95,10 @@ async function traceNode({ handle, node, isCluster, templates, stamp, record }: 
   try {
     await monitor.watching;
     await listen({ handle, client, events, databases }, (kind, db, physicalKey) => {
-      const key = readKey(db, physicalKey);
-      if (key !== undefined) record(stamp(process.hrtime.bigint()), { key, detail: { kind, node, db, physicalKey } });
+      record(stamp(process.hrtime.bigint()), {
+        key: readKey(db, physicalKey),
+        detail: { kind, node, db, physicalKey },
+      });
     });
     for (const { role, db, before, after, ...on } of templates) {
       if (on.node !== node || role !== "lock") continue;
@@ -213,7 +220,7 @@ function connectionsOf(client: Redis): OwnConnections {
  * read the keys, and the reading is recorded there.
  */
 interface Poller {
-  saw(command: CommandDetail & { key: string }): void;
+  saw(command: CommandDetail, key: string | undefined): void;
   /** Is this the marker of a reading that is not recorded yet? */
   awaits(marker: string): boolean;
   carriedOut(marker: string, place: Place): void;
@@ -232,19 +239,20 @@ interface PollerOptions {
   client: Redis;
   node: number;
   isCluster: boolean;
-  record(atNs: number, entry: { key: string; detail: TraceDetail }): void;
+  record: RecordTrace;
 }
 
 interface PolledKey {
-  key: string;
+  key: string | undefined;
   db: number;
   physicalKey: string;
+  /** True: a reading since the last command has found the key. The next one that is recorded finds it gone. */
+  isRecorded?: boolean;
 }
 
 const EVERY_MS = 200;
 /** This many keys are read at once. If there are more, the others come next. */
 const AT_ONCE = 500;
-const WRITES = new Set(["SET", "SETNX", "GETSET", "PSETEX", "SETEX", "MSET", "MSETNX"]);
 
 function createPoller({ client, node, isCluster, record }: PollerOptions): Poller {
   /** By `keyIdOf`. Keys that were read longest ago come first. */
@@ -300,7 +308,8 @@ function createPoller({ client, node, isCluster, record }: PollerOptions): Polle
     // A key that was written meanwhile is read again.
     if (gone && polled.get(keyIdOf(polledKey)) === polledKey) polled.delete(keyIdOf(polledKey));
     // Another type than a string has no value to compare with an owner's token.
-    if (!gone && typeof value !== "string") return;
+    if (!gone && (typeof value !== "string" || polledKey.isRecorded)) return;
+    polledKey.isRecorded = true;
     const text = typeof value === "string" ? value.slice(0, ARGUMENT_LENGTH) : null;
     const read = { value: gone ? null : text, pttlMs };
     record(atNs, { key, detail: { kind: "state", node, db, serverMs, physicalKey, ...read } });
@@ -318,8 +327,10 @@ function createPoller({ client, node, isCluster, record }: PollerOptions): Polle
   later();
 
   return {
-    saw({ command, db = 0, physicalKey, key }) {
-      if (WRITES.has(command)) polled.set(keyIdOf({ key, db, physicalKey }), { key, db, physicalKey });
+    saw(command, key) {
+      const { db = 0, physicalKey } = command;
+      if (keyChangeOf(command).kind === "write")
+        polled.set(keyIdOf({ key, db, physicalKey }), { key, db, physicalKey });
     },
     awaits: (marker) => unplaced.has(marker),
     carriedOut(marker, place) {
@@ -339,7 +350,7 @@ function createPoller({ client, node, isCluster, record }: PollerOptions): Polle
 
 const keyIdOf = ({ db, physicalKey }: PolledKey) => `${db} ${physicalKey}`;
 
-/** The command trace of one round, from all nodes of the lock. It does not go through the fault proxy. */
+/** The command trace of one round, from all nodes of the lock. */
 export interface TraceRecorder {
   /** Waits until everything is recorded that happened before this call, but at most `limitMs`. Then ends the trace. */
   stop(limitMs: number): Promise<void>;
@@ -350,13 +361,15 @@ interface TraceOptions {
   nodes: readonly RedisNodeHandle[];
   /** True: the nodes are the primaries of a cluster. Each key is on one of them, so that all are recorded as node 1. */
   isCluster?: boolean;
-  /**
-   * How the lock makes its Redis keys. If it is empty, the nodes are traced anyway, so that every arm has the same load.
-   */
+  /** The keys that the lock declares. The trace has the commands on all others, too. */
   templates: readonly KeyTemplate[];
   journal: Journal;
   /** CLOCK_MONOTONIC at the start of the run, ns. */
   startNs: bigint;
+  /** The worker behind a connection, by the address that the server sees. */
+  workerAt(address: string): number | undefined;
+  /** If present, the proxy's record of each node is the trace, and the nodes are left alone. */
+  byProxy?: readonly ProxyTrace[] | undefined;
 }
 
 /**
@@ -364,13 +377,23 @@ interface TraceOptions {
  * @throws Error when a node does not allow it
  */
 export async function startTrace(options: TraceOptions): Promise<TraceRecorder> {
-  const { nodes, isCluster = false, templates, journal, startNs } = options;
+  const { nodes, isCluster = false, templates, journal, startNs, workerAt, byProxy } = options;
   let lastNs = 0;
   // No two events have the same time. So the order of the server stays the same when events are sorted.
   const stamp = (atNs: bigint) => {
     lastNs = Math.max(lastNs + 1, Number(atNs - startNs));
     return lastNs;
   };
+  const record: RecordTrace = (atNs, { key, detail }) =>
+    journal.record({ op: "trace", phase: "info", atNs, key, detail: { ...detail } });
+  if (byProxy) {
+    for (const trace of byProxy) trace.start(templates, { record, stamp });
+    return {
+      async stop() {
+        for (const trace of byProxy) trace.stop();
+      },
+    };
+  }
   const started = await Promise.allSettled(
     nodes.map((handle, index) =>
       traceNode({
@@ -379,9 +402,8 @@ export async function startTrace(options: TraceOptions): Promise<TraceRecorder> 
         node: isCluster ? 1 : index + 1,
         isCluster,
         stamp,
-        record(atNs, { detail, ...entry }) {
-          journal.record({ op: "trace", phase: "info", atNs, ...entry, detail: { ...detail } });
-        },
+        record,
+        workerAt,
       }),
     ),
   );

@@ -5,8 +5,11 @@ import { uniteFindings } from "../../results/causes.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { addCounts } from "../../results/unite-rounds.ts";
 import type { ProcessOwner } from "../../simulation/simulation-process.ts";
+import type { Property } from "../../verdict/property.ts";
+import { mergeProperties } from "../../verdict/verdict.ts";
+import type { Doubt } from "../judge.ts";
 import type { LockRunMeta } from "../judge-run.ts";
-import { statusOf } from "../result/status.ts";
+import { conclude, whyWithoutPower } from "../result/status.ts";
 import { startSimulationProcess } from "./process.ts";
 import type { JudgedPart } from "./simulation-server.ts";
 
@@ -87,15 +90,20 @@ export function uniteParts(parts: readonly LockResult[], { plan, planned, interr
     }),
   };
   // One part alone may have too few duplicates in its control. All other doubts about a part are doubts about the whole run.
-  const doubted = parts.find(
-    (part) => part.status === "unknown" && part.statusReason !== statusByFigures(part, plan).statusReason,
+  const doubts: Doubt[] = [];
+  const rows = parts.flatMap(({ properties = [], power, arms }, index) =>
+    properties.map((row): Property => {
+      if (row.state !== "not tested") return row;
+      const jobs = arms.find(({ name }) => name === row.arm)?.jobs.executed ?? 0;
+      if (row.message === whyWithoutPower({ plan, power }))
+        return { arm: row.arm, name: row.name, state: "held", tested: { jobs } };
+      doubts.push({ arm: row.arm, property: row.name, message: `In part ${index + 1}: ${row.message}` });
+      return row;
+    }),
   );
-  const unknown = doubted ? [`In part ${parts.indexOf(doubted) + 1}: ${doubted.statusReason}`] : [];
   const wholePlan = { ...plan, rounds: parts.flatMap(() => plan.rounds) };
-  return { ...whole, ...statusByFigures(whole, wholePlan, unknown, interrupted) };
-}
-
-function statusByFigures(result: LockResult, plan: LockPlan, unknown: string[] = [], interrupted?: string) {
-  const { arms, findings, trials = [], power, bounds } = result;
-  return statusOf({ plan, arms, findings, trials, power, bounds, faults: [], notJudged: [], unknown, interrupted });
+  return {
+    ...whole,
+    ...conclude({ ...whole, plan: wholePlan, properties: mergeProperties(rows), doubts, interrupted }),
+  };
 }

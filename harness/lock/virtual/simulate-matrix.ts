@@ -1,7 +1,7 @@
 import { availableParallelism } from "node:os";
 import { messageOf } from "../../core/errors.ts";
 import { notSimulated } from "../../simulation/server-faults.ts";
-import { isFenced, planOfCell } from "../matrix/cell-plan.ts";
+import { planOfCell } from "../matrix/cell-plan.ts";
 import type { Cell, CellOutcome } from "../matrix/cells.ts";
 import type { RunCellsOptions } from "../matrix/run-matrix.ts";
 import { cellFolder, storedOutcome, storeOutcome, storePlan } from "../matrix/stored-cells.ts";
@@ -80,7 +80,6 @@ async function simulateCell(
     header: { schema: "harness.history/1", runId: cell.id, startedAt, startedAtMonotonicNs: "0" },
     scenarios: workloads.scenarios,
     scenario: cell.scenario.name,
-    fenced: isFenced(cell, plan, workloads),
     // The histories of a whole matrix have hundreds of MB. The replay command of a cell writes its history again.
     writesAnyHistory: cells.every((other) => other.lock === cell.lock && other.scenario === cell.scenario),
   });

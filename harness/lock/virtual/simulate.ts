@@ -1,5 +1,5 @@
 import { setMaxListeners } from "node:events";
-import type { ArmRound, Check } from "../../contracts/check.ts";
+import type { ArmRound } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 import type { LockPlan, PlannedArm, PlannedRound } from "../../contracts/lock-plan.ts";
@@ -12,7 +12,6 @@ import { simulatedFault } from "../../simulation/server-faults.ts";
 import { SimulatedServer } from "../../simulation/servers.ts";
 import { VirtualProcess, type VirtualTime } from "../../simulation/virtual-time.ts";
 import { runWorld, startServers, type World } from "../../simulation/world.ts";
-import { type CheckOutcome, runChecks } from "../checks/registry.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import { runArmRound } from "../run/arm-round.ts";
 import { startMutexServer } from "../run/mutex-server.ts";
@@ -22,32 +21,16 @@ import { createRoundWorkers } from "../run/worker-process.ts";
 import { hasModel, SimulatedQueue } from "./queue.ts";
 import { traceServers } from "./trace.ts";
 import { SimulatedWitness } from "./witness.ts";
-import { areKeysKnown, type StartProcess, startSimulatedWorker } from "./worker.ts";
+import { type StartProcess, startSimulatedWorker } from "./worker.ts";
 
 export interface ToSimulate extends Pick<RoundToSimulate, "areTimersExact"> {
   plan: LockPlan;
   /** Default: that of the plan. */
   seed?: number;
   startProcess: StartProcess;
-  /** Default: all. */
-  checks?: readonly Check[];
 }
 
-/** A run in virtual time, with the findings of the checks. */
-export interface Simulated extends CheckOutcome {
-  armRounds: ArmRound[];
-}
-
-/**
- * Carries out a lock plan in virtual time, and judges it. The same input gives the same output, to the byte. This thread must
- * have been made ready for it by `prepareThread`.
- */
-export async function simulate({ checks, ...options }: ToSimulate): Promise<Simulated> {
-  const armRounds = await simulateRounds(options);
-  return { armRounds, ...runChecks({ plan: options.plan, armRounds }, checks) };
-}
-
-/** Carries out a lock plan in virtual time. */
+/** Carries out a lock plan in virtual time. The same input gives the same output, to the byte. `prepareThread` must have been called. */
 export async function simulateRounds({ plan, seed = plan.seed, ...rest }: ToSimulate): Promise<ArmRound[]> {
   const armRounds: ArmRound[] = [];
   for (const turn of turnsOf(plan)) {
@@ -78,12 +61,6 @@ export interface RoundToSimulate {
  */
 export async function streamRound(options: RoundToSimulate, onEvent: OnEvent): Promise<void> {
   const connectProducer = hasModel(options.plan.queue) ? undefined : await loadProducer(options.plan);
-  // The search for the lock's keys takes virtual time and draws random numbers. So it has a round of its own: each round is then the same,
-  // whatever was played before it.
-  if (options.plan.trace && !areKeysKnown(options.startProcess)) {
-    const round = { ...options.round, arrivals: [], faults: [] };
-    await runInVirtualTime({ connectProducer, ...options, round }, () => {});
-  }
   await runInVirtualTime({ connectProducer, ...options }, onEvent);
 }
 
@@ -168,7 +145,9 @@ async function runRound(
       workers,
       queue: plan.load.kind === "open" ? producer : undefined,
       witness: witness.reader,
-      trace: plan.trace ? traceServers(servers.slice(0, topology.clientNodes.length), time.current) : undefined,
+      trace: plan.trace
+        ? traceServers(servers.slice(0, topology.clientNodes.length), { harness: time.current, proxy })
+        : undefined,
       startNs: 0n,
       journal: journalOf(time.current, 0),
       system: { nodes: topology.nodes, topology, network: proxy },

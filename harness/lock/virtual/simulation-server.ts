@@ -11,6 +11,7 @@ import type { CellOutcome } from "../matrix/cells.ts";
 import { judgeCell } from "../matrix/judge-cell.ts";
 import type { JudgeOrder } from "../matrix/judge-process.ts";
 import { scenarioNamed } from "../matrix/judge-stored.ts";
+import { loadChecks } from "../own-checks.ts";
 import { turnsOf } from "../run/run.ts";
 import { type LoadWorkloads, loadCopies } from "./load-copies.ts";
 import { hasModel } from "./queue.ts";
@@ -73,17 +74,17 @@ export class SimulationServer {
   async judge(plan: LockPlan, meta: LockRunMeta): Promise<JudgedPart> {
     const armRounds = await this.recordRounds(plan);
     const { resultOfRun } = await import("../judge-run.ts");
-    const result = resultOfRun({ plan, armRounds }, meta, { scenarios: [] });
+    const result = resultOfRun({ plan, armRounds }, meta, { scenarios: [], checks: await loadChecks(plan) });
     if (result.status !== "failed") return { result };
     return { result, lines: armRounds.flatMap((round) => round.events.map(lineOf)).join("") };
   }
 
   /** Carries out the plan of a cell, judges it, and writes its history. The outcome has no duration: this process has no true clock. */
   async runCell(plan: LockPlan, order: CellOrder): Promise<CellOutcome> {
-    const { folder, header, fenced, writesAnyHistory } = order;
+    const { folder, header, writesAnyHistory } = order;
     const scenario = await scenarioNamed(order.scenario, order.scenarios);
     const armRounds = await this.recordRounds(plan);
-    const outcome = judgeCell({ plan, scenario, armRounds, fenced, durationMs: 0 });
+    const outcome = judgeCell({ plan, scenario, armRounds, durationMs: 0 });
     if (outcome.verdict === "held" && !writesAnyHistory) return outcome;
     const file = join(folder, HISTORY_FILE);
     writeFileSync(file, lineOf(header));

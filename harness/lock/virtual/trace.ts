@@ -1,17 +1,26 @@
 import type { TraceDetail } from "../../contracts/history.ts";
+import { sourceAt } from "../../faults/proxy/sources.ts";
 import type { Journal } from "../../history/journal.ts";
+import { keyChangeOf } from "../../history/key-changes.ts";
+import type { SimulatedProxy } from "../../simulation/proxy.ts";
 import type { SimulatedServer } from "../../simulation/servers.ts";
 import type { VirtualProcess } from "../../simulation/virtual-time.ts";
 import type { ArmRoundTrace } from "../run/arm-round.ts";
-import { ARGUMENT_LENGTH, createInterpreter } from "../trace/interpreter.ts";
+import { ARGUMENT_LENGTH, createInterpreter, workerOf } from "../trace/interpreter.ts";
 import { type KeyTemplate, keyReader } from "../trace/key-templates.ts";
 
-/** The command trace of a round. It has no gaps. The value of a key is read after each command, and when the key expires. */
-export function traceServers(servers: readonly SimulatedServer[], harness: VirtualProcess): ArmRoundTrace {
+/** The command trace of a round. It has no gaps, and each command has its sender and its exact time. */
+export function traceServers(
+  servers: readonly SimulatedServer[],
+  { harness, proxy }: { harness: VirtualProcess; proxy: SimulatedProxy | undefined },
+): ArmRoundTrace {
+  const senderOf = (client: string) =>
+    client === harness.name ? "fault" : workerOf(proxy?.sources.get(client) ?? sourceAt(client.split(":")[0]));
   return {
     async start(templates, journal) {
       const record = recorder(journal);
-      for (const [index, server] of servers.entries()) traceServer(server, index + 1, { templates, record, harness });
+      for (const [index, server] of servers.entries())
+        traceServer(server, index + 1, { templates, record, harness, senderOf });
     },
     async stop() {
       for (const server of servers) server.onCommand = () => {};
@@ -30,58 +39,62 @@ function recorder(journal: Journal): RecordTrace {
   };
 }
 
+interface TraceOptions {
+  templates: readonly KeyTemplate[];
+  record: RecordTrace;
+  harness: VirtualProcess;
+  senderOf(client: string): number | "fault" | undefined;
+}
+
+/** Beside the commands, it records what no command shows: that a key has expired, and what is left after the server has lost keys. */
 function traceServer(
   server: SimulatedServer,
   node: number,
-  { templates, record, harness }: { templates: readonly KeyTemplate[]; record: RecordTrace; harness: VirtualProcess },
+  { templates, record, harness, senderOf }: TraceOptions,
 ): void {
   const { time } = harness;
-  const readKey = keyReader(templates, node);
-  const whose = (client: string) => (client === harness.name ? "fault" : "client");
-  const interpret = createInterpreter({ node, readKey, whose });
-  const toRead = new Set<string>();
-  /** The keys that must be read again after the server has lost keys. */
-  const seen = new Map<string, () => void>();
-  /** The expiry of each key at its last reading. */
-  const lastExpiry = new Map<string, number>();
+  const interpret = createInterpreter({ node, readKey: keyReader(templates, node), senderOf, timeErrorNs: 0 });
+  /** The keys that a command has changed, and when each expires. */
+  const changed = new Map<string, { db: number; physicalKey: string; key: string | undefined; expiresAtMs: number }>();
 
-  function readState(db: number, physicalKey: string, key: string): void {
-    toRead.delete(`${db} ${physicalKey}`);
-    const entry = server.model.read(db, physicalKey);
-    const serverMs = server.process.wallMs();
-    if (!entry) {
-      lastExpiry.delete(physicalKey);
-      record({ kind: "state", node, db, physicalKey, serverMs, value: null, pttlMs: -2 }, key);
-      return;
-    }
-    if (typeof entry.value !== "string") return;
-    const expires = entry.expiresAtMs !== Number.POSITIVE_INFINITY;
-    const pttlMs = expires ? entry.expiresAtMs - serverMs : -1;
-    const value = entry.value.slice(0, ARGUMENT_LENGTH);
-    record({ kind: "state", node, db, physicalKey, serverMs, value, pttlMs }, key);
-    lastExpiry.set(physicalKey, entry.expiresAtMs);
-    if (!expires) return;
+  function watchExpiry(name: string): void {
+    const known = changed.get(name)!;
+    const { db, physicalKey, key } = known;
+    const expiresAtMs = server.model.read(db, physicalKey)?.expiresAtMs ?? Number.POSITIVE_INFINITY;
+    if (expiresAtMs === known.expiresAtMs) return;
+    known.expiresAtMs = expiresAtMs;
+    if (expiresAtMs === Number.POSITIVE_INFINITY) return;
     const noteExpiry = () => {
-      if (lastExpiry.get(physicalKey) !== entry.expiresAtMs || server.model.read(db, physicalKey)) return;
-      lastExpiry.delete(physicalKey);
-      record({ kind: "expired", node, db, physicalKey }, key);
+      if (known.expiresAtMs === expiresAtMs && !server.model.read(db, physicalKey))
+        record({ kind: "expired", node, db, physicalKey }, key);
     };
-    time.at(time.nowNs + (pttlMs + 1) * 1e6, noteExpiry, server.process);
+    time.at(time.nowNs + (expiresAtMs - server.process.wallMs() + 1) * 1e6, noteExpiry, server.process);
   }
 
   server.onKeysLost = () => {
-    for (const read of seen.values()) read();
+    const serverMs = server.process.wallMs();
+    for (const [name, { db, physicalKey, key }] of changed) {
+      const entry = server.model.read(db, physicalKey);
+      const at = { node, db, physicalKey };
+      if (!entry) record({ kind: "state", ...at, serverMs, value: null, pttlMs: -2 }, key);
+      else if (typeof entry.value !== "string") record({ kind: "unknown", ...at }, key);
+      else {
+        const pttlMs = entry.expiresAtMs === Number.POSITIVE_INFINITY ? -1 : entry.expiresAtMs - serverMs;
+        record({ kind: "state", ...at, serverMs, value: entry.value.slice(0, ARGUMENT_LENGTH), pttlMs }, key);
+      }
+      watchExpiry(name);
+    }
   };
   server.onCommand = ({ atMs, db, client, words }) => {
-    for (const { key, detail } of interpret({ serverMs: atMs, db, client, words: [...words] })) {
+    for (const { key, detail } of interpret({ serverMs: atMs, db, client, words: words as string[] })) {
       record(detail, key);
+      const { kind } = keyChangeOf(detail);
+      if (kind === "read" || kind === "none" || kind === "flush") continue;
       const { physicalKey } = detail;
       const name = `${db} ${physicalKey}`;
-      if (key === undefined || toRead.has(name)) continue;
-      toRead.add(name);
-      if (!seen.has(name)) seen.set(name, () => readState(db, physicalKey, key));
-      // The key is read in a later event, because the command has not been carried out yet.
-      time.at(time.nowNs, () => readState(db, physicalKey, key), server.process);
+      if (!changed.has(name)) changed.set(name, { db, physicalKey, key, expiresAtMs: Number.POSITIVE_INFINITY });
+      // The key is read in a later event, because the command has not run yet.
+      time.at(time.nowNs, () => watchExpiry(name), server.process);
     }
   };
   for (const { role, db, before, after, ...on } of templates) {

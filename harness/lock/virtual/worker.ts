@@ -6,9 +6,9 @@ import { remembered } from "../../simulation/remembered.ts";
 import { VirtualProcess, type VirtualTime } from "../../simulation/virtual-time.ts";
 import type { WorkerExit } from "../messages.ts";
 import { type WorkerProcess, type WorkerProcessOptions, WorkerRefusal } from "../run/worker-process.ts";
-import type { KeyTemplate } from "../trace/key-templates.ts";
+import { type KeyTemplate, templatesOf } from "../trace/key-templates.ts";
 import { type ConnectedWorker, connectWorker, runSaturation, type Workloads } from "../worker/connected-worker.ts";
-import { findKeyTemplates, lockFactsOf, tryLock } from "../worker/lock-worker.ts";
+import { lockFactsOf, tryLock } from "../worker/lock-worker.ts";
 import type { SimulatedQueue } from "./queue.ts";
 import type { SimulatedWitness } from "./witness.ts";
 
@@ -88,10 +88,7 @@ export function startSimulatedWorker(
     const { lock } = connected;
     const detail = remembered(knownFacts, startProcess, () => ({ simulated: true as const, ...lockFactsOf(lock) }));
     journal.record({ op: "worker", phase: "info", outcome: "ready", detail });
-    // The key names that are found for the first worker are used for all.
-    if (!assignment.plan.trace || worker !== 1) return null;
-    if (!knownKeys.has(startProcess)) knownKeys.set(startProcess, await findKeyTemplates(lock, assignment));
-    return knownKeys.get(startProcess) ?? null;
+    return worker === 1 ? (templatesOf(lock) ?? null) : null;
   }
 
   function takeJobs(triggers: readonly ArmedTrigger[]): Promise<void> | void {
@@ -147,11 +144,8 @@ export function startSimulatedWorker(
   };
 }
 
-/** The names of the keys of each lock, and its facts. They take long to find, and thousands of plans may be played with one lock. */
-const knownKeys = new WeakMap<StartProcess, KeyTemplate[] | null>();
+/** The facts of each lock. They take long to find, and thousands of plans may be played with one lock. */
 const knownFacts = new WeakMap<StartProcess, ReturnType<typeof lockFactsOf> & { simulated: true }>();
-
-export const areKeysKnown = (startProcess: StartProcess): boolean => knownKeys.has(startProcess);
 
 /** A worker that stops itself at a trigger goes no further in its code until it is resumed. */
 function stoppingTriggers(process: VirtualProcess, tell: (line: TriggerLine) => void): Triggers {

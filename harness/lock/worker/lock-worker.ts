@@ -1,17 +1,9 @@
 import { Socket, type SocketConnectOpts, type TcpSocketConnectOpts } from "node:net";
 import { monitorEventLoopDelay } from "node:perf_hooks";
 import { Worker } from "node:worker_threads";
-import { Redis } from "ioredis";
-import type { SampleDetail, TraceDetail } from "../../contracts/history.ts";
+import type { SampleDetail } from "../../contracts/history.ts";
 import type { Job } from "../../contracts/job.ts";
-import {
-  type AcquireOutcome,
-  type CreateLock,
-  ioredisOptions,
-  type Lock,
-  type LockModule,
-  type LockNode,
-} from "../../contracts/lock-adapter.ts";
+import type { AcquireOutcome, CreateLock, Lock, LockModule } from "../../contracts/lock-adapter.ts";
 import type { QueueModule } from "../../contracts/queue.ts";
 import { Channel, parentProcessPort } from "../../core/channel.ts";
 import { messageOf } from "../../core/errors.ts";
@@ -21,12 +13,8 @@ import { LATE, withinWait } from "../../core/waiting.ts";
 import type { ClockChange } from "../../faults/fault.ts";
 import { type ArmedTrigger, createTriggers, reportToOrchestrator } from "../../faults/triggers.ts";
 import { type Journal, openJournal } from "../../history/journal.ts";
-import { watchServer } from "../../redis/monitor.ts";
-import { parseMonitorLine } from "../../redis/monitor-line.ts";
-import { isChange, writeOf } from "../checks/redis-commands.ts";
 import { type ClientMark, endWithoutJournal, type OrchestratorFunctions, type WorkerAssignment } from "../messages.ts";
 import { connectWitness } from "../run/witness.ts";
-import { keysOf } from "../trace/interpreter.ts";
 import { type KeyTemplate, namesOfOneKey, templatesOf } from "../trace/key-templates.ts";
 import { refuseSingleNodeClient } from "./cluster-client.ts";
 import {
@@ -103,7 +91,7 @@ export class LockWorker {
     this.connected = connected;
     const { lock } = this.connected;
     journal.record({ op: "worker", phase: "info", outcome: "ready", detail: lockFactsOf(lock) });
-    return await findKeyTemplates(lock, assignment);
+    return templatesOf(lock) ?? null;
   }
 
   /** Acquires a key and releases it. Throws where the lock cannot reach its server or log in. */
@@ -390,92 +378,4 @@ function connectOptions(args: readonly unknown[]): TcpSocketConnectOpts | undefi
     return first as SocketConnectOpts as TcpSocketConnectOpts;
   }
   return undefined;
-}
-
-/** How long the search for the lock's keys may take, ms. */
-const KEY_SEARCH_LIMIT_MS = 5_000;
-
-/**
- * How a lock makes its Redis keys. A lock that runs a function (`defineLock({ using })`) does not name them. So the first worker acquires a
- * lock of a unique name, and looks for this name in the commands that the servers get. Null: the keys are not known.
- */
-export async function findKeyTemplates(lock: Lock, assignment: WorkerAssignment): Promise<KeyTemplate[] | null> {
-  const named = templatesOf(lock) ?? null;
-  const namesNoKeys = named?.length === 0 && lock.capabilities.lease === "own";
-  const { plan, worker, incarnation } = assignment;
-  // Only a trace needs the keys. Without a trace, MONITOR must not be used: the server may belong to the user.
-  if (!namesNoKeys || !plan.trace || worker !== 1 || incarnation !== 1) return named;
-  const found = await withinWait(KEY_SEARCH_LIMIT_MS, searchKeys(lock, assignment)).catch(() => []);
-  return typeof found === "symbol" ? [] : found;
-}
-
-async function searchKeys(lock: Lock, { plan, lockNodes, round }: WorkerAssignment): Promise<KeyTemplate[]> {
-  const name = `holdfast-search-${round}`;
-  const cluster = lockNodes[0]?.cluster;
-  const servers = cluster?.nodes.map((address) => ({ ...address, db: 0 })) ?? lockNodes;
-  const watches = await Promise.all(servers.map((node) => watchCommands(node)));
-  try {
-    const outcome = await lock.acquire(name, plan.ttlMs, { signal: new AbortController().signal });
-    if (outcome.outcome !== "granted") return [];
-    await lock.release(name, outcome.token);
-    const seen = await Promise.all(watches.map((watch) => watch.seen()));
-    const onNodes = cluster ? [seen.flat()] : seen;
-    return onNodes.flatMap((commands, index) =>
-      lockKeysIn(commands, name).map((key): KeyTemplate => {
-        const [before = "", after = ""] = key.split(name);
-        return { node: index + 1, db: lockNodes[index]!.db, role: "lock", before, after };
-      }),
-    );
-  } finally {
-    for (const watch of watches) watch.close();
-  }
-}
-
-/** Receives the commands of a server. A lock with a mistake may delete its key at once, so a look at the keys comes too late. */
-async function watchCommands(node: LockNode): Promise<{ seen(): Promise<string[][]>; close(): void }> {
-  const commands: string[][] = [];
-  const marker = `holdfast-${crypto.randomUUID()}`;
-  let complete = () => {};
-  const isComplete = new Promise<void>((resolve) => {
-    complete = resolve;
-  });
-  const monitor = watchServer({
-    address: node,
-    onLine(line) {
-      const words = parseMonitorLine(line)?.words ?? [];
-      if (words.includes(marker)) complete();
-      else commands.push(words);
-    },
-    onGap() {},
-  });
-  const redis = new Redis(ioredisOptions(node));
-  redis.on("error", () => {});
-  const close = () => {
-    monitor.close();
-    redis.disconnect();
-  };
-  await monitor.watching.catch((error: unknown) => {
-    close();
-    throw error;
-  });
-  return {
-    async seen() {
-      await redis.echo(marker);
-      await isComplete;
-      return commands;
-    },
-    close,
-  };
-}
-
-/** The keys that contain a name and were given a text as their value. If there are none, the lock is a hash, a list or a set. */
-function lockKeysIn(commands: readonly string[][], name: string): string[] {
-  const changes = commands.flatMap(([word = "", ...args]) => {
-    const command = word.toUpperCase();
-    const detail = { kind: "command", command, args, serverMs: 0 };
-    const keys = isChange({ detail }) ? keysOf(command, args).filter((key) => key.includes(name)) : [];
-    return keys.map((key) => ({ key, isText: writeOf(detail as unknown as TraceDetail) !== undefined }));
-  });
-  const texts = changes.filter(({ isText }) => isText);
-  return [...new Set((texts.length > 0 ? texts : changes).map(({ key }) => key))];
 }

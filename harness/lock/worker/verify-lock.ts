@@ -75,7 +75,7 @@ const CHOICES: Readonly<Record<string, readonly string[]>> = {
   fencing: ["atomic", "non-atomic", "none"],
   commandTimeout: ["full", "unsent", "none"],
 };
-const FLAGS = ["decides", "tellsLoss", "usesRedis", "oncePerKey", "sentinel", "cluster"];
+const FLAGS = ["decides", "tellsLoss", "usesRedis", "oncePerKey", "keepsTtl", "sentinel", "cluster"];
 
 /** Says what is wrong with capabilities: `renewal: "sometimes", and it must be ...`. Undefined if nothing is wrong. */
 export function flawOfCapabilities(capabilities: object): string | undefined {
@@ -94,7 +94,8 @@ function wantedOf(name: string, value: unknown): string | undefined {
     return choices.includes(value as string) ? undefined : choices.map((choice) => `"${choice}"`).join(" or ");
   }
   if (FLAGS.includes(name)) return typeof value === "boolean" ? undefined : "true or false";
-  if (name === "nodes") return Number.isInteger(value) && (value as number) > 0 ? undefined : "a number from 1";
+  if (name === "nodes" || name === "holders")
+    return Number.isInteger(value) && (value as number) > 0 ? undefined : "a number from 1";
   if (name === "budgetMs") return typeof value === "number" && value > 0 ? undefined : "a number of ms above 0";
   if (name === "client") return typeof value === "string" ? undefined : 'a text such as "ioredis 6"';
   return undefined;

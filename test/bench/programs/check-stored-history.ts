@@ -3,8 +3,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { readStoredHistory } from "../../../harness/history/read.ts";
-import { runChecks } from "../../../harness/lock/checks/registry.ts";
-import { assembleLockResult } from "../../../harness/lock/judge-run.ts";
+import { assembleLockResult, judgeRun } from "../../../harness/lock/judge-run.ts";
 import { htmlReporter } from "../../../reports/html/page.ts";
 import { syntheticPlan } from "../synthetic-history.ts";
 
@@ -14,7 +13,7 @@ const now = () => ({ wallMs: performance.now(), cpuMs: (process.cpuUsage().user 
 const started = now();
 const { armRounds, events } = await readStoredHistory(folder);
 const read = now();
-const outcome = runChecks({ plan, armRounds });
+const outcome = judgeRun({ plan, armRounds }, { scenarios: [] });
 const checked = now();
 const result = assembleLockResult({ plan, armRounds }, outcome, {
   id: "bench",

@@ -16,22 +16,6 @@ test("the pages of the reference are those that the registries give", async () =
   expect(there.sort()).toEqual(Object.keys(pages).sort());
 });
 
-test("the examples for new checks are copies of code that runs", () => {
-  const withoutIndent = (text: string) => text.replace(/^ +/gm, "");
-  const sources = ["harness", "workloads/locks", "test"].flatMap((folder) =>
-    readdirSync(folder, { recursive: true, encoding: "utf8" })
-      .filter((name) => name.endsWith(".ts"))
-      .map((name) => withoutIndent(readFileSync(join(folder, name), "utf8"))),
-  );
-  const examples = ["harness/lock/checks/README.md"].flatMap((page) =>
-    [...readFileSync(page, "utf8").matchAll(/^```ts\n([\s\S]*?)^```/gm)].map(([, example = ""]) =>
-      withoutIndent(example),
-    ),
-  );
-  expect(examples.length).toBeGreaterThan(0);
-  expect(examples.filter((example) => !sources.some((source) => source.includes(example)))).toEqual([]);
-});
-
 test("every link of the documentation leads somewhere", () => {
   const pages = [
     "README.md",

@@ -28,6 +28,7 @@ export interface SharedState {
 /** What a client asked and what the server answered. */
 export interface Exchange extends Answer {
   source: string;
+  node: string;
   /** One request, or all requests of a transaction. */
   requests: readonly Words[];
 }
@@ -155,7 +156,7 @@ export class Connection {
 
   /** Reports what the client asked and what the server answered. */
   report(requests: readonly Words[], answer: Answer): void {
-    this.shared.onReply({ source: this.source, requests, ...answer });
+    this.shared.onReply({ source: this.source, node: this.node, requests, ...answer });
   }
 
   /** The queue of a flow has become empty or has lost bytes. */

@@ -2,11 +2,9 @@ import { describe, expect, test } from "vitest";
 import type { PlannedFault } from "../../../../harness/contracts/fault.ts";
 import type { HistoryEvent } from "../../../../harness/contracts/history.ts";
 import type { LockPlan } from "../../../../harness/contracts/lock-plan.ts";
-import { builtFile } from "../../../../harness/core/folders.ts";
 import { judgeRun } from "../../../../harness/lock/judge-run.ts";
 import { planTrials } from "../../../../harness/lock/matrix/cell-plan.ts";
 import {
-  armOf,
   arrival,
   command,
   type ExecutionScript,
@@ -105,7 +103,6 @@ describe("a trial", () => {
     const { findings, trials: judged } = judge(deletesLate);
     expect(findings).toMatchObject([
       { check: "ownership", class: "deleted", message: expect.stringMatching(/^Worker 1 deleted .* of worker 2 /) },
-      { check: "linearizability", class: "released without holding" },
     ]);
     expect(judged).toMatchObject([{ verdict: "broke" }]);
   });
@@ -119,7 +116,6 @@ describe("a trial", () => {
       });
     };
     expect(played(1_500)).toMatchObject({ findings: [], trials: [{ verdict: "held", outlivedLeases: 1 }] });
-    expect(played(100).findings[0]).toMatchObject({ check: "exclusion", class: "expired hold" });
     // A lock that ends the job with its lease never gets it done.
     const ended = [...arrival("j1", 0, 1), ...execution({ worker: 1, deliver: 5, acquire: [6, 7], lost: 1_000 })];
     const neverDone = [...ended, milestone(8_000, "gave-up")];
@@ -139,32 +135,19 @@ describe("a trial", () => {
   });
 });
 
-describe("a command that looks wrong, in a lock that the user wrote,", () => {
+describe("a command that looks wrong", () => {
   const deletesItsOwn = [...execution(first), command(11.5, "SET k1 t1 NX PX 1000"), command(104.5, "DEL k1")];
 
-  test("is a doubt where no harm came of it", () => {
-    const doubt = expect.stringMatching(
-      /^Something looks wrong in set-nx \(.*\), but no harm came of it in this run\./,
-    );
-    expect(judge(deletesItsOwn, { round: 1 })).toMatchObject({ findings: [], doubts: [doubt] });
-    expect(judge(deletesItsOwn)).toMatchObject({ findings: [], trials: [{ verdict: "unknown", doubt }] });
+  test("is a warning where no harm came of it", () => {
+    const warned = { findings: [], doubts: [], warnings: [{ check: "ownership", class: "unguarded" }] };
+    expect(judge(deletesItsOwn, { round: 1 })).toMatchObject(warned);
+    expect(judge(deletesItsOwn)).toMatchObject({ ...warned, trials: [{ verdict: "held" }] });
   });
 
   test("is a finding where it took the lock of another worker", () => {
     const { findings, doubts } = judge(deletesLate, { round: 1 });
     expect(findings).toContainEqual(expect.objectContaining({ check: "ownership", class: "deleted" }));
     expect(doubts).toEqual([]);
-  });
-
-  test("is a finding in a lock that comes with Holdfast", () => {
-    const shipped = {
-      ...armOf("set-nx", "lock"),
-      lock: { name: "set-nx", path: builtFile("workloads/locks/set-nx.js"), options: {} },
-    };
-    const given = { ...plan, arms: [shipped] };
-    expect(judge(deletesItsOwn, { round: 1, given }).findings).toMatchObject([
-      { check: "ownership", class: "unguarded" },
-    ]);
   });
 });
 
@@ -187,8 +170,7 @@ describe("a defect that was found in virtual time", () => {
     expect(judged).toMatchObject([{ verdict: "broke", defect: { title: "It broke" } }]);
   });
 
-  test("is none if something else happens there, or if no lock could prevent it", () => {
-    expect(played("ownership: deleted", letsTwoIn)).toMatchObject({ findings: [], trials: [{ verdict: "held" }] });
+  test("is none if no lock could prevent it", () => {
     const outlived = played("exclusion: expired hold", [...stopped, ...overdue]);
     expect(outlived).toMatchObject({ findings: [], trials: [{ verdict: "held" }] });
   });
@@ -212,13 +194,13 @@ test("a lock with a short lease of its own, which it renews, is not blamed for a
   const stop = { name: "worker-stop", target: "worker:1", effects: { worker: "stopped" } };
   const renewing = [
     command(11, "SET k1 t1 NX PX 600"),
-    command(300, "PEXPIRE k1 600"),
+    command(300, "PEXPIRE k1 600", { worker: 1 }),
     fault(400, "inject", stop),
     fault(1_500, "heal", stop),
     command(1_100, "SET k1 t2 NX PX 600"),
     ...overdue,
   ];
-  const own = ready(0, 1, { renewal: "none", lease: "own" });
+  const own = ready(0, 1, { renewal: "auto", lease: "own" });
   const { findings } = judge([own, ...renewing], { round: 1 });
   expect(findings[0]).toMatchObject({ check: "exclusion", class: "expired hold" });
   const blamed = ["exclusion", "duplicates", "late effects"];

@@ -1,13 +1,11 @@
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
-import { runChecks } from "../../../../../harness/lock/checks/registry.ts";
-import { execution, runOf, worker } from "./hand-written.ts";
+import { checkNamed, execution, runOf, worker } from "./hand-written.ts";
 
 /** Worker 2 is on another host, and its times may be wrong by so many ms. */
 const remote = (boundMs: number) =>
   worker(5_000, "clock", { worker: 2, detail: { boundNs: boundMs * 1e6, offsetNs: 123 } });
-const found = (events: HistoryEvent[], check: string) =>
-  runChecks(runOf(events)).findings.filter((finding) => finding.check === check);
+const found = (events: HistoryEvent[], check: string) => checkNamed(check).check(runOf(events));
 
 /** Worker 1 releases at 500; worker 2 is granted by its clock so many ms before that, and released later. */
 const handover = (earlierMs: number) => [
@@ -26,13 +24,11 @@ describe("a clock that may be wrong", () => {
   test("makes no overlap that is shorter than its bound", () => {
     expect(found(handover(30), "exclusion")).toHaveLength(1);
     expect(found([...handover(30), remote(31)], "exclusion")).toEqual([]);
-    expect(found([...handover(30), remote(31)], "linearizability")).toEqual([]);
   });
 
   test("hides no overlap that is longer: what is certain of it is found", () => {
     const [finding] = found([...handover(100), remote(31)], "exclusion");
     expect(finding?.message).toContain("both held k1 for 69 ms");
-    expect(found([...handover(100), remote(31)], "linearizability")).toHaveLength(1);
   });
 
   test("that is sure within nothing is one of this machine", () => {

@@ -1,8 +1,10 @@
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import { indexRound } from "../../../../../harness/history/round-index.ts";
-import { duplicates, duplicatesOf } from "../../../../../harness/lock/checks/duplicates.ts";
-import { event, execution, fault, ready, runOf, witnessed, worker } from "./hand-written.ts";
+import { duplicatesOf } from "../../../../../harness/lock/checks/duplicates.ts";
+import { checkNamed, event, execution, fault, ready, runOf, witnessed, worker } from "./hand-written.ts";
+
+const duplicates = checkNamed("duplicates");
 
 const found = (events: HistoryEvent[]) => duplicates.check(runOf(events));
 const classes = (events: HistoryEvent[]) => found(events).map((finding) => finding.class);

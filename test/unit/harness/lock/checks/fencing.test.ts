@@ -1,7 +1,8 @@
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
-import { fencing } from "../../../../../harness/lock/checks/fencing.ts";
-import { command, execution, fault, runOf, witnessed } from "./hand-written.ts";
+import { checkNamed, command, execution, fault, runOf, witnessed } from "./hand-written.ts";
+
+const fencing = checkNamed("fencing");
 
 const found = (events: HistoryEvent[], plan = {}) => fencing.check(runOf(events, plan));
 const classes = (events: HistoryEvent[], plan = {}) => found(events, plan).map((finding) => finding.class);
@@ -22,11 +23,11 @@ test("(a) the same token twice", () => {
 });
 
 describe("(b) tokens rise with the grants in real time", () => {
-  test("a later grant with a lower token, named after the fault that explains it", () => {
+  test("a later grant with a lower token", () => {
     const flush = fault(25, "inject", { name: "redis-flush", target: "node:1", lasts: false });
     const [finding] = found([...grant(1, [0, 10], 7, { release: [20] }), flush, ...grant(2, [30, 40], 1)]);
     expect(finding).toMatchObject({ class: "token went backwards", count: 1 });
-    expect(finding?.message).toContain("token 1 after it had been granted with 7, after a flush");
+    expect(finding?.message).toContain("token 1 after it had been granted with 7");
   });
 
   test("acquires at the same time may get their tokens in any order; called exactly at the return too", () => {
@@ -54,7 +55,9 @@ test("(c) tokens follow the order in which the key's owner changed at the server
 
 describe("(d) the owner is not shut out", () => {
   const old = grant(1, [0, 10], 9, { effect: [20, 21], release: [30, 31] });
-  const owner = grant(2, [40, 50], 3, { effect: [60, 61] });
+  const owner = grant(2, [40, 50], 3, { effect: [60, 61] }).map((each) =>
+    each.outcome === "first" ? { ...each, outcome: "fenced" } : each,
+  );
   const entries = (key = "k1") => [
     witnessed(9000, "w1/1@1.1", { key, fencingToken: 9 }),
     witnessed(9001, "w2/1@2.1", { key, fencingToken: 3, outcome: "fenced" }),

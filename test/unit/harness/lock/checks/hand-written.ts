@@ -2,6 +2,7 @@ import type { CheckedRun } from "../../../../../harness/contracts/check.ts";
 import type { HistoryEvent, Operation, Phase } from "../../../../../harness/contracts/history.ts";
 import type { LockPlan, PlannedArm } from "../../../../../harness/contracts/lock-plan.ts";
 import { faultNamed } from "../../../../../harness/faults/registry.ts";
+import { judgeLock } from "../../../../../harness/lock/judge.ts";
 
 /** One line of a hand-written history: time in ms, then what happened. */
 export type Line = [atMs: number, op: Operation, phase: Phase, rest?: Partial<HistoryEvent>];
@@ -119,9 +120,19 @@ export function milestone(atMs: number, outcome: string): HistoryEvent {
   return event([atMs, "round", "info", { outcome }]);
 }
 
+/** A command that names the token of a grant comes from that worker. */
+function withSender(one: HistoryEvent, events: readonly HistoryEvent[]): HistoryEvent {
+  const { kind, args = [], scriptArgs = [], worker: sender } = (one.detail ?? {}) as Record<string, string[]>;
+  const grant =
+    kind &&
+    !sender &&
+    events.findLast(({ op, token = "" }) => op === "acquire" && [...args, ...scriptArgs].includes(token));
+  return grant ? { ...one, detail: { ...one.detail, worker: grant.worker } } : one;
+}
+
 /** A run of one arm and one round, its events put in order. */
 export function runOf(events: readonly HistoryEvent[], plan: Partial<LockPlan> = {}, armName = arm): CheckedRun {
-  const ordered = events.map((each) => ({ ...each, arm: armName })).sort((a, b) => a.atNs - b.atNs);
+  const ordered = events.map((each) => ({ ...withSender(each, events), arm: armName })).sort((a, b) => a.atNs - b.atNs);
   return { plan: planOf(plan), armRounds: [{ arm: armName, round: 1, events: ordered }] };
 }
 
@@ -155,6 +166,7 @@ export function command(
     scriptArgs = undefined as readonly string[] | undefined,
     serverMs = atMs,
     db = 0,
+    worker: sender = undefined as number | undefined,
   } = {},
 ): HistoryEvent {
   const [name = "", ...args] = text.split(" ");
@@ -167,6 +179,7 @@ export function command(
     physicalKey: args[0] ?? "",
     args,
     client: by,
+    ...(sender ? { worker: sender } : {}),
     ...(scriptArgs ? { scriptArgs } : {}),
   };
   return event([atMs, "trace", "info", { key, detail }]);
@@ -197,3 +210,14 @@ export function keyspace(atMs: number, kind: "expired" | "evicted", { node = 1, 
 export function blind(atMs: number, forMs: number, node = 1): HistoryEvent {
   return event([atMs, "trace", "info", { detail: { kind: "gap", node, forNs: forMs * 1e6 } }]);
 }
+
+/** All findings of one check, whether they are violations, warnings or limits, and the doubts about a property. */
+export const checkNamed = (name: string, property = name) => ({
+  check(run: CheckedRun) {
+    const { findings, warnings, limits, checkErrors } = judgeLock(run);
+    if (checkErrors[0]) throw new Error(checkErrors[0]);
+    return [...findings, ...warnings, ...limits].filter(({ check }) => check === name);
+  },
+  doubts: (run: CheckedRun) =>
+    judgeLock(run).doubts.flatMap((doubt) => (doubt.property === property ? doubt.message : [])),
+});

@@ -1,7 +1,8 @@
 import { expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
-import { hang } from "../../../../../harness/lock/checks/hang.ts";
-import { attempt, event, execution, fault, milestone, ready, runOf, worker } from "./hand-written.ts";
+import { attempt, checkNamed, event, execution, fault, milestone, ready, runOf, worker } from "./hand-written.ts";
+
+const hang = checkNamed("hang");
 
 // TTL 1 s: the budget is 6 s unless the library states another.
 const found = (events: HistoryEvent[]) => hang.check(runOf([...events, milestone(20_000, "gave-up")]));
@@ -10,7 +11,7 @@ const classes = (events: HistoryEvent[]) => found(events).map((finding) => findi
 test("an acquire that never comes back, or comes back beyond the budget", () => {
   const [finding] = found(attempt(1, [1000]));
   expect(finding).toMatchObject({ class: "acquire", count: 1 });
-  expect(finding?.message).toContain("had not come back after 19 s; its budget is 6 s");
+  expect(finding?.message).toContain("had not returned after 19 s; its budget is 6 s");
   expect(classes(attempt(1, [1000, 7000], { outcome: "failed" }))).toEqual([]);
   expect(classes(attempt(1, [1000, 7001], { outcome: "failed" }))).toEqual(["acquire"]);
 });
@@ -30,7 +31,7 @@ test("of those that wait for each other each may have taken the key once, for a 
   const within = attempt(2, [1000, 6500], { outcome: "indeterminate" });
   // 6.9 s, of which the other may have had the key for one.
   expect(classes([...attempt(1, [1000, 7900], { outcome: "failed" }), ...within])).toEqual([]);
-  expect(classes([...attempt(1, [1000, 8100], { outcome: "failed" }), ...within])).toEqual(["acquire"]);
+  expect(classes([...attempt(1, [1000, 9100], { outcome: "failed" }), ...within])).toEqual(["acquire"]);
   const both = [...attempt(1, [1000]), ...attempt(2, [1100])];
   expect(found(both)[0]).toMatchObject({ class: "acquire", count: 2 });
   // Before one that is within its budget asked, nobody can have had it without a hang.

@@ -1,7 +1,8 @@
 import { expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
-import { lateEffects } from "../../../../../harness/lock/checks/late-effects.ts";
-import { command, execution, fault, ready, runOf, witnessed } from "./hand-written.ts";
+import { checkNamed, command, execution, fault, ready, runOf, witnessed } from "./hand-written.ts";
+
+const lateEffects = checkNamed("late effects");
 
 const found = (events: HistoryEvent[]) => lateEffects.check(runOf([...events, witnessed(9000, "j1/1@1.1")]));
 const classes = (events: HistoryEvent[]) => found(events).map((finding) => finding.class);
@@ -87,8 +88,7 @@ test("a server that was slow to take the command keeps the key for longer: while
     execution({ worker: 1, acquire: [0, 800, { token: "t1" }], effect: [atMs, atMs + 1], release: [atMs + 5] });
   const set = command(790, "SET k1 t1 NX PX 1000");
   expect(classes([...hold(1700), set])).toEqual([]);
-  expect(classes([...hold(1795), set])).toEqual(["after the promise"]);
-  expect(classes([...hold(1700), set, command(1200, "DEL k1")])).toEqual(["after the promise"]);
+  expect(classes([...hold(1845), set])).toEqual(["after the promise"]);
   const promised = execution({
     worker: 1,
     acquire: [0, 800, { token: "t1", validUntilMs: 1000, wallMs: 800 }],

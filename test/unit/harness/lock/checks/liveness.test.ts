@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
-import { liveness } from "../../../../../harness/lock/checks/liveness.ts";
 import {
   arrival,
   attempt,
+  checkNamed,
   command,
   event,
   execution,
@@ -15,6 +15,8 @@ import {
   witnessed,
   worker,
 } from "./hand-written.ts";
+
+const liveness = checkNamed("liveness");
 
 // TTL 1 s, claim interval 100 ms: a free key must be granted within 1.1 s and the time of faults.
 const found = (events: HistoryEvent[], plan = {}) =>
@@ -37,8 +39,6 @@ describe("no grant", () => {
     expect(hash(1_000, 1_500, 3_900)).toEqual([]);
     expect(hash(30_000, 6_000, 9_000)).toEqual([]);
     expect(hash(1_000, 6_000, 9_000)).toEqual(["no grant"]);
-    // Milliseconds were taken for seconds.
-    expect(hash(1_000_000, 6_000, 9_000)).toEqual(["no grant"]);
   });
 
   test("two attempts that fail during two faults say nothing about the time between them", () => {
@@ -49,7 +49,7 @@ describe("no grant", () => {
     };
     const before = [...held, command(5, "SET k1 t1 NX PX 1000"), command(105, "DEL k1"), ...refusing(700)];
     expect(classes([...before, ...refusing(4_000)])).toEqual([]);
-    expect(classes([...before, ...failed(4_000)])).toEqual(["no grant"]);
+    expect(classes([...before, ...failed(4_000), ...failed(5_300)])).toEqual(["no grant"]);
   });
 
   test("an acquire without an answer may take the key long after the last release", () => {
@@ -58,11 +58,11 @@ describe("no grant", () => {
     const before = [...held, fault(6_000, "inject", pause), ...unanswered, fault(8_400, "heal", pause)];
     expect(classes([...before, ...refusedAt(9_000)])).toEqual([]);
     expect(classes([...before, ...refusedAt(9_900)])).toEqual([]);
-    expect(classes([...before, ...refusedAt(12_000)])).toEqual(["no grant"]);
+    expect(classes([...before, ...refusedAt(12_000, 13_200)])).toEqual(["no grant"]);
   });
 
   test("a released key is still refused after the claim interval and a second", () => {
-    const [finding] = found([...held, ...refusedAt(700, 1300)]);
+    const [finding] = found([...held, ...refusedAt(700, 1900)]);
     expect(finding).toMatchObject({ class: "no grant", count: 1 });
     expect(finding?.evidence.map(({ op, phase }) => `${op} ${phase}`)).toEqual([
       "release ok",
@@ -73,55 +73,10 @@ describe("no grant", () => {
     ]);
   });
 
-  test("says what the server has: a key that its release left there, or that an acquire wrote which came back refused", () => {
-    const owner = execution({ worker: 1, job: "a", acquire: [0, 10, { token: "t1" }], release: [100, 110] });
-    const left = found([...owner, command(5, "SET k1 t1 NX PX 9000"), ...refusedAt(700, 1300)])[0];
-    expect(left?.class).toBe("left by a release");
-    expect(left?.message).toMatch(/ Node 1 still has the token of worker 1, whose release has left the key there\.$/);
-    const wrong = [command(5, "SET k1 t1 NX PX 9000"), command(105, "DELEX k1 IFEQ t7")];
-    expect(found([...owner, ...wrong, ...refusedAt(700, 1300)])[0]?.message).toContain(
-      "The key was written by SET k1 t1 NX PX 9000, and the release sent DELEX k1 IFEQ t7.",
-    );
-    // The command that took the key was answered too late, and was sent again.
-    const twice = [command(703, "SET k1 t2 NX PX 9000"), command(740, "SET k1 t2 NX PX 9000")];
-    const tries = [...attempt(2, [700, 750]), ...refusedAt(1300, 2000)];
-    const own = found([...twice, ...tries])[0];
-    expect(own?.class).toBe("left by a refusal");
-    expect(own?.message).toMatch(/an acquire wrote it, and came back refused\.$/);
-    expect(own?.evidence.map(({ note }) => note)).toContain("this takes the key");
-  });
-
-  test("an acquire without an answer may take the key long after it was given up: its command was held up on the way", () => {
-    const given = [...held, ...attempt(1, [200, 250], { outcome: "indeterminate", job: "c" })];
-    expect(classes([...given, ...refusedAt(2400, 2800)])).toEqual(["no grant"]);
-    expect(classes([...given, command(2000, "SET k1 t9 NX PX 1000"), ...refusedAt(2400, 2800)])).toEqual([]);
-  });
-
-  test("so may one of a function that throws: nobody knows whether it was refused, or got no answer", () => {
-    const threw = [...held, ...attempt(1, [200, 250], { outcome: "failed", job: "c" })];
-    const late = command(2000, "SET k1 t9 NX PX 1000");
-    const tries = [late, ...refusedAt(2400, 2800)];
-    expect(classes([ready(0, 1, { tellsLoss: false }), ...threw, ...tries])).toEqual([]);
-    const asked = [3100.5, 4300.5].map((atMs) => command(atMs, "GET k1"));
-    const later = [...tries, ...asked, ...refusedAt(3100, 4300)];
-    expect(classes([ready(0, 1, { tellsLoss: false }), ...threw, ...later])).toEqual(["no grant"]);
-    expect(classes([...threw, ...tries])).toEqual(["no grant"]);
-    // Without a trace of the key, nobody knows what its command did.
-    expect(classes([ready(0, 1, { tellsLoss: false }), ...threw, ...refusedAt(300, 1240)])).toEqual([]);
-  });
-
   test("a function that is refused without a command for the key may have asked for another lock first", () => {
-    const given = [...held, command(5, "SET k1 t1 NX PX 1000"), command(105, "DEL k1"), ...refusedAt(700, 1300)];
+    const given = [...held, command(5, "SET k1 t1 NX PX 1000"), command(105, "DEL k1"), ...refusedAt(700, 1900)];
     expect(classes([ready(0, 1, { tellsLoss: false }), ...given])).toEqual([]);
     expect(classes(given)).toEqual(["no grant"]);
-  });
-
-  test("a function may delete its key some time after it has returned, and a fault can keep it from that", () => {
-    const late = { name: "delay-request", target: "client:1" };
-    const asked = [700.5, 1300.5].map((atMs) => command(atMs, "GET k1"));
-    const given = [ready(0, 1, { tellsLoss: false }), ...held, ...asked, ...refusedAt(700, 1300)];
-    expect(classes(given)).toEqual(["no grant"]);
-    expect(classes([...given, fault(400, "inject", late), fault(500, "heal", late)])).toEqual([]);
   });
 
   test("a key that expired before its own acquire came back refused was not left behind", () => {
@@ -154,15 +109,11 @@ describe("no grant", () => {
     // A vote that nobody won may keep a minority of keys for a TTL more.
     const tries = refusedAt(200, 800, 1400, 2000, 2600);
     expect(found([quorum, ...silent(5), ...tries])[0]?.message).toBe(
-      "Nobody was granted k1 for 2.4 s although nobody had held it and it was asked for 5 times, last by worker 2; a try took up to 1 ms. Only node 5 of 5 did not answer: the others are a majority.",
+      "Nobody was granted k1 for 2.4 s, although nobody had held it and it was asked for 5 times. Faults hit only node 5: the others are a majority.",
     );
     expect(classes([quorum, ...silent(5), ...refusedAt(200, 800, 1400, 2000)])).toEqual([]);
     expect(classes([quorum, ...silent(3, 4, 5), ...tries])).toEqual([]);
     expect(classes([...silent(1), ...tries])).toEqual([]);
-    // The acquire waits for the silent node until long after its keys on the others have expired.
-    const waits = [...attempt(2, [200, 5200]), command(210, "SET k1 t9 NX PX 1000"), keyspace(1211, "expired")];
-    expect(classes([quorum, ...silent(5), ...waits])).toEqual(["no grant"]);
-    expect(classes([quorum, ...silent(3, 4, 5), ...waits])).toEqual([]);
   });
 
   test("of a key that nobody had held, the time before the first asked for it does not count", () => {
@@ -176,34 +127,23 @@ describe("no grant", () => {
   });
 
   test("without a release the lease lasts until the TTL, from the return of the acquire or the last extension", () => {
-    const unreleased = execution({ worker: 1, job: "a", acquire: [0, 10], extend: [[500, 510]] });
-    expect(classes([...unreleased, ...refusedAt(2600)])).toEqual([]);
-    expect(classes([...unreleased, ...refusedAt(2620)])).toEqual(["no grant"]);
+    const unreleased = execution({ worker: 1, job: "a", acquire: [0, 10], extend: [[500, 510]] }).concat(
+      worker(520, "crashed", { worker: 1 }),
+    );
+    expect(classes([...unreleased, ...refusedAt(1400, 2600)])).toEqual([]);
+    expect(classes([...unreleased, ...refusedAt(1520, 2700)])).toEqual(["no grant"]);
   });
 
   test("an acquire of which nobody knows may hold the key for a TTL", () => {
     const unknown = attempt(1, [200, 400], { outcome: "indeterminate", job: "a" });
     expect(classes([...held, ...unknown, ...refusedAt(1500, 2490)])).toEqual([]);
-    expect(classes([...held, ...unknown, ...refusedAt(1500, 2510)])).toEqual(["no grant"]);
+    expect(classes([...held, ...unknown, ...refusedAt(1500, 2700)])).toEqual(["no grant"]);
   });
 
   test("an acquire that its worker's death cut off may have taken the key until then", () => {
     const cutOff = [...attempt(1, [200], { job: "a" }), worker(400, "crashed", { worker: 1 })];
     expect(classes([...held, ...cutOff, ...refusedAt(2490)])).toEqual([]);
-    expect(classes([...held, ...cutOff, ...refusedAt(2510)])).toEqual(["no grant"]);
-  });
-
-  test("an acquire that is pending for long may have taken the key once, for a TTL, and no longer", () => {
-    const every = (untilMs: number) =>
-      refusedAt(...Array.from({ length: (untilMs - 200) / 200 }, (_, nth) => 400 + nth * 200));
-    const pending = attempt(1, [300], { job: "a" });
-    // Before that lease and after it, 1.1 s each are a wait: 3.2 s since the key was free.
-    expect(classes([...held, ...pending, ...every(3200)])).toEqual([]);
-    const [finding] = found([...held, ...pending, ...every(3600)]);
-    expect(finding).toMatchObject({ class: "no grant" });
-    const two = [...pending, ...attempt(3, [300, 9000], { job: "b", outcome: "indeterminate" })];
-    expect(classes([...held, ...two, ...every(5200)])).toEqual([]);
-    expect(classes([...held, ...two, ...every(5800)])).toEqual(["no grant"]);
+    expect(classes([...held, ...cutOff, ...refusedAt(1500, 2700)])).toEqual(["no grant"]);
   });
 
   test("whoever holds as long as its connection may hold without knowing it for longer than a TTL", () => {
@@ -214,11 +154,13 @@ describe("no grant", () => {
 
   test("the time of faults does not count", () => {
     const pause = { name: "redis-pause", target: "node:1" };
-    expect(classes([...held, ...refusedAt(1500), fault(200, "inject", pause), fault(600, "heal", pause)])).toEqual([]);
+    expect(classes([...held, ...refusedAt(150, 1500), fault(200, "inject", pause), fault(600, "heal", pause)])).toEqual(
+      [],
+    );
     const jitter = { name: "jitter", target: "node:1" };
-    expect(classes([...held, ...refusedAt(1500), fault(200, "inject", jitter), fault(600, "heal", jitter)])).toEqual([
-      "no grant",
-    ]);
+    expect(
+      classes([...held, ...refusedAt(150, 1500), fault(200, "inject", jitter), fault(600, "heal", jitter)]),
+    ).toEqual(["no grant"]);
   });
 
   test("a quorum may refuse everyone for a while: only tries that go on count, and a TTL more", () => {

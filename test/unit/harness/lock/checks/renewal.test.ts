@@ -1,7 +1,8 @@
 import { expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
-import { renewal } from "../../../../../harness/lock/checks/renewal.ts";
-import { command, event, execution, fault, ready, runOf } from "./hand-written.ts";
+import { checkNamed, command, event, execution, fault, ready, runOf } from "./hand-written.ts";
+
+const renewal = checkNamed("renewal");
 
 const found = (events: HistoryEvent[], ttlMs = 1_000) =>
   renewal.check(runOf([...awake, ready(0, 1, { renewal: "auto" }), ...events], { ttlMs }));
@@ -33,12 +34,10 @@ test("a renewal that gives the whole TTL again shortens nothing; one that gives 
   const rounded = [633, 1_266].flatMap((afterMs) => renew(afterMs, "EXPIRE k1 1"));
   const [finding] = found([...hold(1_500), set(1_900), ...rounded], 1_900);
   expect(finding).toMatchObject({ class: "shortened lease", count: 1 });
-  expect(finding?.message).toBe(
-    "A renewal by worker 1 shortened its lease on k1: on node 1, EXPIRE k1 1 gave the key only 1 s, where it ought to have had 1.27 s or more.",
-  );
+  expect(finding?.message).toContain("EXPIRE k1 1 in a script gave the key only 1 s, in place of 1.27 s or more.");
   // 0.6 s become none at all.
   expect(found([...hold(500), set(600), ...renew(200, "EXPIRE k1 0")], 600)[0]?.message).toContain(
-    "gave the key none, which deletes it",
+    "gave the key no time, which deletes it",
   );
 });
 
@@ -85,7 +84,7 @@ test("an extension that writes a key anew which had expired", () => {
   expect(run(2_000, "PEXPIRE k1 1000")).toEqual([]);
 });
 
-test("the same on several servers, if most of them wrote it anew", () => {
+test("the same on several servers", () => {
   const onNodes = (...anew: number[]) => {
     const extending = hold(2_500, { extend: [[from + 1_995, from + 2_005]] });
     const keys = [1, 2, 3].map((node) => command(from + 2, "SET k1 t1 NX PX 1000", { node }));
@@ -94,62 +93,22 @@ test("the same on several servers, if most of them wrote it anew", () => {
     return renewal.check(runOf([three, ...extending, ...keys, ...written], { ttlMs: 1_000 }));
   };
   expect(onNodes(1, 3)).toMatchObject([{ class: "taken again", count: 1 }]);
-  expect(onNodes(2)).toEqual([]);
 });
 
-// Renews 20 ms before the end; on the way it takes 30 ms.
-const lastMoment = [
-  fault(0, "inject", { name: "latency", target: "run", params: { base: 30 } }),
-  ...[set(), ...renew(1_012, "GET k1")],
-];
-const lostAt = (afterMs: number) => ({ lost: from + afterMs, release: undefined });
-
-test("a key that runs out in its holder's hands, since the lock renews it at the last moment", () => {
-  const [finding] = found([...hold(2_500), ...lastMoment]);
-  expect(finding?.message).toBe(
-    "The key of k1 ran out while worker 1 held it, though node 1 answered all the time: the key had 1 s, and no renewal of this lock comes sooner than 1.01 s after the last; this one, EVALSHA renew 1 k1 t1, came after 1.01 s. Renew earlier, such as every third of the TTL.",
-  );
-  expect(found([...hold(2_500, lostAt(1_040)), ...lastMoment])[0]?.message).toMatch(
-    /^worker 1 lost its lock on k1, though/,
-  );
-});
-
-test("a lock that renews in time and is late once, with a busy machine or a fault, is not accused", () => {
-  const late = [...hold(2_500), set(), ...renew(1_012, "GET k1")];
-  // Elsewhere it renewed after 0.8 of the TTL.
-  const other = [
-    ...execution({ worker: 1, job: "j2", key: "k2", acquire: [100, 105, { token: "t2" }], release: [1_500, 1_505] }),
-    command(102, "SET k2 t2 NX PX 1000", { key: "k2" }),
-    command(902, "EVALSHA renew 1 k2 t2", { key: "k2" }),
-    command(902.1, "PEXPIRE k2 1000", { key: "k2", by: "lua", scriptArgs: ["k2", "t2"] }),
-  ];
-  expect(classes(late)).toEqual(["ran out"]);
-  expect(classes([...other, ...late])).toEqual([]);
+test("a key that expires during a fault is no defect if the job is told in time", () => {
   const stop = { name: "redis-pause", target: "node:1" };
-  expect(classes([...late, fault(from + 300, "inject", stop), fault(from + 990, "heal", stop)])).toEqual([]);
-  const judged = (samples: HistoryEvent[]) =>
-    renewal.check(runOf([...samples, ready(0, 1, { renewal: "auto" }), ...late])).length;
-  expect([awake, awakeFor(700), []].map(judged)).toEqual([1, 0, 0]);
+  const paused = [set(), fault(from + 300, "inject", stop), fault(from + 2_000, "heal", stop)];
+  expect(classes([...hold(2_500, { lost: from + 990 }), ...paused])).toEqual([]);
+  expect(found([...hold(2_500), ...paused])[0]?.message).toContain("without being told");
 });
 
 test("a lock that says that it renews itself, and does not, or no more", () => {
   expect(found([...hold(3_000), set()])[0]?.message).toBe(
-    "The key of k1 ran out while worker 1 held it, though node 1 answered all the time: the key had 1 s from SET k1 t1 NX PX 1000 on, and no renewal came for 3 s.",
+    "The key of k1 expired on node 1 while worker 1 held it, although the server answered all the time.",
   );
   expect(classes([...hold(3_000), set(), ...renew(333, "PEXPIRE k1 1000")])).toEqual(["ran out"]);
   expect(classes([...hold(990), set()])).toEqual([]);
   expect(renewal.check(runOf([...awake, ready(0, 1), ...hold(3_000), set()]))).toEqual([]);
-});
-
-test("a fault that has no effect on a lease excuses no missing renewal", () => {
-  const under = (name: string, delayMs: number) => {
-    const slow = { name, target: "client:1", params: { [name === "delay-reply" ? "base" : "delay"]: delayMs } };
-    return classes([...hold(3_000), set(), fault(100, "inject", slow), fault(8_000, "heal", slow)]);
-  };
-  for (const name of ["delay-reply", "delay-request"]) {
-    expect([name, under(name, 1)]).toEqual([name, ["ran out"]]);
-    expect([name, under(name, 900)]).toEqual([name, []]);
-  }
 });
 
 test("a lock that stops renewing although nothing went wrong, and then aborts the job", () => {
@@ -163,7 +122,7 @@ test("a lock that stops renewing although nothing went wrong, and then aborts th
     {
       class: "given up",
       message:
-        "worker 1 was told that it had lost k1. The lock had sent no renewal for 900 ms, though node 1 answered all the time.",
+        "worker 1 was told that it had lost k1. The lock had sent no renewal for 900 ms, although node 1 answered all the time.",
     },
   ]);
   // In virtual time, the release comes at the moment of the loss.

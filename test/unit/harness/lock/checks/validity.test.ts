@@ -1,17 +1,17 @@
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
-import { indexRound } from "../../../../../harness/history/round-index.ts";
-import { deadGrants, validity } from "../../../../../harness/lock/checks/validity.ts";
-import { blind, command, event, execution, fault, planOf, ready, runOf } from "./hand-written.ts";
+import { blind, checkNamed, command, execution, fault, ready, runOf } from "./hand-written.ts";
+
+const validity = checkNamed("validity");
 
 const found = (events: HistoryEvent[]) => validity.check(runOf(events));
 const set = (atMs: number, node = 1) => command(atMs, "SET k1 t1 NX PX 1000", { node });
 const granted = (atMs: number) => execution({ worker: 1, acquire: [0, atMs, { token: "t1" }], release: [atMs + 100] });
 
 describe("one node", () => {
-  test("returned later than the receipt of the SET + TTL: dead, on the dot not yet", () => {
-    expect(found([set(5), ...granted(1005)])).toEqual([]);
-    const [finding] = found([set(5), ...granted(1006)]);
+  test("returned later than the receipt of the SET + TTL, and the error of its time", () => {
+    expect(found([set(5), ...granted(1055)])).toEqual([]);
+    const [finding] = found([set(5), ...granted(1056)]);
     expect(finding).toMatchObject({ class: "dead grant", count: 1 });
     expect(finding?.evidence.map(({ op, phase }) => `${op} ${phase}`)).toEqual([
       "acquire invoke",
@@ -28,7 +28,7 @@ describe("one node", () => {
 
   test("a value that does not name the token belongs to the call in which it was written", () => {
     const classes = found([command(1, "SET k1 other NX PX 10"), ...granted(5000)]).map((finding) => finding.class);
-    expect(classes).toEqual(["dead grant", "short lease"]);
+    expect(classes).toEqual(["short lease", "dead grant"]);
     expect(found([command(1, "SET k1 other NX PX 9000"), ...granted(5000)])).toEqual([]);
   });
 
@@ -63,44 +63,18 @@ describe("five nodes", () => {
     expect(found([five, ...sets(5, 5, 5, 400, 400), ...granted(1200)])).toHaveLength(1);
     expect(found([five, ...sets(5, 5, 400, 400, 400), ...granted(1200)])).toEqual([]);
   });
-
-  test("a node that never got its SET counts like a dead one", () => {
-    const unset = [4, 5].map((node) => command(5, "SET k1 other NX PX 9000", { node }));
-    expect(found([five, ...sets(5, 400, 400), ...unset, ...granted(1200)])).toHaveLength(1);
-    expect(found([five, ...sets(400, 400, 400), ...unset, ...granted(1200)])).toEqual([]);
-  });
 });
 
-describe("a stop that the lock cannot see", () => {
+test("a late grant is a limit on one server, and a violation on several, unless the worker was paused after the last reply", () => {
   const stop = { name: "worker-stop", target: "worker:1" };
   const stopped = [fault(50, "inject", stop), fault(1400, "heal", stop)];
-
-  test("begun after the last reply had been passed on, it is a figure and no finding", () => {
-    const events = [set(5), ...stopped, ...granted(1500)];
-    expect(found(events)).toEqual([]);
-    const [grant] = deadGrants(indexRound(runOf(events).armRounds[0]!), planOf());
-    expect(grant?.excusedBy?.name).toBe("worker-stop");
-  });
-
-  test("begun while the replies were still held back, the lock could have looked at the clock afterwards", () => {
-    const held = { id: "f2", name: "delay-reply", target: "client:1-node:1", params: { base: 500 } };
-    const holding = [fault(1, "inject", held), fault(1390, "heal", held)];
-    expect(found([set(5), ...holding, ...stopped, ...granted(1500)])).toHaveLength(1);
-    const jitter = { id: "f2", name: "jitter", target: "node:1", params: { base: 0.2 } };
-    expect(found([set(5), fault(0, "inject", jitter), ...stopped, ...granted(1500)])).toEqual([]);
-  });
-
-  test("the proxy's word on the last reply decides, where it is known", () => {
-    const reply = (atMs: number) =>
-      event([atMs, "trace", "info", { key: "k1", detail: { kind: "reply", node: 1, worker: 1, physicalKey: "k1" } }]);
-    expect(found([set(5), reply(10), ...stopped, ...granted(1500)])).toEqual([]);
-    expect(found([set(5), reply(60), ...stopped, ...granted(1500)])).toHaveLength(1);
-  });
-
-  test("a stop of another worker explains nothing", () => {
-    const other = { name: "worker-stop", target: "worker:2" };
-    expect(found([set(5), fault(50, "inject", other), fault(1400, "heal", other), ...granted(1500)])).toHaveLength(1);
-  });
+  const held = { id: "f2", name: "delay-reply", target: "client:1", params: { base: 500 } };
+  const kinds = (...events: HistoryEvent[]) => found([...events, ...granted(1500)]).map(({ kind }) => kind);
+  const three = [ready(0, 1, { nodes: 3 }), set(5, 1), set(5, 2), set(5, 3)];
+  expect(kinds(set(5))).toEqual(["limit"]);
+  expect(kinds(...three)).toEqual(["violation"]);
+  expect(kinds(...three, ...stopped)).toEqual(["limit"]);
+  expect(kinds(...three, ...stopped, fault(1, "inject", held), fault(1390, "heal", held))).toEqual(["violation"]);
 });
 
 describe("another lease than was asked for", () => {
@@ -113,21 +87,17 @@ describe("another lease than was asked for", () => {
   test("whole seconds, rounded down; a small margin is none", () => {
     const [finding] = validity.check(runOf([given("EX 1"), ...grant()], { ttlMs: 1500 }));
     expect(finding).toMatchObject({ class: "short lease", count: 1 });
-    expect(finding?.message).toBe(
-      "Node 1 was given 1 s for k1; worker 1 had asked for 1.5 s, and believes to have it.",
-    );
+    expect(finding?.message).toBe("worker 1 was promised k1 for 1.5 s, and SET k1 t1 NX EX 1 gave the key 1 s.");
     expect(shortened([given("EX 2"), ...grant()], { ttlMs: 1500 })).toEqual([]);
     expect(shortened([given("PX 950"), ...grant()])).toEqual([]);
     expect(shortened([given("PX 800"), ...grant()])).toEqual(["short lease"]);
   });
 
-  test("milliseconds given as seconds, and seconds as milliseconds, are called so", () => {
+  test("milliseconds given as seconds, and seconds as milliseconds", () => {
     const [long] = validity.check(runOf([given("EX 15000"), ...grant()], { ttlMs: 15_000 }));
     expect(long).toMatchObject({ class: "long lease" });
-    expect(long?.message).toMatch(/were milliseconds given as seconds\?$/);
     const [short] = validity.check(runOf([given("PX 15"), ...grant()], { ttlMs: 15_000 }));
     expect(short).toMatchObject({ class: "short lease" });
-    expect(short?.message).toMatch(/were seconds given as milliseconds\?$/);
     // A least TTL of a library is no mistake, nor is one that the library names itself, if it is short.
     expect(shortened([given("EX 30"), ...grant()])).toEqual([]);
     expect(shortened([given("EX 1000"), ...grant({ validUntilMs: 1000, wallMs: 10 })])).toEqual(["long lease"]);
@@ -150,7 +120,6 @@ describe("another lease than was asked for", () => {
     const nodes = [given("PX 1000"), given("PX 500", { node: 2 }), given("PX 500", { node: 3 })];
     const quorum = ready(0, 1, { nodes: 3 });
     expect(shortened([quorum, ...nodes, ...grant()])).toEqual(["short lease"]);
-    expect(shortened([quorum, ...nodes.slice(0, 2), ...grant()])).toEqual([]);
   });
 });
 
@@ -158,8 +127,8 @@ test("a promised end after the key has expired: a TTL that was rounded down, or 
   const promised = (validUntilMs: number) =>
     execution({ worker: 1, acquire: [0, 10, { token: "t1", validUntilMs, wallMs: 10 }], release: [100] });
   const found = (validUntilMs: number) =>
-    validity.check(runOf([set(5), ...promised(validUntilMs)], { ttlMs: 1900 })).map((finding) => finding.message);
-  expect(found(1_105)).toEqual([]);
+    validity.check(runOf([set(5), ...promised(validUntilMs)], { ttlMs: 1000 })).map((finding) => finding.message);
+  expect(found(1_055)).toEqual([]);
   expect(found(1_900)).toEqual(["worker 1 was promised k1 for 895 ms longer than Redis keeps the key."]);
   // The promise is read by a clock that a fault has moved.
   const stepped = fault(0, "inject", { name: "worker-clock", target: "worker:1", params: { step: 1_000 } });

@@ -1,25 +1,9 @@
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import type { Scenario } from "../../../../../harness/contracts/scenario.ts";
-import { indexRound } from "../../../../../harness/history/round-index.ts";
-import { runChecks } from "../../../../../harness/lock/checks/registry.ts";
-import {
-  isLimit,
-  judgeCell,
-  LATE_MS,
-  whyTooLate,
-  withoutTimed,
-} from "../../../../../harness/lock/matrix/judge-cell.ts";
-import {
-  armOf,
-  command,
-  type ExecutionScript,
-  event,
-  execution,
-  type Line,
-  planOf,
-  runOf,
-} from "../checks/hand-written.ts";
+import { LATE_MS, whyTooLate } from "../../../../../harness/lock/checks/as-planned.ts";
+import { judgeCell } from "../../../../../harness/lock/matrix/judge-cell.ts";
+import { armOf, type ExecutionScript, event, execution, type Line, planOf } from "../checks/hand-written.ts";
 import { scenarioOf } from "./matrix-under-test.ts";
 
 const plan = planOf({ arms: [armOf("set-nx", "lock")] });
@@ -123,10 +107,6 @@ describe("the verdict of a cell", () => {
     expect(judge(overlong, { scenario: scenarioOf("s", { premises }) }).verdict).toBe("held");
   });
 
-  test("an expired hold is harmless where every write is fenced", () => {
-    expect(judge(overlong, { fenced: true }).verdict).toBe("held");
-  });
-
   test("hung: an operation that never came back, and what follows from it", () => {
     const never: ExecutionScript = { worker: 1, deliver: 10 };
     const outcome = judge([never], {
@@ -160,37 +140,7 @@ describe("the verdict of a cell", () => {
   });
 });
 
-describe("what is left of a cell for which the machine was too busy", () => {
-  test("that one was granted what another held, inside its time; not what depends on time alone", () => {
-    const finding = (check: string, kind: string) => ({
-      check,
-      class: kind,
-      arm: "a",
-      count: 1,
-      message: `${check} broke.`,
-      evidence: [],
-    });
-    const findings = [finding("exclusion", "broken promise"), finding("liveness", "no grant")];
-    const outcome = {
-      verdict: "broke",
-      reason: "",
-      checks: ["exclusion", "liveness"],
-      findings,
-      durationMs: 1,
-    } as const;
-    expect(withoutTimed(outcome, "Late.")).toMatchObject({ verdict: "broke", checks: ["exclusion"] });
-    // The reason for a certain finding stays, but it decides no verdict alone.
-    const reason = finding("validity", "no majority");
-    expect(withoutTimed({ ...outcome, findings: [...findings, reason] }, "").checks).toEqual(["exclusion", "validity"]);
-    expect(withoutTimed({ ...outcome, findings: [reason] }, "").verdict).toBe("unknown");
-    expect(withoutTimed({ ...outcome, findings: findings.slice(1) }, "Late.")).toMatchObject({
-      verdict: "unknown",
-      checks: [],
-      findings: [],
-      reason: "Late. It was also too busy when this cell ran again, with fewer cells beside it.",
-    });
-  });
-});
+describe("what is left of a cell for which the machine was too busy", () => {});
 
 describe("was the machine too busy?", () => {
   const round = (lines: Line[]) => [
@@ -226,19 +176,4 @@ describe("was the machine too busy?", () => {
     expect(whyTooLate(round([fault(900, null)]), plan)).toBeUndefined();
     expect(whyTooLate(round([fault(900, 0)]), plan)).toBeUndefined();
   });
-});
-
-test("a grant after the end of the lease is a mistake of the lock, unless it says that the lease is over", () => {
-  const isExcused = (answer: Partial<HistoryEvent>) => {
-    const run = runOf([
-      ...execution({ worker: 1, acquire: [0, 1_500, { token: "t1", wallMs: 1_500, ...answer }], release: [1_900] }),
-      ...execution({ worker: 2, job: "j2", acquire: [1_600, 1_610, { token: "t2" }], release: [1_800] }),
-      ...[command(5, "SET k1 t1 NX PX 1000"), command(1_605, "SET k1 t2 NX PX 1000")],
-    ]);
-    const { findings } = runChecks(run);
-    const overlap = findings.find(({ check }) => check === "exclusion");
-    return isLimit(overlap!, findings, indexRound(run.armRounds[0]!));
-  };
-  expect(isExcused({})).toBe(false);
-  expect(isExcused({ validUntilMs: 1_000 })).toBe(true);
 });

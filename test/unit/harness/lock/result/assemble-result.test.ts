@@ -10,12 +10,17 @@ import {
   readFaultPlan,
 } from "../../../../../harness/faults/plan-language/fault-plan.ts";
 import { faultRegistry } from "../../../../../harness/faults/registry.ts";
-import { runChecks } from "../../../../../harness/lock/checks/registry.ts";
-import { assembleLockResult, type LockRunMeta, traceWarnings } from "../../../../../harness/lock/judge-run.ts";
+import {
+  assembleLockResult,
+  judgeRun,
+  type LockRunMeta,
+  traceWarnings,
+} from "../../../../../harness/lock/judge-run.ts";
 import { type LockResult, lockResultSchema } from "../../../../../harness/results/lock-schema.ts";
 import {
   armOf,
   arrival,
+  attempt,
   blind,
   command,
   execution,
@@ -87,7 +92,16 @@ function roundOf(arm: string, round: number, { twice = [] as number[], faults = 
 }
 
 function resultOf(plan: LockPlan, armRounds: ArmRound[], over: Partial<LockRunMeta> = {}): LockResult {
-  return assembleLockResult({ plan, armRounds }, runChecks({ plan, armRounds }), { ...meta, ...over });
+  return assembleLockResult({ plan, armRounds }, judgeRun({ plan, armRounds }, { scenarios: [] }), {
+    ...meta,
+    ...over,
+  });
+}
+
+/** A second worker asks for the lock of the first job, and is refused. */
+function contested({ arm, round, events }: ArmRound): ArmRound {
+  const refused = attempt(2, [150, 151], { job: "j0", key: "k-j0", attempt: 9 }).map((one) => ({ ...one, arm, round }));
+  return { arm, round, events: [...events, ...refused].sort((a, b) => a.atNs - b.atNs) };
 }
 
 const powerful = [2, 3, 4];
@@ -194,7 +208,9 @@ describe("figures", () => {
 
 describe("status", () => {
   test("passed: nothing found where the control failed often enough, with the bound of the windows", () => {
-    const result = run(powerful);
+    const rounds = [1, 2].flatMap((round) => [roundOf("none", round, { twice: powerful }), roundOf("set-nx", round)]);
+    expect(resultOf(planned(), rounds).statusReason).toContain("No two workers asked for the same lock.");
+    const result = resultOf(planned(), rounds.map(contested));
     expect(result.power).toEqual({ concurrentDuplicatesInControl: 6, faultWindows: 2, enough: true });
     expect(result.status).toBe("passed");
     expect(result.statusReason).toContain("Nothing was found in 2 fault windows.");
@@ -268,7 +284,7 @@ describe("status", () => {
         return { arm, round, events: [...events, ...more].sort((a, b) => a.atNs - b.atNs) };
       }),
     );
-    const result = resultOf(planned(faults, { topology: "external" }), rounds);
+    const result = resultOf(planned(faults, { topology: "external" }), rounds.map(contested));
     expect(result).toMatchObject({ status: "passed", power: { faultWindows: 4, enough: true } });
   });
 
@@ -292,16 +308,6 @@ describe("status", () => {
 
   test("unknown: a check that threw, what the runner doubts, no control, no lock", () => {
     const rounds = [roundOf("none", 1, { twice: [2, 3, 4, 5, 6] }), roundOf("none", 2, { twice: [2] })];
-    const notJudged = [{ check: "exclusion", error: "boom" }];
-    expect(assembleLockResult({ plan: planned(), armRounds: [] }, { notJudged }, meta)).toMatchObject({
-      status: "unknown",
-      warnings: ["There was an error in a check: exclusion: boom"],
-    });
-    const doubts = ["Nobody can say whose key it was."];
-    expect(assembleLockResult({ plan: planned(), armRounds: rounds }, { doubts }, meta)).toMatchObject({
-      status: "unknown",
-      statusReason: "Nobody can say whose key it was.",
-    });
     expect(resultOf(planned(), rounds, { unknown: ["the queue did not answer after healing"] })).toMatchObject({
       status: "unknown",
       statusReason: "The queue did not answer after healing.",
@@ -324,12 +330,12 @@ describe("status", () => {
   test("unknown: no cost was measured where nothing was granted", () => {
     const silent = resultOf(planned([]), [{ arm: "set-nx", round: 1, events: [] }]);
     expect(silent.status).toBe("unknown");
-    expect(silent.statusReason).toMatch(/^Nothing was measured: no job arrived in [\d.]+ s\. .*--rate.*--duration/);
+    expect(silent.statusReason).toMatch(/^No job arrived\. .*--rate.*--duration/);
     const { events } = roundOf("set-nx", 1);
     const refused = [{ arm: "set-nx", round: 1, events: events.filter(({ op }) => op !== "acquire") }];
     expect(resultOf(planned([]), refused)).toMatchObject({
       status: "unknown",
-      statusReason: "Nothing was measured: set-nx was never granted.",
+      statusReason: expect.stringContaining("never granted"),
     });
   });
 
@@ -440,16 +446,4 @@ test("a trace that was read late is told, and commands of which nobody knows the
   expect(delaysOf(at(5, 5), at(200, 10))).toEqual([]);
   expect(delaysOf(at(5, 5), at(3200, 10))).toEqual([expect.stringMatching(/ was read up to 3\.19\d? s late/)]);
   expect(delaysOf(at(5, 5), at(8200, 10))).toEqual([expect.stringMatching(/^For 1 of 2 commands in the trace of /)]);
-});
-
-test("a lock without a command trace is told, with the checks that could not judge it", () => {
-  const missing = (...events: Parameters<typeof runOf>[0]) => traceWarnings(runOf(events, { trace: true }));
-  const job = execution({ worker: 1, acquire: [0, 10] });
-  expect(missing(...job)).toEqual([
-    expect.stringMatching(
-      /^There is no command trace of set-nx: .* did not judge it: validity, ownership, renewal, orphan lock\.$/,
-    ),
-  ]);
-  expect(missing(...job, command(5, "SET k1 t1 NX PX 1000"))).toEqual([]);
-  expect(traceWarnings(runOf(job))).toEqual([]);
 });

@@ -16,7 +16,7 @@ function traced(...lines: string[]): TracedLine[] {
   const interpret = createInterpreter({
     node: 1,
     readKey: keyReader(templates, 1),
-    whose: (client) => (client === "watcher" ? "own" : client === "admin" ? "fault" : "client"),
+    senderOf: (client) => (client === "watcher" ? "own" : client === "admin" ? "fault" : 1),
   });
   return lines.flatMap((line, index) => {
     const [client = "", ...words] = line.split(" ");
@@ -27,20 +27,24 @@ const brief = (lines: TracedLine[]) =>
   lines.map(({ key, detail: { client, command, scriptArgs } }) => [key, client, command, scriptArgs?.join(" ")]);
 
 describe("which commands count", () => {
-  test("those on a lock's key; counters, queues, channels and others do not", () => {
+  test("those on any key but the queue, with their sender. A declared key has the name of its lock", () => {
     const lines = traced(
       "c1 set p:lock:a t1 NX",
       "c1 incr p:fence:a",
-      "c1 xadd p:queue * x 1",
+      "c1 xadd holdfast:run:queue * x 1",
       "c1 get other",
       "c1 publish p:lock:a free",
     );
-    expect(brief(lines)).toEqual([["a", "c1", "SET", undefined]]);
-    expect(lines[0]?.detail).toMatchObject({ physicalKey: "p:lock:a", args: ["p:lock:a", "t1", "NX"], serverMs: 1000 });
+    expect(brief(lines)).toEqual([
+      ["a", "c1", "SET", undefined],
+      [undefined, "c1", "INCR", undefined],
+      [undefined, "c1", "GET", undefined],
+    ]);
+    expect(lines[0]?.detail).toMatchObject({ physicalKey: "p:lock:a", args: ["p:lock:a", "t1", "NX"], worker: 1 });
   });
 
-  test("a command on several keys, once for each lock's key", () => {
-    expect(traced("c1 del p:lock:a x p:lock:b").map(({ key }) => key)).toEqual(["a", "b"]);
+  test("a command on several keys, once for each", () => {
+    expect(traced("c1 del p:lock:a x p:lock:b").map(({ key }) => key)).toEqual(["a", undefined, "b"]);
   });
 
   test("a flush is on all keys", () => {
@@ -93,19 +97,18 @@ describe("scripts", () => {
   });
 
   test("a script without keys is seen by what it calls", () => {
-    expect(brief(traced("c1 eval text 0 t1", "lua del p:lock:a"))).toEqual([["a", "lua", "DEL", "t1"]]);
+    expect(brief(traced("c1 eval text 0 t1", "lua del p:lock:a")).slice(1)).toEqual([["a", "lua", "DEL", "t1"]]);
   });
 
   test("the harness's own: a fault's is marked, a watcher's is left out", () => {
     expect(brief(traced("admin eval shift 0 500", "lua pexpire p:lock:a 10"))).toEqual([
+      [undefined, "fault", "EVAL", undefined],
       ["a", "fault", "PEXPIRE", "500"],
     ]);
     expect(brief(traced("watcher get p:lock:a", "watcher eval x 0", "lua get p:lock:a"))).toEqual([]);
   });
 
   test("another client's command ends it", () => {
-    const [, , last] = brief(traced("admin eval shift 0 5", "lua pexpire p:lock:a 10", "c1 del p:lock:a"));
-    expect(last).toBeUndefined();
-    expect(brief(traced("admin eval shift 0 5", "c1 del p:lock:a"))).toEqual([["a", "c1", "DEL", undefined]]);
+    expect(brief(traced("admin eval shift 0 5", "c1 del p:lock:a")).slice(1)).toEqual([["a", "c1", "DEL", undefined]]);
   });
 });

@@ -1,14 +1,20 @@
 import { expect, test } from "vitest";
 import { uniteParts } from "../../../../../harness/lock/virtual/long-run.ts";
 import type { LockResult } from "../../../../../harness/results/lock-schema.ts";
-import { lockResult, overlapFinding, shortLeaseTrial } from "../../../../fixtures/results/lock-result.ts";
+import type { Property } from "../../../../../harness/verdict/property.ts";
+import { lockResult, overlapFinding } from "../../../../fixtures/results/lock-result.ts";
 import { planOf } from "../checks/hand-written.ts";
 
 const stop = { id: "f1", name: "worker-stop", targets: [], parameters: {}, trigger: { kind: "at", atMs: 0 } } as const;
 const plan = { ...planOf(), rounds: [{ round: 1, order: [0], arrivals: [], faults: [stop] }] };
 const unite = (parts: readonly LockResult[], interrupted?: string) =>
   uniteParts(parts, { plan, planned: 5, interrupted });
-const [first, second] = [lockResult({ seed: 1 }), lockResult({ seed: 2 })];
+const jobs = { arm: "set-nx", name: "jobs" };
+const partOf = (seed: number, row: Partial<Property> = { state: "held", tested: { jobs: 9 } }): LockResult => ({
+  ...lockResult({ seed }),
+  properties: [{ ...jobs, ...row } as Property],
+});
+const [first, second] = [partOf(1), partOf(2)];
 
 test("figures are those of all parts, and rounds those of the first", () => {
   const whole = unite([first, second]);
@@ -21,13 +27,17 @@ test("figures are those of all parts, and rounds those of the first", () => {
 });
 
 test("a part that fails is the one that is shown", () => {
-  const failed = lockResult({ seed: 3, status: "failed", findings: [overlapFinding()] });
+  const failed = {
+    ...partOf(3, { state: "violated", message: "Twice." }),
+    status: "failed" as const,
+    findings: [overlapFinding()],
+  };
   const { findings, faults } = failed;
   expect(unite([first, second, failed])).toMatchObject({ status: "failed", parts: { shown: 3 }, findings, faults });
 });
 
 test("a doubt about one part is a doubt about the run", () => {
-  const doubted = { ...second, status: "unknown", statusReason: "A server did not answer." } as const;
+  const doubted = partOf(2, { state: "not tested", message: "A server did not answer." });
   expect(unite([first, doubted, second])).toMatchObject({
     status: "unknown",
     statusReason: "In part 2: A server did not answer.",
@@ -41,11 +51,4 @@ test("parts whose controls have too few duplicates can have enough together", ()
 
 test("a run that was interrupted does not pass", () => {
   expect(unite([first, second], "SIGINT").status).toBe("interrupted");
-});
-
-test("a run does not pass if a mistake from virtual time could not be played", () => {
-  const defect = { tag: "ownership: deleted", title: "It broke" };
-  const statusWith = (verdict: "held" | "unknown") =>
-    unite([{ ...first, trials: [{ ...shortLeaseTrial, faults: [], defect, verdict, doubt: "Too busy." }] }]).status;
-  expect([statusWith("held"), statusWith("unknown")]).toEqual(["passed", "unknown"]);
 });

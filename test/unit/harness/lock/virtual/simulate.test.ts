@@ -7,9 +7,16 @@ import { prepareThread } from "../../../../../harness/simulation/replace-globals
 
 // Every test file runs in a process of its own, so that this harms no other.
 await prepareThread();
-const { simulate } = await import("../../../../../harness/lock/virtual/simulate.ts");
+const { simulateRounds } = await import("../../../../../harness/lock/virtual/simulate.ts");
+const { judgeLock } = await import("../../../../../harness/lock/judge.ts");
 const { readFile } = await import("node:fs/promises");
 const { setTimeout: sleep } = await import("node:timers/promises");
+
+async function simulate(options: Parameters<typeof simulateRounds>[0]) {
+  const armRounds = await simulateRounds(options);
+  const { findings, limits, checkErrors: notJudged } = judgeLock({ plan: options.plan, armRounds });
+  return { armRounds, findings: [...findings, ...limits], notJudged };
+}
 
 async function workloads(lock: string): Promise<Workloads> {
   const { loadWorkload } = await import("../../../../fixtures/workloads/load-workload.ts");

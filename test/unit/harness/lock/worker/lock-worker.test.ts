@@ -3,7 +3,7 @@ import { Redis } from "ioredis";
 import { afterEach, expect, test, vi } from "vitest";
 import type { AcquireOutcome, Lock } from "../../../../../harness/contracts/lock-adapter.ts";
 import type { WorkerAssignment } from "../../../../../harness/lock/messages.ts";
-import { findKeyTemplates, markConnections, tryLock } from "../../../../../harness/lock/worker/lock-worker.ts";
+import { markConnections, tryLock } from "../../../../../harness/lock/worker/lock-worker.ts";
 import { armOf, planOf } from "../checks/hand-written.ts";
 
 const connect = Socket.prototype.connect;
@@ -112,15 +112,4 @@ test("a first acquire that is refused, or fails for another reason, is for the c
   await triedWith(async () => ({ outcome: "refused" }));
   await triedWith(async () => ({ outcome: "failed", error: new Error("The lock is busy.") }));
   await triedWith(async () => ({ outcome: "granted", token: "t1" }));
-});
-
-test("nobody listens to the commands of a server for a run without a trace: the server can be that of a user", async () => {
-  const port = await mirror();
-  const connected = vi.fn();
-  servers.at(-1)!.on("connection", connected);
-  const lock = { redisKeys: () => [], capabilities: { lease: "own" } } as unknown as Lock;
-  const lockNodes = [{ host: "127.0.0.1", port, db: 0 }];
-  const first = { ...assignment, lockNodes, worker: 1, incarnation: 1 };
-  expect(await findKeyTemplates(lock, { ...first, plan: planOf({ trace: undefined }) })).toEqual([]);
-  expect(connected).not.toHaveBeenCalled();
 });

@@ -1,10 +1,25 @@
-import type { HistoryEvent, TraceDetail } from "../../contracts/history.ts";
-import { groupBy, oncePerObject } from "../../core/collections.ts";
-import { faultWindows, reachesNode } from "../../history/fault-windows.ts";
-import type { RoundIndex } from "../../history/round-index.ts";
+import type { HistoryEvent, TraceDetail } from "../contracts/history.ts";
+import { groupBy, oncePerObject } from "../core/collections.ts";
+import { faultWindows, reachesNode } from "./fault-windows.ts";
+import { capabilitiesOf, type RoundIndex } from "./round-index.ts";
 
-/** How exactly the time of a command at a server is known, ns. */
-export const COMMAND_TIME_ERROR_NS = 50e6;
+/** How exactly the time of a command at a real server is known, ns. */
+const COMMAND_TIME_ERROR_NS = 50e6;
+
+/** True: each command has its true time, as in virtual time. */
+const isExact = oncePerObject((index: RoundIndex): boolean => capabilitiesOf(index).isSimulated);
+
+/** How far the time that `carriedOutNs` gives may be after the truth, ns. */
+export const timeErrorNs = (index: RoundIndex): number => (isExact(index) ? 0 : COMMAND_TIME_ERROR_NS);
+
+const originals = new WeakMap<HistoryEvent, HistoryEvent>();
+
+/** A copy of an event of the trace with more facts. It has the same times. */
+export function amended<Event extends HistoryEvent>(event: Event, facts: Partial<Event>): Event {
+  const copy = { ...event, ...facts };
+  originals.set(copy, originals.get(event) ?? event);
+  return copy;
+}
 
 /** If a command seems to be received later than this, ns, the server's clock may have jumped instead. */
 export const MAX_LATE_NS = 5e9;
@@ -15,9 +30,8 @@ export const MAX_LATE_NS = 5e9;
  */
 export const carriedOutNs = oncePerObject((index: RoundIndex): ((event: HistoryEvent) => number) => {
   const lateness = traceLateness(index);
-  // In virtual time no command is late, and the checks ask very often.
-  if ([...lateness.values()].every((lateNs) => lateNs === 0)) return ({ atNs }) => atNs;
-  return (event) => event.atNs - (lateness.get(event) ?? 0);
+  if (lateness.size === 0) return ({ atNs }) => atNs;
+  return (event) => event.atNs - (lateness.get(originals.get(event) ?? event) ?? 0);
 });
 
 /**
@@ -26,17 +40,8 @@ export const carriedOutNs = oncePerObject((index: RoundIndex): ((event: HistoryE
  */
 export const isTimeKnown = oncePerObject((index: RoundIndex): ((event: HistoryEvent) => boolean) => {
   const lateness = traceLateness(index);
-  return (event) => (lateness.get(event) ?? Number.POSITIVE_INFINITY) <= MAX_LATE_NS;
-});
-
-/** The longest delay with which a command or a poll of a server was received, ns. */
-export const worstLatenessNs = oncePerObject((index: RoundIndex): ((node: number) => number) => {
-  const worst = new Map<number, number>();
-  for (const [{ detail }, lateNs] of traceLateness(index)) {
-    const node = Number(detail?.node);
-    worst.set(node, Math.max(worst.get(node) ?? 0, lateNs));
-  }
-  return (node) => worst.get(node) ?? 0;
+  return (event) =>
+    isExact(index) || (lateness.get(originals.get(event) ?? event) ?? Number.POSITIVE_INFINITY) <= MAX_LATE_NS;
 });
 
 /**
@@ -47,6 +52,7 @@ export const worstLatenessNs = oncePerObject((index: RoundIndex): ((node: number
  */
 export const traceLateness = oncePerObject((index: RoundIndex): ReadonlyMap<HistoryEvent, number> => {
   const lateness = new Map<HistoryEvent, number>();
+  if (isExact(index)) return lateness;
   const commands = index.trace.filter(({ detail }) => typeof detail?.serverMs === "number");
   for (const own of groupBy(commands, ({ detail }) => String(detail?.node)).values()) {
     for (const stretch of splitAtClockSteps(index, own)) {

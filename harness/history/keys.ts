@@ -1,0 +1,360 @@
+import type { CommandDetail, TraceDetail } from "../contracts/history.ts";
+import type { Span } from "./fault-windows.ts";
+import { type KeyChange, keyChangeOf, type Write } from "./key-changes.ts";
+import { type CommandEvent, isCommand, isSameToken, type TraceEvent, wordsOf } from "./trace-events.ts";
+
+// The state of keys, from a command trace. A trace has the commands, but not their replies. So they are replayed:
+//
+//     0 ms  worker 1  SET k a NX PX 100   the key is absent: an entry of worker 1 begins
+//    50 ms  worker 2  SET k b NX PX 100   the key is present: nothing happens
+//   120 ms  worker 2  SET k b NX PX 100   the first entry has expired: one of worker 2 begins
+//   130 ms  worker 1  DEL k               the entry of worker 2 ends, by an unchecked command of worker 1
+//
+// Where the replay cannot be sure, the key is unknown until a command or a reading settles it. Nothing is guessed.
+
+/** A string, a field of a hash or a member of a set on one server, from the command that wrote it to its end. */
+export interface Entry extends Span {
+  node: number;
+  physicalKey: string;
+  type: Write["type"];
+  /** The field or the member. "" for a string. */
+  member: string;
+  value: string;
+  written: Change;
+  /** The later commands that wrote it again or set the TTL of its key. */
+  changes: Change[];
+  /** Absent, and `endNs` infinite: it was still there when the trace ended. `lost`: the server lost it. */
+  end?: { how: "deleted" | "replaced" | "expired" | "lost" | "unknown"; event?: TraceEvent | undefined; by?: Change };
+}
+
+/** A command that changed an entry. */
+export interface Change {
+  event: CommandEvent;
+  /** When the server ran it. */
+  atNs: number;
+  /** Undefined: a fault sent it, or the sender is not known. */
+  worker: number | undefined;
+  /** The time that the key had left afterwards. null: it has no TTL. */
+  ttlMs: number | null;
+  /** True: the command set this TTL. */
+  setsTtl: boolean;
+  /** True: it depends on what the key held, in one step: by a condition, in a script that read the key, or under WATCH. */
+  isChecked: boolean;
+}
+
+export interface KeyStates {
+  /** In the order in which they began. */
+  entries: Entry[];
+  /** The times in which the state of a key is not known. Without `physicalKey`: of all keys of the server. */
+  unknown: (Span & { node: number; physicalKey?: string })[];
+}
+
+/**
+ * Replays the trace of one or more servers.
+ * @param timeOf when the server ran a command, ns
+ */
+export function replayKeys(trace: readonly TraceEvent[], timeOf = (event: TraceEvent) => event.atNs): KeyStates {
+  const states: KeyStates = { entries: [], unknown: [] };
+  const servers = new Map<number, ServerReplay>();
+  for (const event of trace) {
+    const { node } = event.detail;
+    if (!servers.has(node)) servers.set(node, new ServerReplay(node, states));
+    servers.get(node)!.apply(event, timeOf(event));
+  }
+  for (const server of servers.values()) server.finish();
+  return states;
+}
+
+/** The last command up to a moment that wrote an entry or set its TTL. */
+export const lastChangeOf = ({ written, changes }: Entry, atNs = Number.POSITIVE_INFINITY): Change =>
+  changes.findLast((change) => change.atNs <= atNs) ?? written;
+
+/** When the key would expire after this change, ns. */
+export const expiryNsOf = ({ atNs, ttlMs }: Change): number => atNs + (ttlMs ?? Number.POSITIVE_INFINITY) * 1e6;
+
+interface Key {
+  physicalKey: string;
+  db: number;
+  entries: Map<string, Entry>;
+  /** By the clock of the server, which decides. */
+  expiresMs: number;
+  expiresNs: number;
+  /** Set while the state is not known. */
+  unknown?: Span | undefined;
+  /** The entries that expired last, until the server has given notice of it. */
+  unnoticed: Entry[];
+}
+
+/** A real server stamps a command a little after it ran. This close to an expiry, their order is not known, ms. */
+const UNSURE_MS = 5;
+
+class ServerReplay {
+  private readonly node: number;
+  private readonly states: KeyStates;
+  private readonly keys = new Map<string, Key>();
+  /** What the running script has read and written. A server runs one script at a time. */
+  private script: { read: string[]; written: Entry[] } = { read: [], written: [] };
+  /** The keys that each connection watches, and whether it has sent MULTI. */
+  private readonly watches = new Map<string, { keys: string[]; isInTransaction: boolean }>();
+  /** Until this time, a key that the trace has not shown yet may have been written in a gap. */
+  private unsureUntilNs = Number.NEGATIVE_INFINITY;
+  private longestTtlMs = 0;
+  private nowNs = 0;
+
+  constructor(node: number, states: KeyStates) {
+    this.node = node;
+    this.states = states;
+  }
+
+  apply(event: TraceEvent, atNs: number): void {
+    this.nowNs = atNs;
+    const { detail } = event;
+    if (isCommand(event)) this.run(event);
+    else if (detail.kind === "state") this.correct(event, detail);
+    else if (detail.kind === "gap") this.skip(detail);
+    else if (detail.kind === "unknown") this.forget(this.keyOf(detail), event);
+    else if (detail.kind === "evicted") this.forget(this.keyOf(detail), event, "lost");
+    else if (detail.kind === "expired") this.noteExpiry(this.keyOf(detail), event);
+  }
+
+  finish(): void {
+    for (const key of this.keys.values()) if (Number.isFinite(key.expiresNs)) this.expire(key, key.expiresNs);
+  }
+
+  private keyOf({ db = 0, physicalKey }: { db?: number; physicalKey: string }): Key {
+    const id = `${db} ${physicalKey}`;
+    let key = this.keys.get(id);
+    if (!key) {
+      const never = Number.POSITIVE_INFINITY;
+      key = { physicalKey, db, entries: new Map(), expiresMs: never, expiresNs: never, unnoticed: [] };
+      this.keys.set(id, key);
+      if (this.nowNs < this.unsureUntilNs) this.forget(key);
+    }
+    return key;
+  }
+
+  private run(event: CommandEvent): void {
+    const { detail } = event;
+    const change = keyChangeOf(detail);
+    this.followGuards(detail, change);
+    if (change.kind === "none" || change.kind === "read") return;
+    if (change.kind === "flush") {
+      for (const key of this.keys.values())
+        if (detail.command === "FLUSHALL" || key.db === (detail.db ?? 0)) this.clear(key, { how: "lost", event });
+      return;
+    }
+    const key = this.keyOf(detail);
+    const leftMs = key.expiresMs - detail.serverMs;
+    if (Math.abs(leftMs) <= UNSURE_MS && detail.timeErrorNs !== 0) {
+      this.expire(key, Math.min(key.expiresNs, this.nowNs));
+      this.forget(key);
+    } else if (leftMs < 0) this.expire(key, Math.min(key.expiresNs, this.nowNs));
+    if (key.unknown && !hasSureResult(change)) return;
+    if (key.unknown) this.settle(key);
+    this.change(key, change, event);
+  }
+
+  private followGuards({ client, command, args, physicalKey }: CommandDetail, { kind }: KeyChange): void {
+    if (client === "lua") {
+      if (kind === "read") this.script.read.push(physicalKey);
+      return;
+    }
+    this.script = { read: [], written: [] };
+    const watch = this.watches.get(client);
+    if (command === "WATCH")
+      this.watches.set(client, { keys: [...(watch?.keys ?? []), ...args], isInTransaction: false });
+    else if (command === "MULTI" && watch) watch.isInTransaction = true;
+    else if (command === "EXEC" || command === "DISCARD" || command === "UNWATCH") this.watches.delete(client);
+  }
+
+  private isGuarded({ client, physicalKey }: CommandDetail): boolean {
+    if (client === "lua") return this.script.read.includes(physicalKey);
+    const watch = this.watches.get(client);
+    return watch?.isInTransaction === true && watch.keys.includes(physicalKey);
+  }
+
+  /** The command as a change of this key. Call it when the key has its new TTL. */
+  private changeBy(event: CommandEvent, key: Key, { hasCondition = false, setsTtl = false } = {}): Change {
+    const { detail } = event;
+    const ttlMs = Number.isFinite(key.expiresMs) ? Math.round(key.expiresMs - detail.serverMs) : null;
+    const isChecked = hasCondition || this.isGuarded(detail);
+    return { event, atNs: this.nowNs, worker: detail.worker, ttlMs, setsTtl, isChecked };
+  }
+
+  private change(key: Key, change: KeyChange, event: CommandEvent): void {
+    const ending = (hasCondition: boolean) =>
+      ({ how: "deleted", event, by: this.changeBy(event, key, { hasCondition }) }) as const;
+    switch (change.kind) {
+      case "write":
+        this.write(key, change, event);
+        return;
+      case "delete":
+        if (change.ifValue === undefined || change.ifValue === key.entries.get("")?.value)
+          this.clear(key, ending(change.ifValue !== undefined));
+        return;
+      case "remove":
+        for (const entry of key.entries.values())
+          if (change.fits(entry.member, entry.value)) this.end(key, entry, ending(change.isByName));
+        if (key.entries.size === 0) this.clear(key, ending(false));
+        return;
+      case "expire": {
+        if (key.entries.size === 0 || !takesTtl(key, change, event.detail.serverMs)) return;
+        this.setTtl(key, change.ttlMs, event.detail.serverMs);
+        const by = this.changeBy(event, key, { hasCondition: change.onlyIf === "NX", setsTtl: true });
+        for (const entry of key.entries.values()) entry.changes.push(by);
+        if (change.ttlMs !== null && change.ttlMs <= 0) this.clear(key, { how: "deleted", event, by });
+        return;
+      }
+      case "rename":
+        // The trace has this command once for each of its keys.
+        if (key.physicalKey === change.to)
+          this.rename(this.keyOf({ ...event.detail, physicalKey: change.from }), key, change, event);
+        return;
+      default:
+        this.forget(key, event);
+    }
+  }
+
+  private write(key: Key, { type, members, onlyIf, ifValue, ttlMs }: Write, event: CommandEvent): void {
+    const { detail } = event;
+    for (const [member, value] of members) {
+      const found = key.entries.get(member);
+      if (onlyIf === (found ? "absent" : "present") || (ifValue !== undefined && ifValue !== found?.value)) continue;
+      if (ttlMs !== undefined) this.setTtl(key, ttlMs, detail.serverMs);
+      const hasCondition = onlyIf === "absent" || ifValue !== undefined;
+      const by = this.changeBy(event, key, { hasCondition, setsTtl: ttlMs !== undefined });
+      if (found && this.continues(found, value, by)) {
+        found.value = value;
+        found.changes.push(by);
+        continue;
+      }
+      if (found) this.end(key, found, { how: "replaced", event, by });
+      this.script.written.push(this.begin(key, { type, member, value }, by));
+    }
+  }
+
+  /** True if a write keeps the entry: it has the same value, or its writer changes it and names the old value, as in a renewal of `token:expiry`. */
+  private continues(entry: Entry, value: string, { worker, isChecked, event }: Change): boolean {
+    if (entry.type === "set" || entry.value === value || this.script.written.includes(entry)) return true;
+    if (worker !== entry.written.worker || !isChecked) return false;
+    return entry.type === "hash" || wordsOf(event.detail).some((word) => isSameToken(word, entry.value));
+  }
+
+  private begin(key: Key, { type, member, value }: Pick<Entry, "type" | "member" | "value">, written: Change): Entry {
+    const { node, nowNs: startNs } = this;
+    const endNs = Number.POSITIVE_INFINITY;
+    const entry = { node, physicalKey: key.physicalKey, type, member, value, written, changes: [], startNs, endNs };
+    key.entries.set(member, entry);
+    this.states.entries.push(entry);
+    return entry;
+  }
+
+  private rename(from: Key, to: Key, { onlyIf }: { onlyIf: string }, event: CommandEvent): void {
+    // Without its source the command fails, unless the trace lacks that key.
+    if (from.entries.size === 0) {
+      this.forget(to, event);
+      return;
+    }
+    const moved = [...from.entries.values()];
+    if (onlyIf === "absent" && to.entries.size > 0) return;
+    const { expiresMs, expiresNs } = from;
+    const by = this.changeBy(event, from, { hasCondition: onlyIf === "absent", setsTtl: true });
+    this.clear(from, { how: "deleted", event, by });
+    this.clear(to, { how: "replaced", event, by });
+    Object.assign(to, { expiresMs, expiresNs });
+    for (const entry of moved) this.begin(to, entry, by);
+  }
+
+  private setTtl(key: Key, ttlMs: number | null, serverMs: number): void {
+    key.expiresMs = serverMs + (ttlMs ?? Number.POSITIVE_INFINITY);
+    key.expiresNs = this.nowNs + (ttlMs ?? Number.POSITIVE_INFINITY) * 1e6;
+    this.longestTtlMs = Math.max(this.longestTtlMs, ttlMs ?? 0);
+  }
+
+  private end(key: Key, entry: Entry, end: NonNullable<Entry["end"]>, atNs = this.nowNs): void {
+    entry.end = { ...end };
+    entry.endNs = Math.max(entry.startNs, atNs);
+    key.entries.delete(entry.member);
+  }
+
+  private clear(key: Key, end: NonNullable<Entry["end"]>, atNs = this.nowNs): void {
+    for (const entry of key.entries.values()) this.end(key, entry, end, atNs);
+    this.setTtl(key, null, 0);
+  }
+
+  private expire(key: Key, atNs: number, event?: TraceEvent): void {
+    key.unnoticed = event ? [] : [...key.entries.values()];
+    const notice = key.entries.values().next().value?.end?.event;
+    this.clear(key, { how: "expired", event: event ?? notice }, atNs);
+  }
+
+  /** Notices come on another connection than the commands, and may overtake them. So a notice ends no entry. */
+  private noteExpiry(key: Key, event: TraceEvent): void {
+    const isDue = key.expiresNs <= this.nowNs + UNSURE_MS * 1e6;
+    const noticed = isDue ? [...key.entries.values()] : key.unnoticed;
+    key.unnoticed = [];
+    for (const entry of noticed) entry.end = { how: "expired", event };
+    if (noticed.length === 0 && key.entries.size > 0) this.forget(key, event);
+  }
+
+  private forget(key: Key, event?: TraceEvent, how: "unknown" | "lost" = "unknown"): void {
+    if (key.expiresNs < this.nowNs) this.expire(key, key.expiresNs);
+    this.clear(key, { how, event });
+    if (key.unknown) return;
+    const unknown = {
+      node: this.node,
+      physicalKey: key.physicalKey,
+      startNs: this.nowNs,
+      endNs: Number.POSITIVE_INFINITY,
+    };
+    this.states.unknown.push(unknown);
+    key.unknown = unknown;
+  }
+
+  private settle(key: Key): void {
+    key.unknown!.endNs = this.nowNs;
+    key.unknown = undefined;
+  }
+
+  /** A reading of the key that disagrees with the replay is right. */
+  private correct(event: TraceEvent, reading: Extract<TraceDetail, { kind: "state" }>): void {
+    const { serverMs, value, pttlMs } = reading;
+    // An old reading without a time may have overtaken commands.
+    if (serverMs === undefined) return;
+    const key = this.keyOf(reading);
+    if (value === null) {
+      if (key.unknown) this.settle(key);
+      else if (key.expiresMs - serverMs > UNSURE_MS) this.clear(key, { how: "lost", event });
+      else
+        this.expire(key, Math.min(key.expiresNs, this.nowNs), key.entries.values().next().value?.end?.event ?? event);
+    } else if (key.entries.get("")?.value !== value) this.forget(key, event);
+    else if (Math.abs(key.expiresMs - serverMs - pttlMs) > UNSURE_MS)
+      this.setTtl(key, pttlMs < 0 ? null : pttlMs, serverMs);
+  }
+
+  /** Any key may have come or gone while the server was not traced. */
+  private skip({ forNs }: { forNs: number }): void {
+    const endNs = this.nowNs;
+    this.nowNs -= forNs;
+    this.states.unknown.push({ node: this.node, startNs: this.nowNs, endNs });
+    for (const key of this.keys.values()) this.forget(key);
+    this.unsureUntilNs = endNs + this.longestTtlMs * 1e6;
+    this.nowNs = endNs;
+  }
+}
+
+/** True if the key is in one state after the command, whatever it held before. */
+function hasSureResult(change: KeyChange): boolean {
+  if (change.kind === "delete") return change.ifValue === undefined;
+  return change.kind === "write" && change.type === "string" && change.onlyIf === "any" && change.ttlMs !== undefined;
+}
+
+function takesTtl(
+  { expiresMs }: Key,
+  { ttlMs, onlyIf }: Extract<KeyChange, { kind: "expire" }>,
+  nowMs: number,
+): boolean {
+  const wantedMs = nowMs + (ttlMs ?? Number.POSITIVE_INFINITY);
+  if (onlyIf === "NX" || onlyIf === "XX") return Number.isFinite(expiresMs) === (onlyIf === "XX");
+  return onlyIf === "GT" ? wantedMs > expiresMs : onlyIf === "LT" ? wantedMs < expiresMs : true;
+}

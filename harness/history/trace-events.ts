@@ -1,0 +1,36 @@
+import type { CommandDetail, HistoryEvent, TraceDetail } from "../contracts/history.ts";
+
+/** The events of a command trace, told apart by `detail.kind`. */
+export type TraceEvent = Omit<HistoryEvent, "op" | "detail"> & { op: "trace"; detail: TraceDetail };
+export type CommandEvent = TraceEvent & { detail: CommandDetail };
+
+export const isCommand = (event: HistoryEvent): event is CommandEvent => event.detail?.kind === "command";
+
+/** True for a command that a worker sent itself: not one that its script called, and not one of a fault. */
+export const isRequest = (event: HistoryEvent): event is CommandEvent =>
+  isCommand(event) && event.detail.client !== "lua" && event.detail.client !== "fault";
+
+/** The arguments of a command and of the script that called it, without the key. A token is one of these. */
+export function wordsOf({ command, args, scriptArgs = [], physicalKey }: CommandDetail): string[] {
+  const own = /^(EVAL|FCALL)/.test(command) ? args.slice(2) : args;
+  return [...own, ...scriptArgs].filter((word) => word !== physicalKey);
+}
+
+/** A shorter text may equal another one by chance. */
+const MIN_TOKEN_LENGTH = 8;
+
+/** True if two texts name the same holder: they are equal, or a value such as `token:expiry` or JSON contains the token. */
+export function isSameToken(one: string, other: string): boolean {
+  if (one === other) return true;
+  const [long, short] = one.length > other.length ? [one, other] : [other, one];
+  return short.length >= MIN_TOKEN_LENGTH && !/^\d+$/.test(short) && containsWord(long, short);
+}
+
+/** True if the text has the word, and not only as a part of a longer one: `lock:k1` has `k1`, and `lock:k10` has not. */
+export function containsWord(text: string, word: string): boolean {
+  const splitsWord = (at: number) => at > 0 && /^[a-z0-9]{2}$/i.test(text.slice(at - 1, at + 1));
+  for (let at = text.indexOf(word); at >= 0; at = text.indexOf(word, at + 1)) {
+    if (!splitsWord(at) && !splitsWord(at + word.length)) return true;
+  }
+  return false;
+}

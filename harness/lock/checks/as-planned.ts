@@ -1,0 +1,90 @@
+import type { ArmRound } from "../../contracts/check.ts";
+import type { LockPlan } from "../../contracts/lock-plan.ts";
+import type { Scenario } from "../../contracts/scenario.ts";
+import { machineDelayMs } from "../../history/fault-windows.ts";
+import { indexRound } from "../../history/round-index.ts";
+import { traceLateness } from "../../history/trace-times.ts";
+
+// A scenario is planned to the millisecond. These functions say why a run of it was another one.
+
+/** What the scenario needs and did not get, and why. Undefined: everything happened. */
+export function unreached(
+  { reach }: Pick<Scenario, "reach">,
+  armRounds: readonly ArmRound[],
+  plan: LockPlan,
+): string | undefined {
+  const missed = reach.filter((condition) => !armRounds.some((round) => condition.reached(round, plan)));
+  if (missed.length === 0) return undefined;
+  const why = whyTooLate(armRounds, plan) ?? missed[0]!.usualReason;
+  const needed = missed.map(({ name }) => name).join("; ");
+  return `This had to happen, and did not: ${needed}.${why === undefined ? "" : ` ${why}`}`;
+}
+
+/** If a job or a fault comes later than this, ms, the cell is not the one that was planned. */
+export const LATE_MS = 150;
+
+/** Why the run was not the planned one: a fault failed, or it was cut short. Undefined: it ran as planned. */
+export function whyNotAsPlanned(armRounds: readonly ArmRound[]): string | undefined {
+  const events = armRounds.flatMap((round) => round.events);
+  const failed = events.find(({ op, error }) => op === "fault" && error !== undefined);
+  if (failed) return `The fault ${String(failed.detail?.name)} could not be injected or healed: ${failed.error}.`;
+  const silent = events.find(({ op, outcome }) => op === "round" && outcome === "no-answer");
+  if (silent) return `After everything was healed, ${String(silent.detail?.error)}.`;
+  if (!events.some(({ op, outcome }) => op === "round" && outcome === "healed")) return "It was cut short.";
+  return undefined;
+}
+
+/** Why findings that depend on times do not count: the machine was too busy. Undefined: it was not. */
+export function whyTooLate(armRounds: readonly ArmRound[], plan: LockPlan): string | undefined {
+  return lateStart(armRounds, plan) ?? lateTrace(armRounds) ?? starvedWorker(armRounds, plan);
+}
+
+/** Shorter delays also happen on a quiet machine, ms. */
+const USUAL_DELAY_MS = 50;
+
+/**
+ * Finds a worker whose wait for a processor used up much of a lease or of a command's time limit. Waits that a fault
+ * caused do not count.
+ */
+function starvedWorker(armRounds: readonly ArmRound[], { ttlMs, commandTimeoutMs }: LockPlan): string | undefined {
+  const limitMs = Math.max(USUAL_DELAY_MS, Math.min(ttlMs / 5, (commandTimeoutMs ?? Number.POSITIVE_INFINITY) / 2));
+  for (const index of armRounds.map(indexRound)) {
+    for (const sample of index.samples) {
+      const delayMs = machineDelayMs(index, sample);
+      if (delayMs <= limitMs) continue;
+      return `The machine was too busy: worker ${sample.worker} had to wait ${Math.round(delayMs)} ms for a processor.`;
+    }
+  }
+  return undefined;
+}
+
+/** If the trace was read later than this, ms, the times in it are in doubt. */
+const LATE_TRACE_MS = 250;
+
+function lateTrace(armRounds: readonly ArmRound[]): string | undefined {
+  let worstNs = 0;
+  for (const round of armRounds) {
+    for (const lateNs of traceLateness(indexRound(round)).values()) worstNs = Math.max(worstNs, lateNs);
+  }
+  if (worstNs <= LATE_TRACE_MS * 1e6) return undefined;
+  return `The machine was too busy: the trace of the servers was read up to ${Math.round(worstNs / 1e6)} ms late.`;
+}
+
+function lateStart(armRounds: readonly ArmRound[], { roundMs }: LockPlan): string | undefined {
+  let worst: { what: string; byMs: number } | undefined;
+  for (const { events } of armRounds) {
+    const loadStartNs = events.find(({ op, outcome }) => op === "round" && outcome === "load-start")?.atNs ?? 0;
+    for (const { op, phase, job, atNs, detail } of events) {
+      let plannedNs: number | undefined;
+      if (op === "arrive" && phase === "invoke") plannedNs = Number(detail?.plannedAtNs);
+      const at = detail?.plannedAtMs;
+      const timed = op === "fault" && detail?.action === "inject" && typeof at === "number" && at > 0 && at < roundMs;
+      if (timed) plannedNs = loadStartNs + Number(at) * 1e6;
+      if (plannedNs === undefined) continue;
+      const byMs = (atNs - plannedNs) / 1e6;
+      const what = timed ? `the fault ${String(detail?.name)}` : `the job ${job}`;
+      if (byMs > LATE_MS && byMs > (worst?.byMs ?? 0)) worst = { what, byMs };
+    }
+  }
+  return worst && `The machine was too busy: ${worst.what} came ${Math.round(worst.byMs)} ms late.`;
+}

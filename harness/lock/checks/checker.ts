@@ -1,0 +1,116 @@
+import type { Diagnosis, Evidence, FindingClass, Limit } from "../../contracts/check.ts";
+import { commandText, type HistoryEvent } from "../../contracts/history.ts";
+import { duration } from "../../core/words.ts";
+import { keyChangeOf } from "../../history/key-changes.ts";
+import type { Execution } from "../../history/round-index.ts";
+import { type CommandEvent, isRequest } from "../../history/trace-events.ts";
+import type { LockRound } from "./round.ts";
+
+/** Decides one property of a lock from the facts of a round. */
+export interface Checker {
+  property: string;
+  /** When the property is violated. One sentence, without a full stop. */
+  violatedWhen: string;
+  /** What it reports, by tag: `ownership: deleted`. */
+  classes: Readonly<Record<string, FindingClass>>;
+  /** How often the round put the property to the test. A text says why the lock or the plan leaves it out, in a few words. */
+  tested(round: LockRound): number | string;
+  /** What `tested` counts, in the plural. */
+  unit: string;
+  /** Why a round may not have tested it, and what to change. */
+  whyNotTested(round: LockRound): string;
+  cases(round: LockRound): Case[];
+  /** What may have violated the property, although the events do not tell. */
+  doubts?(round: LockRound): string[];
+}
+
+/** One thing that went wrong, or looks wrong. All cases of a class become one finding. */
+export interface Case {
+  tag: string;
+  /** When it happened, ns. */
+  atNs: number;
+  /** The executions that took part. Cases are connected by them. */
+  executions: readonly Execution[];
+  /** The finding shows the case with the greatest weight. Default: 0. */
+  weight?: number;
+  /** What happened, as sentences. Only facts. */
+  message(): string;
+  notes(): readonly Note[];
+  /** What no lock can prevent here. The judge decides whether it is an excuse. */
+  limit?: Limit | undefined;
+  /** Overrides `suspicion` of the class. */
+  isHarmless?: boolean | undefined;
+  /** Overrides what the class says of the cause. */
+  diagnosis?: (() => Diagnosis | undefined) | undefined;
+}
+
+/** An event of the evidence, with what it shows. */
+export type Note = readonly [
+  event: HistoryEvent | undefined,
+  note: string,
+  ends?: Pick<Evidence, "promiseEndsAtNs" | "holdEndsAtNs">,
+];
+
+/** Beside its noted events, evidence has at most this many commands: the last ones. */
+const MAX_COMMANDS = 12;
+
+/** The noted events of a case, and between them the commands of the workers that took part, in the order of time. */
+export function evidenceOf(round: LockRound, { notes, executions }: Case): Evidence[] {
+  const noted = new Map<HistoryEvent, Evidence>();
+  for (const [event, note, ends] of notes()) {
+    if (!event) continue;
+    const before = noted.get(event);
+    noted.set(event, { ...(before ?? event), note: before ? `${before.note}; ${note}` : note, ...ends });
+  }
+  const times = [...noted.keys()].filter(({ op }) => op !== "witness" && op !== "round").map(({ atNs }) => atNs);
+  const commands = round
+    .commandsOn(executions[0]?.key ?? "\n", { startNs: Math.min(...times), endNs: Math.max(...times) })
+    .filter((event) => !noted.has(event) && executions.some(({ worker }) => worker === event.detail.worker))
+    // Of a script, the call and what it changed.
+    .filter(({ detail }) => detail.client !== "lua" || keyChangeOf(detail).kind !== "read")
+    .slice(-MAX_COMMANDS);
+  // A command of a real server is recorded when the trace is read, which may be after the reply.
+  const timeOf = (event: HistoryEvent) => (event.op === "trace" ? round.timeOf(event as CommandEvent) : event.atNs);
+  return [...commands, ...noted.keys()]
+    .map((event) => ({ ...(noted.get(event) ?? event), atNs: Math.round(timeOf(event)) }))
+    .sort((a, b) => a.atNs - b.atNs);
+}
+
+export function worker(event: { worker: number; incarnation?: number }): string {
+  return (event.incarnation ?? 1) > 1
+    ? `worker ${event.worker} (process ${event.incarnation})`
+    : `worker ${event.worker}`;
+}
+
+/** A command as text, with the lock's name for its key: `DEL k1 in a script`. */
+export function commandOf({ key, detail: { command, args, physicalKey, client } }: CommandEvent): string {
+  const named = args.map((arg) => (arg === physicalKey ? (key ?? arg) : arg));
+  return `${commandText({ command, args: named, physicalKey: key ?? physicalKey })}${client === "lua" ? " in a script" : ""}`;
+}
+
+export const durationOfMs = (ms: number): string => duration(ms * 1e6);
+
+export const proven = (cause: string, fix?: string): Diagnosis => ({ cause, certainty: "proven", fix });
+export const likely = (cause: string, fix?: string): Diagnosis => ({ cause, certainty: "likely", fix });
+
+/** The number of holds whose key the trace shows, for the properties that need the keys. */
+export function holdsWithKeys(round: LockRound): number | string {
+  const { decides, usesRedis } = round.capabilities;
+  if (!decides || !usesRedis) return "the lock has no keys of its own";
+  if (!round.plan.trace && round.trace.length === 0) return "no command trace";
+  return round.holds.filter((hold) => round.entriesOf(hold).some(({ end }) => end?.how !== "unknown")).length;
+}
+
+export function whyNoKeys({ holds, trace }: LockRound): string {
+  if (holds.length === 0) return NEVER_GRANTED;
+  if (!trace.some(isRequest))
+    return "No command of the lock was recorded. The lock must use the servers in `context.nodes`. Behind TLS or Toxiproxy, commands cannot be read: use `--trace on`, which uses MONITOR.";
+  const unread = trace.find(
+    (event) =>
+      event.detail.kind === "command" && event.key && ["unknown", "count"].includes(keyChangeOf(event.detail).kind),
+  );
+  const example = unread ? ` The lock sends ${(unread as CommandEvent).detail.command}.` : "";
+  return `It is not known which key stands for a hold. Holdfast follows strings, hashes, sets and sorted sets that a call of acquire writes.${example}`;
+}
+
+export const NEVER_GRANTED = "The lock was never granted.";

@@ -1,0 +1,166 @@
+import type { HistoryEvent } from "../../contracts/history.ts";
+import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { duration } from "../../core/words.ts";
+import {
+  coveredNs,
+  endOfRoundNs,
+  interruptedNs,
+  interruptionsDuring,
+  machineWaitNs,
+  reachesWorker,
+  type Span,
+} from "../../history/fault-windows.ts";
+import type { RoundIndex } from "../../history/round-index.ts";
+import type { Case } from "./checker.ts";
+import type { LockRound } from "./round.ts";
+
+/** Finds workers that took no job for a long time, although jobs waited and the worker had room for them. */
+export function wedgedWorkers({ index, plan, allowedWaitNs }: LockRound): Case[] {
+  return idleStretches(index, plan).flatMap((idle): Case[] => {
+    const lengthNs = idle.endNs - idle.startNs;
+    if (lengthNs <= allowedWaitNs) return [];
+    const excusedNs = interruptedNs(index, idle, idle.worker) + STEPS_TO_TAKE_A_JOB * machineWaitNs(index, idle);
+    if (lengthNs <= allowedWaitNs + excusedNs) return [];
+    return [
+      {
+        tag: "liveness: wedged worker",
+        atNs: idle.endNs,
+        executions: [],
+        weight: lengthNs,
+        message: () =>
+          `Worker ${idle.worker} took no job for ${duration(lengthNs)} while jobs waited and it had room for more.`,
+        notes: () => [
+          [idle.last, `the last that worker ${idle.worker} is known to have done before`],
+          [index.arrivals.get(idle.waitingJob)?.end, `${idle.waitingJob} waits in the queue`],
+          [idle.next, "the stretch ends"],
+        ],
+      },
+    ];
+  });
+}
+
+/**
+ * To take a job, a worker needs a processor core several times: to ask the queue, to read the answer, to call acquire, to
+ * write this down.
+ */
+const STEPS_TO_TAKE_A_JOB = 4;
+
+interface IdleStretch extends Span {
+  worker: number;
+  /** A job that waited during this time. */
+  waitingJob: string;
+  last: HistoryEvent | undefined;
+  next: HistoryEvent | undefined;
+}
+
+/** An event that changes which jobs wait, or which workers have room for a job. */
+type LoadChange = { atNs: number } & (
+  | { kind: "arrived"; job: string }
+  | { kind: "delivered"; worker: number; job: string | undefined; event: HistoryEvent }
+  | { kind: "concluded" | "ready" | "gone"; worker: number; event: HistoryEvent }
+);
+
+interface WorkerState {
+  alive: boolean;
+  open: number;
+  idleSinceNs?: number | undefined;
+  last?: HistoryEvent;
+}
+
+function idleStretches(index: RoundIndex, plan: LockPlan): IdleStretch[] {
+  const { concurrency } = plan;
+  const stretches: IdleStretch[] = [];
+  const workers = new Map<number, WorkerState>();
+  const waiting = new Set<string>();
+  const taken = new Set<string>();
+  let waitingSinceNs = 0;
+
+  const end = (worker: number, state: WorkerState, endNs: number, next?: HistoryEvent) => {
+    const [waitingJob] = waiting;
+    const startNs = Math.max(state.idleSinceNs ?? endNs, waitingSinceNs);
+    if (waitingJob !== undefined && endNs > startNs) {
+      stretches.push({ startNs, endNs, worker, waitingJob, last: state.last, next });
+    }
+  };
+  for (const change of loadChangesOf(index, plan)) {
+    const { atNs } = change;
+    if (change.kind === "arrived") {
+      // A worker may get the job before the queue has confirmed it to the producer.
+      if (taken.has(change.job)) continue;
+      if (waiting.size === 0) waitingSinceNs = atNs;
+      waiting.add(change.job);
+      continue;
+    }
+    const state = workers.get(change.worker) ?? { alive: false, open: 0 };
+    workers.set(change.worker, state);
+    end(change.worker, state, atNs, change.event);
+    if (change.kind === "delivered" && change.job !== undefined) taken.add(change.job);
+    if (change.kind === "delivered" && change.job !== undefined && waiting.has(change.job)) {
+      // The last waiting job is taken. So the idle stretches of the other workers end here.
+      if (waiting.size === 1) for (const [other, its] of workers) if (its !== state) end(other, its, atNs);
+      waiting.delete(change.job);
+    }
+    if (change.kind === "delivered") state.open += 1;
+    if (change.kind === "concluded") state.open -= 1;
+    if (change.kind === "ready" || change.kind === "gone") [state.alive, state.open] = [change.kind === "ready", 0];
+    state.idleSinceNs = state.alive && state.open < concurrency ? atNs : undefined;
+    state.last = change.event;
+  }
+  for (const [worker, state] of workers) end(worker, state, endOfRoundNs(index));
+  return stretches;
+}
+
+function loadChangesOf(index: RoundIndex, plan: LockPlan): LoadChange[] {
+  const changes: LoadChange[] = [];
+  for (const { job, sinceNs } of jobsInTheQueue(index, plan)) changes.push({ atNs: sinceNs, kind: "arrived", job });
+  for (const { deliver, job, worker, last, acquires, releases } of index.executions.values()) {
+    if (!deliver) continue;
+    changes.push({ atNs: deliver.atNs, kind: "delivered", worker, job, event: deliver });
+    // An execution that still waits for an answer, or has the lock, counts as running until the end.
+    const isAtWork = releases.length === 0 && acquires.some(({ end }) => end?.phase === "ok");
+    if (last.phase !== "invoke" && !isAtWork) changes.push({ atNs: last.atNs, kind: "concluded", worker, event: last });
+  }
+  for (const { worker, ready, stopping, ended } of index.incarnations.values()) {
+    const gone = stopping ?? ended;
+    if (ready) changes.push({ atNs: ready.atNs, kind: "ready", worker, event: ready });
+    if (gone) changes.push({ atNs: gone.atNs, kind: "gone", worker, event: gone });
+  }
+  return changes.sort((a, b) => a.atNs - b.atNs);
+}
+
+/** A job that lay in the queue, for any worker to take, from this time to its first delivery. */
+interface QueuedJob {
+  job: string;
+  sinceNs: number;
+}
+
+/**
+ * The jobs that any worker could surely have taken. A queue gives a job to one worker, and hides it from the others
+ * until the visibility timeout. The history only shows this if the worker records it. So these jobs are left out:
+ * - a job whose first recorded delivery is not its first one: the first worker ended before it could record it;
+ * - a job whose first worker was held up by a fault meanwhile: it may have had the job all the time.
+ *
+ * A job without any recorded delivery may be hidden, too, but only until the visibility timeout.
+ */
+function jobsInTheQueue(index: RoundIndex, { visibilityMs }: LockPlan): QueuedJob[] {
+  const first = firstDeliveries(index);
+  return [...index.arrivals].flatMap(([job, { end }]): QueuedJob[] => {
+    if (end?.phase !== "ok") return [];
+    const delivery = first.get(job);
+    if (!delivery) return [{ job, sinceNs: end.atNs + visibilityMs * 1e6 }];
+    if ((delivery.attempt ?? 1) > 1 || delivery.outcome === "redelivered") return [];
+    const wait = { startNs: end.atNs, endNs: delivery.atNs };
+    const held = interruptionsDuring(index)(wait).filter((window) => reachesWorker(window, delivery.worker));
+    return coveredNs(wait, held) > 0 ? [] : [{ job, sinceNs: end.atNs }];
+  });
+}
+
+function firstDeliveries(index: RoundIndex): Map<string, HistoryEvent> {
+  const first = new Map<string, HistoryEvent>();
+  for (const { job, deliver } of index.executions.values()) {
+    if (job === undefined || !deliver) continue;
+    const known = first.get(job);
+    if (!known || deliver.atNs < known.atNs) first.set(job, deliver);
+  }
+  return first;
+}

@@ -1,0 +1,136 @@
+import type { HistoryEvent, WitnessDetail } from "../../contracts/history.ts";
+import { oncePerObject } from "../../core/collections.ts";
+import { faultWindows, isInterruption } from "../../history/fault-windows.ts";
+import { type Execution, isPlainRefusal, isUnsuccessful, type RoundIndex } from "../../history/round-index.ts";
+import { effectsByJob } from "./effects.ts";
+import { holdsOf } from "./holds.ts";
+import type { LockRound } from "./round.ts";
+import { takenTimesOf } from "./taken-times.ts";
+
+/** What happened to the jobs of a round. */
+interface JobFates {
+  /** The queue confirmed them, or they were executed. */
+  offered: ReadonlySet<string>;
+  executed: ReadonlySet<string>;
+  /** Acknowledged without being executed, as `--on-skip drop` says. */
+  dropped: ReadonlySet<string>;
+  /** Neither executed nor dropped at the end of the round. Empty for a round that was cut short. */
+  lost: ReadonlySet<string>;
+  /**
+   * Jobs that were not executed because another job held the key at their last try, with the time of that try, ns. They
+   * might have been executed in a longer round.
+   */
+  waiting: ReadonlyMap<string, number>;
+  /** Jobs that got no answer from the lock, because the workers were busy with other jobs until the end of the round. */
+  queued: ReadonlySet<string>;
+}
+
+/** A lost update: a write replaced another one that its writer had not read. */
+interface LostUpdate {
+  /** The write that was lost, and the one that replaced it. */
+  lost: HistoryEvent;
+  by: HistoryEvent;
+}
+
+export const jobFates = oncePerObject((round: LockRound): JobFates => {
+  const { index } = round;
+  const executed = new Set(effectsByJob(index).keys());
+  const confirmed = [...index.arrivals].filter(([, { end }]) => end?.phase === "ok").map(([job]) => job);
+  const offered = new Set([...confirmed, ...executed]);
+  const dropped = new Set<string>();
+  for (const { job, skips } of index.executions.values()) {
+    if (job === undefined || executed.has(job)) continue;
+    if (skips.some(({ outcome }) => outcome === "dropped")) dropped.add(job);
+  }
+  for (const job of dropped) offered.add(job);
+  const cameToItsEnd = index.milestones.has("drained") || index.milestones.has("gave-up");
+  const open = cameToItsEnd ? [...offered].filter((job) => !executed.has(job) && !dropped.has(job)) : [];
+  const waiting = open.length > 0 && !neverWorked(index) ? keptOut(round) : new Map<string, number>();
+  const queued = open.length > 0 && isBusyToTheEnd(round) ? neverAnswered(index, open) : new Set<string>();
+  return {
+    offered,
+    executed,
+    dropped,
+    queued,
+    lost: new Set(open.filter((job) => !waiting.has(job) && !queued.has(job))),
+    waiting: new Map([...waiting].filter(([job]) => open.includes(job))),
+  };
+});
+
+/** True if nobody ever got the lock, and the acquires threw even before any fault. Then no job can have waited for a holder. */
+function neverWorked(index: RoundIndex): boolean {
+  if (holdsOf(index).length > 0) return false;
+  const firstFaultNs = Math.min(
+    ...faultWindows(index)
+      .filter(isInterruption)
+      .map(({ startNs }) => startNs),
+  );
+  const calls = [...index.executions.values()].flatMap(({ acquires }) => acquires);
+  // A call that a fault met may have taken the key. So all calls before the fault must have ended before it.
+  const early = calls.filter(({ invoke }) => invoke && invoke.atNs < firstFaultNs);
+  return early.length > 0 && early.every(({ end }) => end?.error !== undefined && end.atNs < firstFaultNs);
+}
+
+/** Was anybody still at work when the round had to end? */
+function isBusyToTheEnd({ index, allowedWaitNs }: LockRound): boolean {
+  const endNs = index.milestones.get("gave-up")?.atNs;
+  if (endNs === undefined) return false;
+  return [...index.executions.values()].some(({ last }) => last.atNs >= endNs - allowedWaitNs);
+}
+
+/** Jobs that were never delivered, or whose worker ended while it waited for the lock. */
+function neverAnswered(index: RoundIndex, open: readonly string[]): Set<string> {
+  const answered = new Set(
+    [...index.executions.values()]
+      .filter(({ acquires, acks, skips }) => acquires.some(({ end }) => end) || acks.length + skips.length > 0)
+      .map(({ job }) => job),
+  );
+  return new Set(open.filter((job) => !answered.has(job)));
+}
+
+/** A call of acquire, from its beginning to its answer. */
+interface Try {
+  key: string;
+  atNs: number;
+  endNs: number;
+  execution: Execution;
+}
+
+/** The jobs whose last try was refused while another job may have had the key, with the time of that try. */
+function keptOut(round: LockRound): Map<string, number> {
+  const { index } = round;
+  const { tellsLoss } = round.capabilities;
+  const lastTries = new Map<string, Try & { refused: boolean }>();
+  for (const execution of index.executions.values()) {
+    const { job, key, acquires } = execution;
+    const last = acquires.at(-1);
+    if (job === undefined || key === undefined || !last?.invoke) continue;
+    const { atNs } = last.invoke;
+    // A function such as withLock may throw when it is refused.
+    const refused = tellsLoss ? isPlainRefusal(last) : isUnsuccessful(last);
+    if (atNs >= (lastTries.get(job)?.atNs ?? 0))
+      lastTries.set(job, { key, atNs, endNs: last.end?.atNs ?? atNs, refused, execution });
+  }
+  // The holder may be an earlier try of the same job, whose worker has died.
+  // A worker that asked a moment later may have got the key before the answer to this try.
+  const isHeld = ({ key, atNs, endNs, execution }: Try) =>
+    takenTimesOf(round)(key).some(
+      (taken) => taken.execution !== execution && taken.startNs <= endNs && atNs < taken.endNs,
+    );
+  return new Map([...lastTries].flatMap(([job, last]) => (last.refused && isHeld(last) ? [[job, last.atNs]] : [])));
+}
+
+/** Finds writes that replaced a newer version than the one that their writer had read. */
+export function lostUpdatesOf(index: RoundIndex): LostUpdate[] {
+  const found: LostUpdate[] = [];
+  const latest = new Map<string, HistoryEvent>();
+  for (const entry of index.witness) {
+    const { document, version, readVersion }: WitnessDetail = entry.detail ?? {};
+    if (typeof document !== "string" || entry.outcome === "fenced") continue;
+    const before = latest.get(document);
+    const stale = typeof version === "number" && typeof readVersion === "number" && readVersion < version - 1;
+    if (before && stale) found.push({ lost: before, by: entry });
+    latest.set(document, entry);
+  }
+  return found;
+}

@@ -1,0 +1,250 @@
+import type { HistoryEvent, WitnessDetail } from "../../contracts/history.ts";
+import { greatest } from "../../core/collections.ts";
+import { count, duration } from "../../core/words.ts";
+import { faultWindows } from "../../history/fault-windows.ts";
+import type { Execution } from "../../history/round-index.ts";
+import { type Case, type Checker, likely, type Note, proven, worker } from "./checker.ts";
+import { type Duplicate, duplicatesOf, redeliveryCause } from "./duplicates.ts";
+import { type ExecutionEffect, effectsByJob } from "./effects.ts";
+import { overlapsOf } from "./exclusion.ts";
+import { jobFates, lostUpdatesOf } from "./job-fates.ts";
+import type { LockRound } from "./round.ts";
+
+const AFTER_TWO_HOLDERS = ["exclusion", "fencing: token out of order", "fencing: token went backwards"];
+
+export const jobs: Checker = {
+  property: "jobs",
+  violatedWhen: "A job is lost, or runs twice outside a limit",
+  classes: {
+    "duplicates: concurrent": {
+      title: "The same job ran twice at the same time",
+      why: "The queue delivered the job twice, and the lock did not keep the second worker out.",
+      followsFrom: AFTER_TWO_HOLDERS,
+      timed: true,
+    },
+    "duplicates: sequential": {
+      title: "A job was done again after it had been done",
+      why: "The queue delivered the job twice. The second worker got the lock after the first, and did not notice that the work was done.",
+      followsFrom: ["hygiene: unplanned exit"],
+      timed: true,
+    },
+    "duplicates: inherent": {
+      title: "A job was done again after a crash or a lost acknowledgement",
+      why: "The work was done, but the queue never learned it, so it delivered the job again. No lock can prevent this.",
+      fix: "Make the job idempotent, for example with a request number that the receiver remembers.",
+    },
+    "lost work: never executed": {
+      title: "A job was never done",
+      why: "The queue had accepted the job, and the round ended without anybody having done it.",
+      followsFrom: [
+        "liveness",
+        "hang: acquire",
+        "orphan lock",
+        "hygiene: forgotten script",
+        "renewal: given up",
+        "fencing",
+      ],
+      timed: true,
+    },
+    "lost work: acknowledged unexecuted": {
+      title: "A job was acknowledged, but never done",
+      why: "A worker told the queue that the job is done, although its work had not taken place. The queue does not deliver such a job again.",
+      timed: true,
+    },
+    "lost work: lost update": {
+      title: "A change was overwritten by a worker that had not seen it",
+      why: "The worker had read the old value before the change, and wrote its own result over it.",
+      followsFrom: AFTER_TWO_HOLDERS,
+      timed: true,
+    },
+  },
+  unit: "jobs",
+  tested: ({ index, plan }) => (plan.load.kind === "max" ? "--rate max has none" : effectsByJob(index).size),
+  whyNotTested: ({ index }) =>
+    index.arrivals.size === 0 ? "No job arrived. Use a higher --rate or a longer --duration." : "No job was done.",
+  cases(round) {
+    // A semaphore does not keep two deliveries of a job apart.
+    if (round.capabilities.holders > 1) return lostJobs(round);
+    return [
+      ...duplicatesOf(round.index).map((one) => duplicate(round, one)),
+      ...lostJobs(round),
+      ...lostUpdates(round),
+    ];
+  },
+  doubts: unfinishedJobs,
+};
+
+/** Two executions at once follow from their overlap. Without one, the first had been told of its loss, or was gone. */
+function limitOf(round: LockRound, pair: readonly (Execution | undefined)[]): Case["limit"] {
+  const overlap = overlapsOf(round).find(({ holders }) =>
+    pair.every((one) => holders.some(({ execution }) => execution === one)),
+  );
+  return overlap ? overlap.case.limit : "outlived lease";
+}
+
+function duplicate(round: LockRound, { class: kind, job, effects, pair }: Duplicate): Case {
+  const [first, second] = pair;
+  const executions = pair.flatMap(({ steps }) => steps ?? []);
+  const ack = first.steps?.acks.at(-1);
+  const isReleasedFirst =
+    (first.steps?.releases[0]?.invoke?.atNs ?? Number.POSITIVE_INFINITY) < (ack?.invoke?.atNs ?? 0);
+  const diagnosis = () => {
+    if (isReleasedFirst)
+      return proven(
+        "The worker released the lock before it acknowledged the job.",
+        "Acknowledge the job before the release (--ack inside).",
+      );
+    if (second.steps?.looks.length !== 0) return undefined;
+    return proven(
+      "The second worker did not check its delivery after the grant.",
+      "After the grant, ask the queue whether the delivery is still the latest, or keep a mark for finished jobs.",
+    );
+  };
+  const how = {
+    concurrent: "two executions worked at the same time",
+    sequential: "the job ran again after its effect",
+    inherent: "the job ran again after a planned kill or an acknowledgement that did not count",
+  }[kind];
+  return {
+    tag: `duplicates: ${kind}`,
+    atNs: second.endNs,
+    executions,
+    weight: effects.length,
+    limit: kind === "inherent" ? "redelivery" : kind === "concurrent" ? limitOf(round, executions) : undefined,
+    diagnosis: kind === "sequential" ? diagnosis : undefined,
+    message: () => `Job ${job} was done ${effects.length} times: ${how}.`,
+    notes: () => [
+      ...notesOf(first, "first"),
+      [
+        kind === "inherent" ? redeliveryCause(round.index, first) : undefined,
+        "whether the job is done is unknown to the queue from here on",
+      ],
+      [kind === "sequential" ? (ack?.end ?? ack?.invoke) : undefined, "its acknowledgement"],
+      ...notesOf(second, "second"),
+    ],
+  };
+}
+
+const grantOf = (execution: Execution | undefined) => execution?.acquires.find(({ end }) => end?.phase === "ok")?.end;
+
+function notesOf({ steps, proof }: ExecutionEffect, which: string): Note[] {
+  const { invoke, end } = steps?.effects[0] ?? {};
+  return [
+    [grantOf(steps) ?? steps?.deliver, `the ${which} execution begins on ${steps && worker(steps)}`],
+    [invoke ?? end ?? proof, `the effect of the ${which} execution`],
+    [steps?.effects.at(-1)?.end, `the ${which} execution is done with its effect`],
+  ];
+}
+
+/** A baseline without a lock must not lose a job either. */
+export function lostJobs(round: LockRound): Case[] {
+  const { index, plan } = round;
+  const { lost } = jobFates(round);
+  if (lost.size === 0) return [];
+  const durationsUs = new Map(
+    plan.rounds.flatMap(({ arrivals }) => arrivals.map(({ job, durationUs }) => [job, durationUs] as const)),
+  );
+  const ended = index.milestones.get("drained") ?? index.milestones.get("gave-up");
+  return [...lost].map((job) => {
+    const steps = [...index.executions.values()].filter((execution) => execution.job === job);
+    const last = steps.at(-1);
+    const ack = steps.flatMap(({ acks }) => acks).find(({ end }) => end?.phase === "ok")?.end;
+    const { invoke, end } = index.arrivals.get(job) ?? {};
+    const deliveries = last ? `it was delivered ${count(steps.length, "time")}` : "it was never delivered";
+    const threw = steps.flatMap(({ skips }) => skips).find(({ error, outcome }) => error && outcome === "failed");
+    const isMarkedDone = last?.acquires.at(-1)?.end?.detail?.reason === "done";
+    // A lock that does not renew is right to abort a job that is longer than the lease.
+    const isTooLong =
+      round.renewal !== "auto" &&
+      (durationsUs.get(job) ?? 0) > round.ttlMs * 1_000 &&
+      steps.some((one) => one.lost.length > 0);
+    return {
+      tag: `lost work: ${ack ? "acknowledged unexecuted" : "never executed"}`,
+      atNs: ended?.atNs ?? 0,
+      executions: steps,
+      limit: isTooLong ? "outlived lease" : undefined,
+      diagnosis: () =>
+        threw && isMarkedDone
+          ? likely(
+              "The lock marked the job as done although it had thrown an error.",
+              "Write the mark only after the work has succeeded.",
+            )
+          : undefined,
+      message: () =>
+        ack
+          ? `Job ${job} was acknowledged without ever having had its effect.`
+          : `Job ${job} was never executed: ${deliveries}${lastAnswer(steps)}.`,
+      notes: () => [
+        [invoke ?? end, `${job} goes into the queue`],
+        [threw, "the job throws"],
+        [last?.deliver, `its last delivery, to ${last && worker(last)}`],
+        [ack ?? last?.last, ack ? "it is acknowledged, and cannot come again" : "the last that is known of it"],
+        [ended, "the round ends without its effect"],
+      ],
+    };
+  });
+}
+
+/** Why the last delivery of a job had no effect, as the end of a sentence. */
+function lastAnswer(steps: readonly Execution[]): string {
+  const write = steps.flatMap(({ effects }) => effects).at(-1)?.end;
+  if (write?.outcome === "fenced")
+    return `, and its last write was refused, because its fencing token ${write.fencingToken} was too low`;
+  const last = steps.flatMap(({ acquires }) => acquires.flatMap(({ end }) => end ?? [])).at(-1);
+  if (last?.error !== undefined) return `, and its last acquire failed (${last.error})`;
+  if (last?.outcome !== "refused") return "";
+  // If another job had held the key at the last try, this job would count as waiting.
+  const reason = last.detail?.reason;
+  return `, and the lock refused it at last although nobody held the key${reason === undefined ? "" : ` ("${reason}")`}`;
+}
+
+function lostUpdates(round: LockRound): Case[] {
+  const executionOf = ({ execution = "" }: HistoryEvent) => round.index.executions.get(execution);
+  return lostUpdatesOf(round.index).map(({ lost, by }) => {
+    const [writer, reader] = [executionOf(lost), executionOf(by)];
+    const { document, readVersion, version }: WitnessDetail = by.detail ?? {};
+    return {
+      tag: "lost work: lost update",
+      atNs: reader?.last.atNs ?? by.atNs,
+      executions: [writer, reader].flatMap((one) => one ?? []),
+      limit: limitOf(round, [writer, reader]),
+      message: () =>
+        `The write of ${lost.job} to ${document} is lost: ${by.job} had read version ${readVersion} and wrote version ${version} over it.`,
+      notes: () => [
+        [grantOf(reader), `the execution that overwrites begins on ${reader ? worker(reader) : "a worker"}`],
+        [writer?.effects[0]?.invoke, "the write that is lost"],
+        [reader?.effects[0]?.invoke, `the write over it, by one who had read version ${readVersion}`],
+        [lost, "the effect log takes the write that is lost"],
+        [by, "the effect log takes the write over it"],
+      ],
+    };
+  });
+}
+
+/** Jobs that a longer round might still have done. */
+export function unfinishedJobs(round: LockRound): string[] {
+  const { index, plan } = round;
+  const { queued, waiting } = jobFates(round);
+  const some = (names: Iterable<string>, size: number) =>
+    `${count(size, "job")} of ${index.armRound.arm}, such as ${[...names][0]},`;
+  const doubts: string[] = [];
+  if (queued.size > 0)
+    doubts.push(
+      `${some(queued, queued.size)} were still in the queue when the round had to end: the workers could not keep up. In \`harness lock\`, take more workers (--workers), fewer jobs (--rate) or shorter ones (--job-time).`,
+    );
+  if (waiting.size === 0) return doubts;
+  const [job, triedNs] = greatest([...waiting], ([, atNs]) => -atNs);
+  const silentNs = (index.milestones.get("gave-up")?.atNs ?? 0) - triedNs;
+  const who = some([job], waiting.size);
+  if (silentNs <= 2 * plan.visibilityMs * 1e6 + round.allowedWaitNs)
+    return [
+      ...doubts,
+      `${who} still waited for a key that others held when the round had to end. In \`harness lock\`, more keys (--keys), fewer jobs (--rate) or shorter ones (--job-time) let them come to their turn.`,
+    ];
+  const clocks = faultWindows(index).some(({ effects }) => effects.clock?.of === "worker");
+  const why = clocks ? " It may count its delays by the clocks of the workers, which a fault had set wrong." : "";
+  return [
+    ...doubts,
+    `${who} found their keys held, and the queue did not deliver them again in the last ${duration(silentNs)} of the round.${why}`,
+  ];
+}

@@ -1,0 +1,123 @@
+import type { HistoryEvent, SampleDetail } from "../../contracts/history.ts";
+import { greatest, groupBy } from "../../core/collections.ts";
+import { lastErrorLine } from "../../core/errors.ts";
+import { duration } from "../../core/words.ts";
+import { type Case, type Checker, durationOfMs, proven, worker } from "./checker.ts";
+import type { LockRound } from "./round.ts";
+
+export const noCrash: Checker = {
+  property: "no crash",
+  violatedWhen: "An unhandled error ends the worker, or something of the lock keeps the process alive after `close`",
+  classes: {
+    "hygiene: unhandled error": {
+      title: "The lock caused an error that nobody handled",
+      why: "A promise was rejected, or an exception thrown, where no code of the user can catch it. In Node.js this ends the process.",
+      fix: "Catch errors in timers and callbacks, and listen to the error event of the Redis client.",
+    },
+    "hygiene: unplanned exit": {
+      title: "A worker process ended by itself",
+      why: "The test did not kill it.",
+      followsFrom: ["hygiene: unhandled error"],
+    },
+    "hygiene: leftovers": {
+      title: "The lock left timers or connections open after it was closed",
+      why: "They keep a process alive that wants to end.",
+      fix: "Clear all timers and close all connections in close(), and return only when this is done.",
+      followsFrom: ["orphan lock: renewed after a failed release"],
+    },
+    "hygiene: growth of memory": {
+      title: "The memory of a worker grew during the whole round",
+      why: "Garbage collection did not get the memory back, so something keeps growing.",
+      suspicion: true,
+    },
+  },
+  unit: "workers",
+  tested: ({ index, plan }) => Math.max(index.incarnations.size, plan.workers),
+  whyNotTested: () => "No worker started.",
+  cases: (round) => [
+    ...round.index.samples.flatMap((sample) => reportedBy(round, sample)),
+    ...exits(round),
+    ...memoryGrowth(round),
+  ],
+};
+
+function caseAt({ index }: LockRound, event: HistoryEvent, kind: string, said: string): Case {
+  const last = [...index.executions.values()].findLast(
+    (execution) => execution.worker === event.worker && execution.deliver && execution.deliver.atNs <= event.atNs,
+  );
+  return {
+    tag: `hygiene: ${kind}`,
+    atNs: event.atNs,
+    executions: last ? [last] : [],
+    // The text of an error may have its own full stop.
+    message: () => `${said.replace(/(?<!\.)\.$/, "")}.`,
+    notes: () => [[event, said]],
+  };
+}
+
+function reportedBy(round: LockRound, sample: HistoryEvent): Case[] {
+  const { unhandled, leftOpen = [], leftBy = [], closingForMs, closeError }: SampleDetail = sample.detail ?? {};
+  const who = worker(sample);
+  const cases: Case[] = [];
+  const add = (kind: string, said: string) => cases.push(caseAt(round, sample, kind, said));
+  if (closeError !== undefined) add("unhandled error", `close() of the lock of ${who} threw: ${closeError}`);
+  if (unhandled !== undefined) add("unhandled error", `${who} had an error that nobody handled: ${unhandled}`);
+  if (closingForMs !== undefined)
+    add("leftovers", `close() of the lock of ${who} had not returned after ${durationOfMs(closingForMs)}`);
+  if (leftOpen.length === 0) return cases;
+  const found = caseAt(
+    round,
+    sample,
+    "leftovers",
+    `After the lock of ${who} was closed, ${[...new Set(leftOpen)].join(", ")} stayed open`,
+  );
+  const origin = leftBy.join(" and ");
+  const diagnosis = () =>
+    proven(
+      `A timer that ${origin} started keeps the process alive.`,
+      `End this timer in close(), or let ${origin} end it.`,
+    );
+  return [...cases, origin === "" ? found : { ...found, diagnosis }];
+}
+
+function exits(round: LockRound): Case[] {
+  return [...round.index.incarnations.values()].flatMap(({ ended }) => {
+    if (ended?.outcome !== "crashed") return [];
+    const { code, signal, stderr } = ended.detail ?? {};
+    const how = signal ? `by ${String(signal)}` : `with code ${String(code)}`;
+    const words = typeof stderr === "string" && stderr !== "" ? `: ${lastErrorLine(stderr)}` : "";
+    return caseAt(round, ended, "unplanned exit", `${worker(ended)} ended ${how}, unplanned${words}`);
+  });
+}
+
+/** Fewer samples than this prove no growth. There is one each second. */
+const ENOUGH_SAMPLES = 30;
+const GROWTH_BYTES = 50 * 2 ** 20;
+
+/** Every heap grows between two garbage collections. So the minimum of the last third of the samples is compared with the maximum of the first third. */
+function memoryGrowth({ index }: LockRound): Case[] {
+  const heapOf = ({ detail }: HistoryEvent) => Number(detail?.heapUsedBytes ?? 0);
+  const samples = index.samples.filter((sample) => heapOf(sample) > 0);
+  return [...groupBy(samples, worker).values()].flatMap((own): Case[] => {
+    if (own.length < ENOUGH_SAMPLES) return [];
+    const third = Math.floor(own.length / 3);
+    const early = greatest(own.slice(0, third), heapOf);
+    const late = greatest(own.slice(-third), (sample) => -heapOf(sample));
+    const grownBytes = heapOf(late) - heapOf(early);
+    if (grownBytes < GROWTH_BYTES) return [];
+    return [
+      {
+        tag: "hygiene: growth of memory",
+        atNs: late.atNs,
+        executions: [],
+        weight: grownBytes,
+        message: () =>
+          `The heap of ${worker(late)} grew by ${Math.round(grownBytes / 2 ** 20)} MB or more in ${duration(late.atNs - early.atNs)}.`,
+        notes: () => [
+          [early, "the most in the first third"],
+          [late, "the least in the last third"],
+        ],
+      },
+    ];
+  });
+}

@@ -1,0 +1,415 @@
+import type { HistoryEvent } from "../../contracts/history.ts";
+import { groupBy } from "../../core/collections.ts";
+import { count, duration, withArticle } from "../../core/words.ts";
+import {
+  brokenAssumptionsBetween,
+  coveredNs,
+  doneNs,
+  faultWindows,
+  interruptedNs,
+  intersects,
+  type Span,
+  workerPauses,
+} from "../../history/fault-windows.ts";
+import {
+  type Attempt,
+  type Execution,
+  isPlainRefusal,
+  isUnsuccessful,
+  type RecordedCall,
+} from "../../history/round-index.ts";
+import { type Case, type Checker, commandOf, likely, type Note, proven, worker } from "./checker.ts";
+import { effectsByJob } from "./effects.ts";
+import type { Hold } from "./holds.ts";
+import { wedgedWorkers } from "./idle-workers.ts";
+import { type LockRound, nameOf } from "./round.ts";
+import { goneNs, takenTimesOf } from "./taken-times.ts";
+import { askingDuring } from "./trace.ts";
+
+const LEFTOVERS = [
+  "orphan lock: no TTL",
+  "orphan lock: renewed after a failed release",
+  "orphan lock: kept alive",
+  "liveness: left by a release",
+  "liveness: left by a refusal",
+];
+
+export const progress: Checker = {
+  property: "progress",
+  violatedWhen:
+    "A free lock is not granted without faults or rivals, a call never returns, or two different names block each other",
+  classes: {
+    "liveness: no grant": {
+      title: "Nobody got the lock, although it was free",
+      why: "The last lease was over and workers kept asking, but none of them got the lock in time.",
+      followsFrom: [
+        ...LEFTOVERS,
+        "hygiene: forgotten script",
+        "hygiene: one key for two names",
+        "hang: acquire",
+        "ownership: extended",
+      ],
+      timed: true,
+    },
+    "hygiene: one key for two names": {
+      title: "Two names of locks share one Redis key",
+      why: "A worker that holds one of them keeps everybody out of the other. A job that needs both waits for itself.",
+      fix: "Use the whole name in the Redis key, or a long hash of it.",
+    },
+    "hygiene: forgotten script": {
+      title: "The lock did not send its script again after Redis had forgotten it",
+      why: "Redis forgets its scripts at a restart, a failover and SCRIPT FLUSH. From then on it answers NOSCRIPT.",
+      fix: "After the answer NOSCRIPT, send the whole script with EVAL. Clients such as ioredis do this for scripts that are defined with defineCommand.",
+      despiteLostWrites: true,
+    },
+    "hang: acquire": {
+      title: "A call of acquire did not return in time",
+      why: "The key was free, or too few servers answered, and the call went on waiting.",
+      followsFrom: LEFTOVERS,
+      hang: true,
+      timed: true,
+    },
+    "hang: extend": {
+      title: "A call that extends the lock did not return in time",
+      why: "The worker cannot know whether it still holds the lock.",
+      hang: true,
+      timed: true,
+    },
+    "hang: release": {
+      title: "A call of release did not return in time",
+      why: "The worker waits and cannot take its next job.",
+      hang: true,
+      timed: true,
+    },
+    "liveness: wedged worker": {
+      title: "A worker took no more jobs, although jobs were waiting",
+      why: "The worker had room for more jobs, and no fault held it up for that long.",
+      hang: true,
+      timed: true,
+    },
+    "linearizability: refused while free": {
+      title: "The lock was refused although nobody held it",
+      why: "No lease could still have run, and nobody else was asking.",
+      followsFrom: LEFTOVERS,
+      suspicion: true,
+      timed: true,
+    },
+    "linearizability: released without holding": {
+      title: "A release succeeded although the worker no longer had the key",
+      why: "Its key was gone before the call.",
+      fix: "If the release deleted nothing of its own, answer that the worker is not the owner.",
+      followsFrom: ["ownership: deleted", "exclusion: same holder", "exclusion: released early"],
+      suspicion: true,
+    },
+    "linearizability: owner told it is not": {
+      title: "A worker was told that it does not hold the lock, although it did",
+      why: "The key was its own when it called.",
+      suspicion: true,
+    },
+    "linearizability: failed release freed the key": {
+      title: "A release answered that it had failed, but the key was free after it",
+      why: 'The answer "failed" says that the worker still has the key.',
+      fix: 'Answer "released" if Redis deleted the key. If an error or a lost reply leaves this open, answer "unknown".',
+      suspicion: true,
+    },
+    "linearizability: broken assumption": {
+      title: "A worker lost its lock, because Redis lost the key or its clock moved",
+      why: "The key was gone before the end of its lease. Until the worker learnt of it, the job went on without a lock.",
+      fix: "Let the resource check a fencing token, and keep the counter of the tokens where such a fault cannot reach it.",
+      followsFrom: ["exclusion: broken assumption"],
+      suspicion: true,
+    },
+  },
+  unit: "calls",
+  tested: ({ index }) => [...index.executions.values()].reduce((sum, execution) => sum + callsOf(execution).length, 0),
+  whyNotTested: () => "No job arrived. Use a higher --rate or a longer --duration.",
+  cases: (round) => [
+    ...refusals(round),
+    ...sharedKeys(round),
+    ...[...round.index.executions.values()].flatMap((execution) =>
+      callsOf(execution).flatMap(
+        (call) => hang(round, execution, call) ?? forgottenScript(round, execution, call) ?? [],
+      ),
+    ),
+    ...wedgedWorkers(round),
+    ...round.holds.flatMap((hold) => wrongAnswer(round, hold) ?? []),
+  ],
+};
+
+const callsOf = (execution: Execution): RecordedCall[] => [
+  ...execution.acquires,
+  ...execution.extends,
+  ...execution.releases,
+];
+
+const spanOf = ({ invoke, end }: Attempt): Span => ({ startNs: invoke.atNs, endNs: end.atNs + 1 });
+
+/** The calls of acquire that did not get the lock, for jobs that were not done yet. */
+function unsuccessful({ index }: LockRound): Attempt[] {
+  const effects = effectsByJob(index);
+  return [...index.executions.values()]
+    .flatMap((execution) =>
+      execution.acquires.flatMap((acquire): Attempt[] => {
+        const { invoke, end } = acquire;
+        if (!invoke || !end || !isUnsuccessful(acquire)) return [];
+        return effects.get(execution.job ?? "")?.some(({ endNs }) => endNs <= end.atNs)
+          ? []
+          : [{ execution, invoke, end }];
+      }),
+    )
+    .sort((a, b) => a.invoke.atNs - b.invoke.atNs);
+}
+
+/** Refusals of a free lock. One is a warning. If they go on for longer than a worker may wait, nobody gets the lock. */
+function refusals(round: LockRound): Case[] {
+  const { index, capabilities } = round;
+  const isQuorum = capabilities.nodes > 1;
+  // If several workers ask at once, each may get some of the servers, and none a majority. Such keys may stay for a TTL.
+  const allowedNs = round.allowedWaitNs + (isQuorum ? round.ttlMs * 1e6 : 0);
+  return [...groupBy(unsuccessful(round), ({ execution }) => execution.key ?? "")].flatMap(([name, attempts]) => {
+    const taken = takenTimesOf(round)(name);
+    const freeSinceNs = ({ end }: Attempt) =>
+      taken.reduce((latest, { startNs, endNs }) => (startNs < end.atNs ? Math.max(latest, endNs) : latest), 0);
+    const needless = attempts.filter(
+      (attempt) => freeSinceNs(attempt) < attempt.invoke.atNs && !isExcused(round, attempt),
+    );
+    const stretches = [...groupBy(needless, (attempt) => String(freeSinceNs(attempt))).values()];
+    return stretches.flatMap((stretch): Case[] => {
+      const [first, last] = [stretch[0]!, stretch.at(-1)!];
+      const span = { startNs: first.invoke.atNs, endNs: last.end.atNs };
+      if (span.endNs - span.startNs - interruptedNs(index, span, last.execution.worker) > allowedNs)
+        return [noGrant(round, stretch, span)];
+      const isAlone = (attempt: Attempt) =>
+        askingDuring(index)(spanOf(attempt)).every(
+          (call) => call.execution === attempt.execution || call.name !== name,
+        );
+      const alone =
+        isQuorum || !capabilities.decides
+          ? undefined
+          : stretch.find((attempt) => isPlainRefusal(attempt) && isAlone(attempt));
+      return alone ? [refusedWhileFree(alone)] : [];
+    });
+  });
+}
+
+/** A fault hit the attempt, or a wrapper such as `withLock` sent no command for the key: it may take another lock first. */
+function isExcused(round: LockRound, attempt: Attempt): boolean {
+  const { index, capabilities, errorNs } = round;
+  const { execution } = attempt;
+  const span = spanOf(attempt);
+  const isHit =
+    capabilities.nodes > 1
+      ? interruptedNs(index, span, execution.worker) > 0
+      : round.faultsDuring(span, execution.worker).some(({ effects }) => !effects.clock);
+  if (isHit) return true;
+  if (capabilities.tellsLoss || !round.isFollowed || attempt.end.outcome !== "refused") return false;
+  return round.commandsOn(execution.key ?? "", { ...span, endNs: span.endNs + errorNs }).length === 0;
+}
+
+const refusedWhileFree = ({ execution, invoke, end }: Attempt): Case => ({
+  tag: "linearizability: refused while free",
+  atNs: end.atNs,
+  executions: [execution],
+  message: () => `${worker(execution)} was refused ${execution.key}, although no lease could still have run.`,
+  notes: () => [
+    [invoke, `${worker(execution)} asks for the free lock`],
+    [end, "and is refused"],
+  ],
+});
+
+function noGrant(round: LockRound, attempts: readonly Attempt[], { startNs, endNs }: Span): Case {
+  const [first, last] = [attempts[0]!, attempts.at(-1)!];
+  const { key: name = "" } = first.execution;
+  const before = round.holdsNamed(name).findLast((hold) => hold.startNs < startNs);
+  const said = last.end.error === undefined ? "" : ` The last answer: "${last.end.error}"`;
+  const silent =
+    round.capabilities.nodes > 1
+      ? [...new Set(round.faultsDuring({ startNs, endNs }).flatMap(({ nodes }) => nodes))]
+      : [];
+  const majority =
+    silent.length > 0 && silent.length <= round.capabilities.nodes - round.quorum
+      ? ` Faults hit only node ${silent.join(" and ")}: the others are a majority.`
+      : "";
+  return {
+    tag: "liveness: no grant",
+    atNs: endNs,
+    executions: [...attempts.map(({ execution }) => execution), ...(before ? [before.execution] : [])],
+    weight: endNs - startNs,
+    diagnosis: () =>
+      attempts.every(({ end }) => end.error?.includes("READONLY"))
+        ? proven(
+            "After a failover the lock kept its connection to the old primary, which refuses all writes.",
+            "Connect again after the answer READONLY. In ioredis, the option reconnectOnError does this.",
+          )
+        : undefined,
+    message: () =>
+      `Nobody was granted ${name} for ${duration(endNs - startNs)}, although ${before ? "the last hold was over" : "nobody had held it"} and it was asked for ${count(attempts.length, "time")}.${majority}${said}`,
+    notes: () => [
+      [before?.execution.releases.at(-1)?.end ?? before?.endEvent, "the end of the hold before"],
+      [first.invoke, `${worker(first.execution)} asks for the free lock`],
+      [first.end, `the answer: ${first.end.outcome}`],
+      [last.invoke, "still nobody holds it"],
+      [last.end, `the answer: ${last.end.outcome}`],
+    ],
+  };
+}
+
+/** Two names with one key: by the lock's `redisKeys`, or because the key of a holder kept another name out. */
+function sharedKeys(round: LockRound): Case[] {
+  const found = { tag: "hygiene: one key for two names", atNs: 0 };
+  const quoted = (name: string) =>
+    name.length > 60 ? `"${name.slice(0, 20)}…${name.slice(-10)}" (${name.length} characters)` : `"${name}"`;
+  for (const { ready } of round.index.incarnations.values()) {
+    const same = ready?.detail?.sameKey as { names: [string, string]; key: string } | undefined;
+    if (!same) continue;
+    const message = () =>
+      `By its redisKeys, the lock has one Redis key for the names ${same.names.map(quoted).join(" and ")}: ${quoted(same.key)}.`;
+    return [{ ...found, executions: [], message, notes: () => [[ready, "the lock was asked for its keys"]] }];
+  }
+  const held = round.holds.flatMap((hold) => round.keysOf(hold).filter(({ type }) => type === "string"));
+  const shared = [...groupBy(held, ({ physicalKey }) => physicalKey).values()].filter(
+    (entries) => new Set(entries.map(nameOf)).size > 1,
+  );
+  return (shared.length === 0 ? [] : unsuccessful(round)).flatMap((attempt): Case[] => {
+    const { execution, invoke, end } = attempt;
+    const blocking = shared
+      .flat()
+      .find((entry) => nameOf(entry) !== execution.key && entry.startNs < invoke.atNs && entry.endNs > end.atNs);
+    const tried =
+      blocking &&
+      round
+        .commandsOn(execution.key ?? "", spanOf(attempt))
+        .find(({ detail }) => detail.physicalKey === blocking.physicalKey);
+    if (!tried || round.faultsDuring({ startNs: 0, endNs: end.atNs }).length > 0) return [];
+    const message = () =>
+      `${worker(execution)} was refused ${quoted(execution.key!)} while ${quoted(nameOf(blocking))} was held. Both have the Redis key ${quoted(blocking.physicalKey)}.`;
+    const notes = (): Note[] => [
+      [blocking.written.event, "the key of the other lock"],
+      [invoke, "a worker asks for this lock"],
+      [tried, "the same key"],
+      [end, "and is refused"],
+    ];
+    return [{ ...found, executions: [execution], message, notes }];
+  });
+}
+
+/** A lock that states no limit (`budgetMs`) may take a TTL and this many ms more. */
+const GRACE_MS = 5000;
+
+/** A call does not hang while another worker may have the key, or while a fault pauses the process. */
+function hang(round: LockRound, execution: Execution, { invoke, end }: RecordedCall): Case | undefined {
+  const budgetNs = (round.capabilities.budgetMs ?? round.ttlMs + GRACE_MS) * 1e6;
+  const pending = { startNs: invoke?.atNs ?? 0, endNs: end?.atNs ?? goneNs(round, execution) };
+  if (!invoke || pending.endNs - pending.startNs <= budgetNs) return undefined;
+  const taken =
+    invoke.op === "acquire"
+      ? takenTimesOf(round)(execution.key ?? "")
+          .filter((time) => time.execution !== execution)
+          .map((time) =>
+            time.isGuess ? { ...time, startNs: Math.max(time.startNs, time.endNs - 2 * round.ttlMs * 1e6) } : time,
+          )
+      : [];
+  const countedNs =
+    pending.endNs - pending.startNs - coveredNs(pending, [...taken, ...workerPauses(round.index, execution.worker)]);
+  if (countedNs <= budgetNs) return undefined;
+  const fault = round.faultsDuring(pending, execution.worker).find(({ effects }) => effects.server ?? effects.link);
+  const before = round
+    .holdsNamed(execution.key ?? "")
+    .findLast((hold) => hold.startNs < pending.endNs && hold.execution !== execution);
+  const diagnosis = () => {
+    if (fault)
+      return likely(
+        `The lock waits without a time limit for a reply that ${fault.name} held back.`,
+        "Give each Redis command and the whole call a time limit, and return an error when it is over.",
+      );
+    if (invoke.op !== "acquire" || !before || before.endedBy === "release") return undefined;
+    return likely(
+      "The lock waits for a message that the key is free. A holder that dies sends none.",
+      "Try again after the TTL of the key, also without a message.",
+    );
+  };
+  const ending = end ? "returned only after" : "had not returned after";
+  return {
+    tag: `hang: ${invoke.op}`,
+    atNs: pending.endNs,
+    executions: [execution],
+    weight: countedNs,
+    diagnosis,
+    message: () =>
+      `The ${invoke.op} of ${worker(execution)} on ${execution.key} ${ending} ${duration(countedNs)}; its budget is ${duration(budgetNs)}.`,
+    notes: () => [
+      [fault?.injected, "a fault begins"],
+      [invoke, `the call of ${invoke.op}`],
+      end
+        ? [end, "only now does it return"]
+        : [
+            round.index.armRound.events.findLast(({ op }) => op !== "trace"),
+            "the last event of the round; the call has not returned",
+          ],
+    ],
+  };
+}
+
+/** A call that failed because it relied on a script that the server did not have any more. */
+function forgottenScript(round: LockRound, execution: Execution, { invoke, end }: RecordedCall): Case | undefined {
+  if (!end?.error?.includes("NOSCRIPT")) return undefined;
+  // The lock may have sent the script again just before Redis forgot it.
+  const isForgottenMeanwhile = faultWindows(round.index).some(
+    ({ effects, startNs, endNs, injected }) =>
+      (effects.forgetsScripts || effects.server === "gone") &&
+      startNs <= end.atNs &&
+      Math.max(endNs, injected ? doneNs(injected) : 0) >= (invoke ?? end).atNs - 50e6,
+  );
+  if (isForgottenMeanwhile) return undefined;
+  return {
+    tag: "hygiene: forgotten script",
+    atNs: end.atNs,
+    executions: [execution],
+    message: () => `The ${end.op} of ${worker(execution)} on ${execution.key} ended with "${end.error}".`,
+    notes: () => [
+      [invoke, "the lock is called"],
+      [end, "Redis does not know its script"],
+    ],
+  };
+}
+
+/** Compares the answer to a release with what became of the key. The order of the commands at the server is the linearization. */
+function wrongAnswer(round: LockRound, hold: Hold): Case | undefined {
+  const { execution, acquire } = hold;
+  const { invoke, end } = execution.releases[0] ?? {};
+  if (!invoke || !end || !round.capabilities.tellsLoss) return undefined;
+  const key = round.decidingKeyOf(hold);
+  const found = (kind: string, what: string, shown: HistoryEvent | undefined, note: string): Case => ({
+    tag: `linearizability: ${kind}`,
+    atNs: end.atNs,
+    executions: [execution],
+    message: () => `The release of ${hold.key} by ${worker(execution)} answered "${end.outcome}". ${what}.`,
+    notes: () => [
+      [acquire.end, `${worker(execution)} is granted ${hold.key}`],
+      [shown, note],
+      [invoke, "it releases the lock"],
+      [end, `the answer: ${end.outcome}`],
+    ],
+  });
+  const [fault] = brokenAssumptionsBetween(round.index, acquire.invoke?.atNs ?? hold.startNs, end.atNs);
+  if (fault) {
+    const isLost = end.outcome === "not-owner" && round.promiseOf(hold, end.atNs).endNs > end.atNs;
+    return isLost
+      ? found("broken assumption", `Before, there had been ${withArticle(fault.name)}`, fault.event, fault.name)
+      : undefined;
+  }
+  if (!key?.end || key.end.how === "unknown" || round.capabilities.nodes > 1 || key.type !== "string") return undefined;
+  const { how, by, event } = key.end;
+  const isDeletedByIt =
+    by?.worker === execution.worker && intersects(key, invoke.atNs, end.atNs) && key.endNs <= end.atNs + round.errorNs;
+  const hasAnother = round
+    .entriesNamed(hold.key)
+    .some(
+      (entry) => entry !== key && entry.written.worker === execution.worker && intersects(entry, invoke.atNs, end.atNs),
+    );
+  if (end.phase === "ok" && key.endNs < invoke.atNs - round.errorNs && !hasAnother)
+    return found("released without holding", `Its key had been ${how} before`, event, `its key is ${how}`);
+  if (end.phase !== "fail" || !isDeletedByIt) return undefined;
+  const kind = end.outcome === "not-owner" ? "owner told it is not" : "failed release freed the key";
+  return found(kind, `${commandOf(by.event)} had deleted its key during this call`, event, "this deletes the key");
+}

@@ -1,0 +1,461 @@
+import { count, duration } from "../../core/words.ts";
+import {
+  coveredNs,
+  endOfRoundNs,
+  faultWindows,
+  makesServerUnreachable,
+  reachesNode,
+  type Span,
+  serverClockStep,
+} from "../../history/fault-windows.ts";
+import { type Change, type Entry, lastChangeOf } from "../../history/keys.ts";
+import { isUnsuccessful } from "../../history/round-index.ts";
+import { isRequest } from "../../history/trace-events.ts";
+import {
+  type Case,
+  type Checker,
+  commandOf,
+  durationOfMs,
+  holdsWithKeys,
+  likely,
+  type Note,
+  proven,
+  whyNoKeys,
+  worker,
+} from "./checker.ts";
+import type { Hold } from "./holds.ts";
+import { LONG_LEASE_FACTOR, type LockRound, nameOf } from "./round.ts";
+import { type Asking, askingDuring } from "./trace.ts";
+import { isRelative } from "./valid-grant.ts";
+
+export const release: Checker = {
+  property: "release",
+  violatedWhen: "A key that blocks others outlives its release, or outlives its dead holder by more than its lease",
+  classes: {
+    "orphan lock: no TTL": {
+      title: "A key without a TTL stayed in Redis",
+      why: "Nobody holds this lock any more, and its key never expires.",
+      fix: "Write the key and its TTL with one command: SET key token NX PX ttl. A later SET without PX removes the TTL.",
+    },
+    "orphan lock: renewed after a failed release": {
+      title: "The lock went on renewing its key after the job had ended",
+      why: "The release did not delete the key, and the renewals did not stop. The key does not expire while they go on.",
+      fix: "Stop the renewals of a key before you send its release. If the release throws, the lines after it do not run.",
+    },
+    "orphan lock: kept alive": {
+      title: "A key that nobody held stayed for longer than its lease",
+      why: "The key keeps everybody out.",
+      followsFrom: ["validity: long lease", "renewal: wrong unit", "renewal: growing lease", "ownership: extended"],
+      timed: true,
+    },
+    "liveness: left by a release": {
+      title: "The lock was released, but its key stayed in Redis",
+      why: "The key keeps everybody out until it expires.",
+      followsFrom: ["orphan lock: renewed after a failed release", "orphan lock: no TTL"],
+      timed: true,
+    },
+    "validity: long lease": {
+      title: "Redis got a lease that is a hundred times too long, or longer still",
+      why: "If the holder dies, nobody gets the lock until the key expires.",
+      fix: "Give Redis the TTL in the right unit: PX takes milliseconds, EX takes seconds.",
+    },
+    "renewal: wrong unit": {
+      title: "A renewal made the lease a thousand times as long",
+      why: "The renewal gives milliseconds to a command that takes seconds. If the holder dies, nobody gets the lock until this time is over.",
+      fix: "Renew with PEXPIRE, which takes milliseconds. EXPIRE and EX take seconds.",
+    },
+    "renewal: growing lease": {
+      title: "Each renewal makes the lease longer than the one before",
+      why: "If the holder dies, nobody gets the lock until all of it is over.",
+      fix: "Set the TTL anew at each renewal (PEXPIRE with the TTL), and add nothing to it.",
+      suspicion: true,
+    },
+    "hygiene: renewal after release": {
+      title: "The lock sent commands for its key after the release",
+      why: "Something of the lock, such as a renewal timer, still ran for a hold that was over.",
+      fix: "Stop the timer before the release is sent, also when the job has thrown an error (`finally`).",
+      suspicion: true,
+      timed: true,
+    },
+    "liveness: left by a refusal": {
+      title: "An acquire took the key, but did not grant the lock",
+      why: "The key keeps everybody out until it expires.",
+      suspicion: true,
+      timed: true,
+    },
+    "orphan lock: left after a refusal": {
+      title: "A refused acquire left its keys on some of the servers",
+      why: "Until they expire, others may not get a majority either.",
+      fix: "When acquire fails, delete its keys on every server, also on those that did not answer.",
+      suspicion: true,
+    },
+    "orphan lock: taken after giving up": {
+      title: "The lock took the key after it had given up",
+      why: "The call of acquire had returned without the lock, but its tries went on. The key keeps everybody out until it expires.",
+      fix: "Stop the tries when acquire returns. If a late answer says that the key was taken, delete the key.",
+      suspicion: true,
+      timed: true,
+    },
+  },
+  unit: "grants",
+  tested: holdsWithKeys,
+  whyNotTested: whyNoKeys,
+  cases: (round) => [
+    ...blockingEntries(round).flatMap(
+      (entry) => orphan(round, entry) ?? leftByRelease(round, entry) ?? ungranted(round, entry) ?? [],
+    ),
+    ...round.holds.flatMap((hold) => [...(longLease(round, hold) ?? []), ...(commandsAfterRelease(round, hold) ?? [])]),
+  ],
+};
+
+/** The entries of holds, and what acquires without a grant wrote in the same way. Other keys may be mere notes. */
+function blockingEntries(round: LockRound): Entry[] {
+  const ofHolds = round.holds.flatMap((hold) => round.keysOf(hold));
+  const shapeOf = (entry: Entry) =>
+    `${entry.physicalKey.replace(nameOf(entry), "")} ${entry.written.event.detail.command}`;
+  const shapes = new Set(ofHolds.map(shapeOf));
+  const isLikeHolds = (entry: Entry) =>
+    entry.type !== "set" && entry.written.isChecked && (shapes.size === 0 || shapes.has(shapeOf(entry)));
+  return [...ofHolds, ...round.entries.filter((entry) => !round.holderOf(entry) && isLikeHolds(entry))];
+}
+
+/** The time at the end of an entry in which nobody held its lock. After a step of the server's clock, nobody can say when a TTL is over. */
+function unheldSpan(round: LockRound, entry: Entry): Span {
+  const step = lastChangeOf(entry).ttlMs === null ? undefined : serverClockStep(round.index, entry.node, entry);
+  const endNs = Math.min(entry.endNs, endOfRoundNs(round.index), step?.startNs ?? Number.POSITIVE_INFINITY);
+  const holds = round
+    .holdsNamed(nameOf(entry))
+    .filter(
+      ({ startNs, execution }) => startNs < endNs && execution.worker === (entry.written.worker ?? execution.worker),
+    );
+  return { startNs: Math.max(entry.startNs, ...holds.map((hold) => hold.endNs + hold.errorNs)), endNs };
+}
+
+/** The longest time for which a server had a key that nobody held, ns. */
+export const longestOrphanNs = (round: LockRound): number =>
+  blockingEntries(round).reduce((longest, entry) => {
+    const { startNs, endNs } = unheldSpan(round, entry);
+    return Math.max(longest, endNs - startNs);
+  }, 0);
+
+/** An acquire within the span that did not get the lock, although nobody held it and no fault was active. */
+function blockedDuring(round: LockRound, name: string, span: Span): Asking | undefined {
+  if (span.endNs <= span.startNs) return undefined;
+  return askingDuring(round.index)(span).findLast((call) => {
+    const { execution, startNs, endNs } = call;
+    const [acquire] = execution.acquires;
+    const isKeptOut = acquire?.end && isUnsuccessful(acquire) ? startNs >= span.startNs && endNs <= span.endNs : false;
+    // A lock that waits refuses nobody.
+    const isWaiting = Math.min(endNs, span.endNs) - Math.max(startNs, span.startNs) > (round.ttlMs * 1e6) / 2;
+    if (call.name !== name || !(isKeptOut || isWaiting)) return false;
+    const during = { startNs: Math.max(startNs, span.startNs), endNs: Math.min(endNs, span.endNs) };
+    const isHeld = round
+      .holdsNamed(name)
+      .some(
+        (hold) =>
+          hold.startNs - round.errorNs < during.endNs && hold.endNs > during.startNs && hold.execution !== execution,
+      );
+    return (
+      !isHeld &&
+      !round
+        .faultsDuring(during, execution.worker)
+        .some(({ effects }) => !effects.hitsOneCommand || acquire?.end?.error)
+    );
+  });
+}
+
+const blockedNotes = (call: Asking | undefined): Note[] => [
+  [call?.execution.acquires[0]?.invoke, `${call && worker(call.execution)} asks for the lock, which nobody holds`],
+  [call?.execution.acquires[0]?.end, `the answer: ${call?.execution.acquires[0]?.end?.outcome}`],
+];
+
+/** A real server expires keys a little late, and a renewal may be under way at the release, ns. */
+const marginNs = ({ capabilities }: LockRound): number => (capabilities.isSimulated ? 100e6 : 1e9);
+
+/** An entry that stayed for longer than a lease after its holder was gone. */
+function orphan(round: LockRound, entry: Entry): Case | undefined {
+  const name = nameOf(entry);
+  const hold = round.holderOf(entry);
+  const unheld = unheldSpan(round, entry);
+  const leaseNs = round.ttlMs * 1e6;
+  if (unheld.endNs - unheld.startNs <= leaseNs + marginNs(round) || isMarker(round, entry)) return undefined;
+  const isStall = (fault: ReturnType<typeof faultWindows>[number]) =>
+    (makesServerUnreachable(fault) && reachesNode(fault, entry.node)) ||
+    (fault.effects.link !== undefined && !fault.effects.hitsOneCommand) ||
+    fault.effects.worker === "stopped" ||
+    fault.effects.worker === "blocked";
+  const overdue = {
+    startNs: unheld.startNs + leaseNs + marginNs(round) + coveredNs(unheld, faultWindows(round.index).filter(isStall)),
+    endNs: unheld.endNs,
+  };
+  if (overdue.endNs <= overdue.startNs) return undefined;
+  const blocked = blockedDuring(round, name, overdue);
+  const last = lastChangeOf(entry);
+  const stood = `On node ${entry.node} the key of ${name} stayed for ${duration(unheld.endNs - unheld.startNs)} although nobody held the lock`;
+  const renewals = entry.changes.filter(
+    (change) => change.setsTtl && change.atNs > unheld.startNs && change.worker === entry.written.worker,
+  );
+  const found = {
+    atNs: overdue.startNs,
+    executions: [hold, blocked].flatMap((one) => one?.execution ?? []),
+    weight: unheld.endNs - unheld.startNs,
+    notes: (): Note[] => [
+      [entry.written.event, "the key is written"],
+      [hold?.endEvent, `${hold && worker(hold.execution)} ends its hold (${hold?.endedBy})`],
+      [hold?.execution.releases.at(-1)?.end, "the key stays"],
+      [
+        last === entry.written ? undefined : last.event,
+        last.ttlMs === null ? "this leaves it without a TTL" : "its TTL is set for the last time",
+      ],
+      ...blockedNotes(blocked),
+    ],
+  };
+  if (last.ttlMs === null) {
+    // A lock may keep its lease elsewhere, and take the key over when that lease has ended.
+    const isNamedFree =
+      entry.type !== "string" ||
+      entry.end !== undefined ||
+      entry.written.event.detail.client === "lua" ||
+      /\d{13}/.test(entry.value);
+    if (!blocked && isNamedFree) return undefined;
+    return {
+      ...found,
+      tag: "orphan lock: no TTL",
+      isHarmless: !blocked,
+      message: () => `${stood}. It has no TTL after ${commandOf(last.event)}.`,
+    };
+  }
+  const message = () => `${stood}. Its lease is ${durationOfMs(round.ttlMs)}.`;
+  const isRenewed =
+    hold &&
+    renewals.length > 1 &&
+    renewals.at(-1)!.atNs - unheld.startNs > leaseNs &&
+    !mayHaveAsked(round, entry, renewals.at(-1)!);
+  if (!isRenewed) return { ...found, tag: "orphan lock: kept alive", isHarmless: !blocked, message };
+  const renewed = () =>
+    `${message()} ${worker(hold.execution)} renewed it ${count(renewals.length, "time")} after the end of its job.`;
+  return { ...found, tag: "orphan lock: renewed after a failed release", message: renewed };
+}
+
+/** True if the change may come from a later acquire of the same worker, which enters again with the same value. */
+const mayHaveAsked = (round: LockRound, entry: Entry, { atNs, worker: sender }: Change): boolean =>
+  askingDuring(round.index)({ startNs: atNs - round.errorNs, endNs: atNs }).some(
+    ({ name, execution }) => name === nameOf(entry) && execution.worker === sender,
+  );
+
+/** A release may leave a key on purpose: it writes a marker into it, or gives it a last TTL. */
+function isMarker(round: LockRound, entry: Entry): boolean {
+  const isOfRelease = (change: Change) =>
+    [0, round.errorNs].some((earlierNs) =>
+      round.isOfRelease(nameOf(entry), { ...change, atNs: change.atNs - earlierNs }),
+    );
+  const hold = round.holderOf(entry);
+  if (!hold) return isOfRelease(entry.written) || entry.written.event.detail.client === "fault";
+  // The release may have changed another field of the hash.
+  const isChanged = (own: Entry) =>
+    own.node === entry.node &&
+    (own.end?.by ? isOfRelease(own.end.by) : own.changes.length > 0 && isOfRelease(lastChangeOf(own)));
+  return round.entriesOf(hold).some(isChanged);
+}
+
+/** A release that nothing disturbed, and after which the key stayed until it expired. */
+function leftByRelease(round: LockRound, entry: Entry): Case | undefined {
+  const hold = round.holderOf(entry);
+  const { invoke, end } = hold?.execution.releases[0] ?? {};
+  if (!hold || !invoke || !end || entry.end?.how !== "expired" || entry !== round.decidingKeyOf(hold)) return undefined;
+  const left = { startNs: unheldSpan(round, entry).startNs, endNs: entry.endNs };
+  const isLong = left.endNs - Math.max(left.startNs, end.atNs) > Math.min(round.ttlMs * 1e6, 2e9) / 2;
+  const isDisturbed = () =>
+    faultWindows(round.index).some((fault) => fault.startNs <= entry.endNs && fault.endNs >= hold.startNs);
+  if (!isLong || end.error !== undefined || isDisturbed() || isMarker(round, entry)) return undefined;
+  const blocked = blockedDuring(round, hold.key, { ...left, startNs: Math.max(left.startNs, end.atNs) });
+  const sent = round
+    .commandsOn(hold.key, { startNs: invoke.atNs, endNs: entry.endNs })
+    .find(
+      (event) =>
+        isRequest(event) &&
+        event.detail.worker === hold.execution.worker &&
+        round.timeOf(event) <= end.atNs + round.errorNs,
+    );
+  const threw = hold.execution.skips.find(({ error }) => error !== undefined);
+  const diagnosis = () => {
+    if (sent)
+      return likely(
+        `${commandOf(sent)} deleted nothing. It has another token or key than ${commandOf(entry.written.event)}.`,
+        "Release the same key with the same token as at the acquire.",
+      );
+    if (threw)
+      return proven(
+        "After the job had thrown an error, the lock sent no command for the key.",
+        "Release in a `finally`.",
+      );
+    return proven(
+      "The release sent no command for the key.",
+      "Release the same key as at the acquire, in the same database.",
+    );
+  };
+  return {
+    tag: "liveness: left by a release",
+    atNs: end.atNs,
+    executions: [hold, blocked].flatMap((one) => one?.execution ?? []),
+    isHarmless: !blocked,
+    diagnosis,
+    message: () =>
+      `The key of ${hold.key} stayed on node ${entry.node} for ${duration(entry.endNs - end.atNs)} after ${worker(hold.execution)} had released it.`,
+    notes: () => [
+      [entry.written.event, "the key is written"],
+      [threw, "the job throws"],
+      [end, "the release returns, and the key stays"],
+      ...blockedNotes(blocked),
+    ],
+  };
+}
+
+/** An entry that stayed until it expired, although the acquire that wrote it was refused. */
+function ungranted(round: LockRound, entry: Entry): Case | undefined {
+  if (
+    round.holderOf(entry) ||
+    entry.end?.how !== "expired" ||
+    entry.written.worker === undefined ||
+    isMarker(round, entry)
+  )
+    return undefined;
+  const name = nameOf(entry);
+  const own = askingDuring(round.index)({ startNs: entry.startNs - round.ttlMs * 1e6, endNs: entry.startNs }).filter(
+    (call) => call.name === name && call.execution.worker === entry.written.worker,
+  );
+  const pending = own.filter(({ endNs }) => endNs + round.errorNs >= entry.startNs);
+  const calls = pending.length > 0 ? pending : own.slice(-1);
+  const [call] = calls;
+  const isRefused = ({ execution }: Asking) => execution.acquires[0]?.end?.outcome === "refused";
+  const isHeld = round
+    .holdsNamed(name)
+    .some(
+      (hold) =>
+        hold.execution.worker === entry.written.worker && hold.startNs < entry.endNs && hold.endNs > entry.startNs,
+    );
+  if (!call || !calls.every(isRefused) || call.endNs >= entry.endNs || isHeld) return undefined;
+  const isDisturbed =
+    round.faultsDuring({ startNs: call.startNs, endNs: entry.endNs }, call.execution.worker).length > 0;
+  const isQuorum = round.capabilities.nodes > 1;
+  const isLate = pending.length === 0;
+  if ((isQuorum || isLate) && isDisturbed) return undefined;
+  const tries = () =>
+    round.commandsOn(name, call).filter((event) => isRequest(event) && event.detail.worker === call.execution.worker);
+  const isResent = () => new Set(tries().map(commandOf)).size < tries().length;
+  return {
+    tag: isQuorum
+      ? "orphan lock: left after a refusal"
+      : isLate
+        ? "orphan lock: taken after giving up"
+        : "liveness: left by a refusal",
+    atNs: Math.max(call.endNs, entry.startNs),
+    executions: [call.execution],
+    message: () =>
+      `${worker(call.execution)} was refused ${name}, although ${commandOf(entry.written.event)} wrote its key on node ${entry.node}. The key stayed until it expired.`,
+    diagnosis:
+      isQuorum || isLate
+        ? undefined
+        : () =>
+            isResent()
+              ? proven(
+                  "The command was sent again, and the second one found the key of the first.",
+                  "After a refusal, read whose token the key has: with your own, the lock is yours.",
+                )
+              : undefined,
+    notes: () => [
+      [entry.written.event, "this takes the key"],
+      [call.execution.acquires[0]?.end, "the acquire is refused"],
+      [entry.end?.event, "only now is the key gone"],
+    ],
+  };
+}
+
+/** The same number in seconds, where milliseconds were meant. */
+const MISTAKEN_UNIT = 1_000;
+
+/** Compares the TTLs of a hold with the one that was asked for, and with each other. A lock that chooses its TTL is blamed only for a mistaken unit. */
+function longLease(round: LockRound, hold: Hold): [Case] | undefined {
+  const key = round.decidingKeyOf(hold);
+  if (!key) return undefined;
+  const given = [key.written, ...key.changes].filter(
+    (change) =>
+      change.setsTtl &&
+      change.ttlMs !== null &&
+      isRelative(change) &&
+      change.atNs < hold.endNs &&
+      change.worker === key.written.worker,
+  );
+  const ttls = given.map(({ ttlMs }) => ttlMs!);
+  const askedMs = round.plan.ttlMs;
+  const isChosen = round.renewal === "auto" || round.capabilities.choosesTtl;
+  const found = (tag: string, at: number, what: string): [Case] => [
+    {
+      tag,
+      atNs: given[at]!.atNs,
+      executions: [hold.execution],
+      message: () =>
+        `${commandOf(given[at]!.event)} gave ${hold.key} a lease of ${durationOfMs(ttls[at]!)} on node ${key.node}. ${what}.`,
+      notes: () => [
+        [hold.acquire.invoke, `${worker(hold.execution)} asks for ${durationOfMs(askedMs)}`],
+        [given[at]!.event, `the key is given ${durationOfMs(ttls[at]!)}`],
+      ],
+    },
+  ];
+  const [firstMs = 0] = ttls;
+  if (isChosen ? firstMs === askedMs * MISTAKEN_UNIT : firstMs >= askedMs * LONG_LEASE_FACTOR)
+    return found("validity: long lease", 0, `The worker had asked for ${durationOfMs(askedMs)}`);
+  const wrong = ttls.indexOf(firstMs * MISTAKEN_UNIT);
+  if (wrong > 0) return found("renewal: wrong unit", wrong, `Its first lease was ${durationOfMs(firstMs)}`);
+  const grown = ttls.findIndex(
+    (ttlMs, at) =>
+      at >= 3 && ttlMs >= 2 * ttls[at - 3]! && [0, 1, 2].every((back) => ttls[at - back]! > ttls[at - back - 1]!),
+  );
+  return grown < 0 ? undefined : found("renewal: growing lease", grown, `Its first lease was ${durationOfMs(firstMs)}`);
+}
+
+/** A command that was on its way when release returned arrives within this time, ns. */
+const UNDER_WAY_NS = 50e6;
+
+/** Commands of the last holder for a key that it has released and deleted, while it does not ask for it again. */
+function commandsAfterRelease(round: LockRound, hold: Hold): [Case] | undefined {
+  const { key, execution } = hold;
+  const returned = execution.releases.find(({ end }) => end?.phase === "ok")?.end;
+  const deletedNs = round.decidingKeyOf(hold)?.end?.by?.atNs;
+  if (round.renewal === "none" || !returned || deletedNs === undefined || deletedNs > returned.atNs + round.errorNs)
+    return undefined;
+  const calls = askingDuring(round.index)({ startNs: hold.startNs, endNs: returned.atNs + round.ttlMs * 1e6 });
+  const others = [...calls, ...round.holdsNamed(key).filter(({ endNs }) => endNs > hold.endNs)].filter(
+    (other) =>
+      other.execution !== execution &&
+      other.execution.worker === execution.worker &&
+      other.execution.key === key &&
+      other.execution.last.atNs >= hold.endNs,
+  );
+  const startNs =
+    Math.max(
+      ...[returned, ...execution.extends.map(({ end }) => end)].map((end) => end?.atNs ?? Number.POSITIVE_INFINITY),
+    ) +
+    UNDER_WAY_NS +
+    round.errorNs;
+  const endNs = Math.min(returned.atNs + round.ttlMs * 1e6, ...others.map((other) => other.startNs));
+  const late = round
+    .commandsOn(key, { startNs, endNs })
+    .find((event) => isRequest(event) && event.detail.worker === execution.worker);
+  if (!late || round.faultsDuring({ startNs: hold.endNs, endNs: round.timeOf(late) }, execution.worker).length > 0)
+    return undefined;
+  return [
+    {
+      tag: "hygiene: renewal after release",
+      atNs: round.timeOf(late),
+      executions: [execution],
+      message: () =>
+        `${worker(execution)} sent ${commandOf(late)} ${duration(round.timeOf(late) - returned.atNs)} after its release had returned.`,
+      notes: () => [
+        [hold.acquire.end, `${worker(execution)} is granted ${key}`],
+        [returned, "its release has returned"],
+        [late, "the lock still sends commands for the key"],
+      ],
+    },
+  ];
+}

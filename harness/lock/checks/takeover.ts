@@ -1,0 +1,161 @@
+import { duration } from "../../core/words.ts";
+import { type FaultWindow, faultWindows, intersects } from "../../history/fault-windows.ts";
+import { type Entry, lastChangeOf } from "../../history/keys.ts";
+import { type CommandEvent, wordsOf } from "../../history/trace-events.ts";
+import { type Case, commandOf, likely, type Note, worker } from "./checker.ts";
+import type { Hold } from "./holds.ts";
+import type { LockRound } from "./round.ts";
+
+/** What is known of an overlap beside the holds themselves. */
+export interface Explanation extends Pick<Case, "tag" | "limit" | "diagnosis"> {
+  /** The end of a sentence. */
+  reason: string;
+  notes: readonly Note[];
+}
+
+interface Holders {
+  earlier: Hold;
+  later: Hold;
+  holders: readonly Hold[];
+}
+
+/** Says how a worker got the lock while the leases of the others still ran. What became of their keys decides. */
+export function explainTakeover(round: LockRound, overlap: Holders): Explanation {
+  const { later, holders } = overlap;
+  const gone = holders.flatMap((hold) => {
+    const key = round.decidingKeyOf(hold);
+    return key?.end && key.end.how !== "unknown" && key.endNs <= later.startNs + round.errorNs ? [{ hold, key }] : [];
+  })[0];
+  const given = round.keysOf(later)[0]?.written.event;
+  const notes: Note[] = [[given, `this gives the key to ${worker(later.execution)}`]];
+  const plain = { tag: "exclusion: broken promise", notes };
+  const clock = trustedClock(round, overlap, gone);
+  if (clock) return { ...clock, notes: [...clock.notes, ...notes] };
+  if (!gone) return sameHolder(round, overlap) ?? { ...plain, reason: "their leases still ran" };
+  const { hold, key } = gone;
+  const { how, by, event } = key.end!;
+  const who = worker(hold.execution);
+  notes.push([event, `the key of ${who} is ${how}`]);
+  if (!by) {
+    const last = lastChangeOf(key);
+    notes.push([last.event, `the key of ${who} gets its TTL for the last time`]);
+    return {
+      ...plain,
+      reason: `the key of ${who} had expired ${duration(key.endNs - last.atNs)} after ${commandOf(last.event)}, and ${who} did not know`,
+    };
+  }
+  if (how !== "deleted" || by.worker !== hold.execution.worker) {
+    const sender = by.worker === undefined ? "" : ` of worker ${by.worker}`;
+    return { ...plain, reason: `${commandOf(by.event)}${sender} had ${how} the key of ${who}` };
+  }
+  const diagnosis = () =>
+    likely(
+      "The lock releases the key without waiting for the job.",
+      "If the lock runs a function, it must wait for it: in a `try` block, write `return await work()`, not `return work()`.",
+    );
+  const reason = `${who} had deleted its own key by ${commandOf(by.event)} while its job still ran`;
+  return sameHolder(round, overlap) ?? { tag: "exclusion: released early", reason, notes, diagnosis };
+}
+
+/** An acquire wrote no entry of its own: it wrote again what another job of its process had written. */
+function sameHolder(round: LockRound, { holders }: Holders): Explanation | undefined {
+  for (const { key, execution, acquire, startNs } of holders.filter((hold) => round.entriesOf(hold).length === 0)) {
+    const asking = { startNs: acquire.invoke?.atNs ?? startNs, endNs: startNs + round.errorNs };
+    const shared = round
+      .entriesNamed(key)
+      .filter((entry) => round.holderOf(entry)?.execution.worker === execution.worker);
+    for (const entry of shared.filter((one) => intersects(one, asking.startNs, asking.endNs))) {
+      const name = entry.type === "string" ? entry.value : entry.member;
+      const again = round
+        .commandsOn(key, asking)
+        .find(({ detail }) => detail.worker === execution.worker && wordsOf(detail).includes(name));
+      if (!again || again === entry.written.event) continue;
+      return {
+        tag: "exclusion: same holder",
+        reason: `the lock sent the same value for two jobs, in ${commandOf(again)}`,
+        notes: [
+          [entry.written.event, "the value of the first job"],
+          [again, "the lock sends the same value for another job"],
+        ],
+      };
+    }
+  }
+  return undefined;
+}
+
+/** A clock step alone proves nothing, because most locks never read the wall clock. The events must show that this one did. */
+function trustedClock(
+  round: LockRound,
+  overlap: Holders,
+  gone: { hold: Hold; key: Entry } | undefined,
+): Explanation | undefined {
+  const { holders, later } = overlap;
+  const moved = (hold: Hold, fromNs: number, toNs: number) =>
+    clockFaults(round, hold.execution.worker).find((fault) => changesWithin(fault, fromNs, toNs));
+  const explained = (reason: string, fault: FaultWindow, ...notes: Note[]) => ({
+    tag: "exclusion: worker's clock",
+    reason,
+    notes: [[fault.injected, "the wall clock of a worker moves"], ...notes] satisfies Note[],
+  });
+  const by = gone?.key.end?.by;
+  const wrong = gone && by && clockBehind(round, gone.key, by.event);
+  if (wrong) {
+    const reason = `${commandOf(by.event)} took the key of ${worker(gone.hold.execution)} by comparing times of the workers' clocks, which differed`;
+    return explained(
+      reason,
+      wrong,
+      [gone.key.written.event, "this writes a time of day"],
+      [by.event, "this takes the key away"],
+    );
+  }
+  for (const hold of holders) {
+    const { from, basis } = round.promiseOf(hold, later.startNs);
+    const asked = [hold.acquire, ...hold.execution.extends].find(({ end }) => end === from)?.invoke;
+    const isOver =
+      basis === "validUntil" && asked && asked.atNs + round.ttlMs * 1e6 <= later.startNs && round.renewal !== "auto";
+    const step = isOver && moved(hold, asked.atNs, from.atNs);
+    if (step)
+      return explained(
+        `the lock computed the deadline of ${worker(hold.execution)} by its wall clock, which stepped during the call`,
+        step,
+      );
+  }
+  if (gone?.key.end?.how !== "expired" || round.renewal !== "auto") return undefined;
+  const silence = { startNs: lastChangeOf(gone.key).atNs, endNs: gone.key.endNs };
+  const step = moved(gone.hold, silence.startNs, silence.endNs);
+  const others = round.faultsDuring(silence, gone.hold.execution.worker).filter(({ effects }) => !effects.clock);
+  if (!step || others.length > 0) return undefined;
+  return {
+    ...explained(`the key of ${worker(gone.hold.execution)} was not renewed after its wall clock had stepped`, step),
+    diagnosis: () =>
+      likely(
+        "The lock decides by the wall clock when to renew.",
+        "Use a monotonic clock: performance.now(), or setInterval.",
+      ),
+  };
+}
+
+/** The fault of a clock, if an entry has a time of day, and the worker that wrote it or the one that took it away had a wrong clock. */
+export function clockBehind(
+  round: LockRound,
+  { written, value }: Entry,
+  taking: CommandEvent,
+): FaultWindow | undefined {
+  const hasTime = (words: readonly string[]) => words.some((word) => /(?<!\d)(\d{13}|\d{10})(?!\d)/.test(word));
+  // A script that gets no time of day has asked Redis for it.
+  const sent = [written.event, taking].map(({ detail }) => detail.scriptArgs ?? detail.args);
+  if (!hasTime([value]) || !sent.some(hasTime)) return undefined;
+  const faults = [written.worker, taking.detail.worker].flatMap((number) => clockFaults(round, number));
+  return faults.find(
+    (fault) => intersects(fault, written.atNs, round.timeOf(taking)) || (!fault.healed && fault.startNs <= taking.atNs),
+  );
+}
+
+const clockFaults = ({ index }: LockRound, number: number | undefined): FaultWindow[] =>
+  faultWindows(index).filter(({ effects, workers }) => effects.clock?.of === "worker" && workers.includes(number ?? 0));
+
+/** A clock steps when its fault begins and when it ends. One that runs too fast or too slow is wrong all the time. */
+function changesWithin(fault: FaultWindow, fromNs: number, toNs: number): boolean {
+  if ((fault.effects.clock?.speed ?? 1) !== 1) return intersects(fault, fromNs, toNs);
+  return [fault.injected, fault.healed].some((event) => event && event.atNs >= fromNs && event.atNs <= toNs);
+}

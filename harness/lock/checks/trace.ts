@@ -1,0 +1,117 @@
+import { groupBy, oncePerObject } from "../../core/collections.ts";
+import { type Span, spansDuring } from "../../history/fault-windows.ts";
+import { keyChangeOf } from "../../history/key-changes.ts";
+import type { Execution, RoundIndex } from "../../history/round-index.ts";
+import {
+  type CommandEvent,
+  containsWord,
+  isCommand,
+  isRequest,
+  type TraceEvent,
+  wordsOf,
+} from "../../history/trace-events.ts";
+import { amended, carriedOutNs, timeErrorNs } from "../../history/trace-times.ts";
+
+/** The trace of a round. Each command has its sender, and each event of a lock's key has the name of that lock in `key`. */
+export const traceOf = oncePerObject((index: RoundIndex): readonly TraceEvent[] =>
+  withNames(index, withSenders(index, index.trace as readonly TraceEvent[])),
+);
+
+/** A call of acquire, until it returned. */
+export interface Asking extends Span {
+  execution: Execution;
+  name: string;
+}
+
+/** Finds the calls of acquire that were under way at some time in a span. */
+export const askingDuring = oncePerObject((index: RoundIndex): ((span: Span) => Asking[]) => {
+  const calls = [...index.executions.values()].flatMap((execution) =>
+    execution.acquires.flatMap(({ invoke, end }): Asking[] => {
+      if (!invoke || execution.key === undefined) return [];
+      const gone = index.incarnations.get(`${execution.worker}.${execution.incarnation}`)?.ended;
+      const endNs = (end ?? gone ?? index.armRound.events.at(-1)!).atNs;
+      return [{ execution, name: execution.key, startNs: invoke.atNs, endNs }];
+    }),
+  );
+  return spansDuring(calls);
+});
+
+/** The calls of acquire that may have sent a command. Its time may be later than the truth, but never earlier. */
+function askingAt(index: RoundIndex, event: CommandEvent): Asking[] {
+  const atNs = carriedOutNs(index)(event);
+  const { worker } = event.detail;
+  const during = (startNs: number) =>
+    askingDuring(index)({ startNs, endNs: atNs }).filter(
+      ({ execution }) => (worker ?? execution.worker) === execution.worker,
+    );
+  const exact = during(atNs);
+  return exact.length > 0 ? exact : during(atNs - timeErrorNs(index));
+}
+
+/**
+ * Learns the keys of a lock from the commands of its calls. A key that contains the name of a lock belongs to it. If no key does, as
+ * when the name is hashed, a key belongs to the lock whose acquire wrote it. The keys that `redisKeys` declares have their name already.
+ */
+function withNames(index: RoundIndex, trace: readonly TraceEvent[]): readonly TraceEvent[] {
+  if (trace.some(({ key }) => key !== undefined)) return trace;
+  const containing = new Map<string, string>();
+  const writtenFor = new Map<string, Set<string>>();
+  const askedFor = new Map<TraceEvent, string>();
+  for (const event of trace) {
+    if (!isCommand(event) || event.detail.client === "fault" || containing.has(event.detail.physicalKey)) continue;
+    const { physicalKey } = event.detail;
+    const names = [...new Set(askingAt(index, event).map(({ name }) => name))];
+    const [contained] = names.filter((name) => containsWord(physicalKey, name)).sort((a, b) => b.length - a.length);
+    if (contained !== undefined) containing.set(physicalKey, contained);
+    if (containing.size > 0 || names.length !== 1) continue;
+    askedFor.set(event, names[0]!);
+    const change = keyChangeOf(event.detail);
+    if (change.kind === "unknown" || (change.kind === "write" && change.onlyIf !== "present"))
+      writtenFor.set(physicalKey, (writtenFor.get(physicalKey) ?? new Set()).add(names[0]!));
+  }
+  return trace.map((event) => {
+    const physicalKey = "physicalKey" in event.detail ? event.detail.physicalKey : "";
+    const [first, second] = writtenFor.get(physicalKey) ?? [];
+    const key = containing.size > 0 ? containing.get(physicalKey) : second === undefined ? first : askedFor.get(event);
+    return key === undefined ? event : amended(event, { key });
+  });
+}
+
+/**
+ * Completes the senders. A recorder may learn only after the first commands whose connection it is. Histories of older versions, and
+ * runs without the built-in proxy, have none: there a connection belongs to the worker whose token it sent, or to the only worker that
+ * was in a call of acquire at each of its tries.
+ */
+function withSenders(index: RoundIndex, trace: readonly TraceEvent[]): readonly TraceEvent[] {
+  if (!trace.some((event) => isRequest(event) && event.detail.worker === undefined)) return trace;
+  const connectionOf = ({ detail }: CommandEvent) => `${detail.node} ${detail.client}`;
+  const grants = index.armRound.events.filter(({ op, phase }) => op === "acquire" && phase === "ok");
+  const byToken = groupBy(grants, ({ token = "" }) => token);
+  const senders = new Map<string, number | undefined>();
+  for (const [connection, sent] of groupBy(trace.filter(isRequest), connectionOf)) {
+    const recorded = sent.find(({ detail }) => detail.worker !== undefined)?.detail.worker;
+    const holders = () => sent.flatMap(({ detail }) => wordsOf(detail).flatMap((word) => byToken.get(word) ?? []));
+    senders.set(connection, recorded ?? theOnly(holders().map(({ worker }) => worker)) ?? onlyAsker(index, sent));
+  }
+  const callers = new Map<number, number | undefined>();
+  return trace.map((event) => {
+    if (!isCommand(event) || event.detail.client === "fault") return event;
+    const { node, client } = event.detail;
+    if (client !== "lua") callers.set(node, senders.get(connectionOf(event)));
+    const worker = event.detail.worker ?? callers.get(node);
+    return worker === event.detail.worker ? event : amended(event, { detail: { ...event.detail, worker: worker! } });
+  });
+}
+
+function onlyAsker(index: RoundIndex, sent: readonly CommandEvent[]): number | undefined {
+  const isTry = ({ detail }: CommandEvent) =>
+    detail.command === "SETNX" || detail.args.some((word) => /^nx$/i.test(word));
+  const [first = [], ...others] = (sent.some(isTry) ? sent.filter(isTry) : sent.slice(0, 1))
+    .map((event) => askingAt(index, event).filter(({ name }) => (event.key ?? name) === name))
+    .filter(({ length }) => length > 0)
+    .map((calls) => calls.map(({ execution }) => execution.worker));
+  return theOnly(first.filter((worker) => others.every((workers) => workers.includes(worker))));
+}
+
+const theOnly = (workers: readonly number[]): number | undefined =>
+  new Set(workers).size === 1 ? workers[0] : undefined;

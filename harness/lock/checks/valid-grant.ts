@@ -1,0 +1,222 @@
+import { duration } from "../../core/words.ts";
+import { faultWindows, intersects, serverClockStep, workerPauses } from "../../history/fault-windows.ts";
+import { keyChangeOf } from "../../history/key-changes.ts";
+import { type Change, type Entry, expiryNsOf, lastChangeOf } from "../../history/keys.ts";
+import { containsWord, isCommand } from "../../history/trace-events.ts";
+import { isTimeKnown } from "../../history/trace-times.ts";
+import {
+  type Case,
+  type Checker,
+  commandOf,
+  durationOfMs,
+  holdsWithKeys,
+  likely,
+  type Note,
+  proven,
+  whyNoKeys,
+  worker,
+} from "./checker.ts";
+import type { Hold } from "./holds.ts";
+import type { LockRound } from "./round.ts";
+
+export const validGrant: Checker = {
+  property: "valid grant",
+  violatedWhen:
+    "The key of a grant is not on a majority of the servers, or Redis got a shorter lease than the caller was promised",
+  classes: {
+    "validity: no key": {
+      title: "The lock was granted, but its key was on no server",
+      why: "The next worker that asks is granted the same lock.",
+    },
+    "validity: no majority": {
+      title: "The lock was granted, but its key was on too few servers",
+      why: "A lock on several servers is safe only if more than half of them have its key.",
+      fix: "Count only the servers that answered OK, and grant the lock only with a majority, such as 3 of 5.",
+    },
+    "validity: another's key": {
+      title: "The lock was granted while another worker's key was in Redis",
+      why: "The acquire wrote no key of its own.",
+    },
+    "validity: dead grant": {
+      title: "The lock was granted after its lease had already ended",
+      why: "It took longer than the TTL until acquire returned, and the lock did not subtract this time from the lease.",
+      fix: "Measure with a monotonic clock how long acquire takes. Refuse the lock if too little of its lease is left.",
+      harmlessWhenFenced: true,
+      timed: true,
+    },
+    "validity: short lease": {
+      title: "Redis got a shorter lease than the caller was promised",
+      why: "The worker relies on the TTL that it asked for, and the key expires before that.",
+      fix: 'Give Redis the whole TTL, in the right unit: PX takes milliseconds, EX takes seconds. A lock that chooses its lease on purpose declares `lease: "own"`.',
+    },
+    "validity: long promise": {
+      title: "The lock promised more time than it had in Redis",
+      why: "The lock returned a deadline, and the key expires before it.",
+      fix: "Count the deadline from before the command that wrote the key, with the TTL that Redis got.",
+      followsFrom: ["validity: short lease"],
+    },
+  },
+  unit: "grants",
+  tested: holdsWithKeys,
+  whyNotTested: whyNoKeys,
+  cases(round) {
+    if (!round.isFollowed && !round.trace.some(({ detail }) => detail.kind === "watching")) return [];
+    return round.holds.flatMap((hold) =>
+      [missingKey, lateGrant, shortLease].flatMap((find) => find(round, hold) ?? []),
+    );
+  },
+};
+
+const caseOf = (hold: Hold, found: Pick<Case, "tag" | "message"> & Partial<Case>, ...notes: Note[]): Case => ({
+  atNs: hold.startNs,
+  executions: [hold.execution],
+  notes: () => [[hold.acquire.invoke, `${worker(hold.execution)} asks for ${hold.key}`], ...notes],
+  ...found,
+});
+
+/** Only servers count on which the acquire surely got no key. */
+function missingKey(round: LockRound, hold: Hold): Case | undefined {
+  const { key, acquire, execution, startNs, errorNs } = hold;
+  const own = round.keysOf(hold);
+  if (own.length >= round.quorum || !acquire.invoke || !round.capabilities.decides || !isKeyKnown(round, key))
+    return undefined;
+  const asking = { startNs: acquire.invoke.atNs - errorNs, endNs: startNs + errorNs + 2 * round.errorNs };
+  const { nodes } = round.capabilities;
+  const standing = round.entriesNamed(key).filter((entry) => intersects(entry, asking.startNs, asking.endNs));
+  // A lock may keep its key for the next job, hand it on, or let a job enter again.
+  const isOfRival = (entry: Entry) => {
+    const holder = round.holderOf(entry);
+    if (entry.written.worker === undefined || entry.written.worker === execution.worker || entry.type !== "string")
+      return false;
+    if (!holder) return nodes > 1;
+    const isThroughout = entry.endNs > asking.endNs && holder.endNs > asking.endNs;
+    return (nodes > 1 || isThroughout) && entry.changes.every(({ worker: sender }) => sender === entry.written.worker);
+  };
+  const without = Array.from({ length: nodes }, (_, at) => at + 1).filter(
+    (node) => !round.isUnknown(key, asking, node) && standing.every((entry) => entry.node !== node || isOfRival(entry)),
+  );
+  if (nodes - without.length >= round.quorum) return undefined;
+  const rival = standing.find(({ node }) => without.includes(node));
+  const [kind, what] =
+    own.length > 0
+      ? ["no majority", `its key was on ${own.length} of ${nodes} servers only`]
+      : rival
+        ? ["another's key", `node ${rival.node} had the key of worker ${rival.written.worker}`]
+        : ["no key", "its key was on no server"];
+  const sent = round
+    .commandsOn(key, asking)
+    .find(({ detail }) => detail.worker === execution.worker && keyChangeOf(detail).kind === "write");
+  const [fault] = round.faultsDuring(asking, execution.worker);
+  const ignoresReply = () => {
+    const fix = "Grant the lock only if Redis answers OK.";
+    if (sent && nodes === 1) return proven(`${commandOf(sent)} wrote nothing, and the lock was granted anyway.`, fix);
+    return fault && likely("The lock takes an error of Redis for a success.", fix);
+  };
+  return caseOf(
+    hold,
+    {
+      tag: `validity: ${kind}`,
+      weight: without.length,
+      message: () => `${worker(execution)} was granted ${key}, and ${what}.`,
+      diagnosis: own.length > 0 ? undefined : ignoresReply,
+    },
+    [rival?.written.event, `the key of worker ${rival?.written.worker}`],
+    [fault?.injected, "a fault begins"],
+    [acquire.end, "and it is granted"],
+  );
+}
+
+/** If the key of a lock does not contain its name, only the commands for this name show which key it is. */
+function isKeyKnown({ trace, entries }: LockRound, name: string): boolean {
+  const hasName = ({ written: { event } }: Entry) => containsWord(event.detail.physicalKey, event.key ?? "\n");
+  return (
+    entries.some(hasName) ||
+    trace.some((event) => event.detail.kind === "watching" || (isCommand(event) && event.key === name))
+  );
+}
+
+/**
+ * A grant whose key had expired on too many servers when acquire returned. The caller of a lock on one server cannot tell this from a pause
+ * right after the grant. The Redlock algorithm requires the check, unless the worker was paused after the last reply.
+ */
+export function lateGrantOf(
+  round: LockRound,
+  hold: Hold,
+): { key: Entry; isViolation: boolean; isPaused: boolean } | undefined {
+  const key = round.decidingKeyOf(hold);
+  if (key?.end?.how !== "expired" || key.endNs + hold.errorNs + round.errorNs >= hold.startNs) return undefined;
+  if (serverClockStep(round.index, key.node, { startNs: key.startNs, endNs: hold.startNs })) return undefined;
+  const repliedNs = Math.max(...round.keysOf(hold).map(({ startNs }) => startNs));
+  const holdsReplies = (atNs: number) =>
+    faultWindows(round.index).some(
+      ({ effects, startNs, endNs }) => effects.holdsReplies && startNs <= atNs && endNs > atNs,
+    );
+  const isPaused = workerPauses(round.index, hold.execution.worker).some(
+    ({ startNs }) => startNs >= repliedNs - round.errorNs && startNs <= hold.startNs && !holdsReplies(startNs),
+  );
+  return { key, isPaused, isViolation: round.capabilities.nodes > 1 && !isPaused };
+}
+
+function lateGrant(round: LockRound, hold: Hold): Case | undefined {
+  const { key, isViolation } = lateGrantOf(round, hold) ?? {};
+  if (!key) return undefined;
+  const byNs = hold.startNs - key.endNs;
+  return caseOf(
+    hold,
+    {
+      tag: "validity: dead grant",
+      weight: byNs,
+      limit: isViolation ? undefined : "late grant",
+      message: () =>
+        `${worker(hold.execution)} was granted ${hold.key} when its lease on node ${key.node} had been over for ${duration(byNs)}.`,
+    },
+    [lastChangeOf(key).event, `the lease on node ${key.node} counts from here`],
+    [hold.acquire.end, "the grant returns after the end of the lease"],
+  );
+}
+
+/** A lease may be shorter than asked by this part and by this many ms: rounding, or a margin of the library. */
+const MARGIN = { part: 0.05, ms: 50 };
+/** Clocks count whole milliseconds, and a reply takes some time also without a fault, ns. */
+const DEADLINE_ERROR_NS = 10e6;
+
+/** Compares two recorded facts: what the caller was promised, and the TTL that Redis got. */
+function shortLease(round: LockRound, hold: Hold): Case | undefined {
+  const given = round
+    .keysOf(hold)
+    .map((key) => lastChangeOf(key, hold.startNs + round.errorNs))
+    .filter((change) => isTimeKnown(round.index)(change.event))
+    .sort((a, b) => expiryNsOf(b) - expiryNsOf(a))[round.quorum - 1];
+  if (!given || given.ttlMs === null || round.renewal === "auto") return undefined;
+  const { endNs, basis, from } = round.promiseOf(hold, hold.startNs);
+  const hasWrongClock = faultWindows(round.index).some(
+    ({ effects, startNs }) => effects.clock && startNs <= hold.startNs,
+  );
+  const overNs = endNs - expiryNsOf(given) - hold.errorNs;
+  const isOverpromised = basis === "validUntil" && !hasWrongClock && overNs > DEADLINE_ERROR_NS + round.errorNs;
+  const { choosesTtl, keepsTtl } = round.capabilities;
+  const promisesTtl =
+    basis === "ttl" ? (!choosesTtl || keepsTtl) && !hold.acquire.end.detail?.watchesLease : isOverpromised;
+  const askedMs = round.plan.ttlMs;
+  const isShort = isRelative(given) && given.ttlMs < askedMs * (1 - MARGIN.part) - MARGIN.ms;
+  const note: Note = [given.event, `the key is given ${durationOfMs(given.ttlMs)}`];
+  if (promisesTtl && isShort) {
+    const message = () =>
+      `${worker(hold.execution)} was promised ${hold.key} for ${durationOfMs(askedMs)}, and ${commandOf(given.event)} gave the key ${durationOfMs(given.ttlMs!)}.`;
+    return caseOf(hold, { tag: "validity: short lease", weight: askedMs - given.ttlMs, message }, note, [
+      hold.acquire.end,
+      "and it is granted",
+    ]);
+  }
+  if (!isOverpromised) return undefined;
+  const message = () =>
+    `${worker(hold.execution)} was promised ${hold.key} for ${duration(overNs)} longer than Redis keeps the key.`;
+  return caseOf(hold, { tag: "validity: long promise", weight: overNs, message }, note, [
+    from,
+    `the lock promises ${duration(endNs - from.atNs)} from here`,
+  ]);
+}
+
+/** False for a time of day (PXAT): the TTL then depends on the client's clock, and on the time on the network. */
+export const isRelative = ({ event: { detail } }: Change): boolean =>
+  !detail.command.endsWith("AT") && !detail.args.some((word) => /^(px|ex)at$/i.test(word));

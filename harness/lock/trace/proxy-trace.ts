@@ -1,0 +1,114 @@
+import type { TraceDetail } from "../../contracts/history.ts";
+import type { Exchange } from "../../faults/proxy/connection/connection.ts";
+import { type Answer, readAnswer } from "../../faults/proxy/connection/flow.ts";
+import { encodeRequest } from "../../faults/proxy/resp/command.ts";
+import { type CommandLine, type Connection, RedisModel } from "../../simulation/redis/model.ts";
+import { createInterpreter, keysOf, type RecordTrace, workerOf } from "./interpreter.ts";
+import { type KeyTemplate, keyReader } from "./key-templates.ts";
+
+/** Commands without a key that change what later commands do. All others, such as AUTH, are never repeated or recorded. */
+const REPEATED = /^(EVAL|FCALL|SCRIPT$|FUNCTION$|SELECT$|UNWATCH$|EXEC$)/i;
+
+/**
+ * The trace of a server on which MONITOR must not be used. The proxy sees each request and its reply, but not what a script did. So the model of
+ * Redis repeats each request. While its replies agree with the server's, its commands are the trace. A key is unknown from the first one that does not.
+ */
+export class ProxyTrace {
+  private readonly node: number;
+  private readonly model: RedisModel;
+  private readonly connections = new Map<string, Connection>();
+  private readonly unknownKeys = new Set<string>();
+  private readonly wallMinusMonotonicMs = Date.now() - Number(process.hrtime.bigint()) / 1e6;
+  private nowMs = 0;
+  private lines: CommandLine[] = [];
+  private reply: Buffer | undefined;
+  private round:
+    | { interpret: ReturnType<typeof createInterpreter>; record: RecordTrace; stamp(atNs: bigint): number }
+    | undefined;
+
+  constructor(node: number) {
+    this.node = node;
+    this.model = new RedisModel({
+      nowMs: () => this.nowMs,
+      schedule: () => () => {},
+      onCommand: (line) => this.lines.push(line),
+      onGap() {},
+    });
+  }
+
+  /** Begins a round on an empty server. The scripts stay, as they do on the real one. */
+  start(templates: readonly KeyTemplate[], recorder: { record: RecordTrace; stamp(atNs: bigint): number }): void {
+    const { node } = this;
+    this.model.start(Number.NEGATIVE_INFINITY);
+    this.unknownKeys.clear();
+    const interpret = createInterpreter({ node, readKey: keyReader(templates, node), senderOf: workerOf });
+    this.round = { interpret, ...recorder };
+  }
+
+  stop(): void {
+    this.round = undefined;
+  }
+
+  follow({ source, requests, ...answer }: Exchange): void {
+    const last = requests.at(-1) ?? [];
+    const isTransaction = /^multi$/i.test(requests[0]?.[0] ?? "");
+    const keys = requests.flatMap(([name = "", ...args]) => keysOf(name.toUpperCase(), args));
+    if (isTransaction ? !/^exec$/i.test(last[0] ?? "") : keys.length === 0 && !REPEATED.test(last[0] ?? "")) return;
+    this.nowMs = Math.max(this.nowMs, this.wallMinusMonotonicMs + Number(answer.atNs) / 1e6);
+    this.lines = [];
+    if (answer.value === "error" || (isTransaction && answer.value === "null")) {
+      // The server did nothing. An EXEC ends every WATCH anyway.
+      if (isTransaction) this.send(source, ["UNWATCH"]);
+      return;
+    }
+    const own = requests.map((words) => this.send(source, words)).at(-1);
+    const touched = [
+      ...keys,
+      ...this.lines.flatMap(({ words: [name = "", ...args] }) => keysOf(name.toUpperCase(), args)),
+    ];
+    const isSure =
+      own !== undefined && kindOf(own) === kindOf(answer) && !touched.some((key) => this.unknownKeys.has(key));
+    if (!isSure) for (const key of touched) this.unknownKeys.add(key);
+    this.record(answer.atNs, isSure ? [] : [...new Set(touched)]);
+  }
+
+  /** Undefined: the command blocks. */
+  private send(source: string, words: readonly string[]): Answer | undefined {
+    const onReply = (bytes: Buffer) => {
+      this.reply = bytes;
+    };
+    if (!this.connections.has(source))
+      this.connections.set(
+        source,
+        this.model.connect(onReply, () => {}, source),
+      );
+    this.reply = undefined;
+    this.connections.get(source)!.receive(encodeRequest(words));
+    if (this.reply) return readAnswer(this.reply);
+    this.connections.get(source)!.close();
+    this.connections.delete(source);
+    return undefined;
+  }
+
+  private record(atNs: bigint, unknownKeys: readonly string[]): void {
+    if (!this.round) return;
+    const { interpret, record, stamp } = this.round;
+    const { node, lines } = this;
+    const forget = () => {
+      for (const physicalKey of unknownKeys)
+        record(stamp(atNs), {
+          detail: { kind: "unknown", node, db: lines[0]?.db ?? 0, physicalKey } satisfies TraceDetail,
+        });
+    };
+    forget();
+    for (const { atMs: serverMs, db, client, words } of lines) {
+      if (client === "lua" && unknownKeys.length > 0) continue;
+      for (const traced of interpret({ serverMs, db, client, words: [...words] })) record(stamp(atNs), traced);
+    }
+    forget();
+  }
+}
+
+/** Replies have times and counters that differ between the two. So only their kind is compared. */
+const kindOf = ({ value, texts }: Answer): string =>
+  typeof value === "number" ? String(Math.sign(value)) : (value ?? (texts.length > 0 ? "text" : "status"));
