@@ -44,6 +44,8 @@ const AIM_LIMIT_MS = 15_000;
 const MAX_ROUND_TRIPS = 12;
 /** How long the output of an effect may be under way, in ms. */
 const OUTPUT_MS = 300;
+/** A job that takes this long may have to renew its lock, in ms. */
+const LONG_JOB_MS = 2_000;
 
 /** Whether the commands of the program show when a worker has a job. If not, a fault comes at any command. */
 export const showsJobs = ({ jobLocks, takes }: Profile): boolean => jobLocks.length + takes.size > 0;
@@ -68,7 +70,7 @@ function gate({ servers: { proxy }, startedAtMonotonicNs }: Stage, worker: numbe
   };
 }
 
-export interface Aiming {
+interface Aiming {
   /** Resolves when each fault has begun, or has found no job to hit. Gives the number of those that hit. */
   fired: Promise<number>;
   /** Resolves when all of them are over. */
@@ -155,6 +157,8 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
       const isKill = fault.name === "worker-kill";
       if (aim.at === "effect") await untilEffect();
       else if (aim.at === "in the job" && profile.jobMs > OUTPUT_MS) {
+        // On a busy machine, a short job is over before the signal. The worker must not get the next one meanwhile.
+        if (profile.jobMs < LONG_JOB_MS) await requests.close();
         await replies.open();
         await sleepUnlessAborted(Math.min(profile.jobMs / 4, 1_000), stage.signal);
       } else if (isKill) await sleepUnlessAborted(Math.min(2 * profile.jobMs, 500) + 100, stage.signal);
@@ -194,7 +198,7 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
           waiting.splice(waiting.indexOf(aim), 1);
           const { over } = await fire(aim);
           lastHitNs = journal.now();
-          await replies.open();
+          await Promise.all([requests.open(), replies.open()]);
           await Promise.race([
             over,
             until(ending, () => waiting.length === 0, Number.POSITIVE_INFINITY).catch(() => {}),

@@ -259,7 +259,7 @@ interface ReceivedRequest {
 }
 
 /** Undefined: the request does not have the header or the field. Then it is not an effect. */
-export function identityOf(identity: RequestIdentity, { url, headers, body }: ReceivedRequest): string | undefined {
+function identityOf(identity: RequestIdentity, { url, headers, body }: ReceivedRequest): string | undefined {
   if (identity.in === "path") return url;
   if (identity.in === "header") return headers[identity.name.toLowerCase()]?.toString();
   const value = fieldOf(body, identity.name);

@@ -97,7 +97,7 @@ export function howEnded({ worker, outcome, detail = {} }: HistoryEvent): string
 }
 
 /** The output of a worker and its commands are read separately, so that their times differ by up to this much, ns. */
-export const READ_LATE_NS = 500e6;
+const READ_LATE_NS = 500e6;
 
 /**
  * The holds of a job's locks, by whichever worker. A lock belongs to the job if its key has the job's name, or an id that came with the job. Any other

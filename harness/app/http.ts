@@ -23,7 +23,7 @@ export interface Answer {
   tookMs: number;
 }
 
-export interface LocalServer {
+interface LocalServer {
   url: string;
   close(): Promise<void>;
 }

@@ -6,7 +6,7 @@ import { isScript, kindOf, onlyReads, type Request, wordsOf } from "./redis-comm
 import { sha1 } from "./script-names.ts";
 
 /** Remembers the commands of a round, so that those of one job can be shown as evidence. */
-export interface JobTrail {
+interface JobTrail {
   note(request: Request): void;
   /** The commands that name these jobs, as events of the history. The effects show how the names of jobs stand in Redis. */
   follow(jobs: readonly Followed[], effects: readonly HistoryEvent[]): HistoryEvent[];

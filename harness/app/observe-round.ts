@@ -206,21 +206,21 @@ export async function observeRound(observed: Observed): Promise<Observation> {
     onEffect: noteEffect,
   });
   const stopListening = servers.onReply(noteExchange);
-  const traffic = await watchTraffic(servers, {
-    onStep(step, lateNs) {
+  const traffic = await watchTraffic(servers, journal.now, {
+    onStep(step, atNs) {
       const incarnation = incarnationOf(step.worker);
       live.noteStep(step, incarnation);
-      recordStep(journal, step, incarnation, journal.now() - lateNs);
+      recordStep(journal, step, incarnation, atNs);
       if (step.step === "granted" && live.isWork(step.key)) moments.come(step.worker, "grant");
     },
-    onCommand(words, { worker, client, lateNs }) {
+    onCommand(words, { worker, client, atNs }) {
       // The proxy reports a command with its reply. A blocking command may never get one.
       if (worker > 0 && !/^(b|xread)/i.test(words[0] ?? "")) return;
       const commands = readCommands([words], worker);
       if (commands.some(isBlocking)) noteAccepted({ worker, commands });
       else if (worker === 0 && !onlyReads({ commands })) {
         if (foreign.length === MAX_FOREIGN_COMMANDS) foreign.pop();
-        foreign.push({ client, atNs: journal.now() - lateNs, worker, incarnation: 1, commands, texts: [] });
+        foreign.push({ client, atNs, worker, incarnation: 1, commands, texts: [] });
       }
     },
   }).catch(async (error: unknown) => {

@@ -46,7 +46,7 @@ export interface Profile {
 }
 
 /** The run does not wait for a timeout that is longer than this, in ms. */
-export const MAX_WAIT_MS = 120_000;
+const MAX_WAIT_MS = 120_000;
 /** What happens less often than this in the calm round may be chance. */
 const OFTEN = 3;
 
@@ -82,7 +82,8 @@ export function createStudy(): Study {
         before.find((one) => onlyReads(one) && !/EXPIRE/.test(kindOf(one))),
         commands.find(({ does }) => does !== "reads"),
       ];
-      if (read && write && value !== "null" && changes.length < MAX_NOTED) changes.push({ read, write });
+      if (read && write && (value !== "null" || isScript(write.name)) && changes.length < MAX_NOTED)
+        changes.push({ read, write });
       const only = (one: Request | undefined, names: RegExp) =>
         one?.commands.length === 1 && names.test(`${one.commands[0]?.name}`);
       if (before[0] && only(request, /^P?EXPIRE/) && only(before[0], /^(SETNX|H?INCR(BY)?)$/))

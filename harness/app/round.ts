@@ -46,7 +46,7 @@ export interface RoundPhase {
   activeFaults(): readonly string[];
 }
 
-export interface PlayedRound {
+interface PlayedRound {
   /** How many of the steps were played. */
   steps: number;
   outcome: Awaited<ReturnType<Step["play"]>>;

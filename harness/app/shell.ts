@@ -13,7 +13,7 @@ export interface Shell {
   env: Environment;
 }
 
-export interface CommandEnd {
+interface CommandEnd {
   /** Undefined: it ended with code 0. Otherwise how it failed: `ended with code 1`. */
   failure: string | undefined;
   /** True: it did not end by itself. */
@@ -72,7 +72,7 @@ export function quotedLines(lines: readonly string[]): string {
 
 const KEPT_CHARACTERS = 10e6;
 
-export interface OutputFile {
+interface OutputFile {
   write(line: string): void;
   close(): Promise<void>;
 }

@@ -13,7 +13,7 @@ import { isQuiet, untilRecovered } from "./recovery.ts";
 import { announcesAddresses } from "./servers.ts";
 import { driverOf, inject, planned, RECEIVER_HANG, type Stage, type Step, until } from "./stage.ts";
 
-export interface Circumstances {
+interface Circumstances {
   plan: AppPlan;
   profile: Profile;
   topology: TopologyName;

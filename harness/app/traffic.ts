@@ -6,13 +6,13 @@ import { createLockReader, type LockStep } from "./lock-traffic.ts";
 import type { AppServers } from "./servers.ts";
 
 interface TrafficListeners {
-  /** @param lateNs how long ago the server executed the command */
-  onStep(step: LockStep, lateNs: number): void;
+  /** @param atNs when the server executed the command. No two commands have the same time, so that their order is kept. */
+  onStep(step: LockStep, atNs: number): void;
   /**
    * A command that a client sent. Worker 0: an unknown client. It may still be a worker, because the proxy can report a connection after its
    * first command.
    */
-  onCommand(words: readonly string[], from: { worker: number; client: string; lateNs: number }): void;
+  onCommand(words: readonly string[], from: { worker: number; client: string; atNs: number }): void;
 }
 
 export interface Traffic {
@@ -28,8 +28,13 @@ const MAX_LATE_MS = 2_000;
  * Reads the commands of the servers with MONITOR, which also shows the commands of scripts.
  * @throws UnavailableError if a server does not allow it
  */
-export async function watchTraffic({ watched, workerAt }: AppServers, listeners: TrafficListeners): Promise<Traffic> {
+export async function watchTraffic(
+  { watched, workerAt }: AppServers,
+  now: () => number,
+  listeners: TrafficListeners,
+): Promise<Traffic> {
   const readLocks = createLockReader();
+  let lastNs = 0;
   const markers = new Map<string, () => void>();
   // A replica shows the writes of its primary once more.
   const primaries = new Set(
@@ -46,16 +51,18 @@ export async function watchTraffic({ watched, workerAt }: AppServers, listeners:
         const read = parseMonitorLine(line);
         if (!read || primaries.has(read.client)) return;
         const { serverMs, db, client, words } = read;
-        const differenceMs = performance.now() - serverMs;
+        const nowNs = now();
+        const differenceMs = nowNs / 1e6 - serverMs;
         // No line is read this late. So the server's clock has jumped.
         if (differenceMs < leastMs || differenceMs > leastMs + MAX_LATE_MS) leastMs = differenceMs;
-        const lateNs = Math.round((differenceMs - leastMs) * 1e6);
+        const atNs = Math.max(lastNs + 1, nowNs - Math.round((differenceMs - leastMs) * 1e6));
+        lastNs = atNs;
         const inScript = client === "lua";
         if (words[0]?.toLowerCase() === "echo") markers.get(words[1] ?? "")?.();
         if (!inScript) worker = workerAt(client);
         if (!inScript && !client.endsWith(`:${admin.stream?.localPort}`))
-          listeners.onCommand(words, { worker, client, lateNs });
-        for (const step of readLocks({ serverMs, db, inScript, words, worker })) listeners.onStep(step, lateNs);
+          listeners.onCommand(words, { worker, client, atNs });
+        for (const step of readLocks({ serverMs, db, inScript, words, worker })) listeners.onStep(step, atNs);
       },
       onGap() {},
     });
