@@ -124,7 +124,7 @@ export function controlModule(): ModuleRef {
 }
 
 const WRITE_AN_ADAPTER =
-  " A helper such as `withLock(name, work)` needs a small adapter: a file that exports `defineLock({ using })` (docs/writing-a-lock.md).";
+  " A helper such as `withLock(name, work)` needs a small adapter: a file that exports `defineLock({ using })` (docs/your-lock.md).";
 
 /**
  * Loads the module of a lock, to check it, and to learn what the lock can do.

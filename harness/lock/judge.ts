@@ -196,12 +196,10 @@ export function withDoubts(properties: readonly Property[], doubts: readonly Dou
 }
 
 const LIMIT_LINES: Readonly<Record<NonNullable<Finding["limit"]>, string>> = {
-  "outlived lease":
-    "A job, a pause or an outage that lasts longer than the lease lets a second worker in. Use fencing tokens.",
-  "lost writes": "If Redis loses acknowledged writes, as in a restart or a failover, a second worker can get the lock.",
-  "late grant":
-    "A reply that arrives after the lease has ended still grants the lock. Refuse it if acquire took longer than the TTL.",
-  redelivery: "A job runs again if its worker dies, or its acknowledgement is lost. Make jobs idempotent.",
+  "outlived lease": "A job or a pause that outlasts the lease lets a second worker in. Use fencing tokens.",
+  "lost writes": "If Redis loses writes (restart, failover), a second worker can get in.",
+  "late grant": "A reply after the end of the lease still grants. Check the elapsed time.",
+  redelivery: "A job runs again after a crash or a lost ack. Make jobs idempotent.",
 };
 
 /** One line for each lock and kind of limit. */

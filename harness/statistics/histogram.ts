@@ -29,10 +29,10 @@ export function summariseLatencies(valuesNs: Iterable<number>): LatencySummary {
   });
 }
 
-/** Joins several distributions into one. This loses nothing. */
+/** Joins several distributions into one. This loses nothing. An empty `hdr` has no values. */
 export function mergeLatencies(summaries: readonly Pick<LatencySummary, "hdr">[]): LatencySummary {
   return withHistogram((sum) => {
-    for (const { hdr } of summaries) withDecoded(hdr, (part) => sum.add(part));
+    for (const { hdr } of summaries) if (hdr !== "") withDecoded(hdr, (part) => sum.add(part));
     return summaryOf(sum);
   });
 }

@@ -15,6 +15,7 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
     kind: "search for defects",
     setting: `${visible(lock, 60)} in virtual time, lease ${formatDuration(ttlMs)}, seed ${result.seed}, ${formatDuration(durationMs)} in all.`,
     causes: causesOfSearch(result),
+    warnings: result.properties ? suspicions.map(warningOf) : [],
     evidence: worst ? [{ causes: [causeOfDefect(result, worst)] }] : [],
     sections: [
       {
@@ -28,6 +29,7 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
       {
         id: "suspicions",
         title: "Warnings",
+        notInTerminal: result.properties !== undefined,
         lead: "This looks wrong, but did no harm in any schedule.",
         blocks: [
           {
@@ -51,6 +53,12 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
       },
     ],
   };
+}
+
+function warningOf({ tag, message }: { tag: string; message: string }): string {
+  const [check = "", kind = ""] = tag.split(": ");
+  const title = textOfFinding({ check, class: kind })?.title;
+  return `${title === undefined ? message : `${title}.`} It did no harm in any schedule.`;
 }
 
 /** The causes of the defects, and of the findings that belong to no defect. */

@@ -68,21 +68,28 @@ export function propertyTableOf(
     groups: [...arms].map(([arm, own]) => ({
       arm: arms.size > 1 && arm !== "" ? visible(arm, 60) : undefined,
       rows: own.map(rowOf),
-      tested: testedText(own),
+      // With many units, those of the first property stand for all.
+      tested: testedText(unitsOf(own).size > MAX_UNITS ? own.filter(({ state }) => state === "held").slice(0, 1) : own),
     })),
     leftOut: leftOut.length === 0 ? undefined : `Left out: ${visible(leftOut.join("; "), 1000)}.`,
     limits: [...new Set(limits.map(lineOf))],
   };
 }
 
+const MAX_UNITS = 3;
+
 /** For each unit, the highest count: the properties were tested by the same events. */
-function testedText(properties: readonly Property[]): string {
+function unitsOf(properties: readonly Property[]): Map<string, number> {
   const most = new Map<string, number>();
   for (const property of properties) {
     if (property.state !== "held") continue;
     for (const [unit, count] of Object.entries(property.tested)) most.set(unit, Math.max(count, most.get(unit) ?? 0));
   }
-  return [...most]
+  return most;
+}
+
+function testedText(properties: readonly Property[]): string {
+  return [...unitsOf(properties)]
     .filter(([, count]) => count > 0)
     .map(([unit, count]) => plural(count, visible(unit.replace(/s\b/, ""), 60), visible(unit, 60)))
     .join(", ");

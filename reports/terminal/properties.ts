@@ -28,7 +28,7 @@ export function renderProperties(table: PropertyTable, paint: Paint, width: numb
         const reason = says(alreadySaid, detail) ? "" : ` ${detail}`;
         const left = evidence.length - maxEvidenceLines;
         return [
-          paragraph(`${same.map(signed).join("  ")}: ${state}.${reason}`, width, "  ", ""),
+          paragraph(`${same.map((row) => unbreakable(signed(row))).join("  ")}: ${state}.${reason}`, width, "  ", ""),
           ...evidence.slice(0, maxEvidenceLines).map((line) => paragraph(line, width, "      ", "    ")),
           ...(left > 0 ? [paint.quiet(`    ... ${left} more lines in the report`)] : []),
         ];
@@ -41,6 +41,8 @@ export function renderProperties(table: PropertyTable, paint: Paint, width: numb
     ...table.limits.map((limit) => paragraph(`Limit: ${limit}`, width, "  ", "")),
   ].join("\n");
 }
+
+const unbreakable = (text: string): string => (text.length > 30 ? text : text.replaceAll(" ", "\u00a0"));
 
 /** Subjects for which the same properties all held are one group, so that many of them fit on a screen. */
 function joinAlike(groups: readonly PropertyGroup[]): PropertyGroup[] {

@@ -157,7 +157,7 @@ describe("on a server of somebody else", () => {
     mkdirSync(join(cwd, "node_modules"));
     symlinkSync(resolve("."), join(cwd, "node_modules", "holdfast"));
     symlinkSync(resolve("node_modules/ioredis"), join(cwd, "node_modules", "ioredis"));
-    const locks = ["README", "docs/writing-a-lock", "docs/use-from-code"].flatMap((page) => {
+    const locks = ["README", "docs/your-lock", "docs/use-from-code"].flatMap((page) => {
       const { files } = readPage(readFileSync(`${page}.md`, "utf8"));
       const { name, contents } = files.find((file) => file.name.startsWith("my-lock."))!;
       const file = `${basename(page)}-${name}`;

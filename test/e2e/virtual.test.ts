@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { parseLockPlan } from "../../harness/contracts/lock-plan.ts";
 import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
-import { laterParts } from "../../harness/lock/virtual/long-run.ts";
+import { runLaterParts } from "../../harness/lock/virtual/long-run.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { MatrixResult } from "../../harness/results/matrix-schema.ts";
 import { meta } from "../unit/harness/lock/result/meta.ts";
@@ -98,8 +98,10 @@ test("a run in parts ends at the first part that fails, and only this part has i
   const supervisor = await startSupervisor({ runId: randomUUID() });
   onTestFinished(async () => void (await supervisor.close()));
   const owner = { supervisor, signal: new AbortController().signal };
-  for await (const { result, lines } of laterParts({ count: 9, planOf }, meta, owner))
+  await runLaterParts({ count: 9, planOf }, meta, owner, ({ result, lines }) => {
     parts.push([result.status, lines?.includes('"op":"acquire"')]);
+    return lines !== undefined;
+  });
   expect(parts).toEqual([
     ["passed", undefined],
     ["failed", true],
@@ -111,7 +113,7 @@ test("the first progress of a long run names its parts, and guesses no time", as
   run.stderr.on("data", (text: Buffer) => {
     if (text.includes("simulating")) run.kill("SIGINT");
   });
-  expect((await run).stderr).toMatch(/^simulating part 1 of \d+: 0 of \d+ rounds · [\d:]+$/m);
+  expect((await run).stderr).toMatch(/^simulating part 1 of \d+ · [\d:]+$/m);
 });
 
 test("what cannot be simulated is refused before anything starts", async () => {

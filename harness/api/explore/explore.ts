@@ -22,10 +22,12 @@ import {
   writtenSchedule,
 } from "../../lock/explore/schedule.ts";
 import type { Budget } from "../../lock/explore/search.ts";
+import { limitLines } from "../../lock/judge.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { findChecks } from "../../lock/own-checks.ts";
 import type { ExploredDefect, ExploreResult } from "../../results/explore-schema.ts";
 import { defectFile, serializePlan } from "../../results/store.ts";
+import type { Limit } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
 import { exploreOptions } from "../config/command-options.ts";
 import { commonOptions } from "../config/common-options.ts";
@@ -166,12 +168,14 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
         violations: defects.filter(({ inherent }) => !inherent).length,
       }),
   });
-  const { tried, properties, further, suspicions, margins, warnings } = explored;
+  const { tried, properties, leftOut, limits, further, suspicions, margins, warnings } = explored;
   const { status, statusReason } = statusOfSearch(explored);
   return {
     ...unfinished(statusReason),
     status,
     properties,
+    leftOut,
+    limits: limits.flatMap((limit) => withMargin(limit, margins)),
     findings: [...stored.findings, ...further.map(storedFinding)],
     replay: (schedule && stored.defects[0]?.replay) ?? request.replay,
     tried,
@@ -184,6 +188,14 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     margins,
     warnings,
   };
+}
+
+/** The margin that is measured for each kind of limit. */
+const MARGIN_OF: Readonly<Record<string, string>> = { "outlived lease": "worker-stop", "late grant": "delay-reply" };
+
+function withMargin(finding: Finding, margins: Explored["margins"]): Limit[] {
+  const margin = margins.find(({ fault, breaksMs }) => fault === MARGIN_OF[finding.limit ?? ""] && breaksMs !== null);
+  return limitLines([finding]).map((line) => (margin ? { ...line, message: `${line.message} ${margin.told}` } : line));
 }
 
 function statusOfSearch({ properties, tried }: Explored): Pick<ExploreResult, "status" | "statusReason"> {

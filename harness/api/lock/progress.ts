@@ -1,7 +1,7 @@
 import { plural } from "../../../reports/format.ts";
 import { armTitle } from "../../../reports/summary/lock.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { type LockProgress, turnsOf } from "../../lock/run/run.ts";
+import { type LockProgress, type Turn, turnsOf } from "../../lock/run/run.ts";
 import type { Progress } from "../terminal.ts";
 
 const EVERY_MS = 500;
@@ -29,7 +29,7 @@ export function showLockProgress(plan: LockPlan, progress: Progress) {
     twice = await now.surplusEffects().catch(() => twice);
     if (now !== latest) return;
     progress.update({
-      phase: `${nameOfTurn(plan, now)}: ${now.phase}`,
+      phase: `${nameOfTurn(plan, now.turn)}: ${now.phase}`,
       done: twice > 0 ? plural(twice, "duplicate") : undefined,
       elapsedMs,
       totalMs: Math.max(elapsedMs, turnStartedMs - startedMs + leftMs),
@@ -58,12 +58,11 @@ export function showLockProgress(plan: LockPlan, progress: Progress) {
 
 /** `round 2 of 3, no lock`. The rounds are those that the report counts, and trials are counted apart. */
 export function nameOfTurn(
-  { arms, rounds, trials = [] }: LockPlan,
-  { arm, round }: Pick<LockProgress, "arm" | "round">,
+  { rounds, trials = [] }: LockPlan,
+  { arm: { name: arm, role, lock }, round: { round } }: Pick<Turn, "arm" | "round">,
 ): string {
   if (rounds.some((one) => one.round === round)) {
-    const { name, role, lock } = arms.find((one) => one.name === arm)!;
-    const title = armTitle({ name, role, lock: lock.name });
+    const title = armTitle({ name: arm, role, lock: lock.name });
     return `round ${round} of ${rounds.length}, ${role === "lock" ? title.name : title.role}`;
   }
   const index = trials.findIndex(({ plan }) => plan.rounds[0]?.round === round);

@@ -14,7 +14,6 @@ import { type FaultEntry, parseEntries } from "../../faults/plan-language/parse.
 import { faultNamed, faultRegistry } from "../../faults/registry.ts";
 import { refuseIfUnable } from "../../faults/toxiproxy-api/toxiproxy-network.ts";
 import { planTrials } from "../../lock/matrix/cell-plan.ts";
-import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { countParts, type LockValues, lockOptions, refuseImpossible } from "../../lock/options.ts";
 import { findChecks } from "../../lock/own-checks.ts";
 import { parseRecordedMs, type WrittenJobTime } from "../../lock/plan/job-time.ts";
@@ -48,7 +47,7 @@ export async function makeLockRequest(options: LockOptions, context: RequestCont
   const { values, origins } = options;
   refuseImpossible(values, origins);
   const seed = values.seed ?? randomInt(2 ** 32);
-  const { plan, parts, tried } = await planRun(options, context, seed);
+  const { plan, parts, searchedLocks } = await planRun(options, context, seed);
   refuseEncrypted(plan, values.redis);
   if (values.virtual) refuseNotSimulated(plan);
   const request = await resolveRequest("lock", lockTable, options, context, { seed });
@@ -62,7 +61,7 @@ export async function makeLockRequest(options: LockOptions, context: RequestCont
     config: { ...request.config, ...decidedValues(plan), faults: faultTexts(values) },
     virtual: values.virtual,
     parts,
-    ownLocks: values.virtual ? [] : tried.filter(({ family }) => family === "own"),
+    searchedLocks,
     measuresFullLoad: hasTrials(options),
     externalServers: values.redis,
     toxiproxyUrl: values.toxiproxy,
@@ -72,12 +71,12 @@ export async function makeLockRequest(options: LockOptions, context: RequestCont
   };
 }
 
-/** Plans the comparison and the trials. `tried` are the locks that go through the trials. */
+/** Plans the comparison and the trials. */
 async function planRun(
   options: LockOptions,
   context: RequestContext,
   seed: number,
-): Promise<Pick<LockRequest, "plan" | "parts"> & { tried: readonly MatrixLock[] }> {
+): Promise<Pick<LockRequest, "plan" | "parts" | "searchedLocks">> {
   const { values, origins } = options;
   const folderOf = (key: keyof typeof lockTable) => baseFolder(origins[key], context);
   const count = countParts(values, isGiven(origins.rounds));
@@ -114,11 +113,12 @@ async function planRun(
   };
   const plan = makeLockPlan(experiment);
   const parts = count === 1 ? undefined : { count, planOf: (part: number) => planPart(experiment, part) };
-  const tried = hasTrials(options) ? locks.map(matrixLockOf) : [];
-  if (tried.length === 0) return { plan, parts, tried };
+  const tried = locks.map(matrixLockOf);
+  const searchedLocks = isSpecial(options) ? [] : tried.filter((lock) => lock.queue === undefined);
+  if (!hasTrials(options)) return { plan, parts, searchedLocks };
   const toPlan = { scenarios: trialScenarios, locks: tried, seed, rounds: values.rounds };
   const trials = planTrials(toPlan, await matrixWorkloads());
-  return { plan: trials.length === 0 ? plan : { ...plan, trials }, parts, tried };
+  return { plan: trials.length === 0 ? plan : { ...plan, trials }, parts, searchedLocks };
 }
 
 const planPart = (experiment: LockExperiment, part: number): LockPlan =>
@@ -150,14 +150,15 @@ async function loadWorkloads(
   return { locks, job: { ...job, idempotent }, queue, ack };
 }
 
-/**
- * Whether the run has trials. It has them only with the default faults and with a control, because otherwise the user asked for a special experiment. The
- * trials also need servers that the run starts, the built-in fault proxy, and workers on this machine.
- */
-function hasTrials({ values, origins }: LockOptions): boolean {
-  const asked = isGiven(origins.faults) || values.preset !== undefined || values.rate === "max" || !values.control;
-  const elsewhere = values.redis.length > 0 || values.toxiproxy !== undefined || values.remoteWorkers > 0;
-  return !asked && !elsewhere && (values.topology === "single" || values.topology === "redlock");
+/** Whether the user asked for a special experiment. Then the run has neither trials nor a search. */
+const isSpecial = ({ values, origins }: LockOptions): boolean =>
+  isGiven(origins.faults) || values.preset !== undefined || values.rate === "max" || !values.control;
+
+/** The trials need servers that the run starts, the built-in fault proxy, and workers on this machine. */
+function hasTrials(options: LockOptions): boolean {
+  const { redis, toxiproxy, remoteWorkers, topology } = options.values;
+  const elsewhere = redis.length > 0 || toxiproxy !== undefined || remoteWorkers > 0;
+  return !isSpecial(options) && !elsewhere && (topology === "single" || topology === "redlock");
 }
 
 interface Shape {

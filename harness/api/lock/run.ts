@@ -1,11 +1,11 @@
-import { existsSync } from "node:fs";
+import { appendFileSync, existsSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { scenarioRegistry } from "../../../workloads/scenarios/registry.ts";
 import type { HistoryHeader } from "../../contracts/history.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
-import { StorageError } from "../../core/storage-error.ts";
+import { StorageError, writing } from "../../core/storage-error.ts";
 import { faultRegistry } from "../../faults/registry.ts";
 import { HISTORY_FILE, JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
 import { readStoredHistory, tornWarnings } from "../../history/read.ts";
@@ -22,14 +22,16 @@ import type { PlannedParts } from "../../lock/virtual/long-run.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import type { ExploredLock, LockResult } from "../../results/lock-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
+import { isGap } from "../../simulation/redis/gaps.ts";
 import { SIMULATED } from "../../simulation/server-faults.ts";
+import { sum } from "../../statistics/sums.ts";
 import type { CommandIo } from "../io.ts";
 import { sentModules } from "../other-machines.ts";
 import type { ResolvedRequest } from "../request.ts";
 import { NOT_JUDGED, type RecordedRun, type Run, recordRun, withFullStop } from "../run.ts";
 import type { Progress } from "../terminal.ts";
 import { buildName } from "../version.ts";
-import { showLockProgress } from "./progress.ts";
+import { nameOfTurn, showLockProgress } from "./progress.ts";
 import type { Search } from "./search.ts";
 
 /** The checked options of `harness lock`, and the plan. */
@@ -39,8 +41,8 @@ export interface LockRequest extends ResolvedRequest {
   virtual: boolean;
   /** Only a long run in virtual time has parts. */
   parts?: PlannedParts | undefined;
-  /** The user's own locks. They are also searched in virtual time, beside the rounds. */
-  ownLocks: readonly MatrixLock[];
+  /** These locks are also searched in virtual time, beside the rounds. */
+  searchedLocks: readonly MatrixLock[];
   /** True: the run ends with a short measurement at full load. */
   measuresFullLoad?: boolean;
   /** The servers of --redis. Empty: the run starts its own. */
@@ -77,9 +79,7 @@ async function recordOnServers(request: LockRequest, run: Run<"lock">, io: Comma
   });
   run.begin((reason) => unfinished(request, metaNow(reason)));
 
-  const { ownLocks, plan } = request;
-  const search =
-    ownLocks.length === 0 ? undefined : (await import("./search.ts")).searchOwnLocks(ownLocks, plan, run, io);
+  const search = await startSearch(request, run, io);
   const fullLoad: FullLoad = [];
   const { error, hadServers } = await runAndStoreHistory(request, { run, redis, environment, io, search, fullLoad });
   const { explored = [], trials = [], warnings = [], doubts = [] } = (await search?.end()) ?? {};
@@ -115,24 +115,38 @@ async function recordSimulation(request: LockRequest, run: Run<"lock">, io: Comm
   let resultSoFar = (interrupted: string | undefined) => unfinished(request, metaNow(interrupted));
   run.begin((reason) => resultSoFar(reason));
   const startedMs = performance.now();
-  await storeSimulatedHistory(request, run, io);
-  const first = await judge(plan, run.folder, metaNow(run.interruption()));
-  if (!parts) return first;
+  const firstPart = (async () => {
+    const gaps = await storeSimulatedHistory(request, run, io);
+    const search = gaps.length > 0 ? undefined : await startSearch(request, run, io);
+    await search?.trials();
+    const { explored = [], warnings = [], doubts = [] } = (await search?.end()) ?? {};
+    const now = metaNow(run.interruption());
+    const all = { ...now, warnings: [...(now.warnings ?? []), ...warnings], unknown: [...gaps, ...doubts] };
+    const result = await judge(plan, run.folder, all, explored);
+    return explored.length === 0 ? result : { ...result, explored };
+  })();
+  if (!parts) return await firstPart;
 
-  const { laterParts, uniteParts } = await import("../../lock/virtual/long-run.ts");
-  const results = [first];
-  resultSoFar = (interrupted) => ({
-    ...uniteParts(results, { plan, planned: parts.count, interrupted }),
-    ...run.envelope(),
+  const { addPart, runLaterParts, uniteParts } = await import("../../lock/virtual/long-run.ts");
+  const results: LockResult[] = [];
+  const over = new AbortController();
+  // The later parts begin at once, but count only after the first.
+  const hasFailedFirst = firstPart.then((first) => {
+    results.push(first);
+    resultSoFar = (interrupted) => ({
+      ...uniteParts(results, { plan, planned: parts.count, interrupted }),
+      explored: first.explored,
+      ...run.envelope(),
+    });
+    return first.status === "failed";
   });
-  if (first.status === "failed" || io.signal.aborted) return resultSoFar(run.interruption());
-  const showDone = showSimulated(io.progress, (done) => `simulating: ${done + 1} of ${parts.count} parts`, {
-    count: parts.count - 1,
-    startedMs,
-  });
-  const owner = { supervisor: await run.supervisor(), signal: io.signal };
-  for await (const { result, lines } of laterParts(parts, metaNow(), owner, showDone)) {
-    const done = results.push(result);
+  hasFailedFirst.catch((error: unknown) => over.abort(error));
+  const owner = { supervisor: await run.supervisor(), signal: AbortSignal.any([io.signal, over.signal]) };
+  await runLaterParts(parts, metaNow(), owner, async ({ result, lines }) => {
+    if (await hasFailedFirst) return true;
+    addPart(results, result);
+    const done = results.length;
+    showSimulated(io.progress, `simulating: ${done} of ${parts.count} parts`, startedMs, done / parts.count);
     if (lines !== undefined) {
       // The folder gets history and plan of the part that failed, so that `harness check` and `harness replay` show the failure.
       const failed = parts.planOf(done);
@@ -141,8 +155,15 @@ async function recordSimulation(request: LockRequest, run: Run<"lock">, io: Comm
     }
     // Adding up the parts takes time. So the result is stored only after 2, 4, 8, ... parts.
     if (Number.isInteger(Math.log2(done))) run.save();
-  }
+    return lines !== undefined;
+  }).finally(() => hasFailedFirst);
   return resultSoFar(run.interruption());
+}
+
+/** The search of the locks in virtual time, if the run has one. */
+async function startSearch({ searchedLocks, plan }: LockRequest, run: Run<"lock">, io: CommandIo) {
+  if (searchedLocks.length === 0 || io.signal.aborted) return undefined;
+  return (await import("./search.ts")).searchLocks(searchedLocks, plan, run, io);
 }
 
 const simulatedHeader = ({ folder, startedAt }: Run<"lock">): HistoryHeader => ({
@@ -152,48 +173,52 @@ const simulatedHeader = ({ folder, startedAt }: Run<"lock">): HistoryHeader => (
   startedAtMonotonicNs: "0",
 });
 
-async function storeSimulatedHistory({ plan, parts }: LockRequest, run: Run<"lock">, io: CommandIo) {
-  const { startSimulationProcess } = await import("../../lock/virtual/process.ts");
-  const count = turnsOf(plan).length;
-  const part = parts ? ` part 1 of ${parts.count}` : "";
-  // The later parts run side by side, and have no trials. So the first part does not tell how long they take.
-  const onProgress = showSimulated(
-    io.progress,
-    (done) => `simulating${part}: ${done} of ${count} rounds`,
-    parts ? {} : { count },
-  );
-  const owner = { supervisor: await run.supervisor(), signal: io.signal, isAlone: true };
-  const simulation = startSimulationProcess(owner, onProgress);
-  try {
-    await simulation.call("run", plan, join(run.folder.path, HISTORY_FILE), simulatedHeader(run));
-  } catch (error) {
-    if (!io.signal.aborted) {
-      run.folder.discard();
-      throw error;
-    }
-  } finally {
-    simulation.end();
-  }
-}
+/** A further process pays for its start with about this many jobs. */
+const JOBS_A_PROCESS = 5_000;
 
 /**
- * Shows the progress of a simulation. Call the returned function with the number of steps that are done.
- * @param count the number of steps until the run ends. Without it, the whole time is not estimated
- * @param startedMs when the run began
+ * Runs the rounds on all cores. An interrupted round is not written, because an incomplete history would cause false findings.
+ * Returns the gap of the Redis model that ended the run, if there is one.
  */
-function showSimulated(
-  progress: Progress,
-  phaseOf: (done: number) => string,
-  { count, startedMs = performance.now() }: { count?: number; startedMs?: number },
-): (done: number) => void {
-  const beforeMs = performance.now() - startedMs;
-  const show = (done: number) => {
-    const elapsedMs = performance.now() - startedMs;
-    const totalMs = count && done > 0 ? beforeMs + ((elapsedMs - beforeMs) * count) / done : undefined;
-    progress.update({ phase: phaseOf(done), elapsedMs, totalMs });
-  };
+async function storeSimulatedHistory({ plan, parts }: LockRequest, run: Run<"lock">, io: CommandIo): Promise<string[]> {
+  const { onAllCores } = await import("../../lock/virtual/process.ts");
+  const turns = turnsOf(plan);
+  const startedMs = performance.now();
+  // The first part has the trials. So it does not tell how long the others take.
+  const show = (done: number) =>
+    parts
+      ? showSimulated(io.progress, `simulating part 1 of ${parts.count}`, startedMs)
+      : showSimulated(io.progress, `simulating ${nameOfTurn(plan, turns[done]!)}`, startedMs, done / turns.length);
   show(0);
-  return show;
+  const [owner, folder] = [{ supervisor: await run.supervisor(), signal: io.signal }, await run.temporaryFolder()];
+  const fileOf = (index: number) => join(folder, `turn-${index}.ndjson`);
+  const mostProcesses = parts ? 1 : Math.floor(sum(turns, ({ round }) => round.arrivals.length) / JOBS_A_PROCESS);
+  run.folder.writeFile(HISTORY_FILE, `${JSON.stringify(simulatedHeader(run))}\n`);
+  const history = join(run.folder.path, HISTORY_FILE);
+  try {
+    await onAllCores(
+      { count: turns.length, mostProcesses, owner },
+      ({ call }, index) => call("runTurn", plan, index, fileOf(index)),
+      (_, index) => {
+        writing(history, () => appendFileSync(history, readFileSync(fileOf(index))));
+        rmSync(fileOf(index));
+        if (index + 1 < turns.length) show(index + 1);
+        return false;
+      },
+    );
+  } catch (error) {
+    if (isGap(error)) return [error.message];
+    if (io.signal.aborted) return [];
+    run.folder.discard();
+    throw error;
+  }
+  return [];
+}
+
+/** @param share how much of the run is done, from 0 to 1. Without it, the whole time is not estimated */
+function showSimulated(progress: Progress, phase: string, startedMs: number, share = 0): void {
+  const elapsedMs = performance.now() - startedMs;
+  progress.update({ phase, elapsedMs, totalMs: share > 0 ? elapsedMs / share : undefined });
 }
 
 function metaOf({ plan, config, replay }: LockRequest, storedPlan: { file: string; sha256: string }) {

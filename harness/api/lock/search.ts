@@ -1,10 +1,11 @@
 import { causeInSchedule } from "../../../reports/documents/explore.ts";
+import type { Finding } from "../../contracts/check.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import { messageOf } from "../../core/errors.ts";
-import type { Explored } from "../../lock/explore/explore.ts";
-import { explore } from "../../lock/explore/explore.ts";
+import { type Explored, explore } from "../../lock/explore/explore.ts";
 import { planOf } from "../../lock/explore/play.ts";
+import { stepsOf } from "../../lock/explore/schedule.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { turnsOf } from "../../lock/run/run.ts";
 import type { ExploredLock } from "../../results/lock-schema.ts";
@@ -13,9 +14,9 @@ import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 
 export interface Search {
-  /** Waits for the end of the search, and returns the trials to run on real processes. */
+  /** Waits for the end of the search, and returns the trials that replay its defects on real processes. */
   trials(): Promise<readonly PlannedTrial[]>;
-  /** Ends the search, and returns its findings and the trials that ran. */
+  /** Ends the search, and returns its findings and the trials that were asked for. */
   end(): Promise<Searched>;
 }
 
@@ -27,127 +28,91 @@ interface Searched {
   doubts: string[];
 }
 
-/** How long the search may go on after the rounds. It takes longer only on a very busy machine. */
-const SEARCH_GOES_ON_MS = 120_000;
+/** The length of the search is a count, so that a seed gives the same verdict on any machine. */
+const SCHEDULES_A_SECOND = 20;
+const MAX_SCHEDULES = 2_000;
+/** How many defects of a lock are replayed on real processes. Each takes a few seconds. */
+const MAX_REPLAYS = 3;
+const LONGEST_REPLAY_MS = 15_000;
 
-/**
- * Searches the user's own locks in virtual time while the rounds run. Real processes meet only a few faults, but the
- * search tries hundreds. At the end, its findings are replayed on the real servers.
- */
-export function searchOwnLocks(
-  ownLocks: readonly MatrixLock[],
-  plan: LockPlan,
-  run: Run<"lock">,
-  io: CommandIo,
-): Search {
+/** Searches the locks in virtual time while the rounds run. Real processes meet only a few faults, and the search tries hundreds. */
+export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: Run<"lock">, io: CommandIo): Search {
   const over = new AbortController();
   const signal = AbortSignal.any([io.signal, over.signal]);
   const found: Searched = { explored: [], trials: [], warnings: [], doubts: [] };
-  const turns = turnsOf(plan);
-  const lastRound = turns.at(-1)?.round.round ?? 0;
-  const roundsMs = turns.reduce((sum, turn) => sum + turn.plan.roundMs, 0);
-  const timeMs = Math.max(LEAST_SEARCH_MS, (SEARCH_PART * roundsMs) / ownLocks.length);
+  const { seed } = plan;
+  const lastRound = turnsOf(plan).at(-1)?.round.round ?? 0;
+  const schedules = Math.min(
+    MAX_SCHEDULES,
+    Math.ceil((SCHEDULES_A_SECOND * plan.roundMs * plan.rounds.length) / 1_000),
+  );
+
+  async function searchLock(lock: MatrixLock): Promise<void> {
+    const subject = await subjectOf(lock, plan.checks);
+    // The workers need the other cores.
+    const options = { seed, budget: { schedules }, cores: 1, isBrief: true };
+    const explored = await explore(subject, { ...options, signal, supervisor: await run.supervisor() });
+    if (explored.gap && explored.defects.length === 0) throw new Error(explored.gap);
+    const defects = gravestDefectsFirst(explored.defects);
+    const titles = defects.map(({ findings }) => causeInSchedule(findings).title);
+    found.explored.push({
+      arm: lock.name,
+      schedules: explored.tried.schedules,
+      mistakes: [...new Set(titles)],
+      ...tableOf({ ...explored, defects }),
+      command: `npx harness explore --lock ${shellQuote(lockTextIn(lock, io.cwd))} --seed ${seed}`,
+    });
+    found.warnings.push(...explored.warnings.map((warning) => `${lock.name} in virtual time: ${warning}`));
+    if (explored.doubt) found.doubts.push(explored.doubt);
+    // The replays need what the trials need.
+    if (!plan.trials) return;
+    const replays = defects
+      .map(({ tag, schedule }, index) => ({ plan: planOf(schedule, subject), defect: { tag, title: titles[index]! } }))
+      .filter((replay) => replay.plan.roundMs <= LONGEST_REPLAY_MS && replay.plan.topology !== "replicated");
+    for (const { plan, defect } of replays.slice(0, MAX_REPLAYS)) {
+      const rounds = plan.rounds.map((each) => ({ ...each, round: lastRound + found.trials.length + 1 }));
+      found.trials.push({ scenario: "virtual-time", plan: { ...plan, rounds }, defect });
+    }
+  }
+
   const searching = (async () => {
-    for (const lock of ownLocks) {
-      try {
-        const { explored, trials, doubt, warnings } = await exploreShortly(lock, {
-          seed: plan.seed,
-          checks: plan.checks,
-          timeMs,
-          run,
-          cwd: io.cwd,
-          signal,
-        });
-        found.explored.push(explored);
-        found.warnings.push(...warnings.map((warning) => `${lock.name} in virtual time: ${warning}`));
-        if (doubt) found.doubts.push(doubt);
-        for (const trial of trials) found.trials.push(numbered(trial, lastRound + found.trials.length + 1));
-      } catch (error) {
-        if (io.signal.aborted) return;
-        // A lock that cannot be simulated is judged without the search. But a busy machine must not hide a mistake.
-        (over.signal.aborted ? found.doubts : found.warnings).push(
-          `${lock.name} was not tried in virtual time: ${messageOf(error)}`,
-        );
-      }
+    for (const lock of locks) {
+      await searchLock(lock).catch((error: unknown) => {
+        // A lock that cannot be simulated is judged without the search.
+        if (!signal.aborted) found.warnings.push(`${lock.name} was not tried in virtual time: ${messageOf(error)}`);
+      });
     }
   })();
-  let played: PlannedTrial[] = [];
+  let replayed: PlannedTrial[] = [];
   return {
     async trials() {
-      const timer = setTimeout(() => over.abort(new Error("the machine was too busy.")), SEARCH_GOES_ON_MS);
       await searching;
-      clearTimeout(timer);
-      played = found.trials;
-      return played;
+      replayed = found.trials;
+      return replayed;
     },
     async end() {
       over.abort(new Error("the run ended before."));
       await searching;
-      return { ...found, trials: played };
+      return { ...found, trials: replayed };
     },
   };
 }
 
-/** The trial as a round of this run. */
-const numbered = ({ plan, ...trial }: PlannedTrial, round: number): PlannedTrial => ({
-  ...trial,
-  plan: { ...plan, rounds: plan.rounds.map((each) => ({ ...each, round })) },
-});
-
-/**
- * The processor time of the search: this share of the time of the rounds, but at least LEAST_SEARCH_MS for each lock.
- */
-const SEARCH_PART = 1 / 6;
-const LEAST_SEARCH_MS = 5_000;
-/** How many defects of a lock are then played on real processes. Each takes a few seconds. */
-const MAX_PLAYED = 3;
-const LONGEST_TRIAL_MS = 15_000;
-
-/**
- * A mistake that the result mentions, but that does not fail the run. The simplest locks do not check how long the
- * acquire took, and a reply that comes after the lease is rare. `harness explore` and the matrix do count it.
- */
-const ONLY_MENTIONED = "validity: dead grant";
-
-/** Runs a short search, and returns the plans that reproduce its findings on real processes. */
-async function exploreShortly(
-  lock: MatrixLock,
-  {
-    seed,
-    checks,
-    timeMs,
-    run,
-    cwd,
-    signal,
-  }: Pick<LockPlan, "seed" | "checks"> & { timeMs: number; run: Run<"lock">; cwd: string; signal: AbortSignal },
-): Promise<{ explored: ExploredLock; trials: PlannedTrial[] } & Pick<Explored, "doubt" | "warnings">> {
-  const subject = await subjectOf(lock, checks);
-  const { tried, defects, doubt, warnings } = await explore(subject, {
-    seed,
-    budget: { timeMs },
-    // The workers need the other cores.
-    cores: 1,
-    signal,
-    supervisor: await run.supervisor(),
-    isBrief: true,
+/** What the search adds to the table of the run. Its counts stand apart from those of the rounds. */
+function tableOf({ properties, defects, further, limits }: Explored): Pick<ExploredLock, "properties" | "findings"> {
+  const stored = (finding: Finding, steps: readonly string[] = []) => ({
+    ...finding,
+    message: [finding.message, "Found in virtual time.", ...steps].join(" "),
+    evidence: finding.evidence.map((event) => ({ ...event, round: 0 })),
   });
-  const mistakes = new Map<string, PlannedTrial>();
-  for (const { inherent, tag, findings, schedule } of gravestDefectsFirst(defects)) {
-    const { title } = causeInSchedule(findings);
-    if (inherent || mistakes.has(title)) continue;
-    mistakes.set(title, { scenario: "virtual-time", plan: planOf(schedule, subject), defect: { tag, title } });
-  }
+  const findings = [
+    ...defects.flatMap(({ findings, schedule }) => findings.map((finding) => stored(finding, stepsOf(schedule)))),
+    ...[...further, ...limits].map((finding) => stored(finding)),
+  ];
   return {
-    explored: {
-      arm: lock.name,
-      schedules: tried.schedules,
-      mistakes: [...mistakes.keys()],
-      command: `npx harness explore --lock ${shellQuote(lockTextIn(lock, cwd))} --seed ${seed}`,
-    },
-    trials: [...mistakes.values()]
-      .filter(({ defect, plan }) => defect?.tag !== ONLY_MENTIONED && plan.roundMs <= LONGEST_TRIAL_MS)
-      .slice(0, MAX_PLAYED),
-    doubt,
-    warnings,
+    findings,
+    properties: properties.map((row) =>
+      row.state === "held" ? { ...row, tested: { "schedules in virtual time": row.tested.schedules ?? 0 } } : row,
+    ),
   };
 }

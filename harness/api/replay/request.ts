@@ -85,7 +85,7 @@ export async function makeReplay(
     replay: values.virtual ? `${replay} --virtual` : values.real ? `${replay} --real` : replay,
     config: { plan: path, seed: String(plan.seed) },
     virtual: values.virtual,
-    ownLocks: [],
+    searchedLocks: [],
     externalServers: values.redis,
     redisBin: pathOf(values.redisBin, origins.redisBin, context),
     runtime: values.runtime,

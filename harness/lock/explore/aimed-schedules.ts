@@ -40,7 +40,7 @@ export interface Holder {
 
 /** Variants of a `contention`. */
 export function* aimedAt(holder: Holder, schedule: Schedule, lock: Lock): Generator<Schedule> {
-  const { nodes, renewal, fencing } = lock.capabilities;
+  const { nodes, renewal, fencing, holders = 1 } = lock.capabilities;
   const { worker } = holder;
   const rival = (worker % schedule.workers) + 1;
   const refusals: Fault = { name: "redis-oom", forMs: 2 * TTL_MS, when: at(0) };
@@ -67,6 +67,7 @@ export function* aimedAt(holder: Holder, schedule: Schedule, lock: Lock): Genera
     jobs: schedule.jobs.flatMap((job) => [job, jobAt(job.atMs + 10, 50, "k2"), jobAt(job.atMs + 20, 50, "k3")]),
   };
   yield* withMixedCommands(holder, schedule);
+  if (holders > 1) yield* withAllHolders(holders, schedule);
   // A job outlives its lease, and another job of the same worker gets the key. The late release must not free the key for a third job.
   const overdue = [jobAt(0, TTL_MS + 300), jobAt(PAST_LEASE_MS, 600), jobAt(TTL_MS + 400, 100)];
   if (renewal !== "auto") yield { ...schedule, workers: 1, concurrency: 3, renewEveryMs: undefined, jobs: overdue };
@@ -160,6 +161,15 @@ function* withMixedCommands({ worker, commands }: Holder, schedule: Schedule): G
     ];
     yield { ...schedule, workers: 2, concurrency: 3, jobs: [...first, jobAt(atMs + PAST_LEASE_MS + 20, 300)], faults };
   }
+}
+
+/** A semaphore gets more jobs than it has places, in one worker and in several. The first job leaves early, and the last ones ask then. */
+function* withAllHolders(holders: number, schedule: Schedule): Generator<Schedule> {
+  const inside = Array.from({ length: holders + 1 }, (_, index) =>
+    jobAt(10 * index, index === 0 ? 100 + 10 * holders : 600),
+  );
+  const jobs = [...inside, ...[200, 220, 240].map((afterMs) => jobAt(10 * holders + afterMs, 300))];
+  for (const workers of [1, MAX_WORKERS]) yield { ...schedule, workers, concurrency: jobs.length, jobs };
 }
 
 /** Commands that are closer than this belong to one call of the lock. */

@@ -1,12 +1,14 @@
 import { availableParallelism } from "node:os";
+import { isGap } from "../../simulation/redis/gaps.ts";
 import { type ProcessOwner, startWatchedProcess, type WatchedProcess } from "../../simulation/simulation-process.ts";
+import type { Defect } from "./defects.ts";
 import { findMargins, longLease, type Margin } from "./margins.ts";
 import { withRenewal } from "./observe.ts";
 import type { Subject } from "./play.ts";
 import type { ScheduleRunner } from "./runner.ts";
 import type { KnownDefect, Schedule } from "./schedule.ts";
 import { type Budget, type Searched, type SearchOptions, search, searchAgain } from "./search.ts";
-import { withDoubt } from "./table.ts";
+import { unfinishedTable, withDoubt } from "./table.ts";
 
 export interface ExploreOptions
   extends ProcessOwner,
@@ -22,6 +24,8 @@ export interface Explored extends Searched {
   margins: Margin[];
   /** What the search could not test, as sentences. */
   warnings: string[];
+  /** Set if the search ended at something that the Redis model lacks. */
+  gap?: string;
 }
 
 /** After a search that is given a time, the margins get this part of it. */
@@ -33,6 +37,28 @@ const MARGINS_MISSING = "The time was too short to measure all margins. More --t
  * @throws HarnessError when the lock's code keeps a process busy for ever, or blocks it
  */
 export async function explore(subject: Subject, options: ExploreOptions): Promise<Explored> {
+  const sofar = { defects: [] as readonly Defect[], tried: { schedules: 0, takeOverOrders: 0, lastNewOrder: 0 } };
+  try {
+    return await searchAndMeasure(subject, {
+      ...options,
+      onDefects(defects) {
+        sofar.defects = defects;
+        options.onDefects?.(defects);
+      },
+      onProgress(progress) {
+        sofar.tried.schedules = progress.schedules;
+        options.onProgress?.(progress);
+      },
+    });
+  } catch (error) {
+    if (!isGap(error)) throw error;
+    const properties = unfinishedTable(subject.lock.name, sofar.defects, error.message);
+    const nothing = { leftOut: [], further: [], limits: [], suspicions: [], margins: [], warnings: [] };
+    return { ...sofar, ...nothing, properties, doubt: undefined, gap: error.message };
+  }
+}
+
+async function searchAndMeasure(subject: Subject, options: ExploreOptions): Promise<Explored> {
   const { budget, known, isBrief, signal, cores = known ? 1 : coresFor(budget) } = options;
   signal.throwIfAborted();
   const processes = Array.from({ length: cores }, () => startRunner(options));

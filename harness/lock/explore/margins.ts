@@ -33,7 +33,7 @@ interface Varied {
 
 export interface MeasuredLock {
   /** Who renews the lock while a job runs. */
-  renewal: LockCapabilities["renewal"] | "unknown";
+  renewal: LockCapabilities["renewal"];
   holder: Holder;
 }
 

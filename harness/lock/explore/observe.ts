@@ -43,7 +43,7 @@ export function outcomeOf({ round, ...judged }: Judged): Outcome {
 /** What a lock shows without any fault. The schedules of the search are made from this. */
 export interface Observed {
   /** Who renews the lock while a job runs. */
-  renewal: LockCapabilities["renewal"] | "unknown";
+  renewal: LockCapabilities["renewal"];
   /** Undefined: nobody got the lock. */
   holder: Holder | undefined;
   /** The TTL that the lock gave its key, if it chooses the TTL itself. Otherwise 0. */
@@ -68,7 +68,7 @@ export async function observe(lock: ScenarioLock, play: Player): Promise<Observe
 
 export const withRenewal = (lock: ScenarioLock, renewal: Observed["renewal"]): ScenarioLock => ({
   ...lock,
-  capabilities: { ...lock.capabilities, renewal: renewal === "unknown" ? "none" : renewal },
+  capabilities: { ...lock.capabilities, renewal },
 });
 
 /** A search finds little in a lock that never frees its key. */

@@ -37,6 +37,7 @@ export interface Searched {
   tried: Tried;
   defects: readonly Defect[];
   properties: Property[];
+  leftOut: string[];
   /** Violations of properties that no defect shows. */
   further: Finding[];
   /** One example of each limit. */

@@ -1,7 +1,9 @@
 import type { Finding } from "../../contracts/check.ts";
 import { tagOf } from "../../results/causes.ts";
+import { remembered } from "../../simulation/remembered.ts";
 import type { Property } from "../../verdict/property.ts";
 import { mergeProperties } from "../../verdict/verdict.ts";
+import { checkers } from "../checks/registry.ts";
 import type { Defect } from "./defects.ts";
 import type { Outcome } from "./observe.ts";
 import { type Schedule, stepsOf } from "./schedule.ts";
@@ -10,17 +12,24 @@ import { type Schedule, stepsOf } from "./schedule.ts";
 export class SearchTable {
   /** One example of each limit. */
   readonly limits = new Map<string, Finding>();
+  /** The first reason for each property that some schedule left out. */
+  private readonly leftOut = new Map<string, string>();
   private unviolated: Property[] = [];
   /** The first violation of each property. */
   private readonly violations = new Map<string, Finding>();
 
   /** @param counts whether a violation with this tag is looked for */
-  add(schedule: Schedule, { properties, findings }: Outcome, counts: (tag: string) => boolean = () => true): void {
+  add(
+    schedule: Schedule,
+    { properties, findings, leftOut }: Outcome,
+    counts: (tag: string) => boolean = () => true,
+  ): void {
     const rows = properties.flatMap((row): Property[] => {
       if (row.state === "violated") return [];
       return [row.state === "held" ? { ...row, tested: { schedules: 1, ...row.tested } } : row];
     });
     this.unviolated = mergeProperties([...this.unviolated, ...rows]);
+    for (const line of leftOut) remembered(this.leftOut, line.split(":")[0]!, () => line);
     for (const finding of findings) {
       const { inherent, property = finding.check, limit = tagOf(finding) } = finding;
       if (inherent && !this.limits.has(limit)) this.limits.set(limit, finding);
@@ -33,7 +42,7 @@ export class SearchTable {
    * A defect has the smallest schedule of one mistake. In other schedules, the same mistake may violate further properties. These
    * come as `further` findings, and count only beside a defect, because no fresh process has confirmed them.
    */
-  result(defects: readonly Defect[]): { properties: Property[]; further: Finding[] } {
+  result(defects: readonly Defect[]): { properties: Property[]; leftOut: string[]; further: Finding[] } {
     const confirmed = defects.flatMap(({ findings }) => findings).filter(isViolation);
     const isShown = (name: string) => confirmed.length === 0 || confirmed.some((one) => propertyOf(one) === name);
     const further = [...this.violations].flatMap(([name, finding]) => (isShown(name) ? [] : [finding]));
@@ -46,7 +55,14 @@ export class SearchTable {
         findings: [tagOf(finding)],
       }),
     );
-    return { properties: mergeProperties([...this.unviolated, ...violated]), further };
+    // The user's own properties come last.
+    const order = checkers.map(({ property }) => property);
+    const place = ({ name }: Property) => (order.includes(name) ? order.indexOf(name) : order.length);
+    const properties = mergeProperties([...this.unviolated, ...violated]).sort((a, b) => place(a) - place(b));
+    const leftOut = [...this.leftOut].flatMap(([name, line]) =>
+      properties.some((row) => row.name === name) ? [] : line,
+    );
+    return { properties, leftOut, further };
   }
 }
 
@@ -62,3 +78,9 @@ export const withDoubt = (properties: readonly Property[], doubt: string | undef
       ? row
       : { arm: row.arm, name: row.name, state: "not tested", message: doubt },
   );
+
+/** The table of a search that could not go on. What it had found stands. */
+export function unfinishedTable(arm: string, defects: readonly Defect[], message: string): Property[] {
+  const untested = checkers.map(({ property: name }): Property => ({ arm, name, state: "not tested", message }));
+  return mergeProperties([...untested, ...new SearchTable().result(defects).properties]);
+}

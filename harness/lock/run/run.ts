@@ -31,8 +31,7 @@ import {
 /** The progress of a run. It is reported at each change of phase. */
 export interface LockProgress {
   phase: "starting" | "load" | "drain" | "end";
-  arm: string;
-  round: number;
+  turn: Turn;
   /** How many rounds of arms are over. */
   done: number;
   /** Jobs sent in this round so far. */
@@ -71,7 +70,7 @@ interface LockRunOptions {
 }
 
 /** One round of one arm. */
-interface Turn {
+export interface Turn {
   /** The plan of the comparison, or of a trial. */
   plan: LockPlan;
   round: PlannedRound;
@@ -468,8 +467,7 @@ function withMutexServer(arm: PlannedArm, { mutexAddress }: RunServers): Planned
 function progressOf(turn: Turn, done: number, phase: ArmRoundPhase, witness: WitnessReader): LockProgress {
   return {
     phase: phase.phase,
-    arm: turn.arm.name,
-    round: turn.round.round,
+    turn,
     done,
     surplusEffects: witness.surplus,
     jobsSent: phase.phase === "load" ? phase.jobsSent : () => turn.round.arrivals.length,

@@ -14,7 +14,7 @@ await prepareThread();
 
 const { Channel, parentProcessPort } = await import("../../core/channel.ts");
 const { SimulationServer } = await import("./simulation-server.ts");
-const server = new SimulationServer((done) => channel.notify("progress", done));
+const server = new SimulationServer();
 const channel = new Channel<SimulationListener, typeof server>(parentProcessPort(), server);
 process.on("disconnect", () => trueExit());
 process.on("uncaughtException", (error) => {

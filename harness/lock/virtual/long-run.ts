@@ -1,8 +1,7 @@
-import { availableParallelism } from "node:os";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { addFigures } from "../../results/add-figures.ts";
 import { uniteFindings } from "../../results/causes.ts";
-import type { LockResult } from "../../results/lock-schema.ts";
+import type { ArmFigures, ArmResult, Latency, LockResult } from "../../results/lock-schema.ts";
 import { addCounts } from "../../results/unite-rounds.ts";
 import type { ProcessOwner } from "../../simulation/simulation-process.ts";
 import type { Property } from "../../verdict/property.ts";
@@ -10,7 +9,7 @@ import { mergeProperties } from "../../verdict/verdict.ts";
 import type { Doubt } from "../judge.ts";
 import type { LockRunMeta } from "../judge-run.ts";
 import { conclude, whyWithoutPower } from "../result/status.ts";
-import { startSimulationProcess } from "./process.ts";
+import { onAllCores } from "./process.ts";
 import type { JudgedPart } from "./simulation-server.ts";
 
 // A history has about 5.5 kB for each job and lock, and 72 hours have five million jobs. So a long run consists of parts. Each part is a usual run with a seed of
@@ -22,44 +21,45 @@ export interface PlannedParts {
   planOf(part: number): LockPlan;
 }
 
-/** Each process needs some hundred MB. */
-const MAX_PROCESSES = 4;
-
 /**
- * Simulates and judges the parts after the first, until a part fails. They come in their order, whatever the number of processes is.
- * @param onProgress gets the number of later parts that are done. Parts that run side by side are counted together
+ * Simulates and judges the parts after the first, on all cores. They come in their order, whatever the number of processes is.
+ * @param onPart returns true to end the run
  */
-export async function* laterParts(
+export function runLaterParts(
   { count, planOf }: PlannedParts,
   meta: LockRunMeta,
   owner: ProcessOwner,
-  onProgress = (_done: number) => {},
-): AsyncGenerator<JudgedPart> {
-  const processes = Array.from({ length: Math.min(MAX_PROCESSES, availableParallelism()) }, () =>
-    startSimulationProcess(owner),
-  );
-  try {
-    for (let done = 1; done < count; done += processes.length) {
-      const running = processes
-        .slice(0, count - done)
-        .map(({ call }, index) => call("judge", planOf(done + 1 + index), meta));
-      for (const part of await Promise.allSettled(running)) {
-        if (part.status === "rejected") throw part.reason;
-        if (part.value.result.status === "failed") return yield part.value;
-        yield { result: withoutDetails(part.value.result) };
-      }
-      onProgress(done - 1 + running.length);
-    }
-  } finally {
-    for (const { end } of processes) end();
-  }
+  onPart: (part: JudgedPart) => boolean | Promise<boolean>,
+): Promise<void> {
+  return onAllCores({ count: count - 1, owner }, ({ call }, index) => call("judge", planOf(index + 2), meta), onPart);
 }
 
-const withoutDetails = (result: LockResult): LockResult => ({
-  ...result,
-  faults: [],
-  arms: result.arms.map((arm) => ({ ...arm, rounds: [], series: [], acquires: undefined })),
-});
+/**
+ * Adds the result of a part. Histograms and findings are large. So the new part takes over those of the one before it, which keeps
+ * only its counts. The first part stays whole, and so does one that failed, because the report shows it.
+ */
+export function addPart(parts: LockResult[], part: LockResult): void {
+  const [first, last] = [parts[0]!, parts.at(-1)!];
+  if (part.status === "failed") return void parts.push(part);
+  const { status, statusReason, properties, power, bounds, removed, warnings } = part;
+  const takesOver = last !== first;
+  const arms = part.arms.map((arm, index) => {
+    const sum = takesOver ? addFigures([last.arms[index]!, arm], 0) : arm;
+    return { ...withLatencies(arm, sum), rounds: [], series: [], acquires: undefined };
+  });
+  const findings = uniteFindings(takesOver ? [last.findings, part.findings] : [part.findings]);
+  if (takesOver) Object.assign(last, { findings: [], arms: last.arms.map((arm) => withLatencies(arm, undefined)) });
+  parts.push({ ...first, status, statusReason, properties, power, bounds, removed, warnings, findings, arms });
+}
+
+const NO_VALUES: Latency = { count: 0, p50Ms: null, p90Ms: null, p99Ms: null, p999Ms: null, maxMs: null, hdr: "" };
+
+function withLatencies(arm: ArmResult, of: ArmFigures | undefined): ArmResult {
+  const { acquire = NO_VALUES, acquireOutsideFaults = NO_VALUES, response = NO_VALUES, service = NO_VALUES } = of ?? {};
+  const { waits = NO_VALUES, nextGrants = NO_VALUES } = of?.contention ?? {};
+  const contention = arm.contention && { ...arm.contention, waits, nextGrants };
+  return { ...arm, acquire, acquireOutsideFaults, response, service, contention };
+}
 
 interface WholeRun {
   /** The plan of the first part. */

@@ -1,4 +1,4 @@
-import { appendFileSync, closeSync, openSync, writeFileSync, writeSync } from "node:fs";
+import { appendFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { ArmRound } from "../../contracts/check.ts";
 import type { HistoryEvent, HistoryHeader } from "../../contracts/history.ts";
@@ -6,6 +6,7 @@ import type { LockPlan, PlannedArm } from "../../contracts/lock-plan.ts";
 import { HISTORY_FILE } from "../../history/journal.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { remembered } from "../../simulation/remembered.ts";
+import { sum } from "../../statistics/sums.ts";
 import type { LockRunMeta } from "../judge-run.ts";
 import type { CellOutcome } from "../matrix/cells.ts";
 import { judgeCell } from "../matrix/judge-cell.ts";
@@ -20,8 +21,6 @@ import type { StartProcess } from "./worker.ts";
 
 /** The functions that this process calls in its parent. */
 export interface SimulationListener {
-  /** Reports how many rounds of arms are complete. */
-  progress(done: number): void;
   /** True: events still happen. False: a simulation has ended. */
   pulse(isRunning: boolean): void;
   /** Nobody caught an error. The process cannot be used any more. */
@@ -42,32 +41,17 @@ type CellOrder = Omit<JudgeOrder, "judge"> &
 
 /** The functions that the command calls in the process of simulations. A simulated Redis is a `SimulatedServer`. */
 export class SimulationServer {
-  private readonly tellProgress: (done: number) => void;
-
-  constructor(tellProgress: (done: number) => void) {
-    this.tellProgress = tellProgress;
-  }
-
-  /** Carries out a plan with its trials, and writes the history into a file, one round after the other. */
-  async run(plan: LockPlan, file: string, header: HistoryHeader): Promise<void> {
-    const descriptor = openSync(file, "w");
-    // Events are kept as text, because millions of objects keep the garbage collector busy. An interrupted round is not
-    // written, because an incomplete history would cause false findings.
+  /** Carries out one round of one arm of a plan, and writes its events into a file. @param index its place in `turnsOf(plan)` */
+  async runTurn(plan: LockPlan, index: number, file: string): Promise<void> {
+    // Events are kept as text, because millions of objects keep the garbage collector busy.
     const pages: string[] = [];
     const lines: string[] = [];
     const endPage = () => pages.push(lines.splice(0).join(""));
-    const onEvent = (event: HistoryEvent) => {
+    await this.playTurn(plan, index, (event) => {
       if (lines.push(lineOf(event)) === LINES_A_PAGE) endPage();
-    };
-    try {
-      writeSync(descriptor, lineOf(header));
-      await this.playRounds(plan, onEvent, () => {
-        endPage();
-        for (const page of pages.splice(0)) writeSync(descriptor, page);
-      });
-    } finally {
-      closeSync(descriptor);
-    }
+    });
+    endPage();
+    for (const page of pages) appendFileSync(file, page);
   }
 
   /** Carries out a plan without trials, and judges it. */
@@ -103,30 +87,21 @@ export class SimulationServer {
 
   private async recordRounds(plan: LockPlan): Promise<ArmRound[]> {
     const armRounds: ArmRound[] = [];
-    const events: HistoryEvent[] = [];
-    await this.playRounds(
-      plan,
-      (event) => events.push(event),
-      (arm, round) => armRounds.push({ arm, round, events: events.splice(0).sort((a, b) => a.atNs - b.atNs) }),
-    );
+    for (const [index, { arm, round }] of turnsOf(plan).entries()) {
+      const events: HistoryEvent[] = [];
+      await this.playTurn(plan, index, (event) => events.push(event));
+      armRounds.push({ arm: arm.name, round: round.round, events: events.sort((a, b) => a.atNs - b.atNs) });
+    }
     return armRounds;
   }
 
-  private async playRounds(
-    plan: LockPlan,
-    onEvent: (event: HistoryEvent) => void,
-    onRoundEnd: (arm: string, round: number) => void,
-  ): Promise<void> {
-    let lastNs = 0;
-    for (const [done, turn] of turnsOf(plan).entries()) {
-      const startProcess = await this.starterFor(turn.plan, turn.arm);
-      await streamRound({ ...turn, seed: plan.seed, startNs: lastNs, startProcess }, (event) => {
-        lastNs = Math.max(lastNs, event.atNs);
-        onEvent(event);
-      });
-      onRoundEnd(turn.arm.name, turn.round.round);
-      this.tellProgress(done + 1);
-    }
+  private async playTurn(plan: LockPlan, index: number, onEvent: (event: HistoryEvent) => void): Promise<void> {
+    const turns = turnsOf(plan);
+    const turn = turns[index]!;
+    // The start follows from the plan alone, so that any process can run any turn.
+    const startNs = sum(turns.slice(0, index), (before) => Math.ceil(before.plan.roundMs) + BETWEEN_TURNS_MS) * 1e6;
+    const startProcess = await this.starterFor(turn.plan, turn.arm);
+    await streamRound({ ...turn, seed: plan.seed, startNs, startProcess }, onEvent);
   }
 
   private readonly copies = new Map<string, { loaded: LoadWorkloads[]; startProcess: StartProcess }>();
@@ -147,3 +122,4 @@ export class SimulationServer {
 const lineOf = (entry: HistoryEvent | HistoryHeader): string => `${JSON.stringify(entry)}\n`;
 
 const LINES_A_PAGE = 1_000;
+const BETWEEN_TURNS_MS = 10_000;

@@ -1,5 +1,5 @@
 import { exists } from "@ioredis/commands";
-import { UnavailableError } from "../../core/errors.ts";
+import { HarnessError, UnavailableError } from "../../core/errors.ts";
 
 /** A client used something that a current Redis or Valkey has, and the model lacks. It says nothing about the client. */
 export class NotSimulatedError extends UnavailableError {
@@ -22,6 +22,10 @@ export class NotSimulatedError extends UnavailableError {
     this.reply = reply;
   }
 }
+
+/** True for a `NotSimulatedError`, also for one that came from another process. */
+export const isGap = (error: unknown): error is HarnessError =>
+  error instanceof HarnessError && error.code === "NOT_SIMULATED" && error.exitCode === 69;
 
 const words = (text: string) => text.split(" ");
 

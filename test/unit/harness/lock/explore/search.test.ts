@@ -39,6 +39,7 @@ function fakeSearch(findingsOf: (schedule: Schedule) => Finding[], more = {}) {
       order: JSON.stringify(schedule.faults.map(({ name }) => name)),
       commands: [],
       properties: [],
+      leftOut: [],
       faults: [],
     };
   };
