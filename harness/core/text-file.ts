@@ -21,6 +21,9 @@ export function readTextFile(path: string): string {
   return text.replace(/\r+\n|\r/g, "\n");
 }
 
+/** YAML that was copied from a web page has no-break spaces where it needs spaces: in indents, and after `:` and `-`. */
+export const withPlainSpaces = (yaml: string): string => yaml.replace(/\u00a0(?<=(?:^|[:-])[ \u00a0]+)/gm, " ");
+
 /**
  * Reads JSON, also with comments and trailing commas.
  * @throws SyntaxError whose message continues a sentence about the file: `its end is missing`

@@ -31,6 +31,7 @@ describe.each([
   ["with a byte order mark", (text) => `\ufeff${text}`],
   ["with CR LF", (text) => text.replaceAll("\n", "\r\n")],
   ["with CR", (text) => text.replaceAll("\n", "\r")],
+  ["from a web page", (text) => text.replaceAll(/(?<=^|^ |[:-]) /gm, "\u00a0")],
   ["as UTF-16", (text) => utf16(`\ufeff${text}`)],
   ["as UTF-16 without a mark", utf16],
   ["as UTF-16, big-endian", (text) => utf16(`\ufeff${text}`).swap16()],
