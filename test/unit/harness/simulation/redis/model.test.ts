@@ -337,6 +337,14 @@ test("a script with flags is refused before it starts, unless they allow it", ()
   expect(["allow-oom", "no-writes"].map((flags) => script(flags).slice(0, 9))).toEqual(["-READONLY", ":0"]);
 });
 
+test("SORT compares numbers, unless it is told to compare text", () => {
+  const { send } = start().connect();
+  send("RPUSH l 10 9 -1.5");
+  expect([send("SORT l"), send("SORT l DESC LIMIT 1 1")]).toEqual(["*3 $4 -1.5 $1 9 $2 10", "*1 $1 9"]);
+  send("RPUSH l x");
+  expect(send("SORT l")).toBe("-ERR One or more scores can't be converted into double");
+});
+
 test("a pattern with many stars needs no exponential time", () => {
   const { send } = start().connect();
   send(`SET ${"a".repeat(200)} 1`);
