@@ -357,8 +357,9 @@ function receives(entry: CrdtEntry): MicroBenchmark {
   };
 }
 
+/** The built-in types are synchronous. */
 const loadEntry = ({ name, module }: CrdtEntry): Promise<CrdtAdapter> =>
-  loadAdapter({ name, path: builtFile(`workloads/${module}.js`) });
+  loadAdapter({ name, path: builtFile(`workloads/${module}.js`) }) as Promise<CrdtAdapter>;
 
 function filled(adapter: CrdtAdapter, index: number): Replica {
   const replica = adapter.create(context(adapter, index));

@@ -144,7 +144,14 @@ export type Awaitable<Value> = Value | PromiseLike<Value>;
  * whole schedule. A promise must settle only when its work is done.
  */
 export interface AsyncCrdtAdapter<Message = unknown, Saved = unknown, Version = unknown>
-  extends Omit<CrdtAdapter<Message, Saved, Version>, "genesis" | "codec" | "hlc" | "oracles" | "create" | "load"> {
+  extends Omit<
+    CrdtAdapter<Message, Saved, Version>,
+    "style" | "encodings" | "genesis" | "codec" | "hlc" | "oracles" | "create" | "load"
+  > {
+  /** Default: `mutable`, which is right for every type, and slower. */
+  style?: CrdtAdapter["style"];
+  /** Default: one, `state`, of the kind `full`. */
+  encodings?: readonly Encoding[];
   genesis?: () => Awaitable<Saved>;
   codec?: {
     encode(message: Message): Awaitable<Uint8Array | string>;

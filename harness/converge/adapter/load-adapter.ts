@@ -13,6 +13,7 @@ import { exportedFunction, loadModule, reasonNotLoaded } from "../../core/load-m
 import { withinTime } from "../../core/waiting.ts";
 import type { CrdtRef } from "../plan.ts";
 import { same, show, valueNumber } from "../values.ts";
+import { type LoadedAdapter, withChanges } from "../world/replica.ts";
 
 /** Packages with WebAssembly need seconds on a busy machine. */
 const CREATE_LIMIT_MS = 20_000;
@@ -22,7 +23,7 @@ const CREATE_LIMIT_MS = 20_000;
  * @throws UsageError when the module cannot be loaded, or gives no adapter
  * @throws UnavailableError when a package that it imports is not installed
  */
-export async function loadAdapter(ref: CrdtRef): Promise<CrdtAdapter> {
+export async function loadAdapter(ref: CrdtRef): Promise<LoadedAdapter> {
   const { create, takes } = await loadCreate(ref);
   refuseUnknownOptions(ref, takes);
   const createFrom = async (source?: PackageSource) => {
@@ -171,11 +172,12 @@ const unique = (what: string) => (items: readonly { name: string }[]) =>
 const adapterSchema = z.looseObject({
   name,
   writesWaitFor: z.string().optional(),
-  style: z.enum(["immutable", "mutable"]),
+  style: z.enum(["immutable", "mutable"]).default("mutable"),
   fields: z.array(fieldSchema),
   encodings: z
     .array(z.strictObject({ name, kind: z.enum(["full", "delta", "operations"]) }))
-    .nonempty("needs at least one encoding"),
+    .nonempty("needs at least one encoding")
+    .default([{ name: "state", kind: "full" }]),
   network: z
     .strictObject({
       order: z.enum(["none", "fifo", "causal"]).optional(),
@@ -202,7 +204,7 @@ const adapterSchema = z.looseObject({
 });
 
 /**
- * Checks the shape of an adapter, without making a replica.
+ * Checks the shape of an adapter and fills in its defaults, without making a replica.
  * @param where the module, for the message
  * @throws UsageError that lists everything that is wrong
  */
@@ -233,7 +235,11 @@ export function checkAdapter(adapter: unknown, where: string): CrdtAdapter {
       problems.push("it has neither fields nor operations of its own, so that there is nothing to do with it");
     }
   }
-  if (problems.length === 0) return adapter as CrdtAdapter;
+  if (parsed.success && problems.length === 0) {
+    const given = adapter as CrdtAdapter;
+    const { style, encodings } = parsed.data;
+    return given.style && given.encodings ? given : withChanges(given, { style, encodings });
+  }
   const got = typeof adapter === "object" && adapter !== null ? "" : ` (it gave ${show(adapter)})`;
   throw new UsageError(
     `${where} gives no CRDT adapter${got}:\n${problems.map((problem) => `  - ${problem}`).join("\n")}\nSee CrdtAdapter in holdfast's types.`,

@@ -2,14 +2,21 @@ import type { AsyncCrdtAdapter, AsyncReplica, Awaitable } from "../../contracts/
 import { UsageError } from "../../core/errors.ts";
 import { isPromise } from "../task.ts";
 import { sampleContext } from "../world/region.ts";
-import { checkReplica, type PreparedAdapter, type PreparedReplica, READERS } from "../world/replica.ts";
+import {
+  checkReplica,
+  type LoadedAdapter,
+  type PreparedAdapter,
+  type PreparedReplica,
+  READERS,
+  withChanges,
+} from "../world/replica.ts";
 
 /**
  * Settles what the world needs at once: the genesis, and a replica that shows which optional functions there are. A synchronous adapter
  * comes back as it is.
  * @throws UsageError if `create` gives no replica
  */
-export async function prepareAdapter(adapter: AsyncCrdtAdapter): Promise<PreparedAdapter> {
+export async function prepareAdapter(adapter: LoadedAdapter): Promise<PreparedAdapter> {
   if (isPromise(attempt(() => adapter.canon?.(0)))) {
     throw new UsageError("canon() returned a promise. It only declares values, and must answer at once", {
       code: "BAD_ADAPTER",
@@ -31,8 +38,7 @@ export async function prepareAdapter(adapter: AsyncCrdtAdapter): Promise<Prepare
     create: (context) => ready(adapter.create(context)),
     load: (saved, context, lost) => ready(adapter.load(saved, context, lost)),
   };
-  // The adapter may be an object of a class, whose functions a copy would lack.
-  return Object.assign(Object.create(adapter), own);
+  return withChanges(adapter, own);
 }
 
 /** An exception here is left to the search, which shows it with its steps. */

@@ -4,7 +4,7 @@ import { show, storeValue, UnstorableValue, valueNumber } from "../values.ts";
 import { NEW_VALUE } from "../world/operation.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
 import { REGION_IDS } from "../world/region.ts";
-import type { PreparedAdapter } from "../world/replica.ts";
+import { type PreparedAdapter, withChanges } from "../world/replica.ts";
 import { Runner } from "../world/runner.ts";
 import type { Failure, Traits } from "../world/world.ts";
 
@@ -47,7 +47,7 @@ export function narrowAdapter(adapter: PreparedAdapter, { unsupported }: Probed)
   const fields = adapter.fields.map((field) =>
     leftOut.filter((each) => each.field === field.name).reduce(narrow, field),
   );
-  return Object.create(adapter, { fields: { value: fields } });
+  return withChanges(adapter, { fields });
 }
 
 function narrow(field: Field, { kind, index = 0 }: Unsupported): Field {

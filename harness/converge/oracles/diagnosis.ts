@@ -87,9 +87,10 @@ const changedByRestart: Rule = ({ oracle, steps, failedAt }, needed) => {
   };
 };
 
-const undeclaredDefault: Rule = ({ fieldType, expected, actual, steps }) =>
+const undeclaredDefault: Rule = ({ fieldType, expected, actual, steps, failedAt, valueAtStart = "" }) =>
   (fieldType === "register" || fieldType === "map") &&
   expected.endsWith(" is (absent)") &&
+  (valueAtStart.includes(actual) || steps[failedAt]?.kind === "operation") &&
   !steps.some(({ kind, text }) => kind === "operation" && text.includes(" sets ")) && {
     cause: `The field shows ${actual}, and nobody wrote it.`,
     fix: `If this is its default, declare \`default: ${actual}\`.`,

@@ -2,6 +2,7 @@ import type {
   AsyncCrdtAdapter,
   AsyncReplica,
   Awaitable,
+  CrdtAdapter,
   Loss,
   Replica,
   ReplicaContext,
@@ -21,12 +22,30 @@ export interface PreparedReplica extends Omit<AsyncReplica, Reader | "fork">, Pi
   readAgain?(): Promise<void>;
 }
 
+/** An adapter with its defaults filled in. */
+export type LoadedAdapter = AsyncCrdtAdapter & Pick<CrdtAdapter, "style" | "encodings">;
+
 /** An adapter as the world runs it. Every synchronous adapter is one, and `prepareAdapter` makes one of the others. */
-export interface PreparedAdapter extends Omit<AsyncCrdtAdapter, "create" | "load"> {
+export interface PreparedAdapter extends Omit<LoadedAdapter, "create" | "load"> {
   create(context: ReplicaContext): Awaitable<PreparedReplica>;
   load(saved: unknown, context: ReplicaContext, lost: Loss | undefined): Awaitable<PreparedReplica>;
   /** If `create` is asynchronous: a replica that shows which optional functions there are. */
   sample?: AsyncReplica;
+}
+
+/** A copy of an adapter with other properties. The adapter may be an object of a class, so its functions keep their `this`. */
+export function withChanges<Adapter extends object, Changes>(
+  adapter: Adapter,
+  changes: Changes,
+): Omit<Adapter, keyof Changes> & Changes {
+  const copy: Record<string, unknown> = {};
+  for (let level = adapter; level !== null && level !== Object.prototype; level = Object.getPrototypeOf(level)) {
+    for (const name of Object.getOwnPropertyNames(level)) {
+      const value: unknown = adapter[name as keyof Adapter];
+      copy[name] = typeof value === "function" ? value.bind(adapter) : value;
+    }
+  }
+  return { ...(copy as Adapter), ...changes };
 }
 
 const NEEDED = ["apply", "export", "receive", "value", "save"] as const;

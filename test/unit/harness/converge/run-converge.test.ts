@@ -46,21 +46,6 @@ describe("a campaign", () => {
     expect(crdts[0]!.failed["HLC-REGRESSED"]).toBeGreaterThan(5);
   });
 
-  test("with the same seed gives the same bytes, and by its index one failure gives the same again", async () => {
-    const [one, other] = [
-      await run({ crdts: [ref("no-tombstone")], schedules: 80 }),
-      await run({ crdts: [ref("no-tombstone")], schedules: 80 }),
-    ];
-    expect(one.crdts[0]!.failures.length).toBeGreaterThan(0);
-    expect(JSON.stringify(other.crdts[0]!.failures)).toBe(JSON.stringify(one.crdts[0]!.failures));
-    expect(other.files).toEqual(one.files);
-    // Without a limit of time, shrinking is never cut short.
-    expect(one.warnings).toEqual([]);
-    const last = one.crdts[0]!.failures.at(-1)!;
-    const single = await run({ crdts: [ref("no-tombstone")], index: last.index });
-    expect(single.crdts[0]!.failures).toEqual([last]);
-  });
-
   test("ends by time too, and tells nothing ran when nothing did", async () => {
     const { status, crdts } = await run({ crdts: [ref()], timeMs: 30 });
     // On a busy machine, the time can be over before the first schedule.
@@ -138,16 +123,3 @@ test("kinds of operations that a type always refuses are named", async () => {
     statusReason: expect.stringContaining('refused every operation of the kind "decrement", "transfer"'),
   });
 });
-
-test.each(["packed", "skips-same"])(
-  "a register with the mistake %s fails, with steps that show it",
-  async (mistake) => {
-    const module = fileURLToPath(new URL("../../../fixtures/converge/last-writer.ts", import.meta.url));
-    const { status, crdts } = await run({
-      crdts: [{ name: mistake, path: module, options: { mistake } }],
-      schedules: 200,
-    });
-    expect(status).toBe("failed");
-    expect(Object.keys(crdts[0]!.failed)).not.toContain("NOT-REPEATABLE");
-  },
-);

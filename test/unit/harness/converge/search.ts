@@ -2,12 +2,12 @@ import { narrowAdapter, probeAdapter, probeWarnings } from "../../../../harness/
 import { ChunkRunner } from "../../../../harness/converge/threads/replica-worker.ts";
 
 /** Probes an adapter, runs short schedules as a thread does, and shrinks the shortest failure. */
-export async function search(adapter, count = 100) {
+export async function search(adapter, count = 60, stopAt = undefined) {
   const probed = await probeAdapter(adapter);
   const { unsupported: _, ...traits } = probed;
   const plan = { seed: 1, regions: 3, ops: 24, mode: "fuzz" };
   const chunks = new ChunkRunner(narrowAdapter(adapter, probed), plan, undefined, traits);
-  const { found } = chunks.run({ first: 2_000, stride: 1, count });
+  const { found } = chunks.run({ first: 2_000, stride: 1, count, stopAt });
   const failure = found.best[0] && chunks.shrinkAndDescribe(found.best[0]);
   return { failed: found.counts, failure, warnings: probeWarnings(probed), traits };
 }

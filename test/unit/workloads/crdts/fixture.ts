@@ -1,17 +1,18 @@
 import { fileURLToPath } from "node:url";
 import type { CrdtAdapter, Replica, ReplicaContext } from "../../../../harness/contracts/crdt-adapter.ts";
 import type { Operation, OperationKind } from "../../../../harness/contracts/crdt-fields.ts";
-import { loadAdapter as loadCrdt } from "../../../../harness/converge/adapter/load-adapter.ts";
+import { checkAdapter } from "../../../../harness/converge/adapter/load-adapter.ts";
 import { crdtRegistry } from "../../../../workloads/crdts/registry.ts";
 
 export const REGIONS = ["fra", "cai", "iad"] as const;
 
-/** Loads an adapter as the engine does, by the module that the registry names. */
+/** The adapter of a built-in type. Vitest imports its module, which is several times faster than the loader for users' TypeScript. */
 export async function loadAdapter(name: string, options: Record<string, unknown> = {}): Promise<CrdtAdapter> {
   const entry = crdtRegistry.find((each) => each.name === name);
   if (entry === undefined) throw new Error(`There is no ${name} in the registry.`);
   const path = fileURLToPath(new URL(`../../../../workloads/${entry.module}.ts`, import.meta.url));
-  return await loadCrdt({ name, path, options });
+  const module = await import(path);
+  return checkAdapter(await (module.crdts?.[name] ?? module).createAdapter(options), path);
 }
 
 export interface Site {

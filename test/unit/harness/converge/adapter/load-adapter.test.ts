@@ -165,3 +165,13 @@ test("a newer version that is named first does not decide for an older one", () 
     fields: [{ keys: ["a"], elements: ["a"] }],
   });
 });
+
+test("style and encodings have defaults", () => {
+  const adapter = { name: "mine", fields: [{ name: "n", type: "counter" }], create() {}, load() {} };
+  const { name, style, encodings } = checkAdapter(adapter, "mine.mjs");
+  expect({ name, style, encodings }).toEqual({
+    name: "mine",
+    style: "mutable",
+    encodings: [{ name: "state", kind: "full" }],
+  });
+});

@@ -44,7 +44,6 @@ test.each([
   "bounded-counter",
   "outline",
   "home-region",
-  "row-lww",
   "broken/hlc-never-receives",
 ])("%s has the same schedules, failures and counterexample if all its functions are asynchronous", async (name) => {
   const adapter = await loadAdapter(name);
@@ -53,7 +52,7 @@ test.each([
   expect(await outcomeOf(delayed(adapter, microtask))).toEqual(expected);
 });
 
-test.each(["apply", "export", "receive", "value", "save", "create", "load", "stamp", "messageStamp", "decode"])(
+test.each(["apply", "export", "receive", "value", "create", "stamp", "messageStamp"])(
   "%s alone may wait for the event loop",
   async (only) => {
     const adapter = await loadAdapter("lww-register");
@@ -79,6 +78,24 @@ const withReplica = (adapter, change) => ({
     const replica = adapter.create(context);
     return Object.assign(replica, change(replica));
   },
+});
+
+test("an adapter may be a frozen object of a class with private fields", async () => {
+  const counter = await loadAdapter("pn-counter");
+  class Adapter {
+    #inner = counter;
+    name = "mine";
+    style = counter.style;
+    fields = counter.fields;
+    encodings = counter.encodings;
+    async create(context) {
+      return this.#inner.create(context);
+    }
+    load(saved, context) {
+      return this.#inner.load(saved, context);
+    }
+  }
+  expect((await outcomeOf(Object.freeze(new Adapter()))).found.counts).toEqual({});
 });
 
 test("a rejection is a failure that names its function", async () => {

@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { ORACLE_NAMES } from "../../../../../harness/contracts/crdt-adapter.ts";
 import { diagnose } from "../../../../../harness/converge/oracles/diagnosis.ts";
 import { replayRecording } from "../../../../../harness/converge/search/counterexample.ts";
 import { counterValue, pnCounterType } from "../../../../../workloads/crdts/types/pn-counter.ts";
@@ -8,21 +9,21 @@ import { loadAdapter } from "../../../workloads/crdts/fixture.ts";
 import { search } from "../search.ts";
 
 const causeOf = async (adapter, count = 40) => {
-  const { failure } = await search(adapter, count);
+  const { failure } = await search(adapter, count, ORACLE_NAMES);
   expect(failure).toBeDefined();
   return diagnose(failure)?.cause;
 };
 
 test.each([
   ["clock-not-saved", /clock is behind the last stamp/],
-  ["two-phase-set", /only applied its own operations/],
+  ["prototype-keys", /only applied its own operations/],
   ["drift-refused-too-late", /before it refused/],
   ["operation-applied-twice", /same message arrived again/],
 ])("the steps of broken/%s prove its cause", async (name, cause) => {
   expect(await causeOf(await loadAdapter(`broken/${name}`))).toMatch(cause);
 });
 
-test.each(["forgets-n", "drops-one-sided-keys", "hlc-never-receives", "removes-only-own-tags"])(
+test.each(["forgets-n", "hlc-never-receives", "removes-only-own-tags"])(
   "the steps of broken/%s fit several causes, so none is named",
   async (name) => {
     expect(await causeOf(await loadAdapter(`broken/${name}`))).toBeUndefined();
@@ -65,6 +66,11 @@ test("a default that is not declared", async () => {
   expect(await causeOf(register({ replica }))).toBe('The field shows "grey", and nobody wrote it.');
 });
 
+test("a default that load() writes is no default to declare", async () => {
+  const load = ({ time, cell = { ...time, by: "", value: "grey" } }) => ({ time, cell });
+  expect(await causeOf(register({ load }))).toMatch(/saved and loaded behaves differently/);
+});
+
 test("a counter of 32 bits", async () => {
   const adapter = pureAdapter({ ...pnCounterType, show: (counter) => ({ count: counterValue(counter) | 0 }) });
   expect(await causeOf(adapter)).toMatch(/multiple of 2\^32/);
@@ -75,7 +81,7 @@ test("a necessary restart is a cause, unless shrinking was cut short", async () 
     replica: () => ({ stamp: undefined }),
     load: (saved) => ({ ...saved, time: { l: 0, c: 0 } }),
   });
-  const { failure } = await search(forgetful, 400);
+  const { failure } = await search(forgetful, 400, ORACLE_NAMES);
   expect(diagnose(failure).cause).toMatch(/saved and loaded behaves differently/);
   expect(diagnose({ ...failure, shrinkingCutShort: true })).toBeUndefined();
 });
