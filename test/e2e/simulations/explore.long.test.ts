@@ -4,7 +4,7 @@ import { execa } from "execa";
 import { expect, test } from "vitest";
 import { simulationRegistry } from "../../../workloads/simulations/registry.ts";
 import { latestRun, leftoversOf, startHarness } from "../run-harness.ts";
-import { counter, IOREDIS, project, simulationOf } from "./project.ts";
+import { counter, IOREDIS, project, simulationOf, usersServer } from "./project.ts";
 
 async function harness(cwd, ...args) {
   const { stdout, stderr, exitCode } = await startHarness([...args, "--json"], cwd);
@@ -46,8 +46,9 @@ test("a counterexample happens on real processes, and no longer when the bug is 
 });
 
 test("on real processes, too, the user's own address of Redis is not used, and injected faults strike", async () => {
+  const server = await usersServer();
   const cwd = project({
-    "a.mjs": `import { Redis } from "ioredis"; const redis = new Redis("rediss://localhost:1").on("error", () => {});
+    "a.mjs": `import { Redis } from "ioredis"; const redis = new Redis("rediss://127.0.0.1:${server.port}").on("error", () => {});
       process.on("message", () => redis.set("a", 1).catch(({ message }) => process.send(message)));`,
     "a.sim.mjs": simulationOf(`const [one] = sim.spawn("./a.mjs").processes;
       sim.always("no error", () => assert.equal(sim.messages[0]?.data, undefined));
@@ -55,6 +56,7 @@ test("on real processes, too, the user's own address of Redis is not used, and i
   });
   await explore(cwd, "a.sim.mjs");
   expect((await harness(cwd, "replay", "--real")).counterexample.message).toContain("OOM command not allowed");
+  expect(server.connections).toBe(0);
 });
 
 /** A job is lost only if the recovery after one kill is hit by another. */

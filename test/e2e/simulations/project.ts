@@ -1,4 +1,6 @@
+import { once } from "node:events";
 import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { onTestFinished } from "vitest";
@@ -16,6 +18,19 @@ export function project(files, packages = []) {
     writeFileSync(join(folder, path), text);
   }
   return folder;
+}
+
+/** Stands for a server of the user, which no run may reach. */
+export async function usersServer() {
+  const seen = { port: 0, connections: 0 };
+  const server = createServer((socket) => {
+    seen.connections += 1;
+    socket.destroy();
+  });
+  onTestFinished(() => server.close());
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  seen.port = server.address().port;
+  return seen;
 }
 
 /** The text of a simulation with this body. */

@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { Channel, childProcessPort } from "../../../harness/core/channel.ts";
-import { IOREDIS, project, simulationOf } from "./project.ts";
+import { IOREDIS, project, simulationOf, usersServer } from "./project.ts";
 
 // One process runs all simulations of this file, as it runs all schedules of a search.
 const child = fork(resolve("dist/harness/simulation/virtual/entry.js"), {
@@ -101,11 +101,12 @@ describe("a file as a process", () => {
     expect(timeline.entries.map(({ text }) => text)).toEqual(["PING", "PING", "exited with code 0"]);
   });
 
-  test("any host, port and TLS lead to the model, with both clients", async () => {
+  test("the user's own address of Redis leads to the model, with TLS and both clients", async () => {
+    const server = await usersServer();
     const main = `import { Redis } from "ioredis"; import { createClient } from "redis";
-      await new Redis("rediss://cache.example:16379").set("a", "1");
-      console.log(await (await createClient({ url: "rediss://other.example" }).connect()).get("a"));`;
-    expect(await printedBy("a.mjs", main)).toEqual(["1"]);
+      await new Redis("rediss://127.0.0.1:${server.port}").set("a", "1");
+      console.log(await (await createClient({ url: "rediss://127.0.0.1:${server.port}" }).connect()).get("a"));`;
+    expect([await printedBy("a.mjs", main), server.connections]).toEqual([["1"], 0]);
   });
 
   test("MessageChannel and WebAssembly answer, and a week passes", async () => {
@@ -132,12 +133,7 @@ describe("nothing escapes", () => {
   test.each([
     ['require("node:child_process").execSync("true")', /a\.cjs calls child_process\.execSync/],
     ['try { require("node:fs").writeFileSync(__dirname + "/made", "") } catch {}', /calls fs\.writeFile on .*made/],
-    ['fetch("https://pay.example/").catch(() => {})', /a-1 connects to pay\.example:443.*sim\.service\("pay\.example"/],
-    [
-      'require("node:net").connect(5432, "db.example").on("error", () => {}).write("\\0\\0")',
-      /connects to db\.example:5432/,
-    ],
-    ['new (require("ioredis"))().geoadd("a", 1, 2, "b").catch(() => {})', /GEOADD/],
+    ['new (require("ioredis"))(process.env.REDIS_URL).geoadd("a", 1, 2, "b").catch(() => {})', /GEOADD/],
     ['process.dlopen({}, "/fast.node")', /native addon \/fast\.node/],
   ])("%s is refused by name", async (code, message) => {
     const { gap, violation, folder } = await run('sim.spawn("./a.cjs"); await sim.run("1s");', { "a.cjs": code });
@@ -146,6 +142,13 @@ describe("nothing escapes", () => {
       undefined,
       false,
     ]);
+  });
+
+  test("a client of another protocol is named, and its server is not reached", async () => {
+    const server = await usersServer();
+    const code = `require("node:net").connect(${server.port}, "127.0.0.1").on("error", () => {}).write("hello")`;
+    const { gap } = await run('sim.spawn("./a.cjs"); await sim.run("1s");', { "a.cjs": code });
+    expect([gap, server.connections]).toEqual([expect.stringContaining(`a-1 connects to localhost:${server.port}`), 0]);
   });
 });
 

@@ -8,10 +8,9 @@ const SOURCES = "test/soak/simulations/public-bugs";
 
 /** The table "Public bugs" of docs/simulations.md. */
 const BUGS = [
-  { name: "rate-limit-redis", affected: "3.0.1", fixed: "3.0.2", beside: ["ioredis@4"] },
+  { name: "rate-limit-redis", affected: "3.0.2", fixed: "3.1.0", beside: ["ioredis@4"] },
   { name: "ioredis", affected: "4.28.3", fixed: "5.0.0", beside: [] },
   { name: "redis", affected: "4.0.0", fixed: "4.0.1", beside: [] },
-  { name: "bull", affected: "3.18.0", fixed: "4.1.0", beside: [] },
   { name: "bullmq", affected: "5.7.8", fixed: "5.7.15", beside: [] },
 ];
 

@@ -1,0 +1,26 @@
+import { expect, test } from "vitest";
+import { Switchboard } from "../../../../../harness/simulation/scene/switchboard.ts";
+
+/** What becomes of the first bytes to a host that the simulation does not know. There are no sockets here. */
+function fateOf(bytes) {
+  const seen = [];
+  const stage = { after: () => () => {}, dialRedis: () => ({ receive: () => seen.push("Redis") }) };
+  const watcher = { admit: (_link, _kind, go) => go(), sending() {}, arriving() {} };
+  const switchboard = new Switchboard(stage, watcher, (message) => seen.push(message));
+  switchboard
+    .route(
+      undefined,
+      "some.example",
+      7000,
+    )({ lost() {} })
+    .receive(Buffer.from(bytes));
+  return seen;
+}
+
+test.each([
+  ["*1\r\n$4\r\nPING\r\n", /^Redis$/],
+  ["GET / HTTP/1.1\r\n\r\n", /connects to some\.example:7000.*sim\.service\("some\.example", handler\)/],
+  ["\0\0\0\b", /connects to some\.example:7000.*Only Redis and HTTP are simulated/],
+])("%j decides where a connection leads", (bytes, fate) => {
+  expect(fateOf(bytes)).toEqual([expect.stringMatching(fate)]);
+});
