@@ -10,7 +10,6 @@ const isolated = [
   "workloads/queues",
   "harness/simulation",
   "harness/lock/virtual",
-  "harness/lock/explore",
   "harness/cli/commands",
   "harness/api/*",
   "harness/test-redis",
@@ -23,7 +22,7 @@ const long = ["test/**/*.long.test.ts"];
 const maxWorkers = 3;
 
 /** The files that take longest. They begin first, so that none of them is still running alone when all others are done. */
-const longest = ["lock", "app", "explore", "sound-locks", "lock-ends", "cli", "lock-triggers"];
+const longest = ["lock", "app", "cli"];
 
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {

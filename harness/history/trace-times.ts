@@ -7,7 +7,7 @@ import { capabilitiesOf, type RoundIndex } from "./round-index.ts";
 const COMMAND_TIME_ERROR_NS = 50e6;
 
 /** True: each command has its true time, as in virtual time. */
-const isExact = oncePerObject((index: RoundIndex): boolean => capabilitiesOf(index).isSimulated);
+export const isExact = oncePerObject((index: RoundIndex): boolean => capabilitiesOf(index).isSimulated);
 
 /** How far the time that `carriedOutNs` gives may be after the truth, ns. */
 export const timeErrorNs = (index: RoundIndex): number => (isExact(index) ? 0 : COMMAND_TIME_ERROR_NS);

@@ -4,7 +4,7 @@ import type { Scenario } from "../contracts/scenario.ts";
 import { duration } from "../core/words.ts";
 import { loadStartNs } from "../history/fault-windows.ts";
 import { indexRound, type RoundIndex } from "../history/round-index.ts";
-import { MAX_LATE_NS, traceLateness } from "../history/trace-times.ts";
+import { isExact, MAX_LATE_NS, traceLateness } from "../history/trace-times.ts";
 import { tagOf, uniteFindings } from "../results/causes.ts";
 import type { ArmResult, ExploredLock, FaultRecord, LockResult, TrialResult } from "../results/lock-schema.ts";
 import { sum } from "../statistics/sums.ts";
@@ -282,6 +282,7 @@ function traceGaps({ name, rounds }: TracedLock): string[] {
 const LATE_NS = 250e6;
 
 function traceDelays({ name, rounds }: TracedLock): string[] {
+  if (rounds.every(isExact)) return [];
   const known = rounds
     .flatMap((index) => [...traceLateness(index)])
     .filter(([{ detail }, lateNs]) => detail?.kind === "command" && lateNs <= MAX_LATE_NS);

@@ -197,8 +197,8 @@ export function withDoubts(properties: readonly Property[], doubts: readonly Dou
 
 const LIMIT_LINES: Readonly<Record<NonNullable<Finding["limit"]>, string>> = {
   "outlived lease": "A job or a pause that outlasts the lease lets a second worker in. Use fencing tokens.",
-  "lost writes": "If Redis loses writes (restart, failover), a second worker can get in.",
-  "late grant": "A reply after the end of the lease still grants. Check the elapsed time.",
+  "lost writes": "If Redis loses writes (restart, failover), a second worker gets in.",
+  "late grant": "A reply after the lease's end still grants. Check the elapsed time.",
   redelivery: "A job runs again after a crash or a lost ack. Make jobs idempotent.",
 };
 

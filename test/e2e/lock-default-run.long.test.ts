@@ -16,7 +16,7 @@ test("the default run of a lock of one's own also tries it in virtual time, and 
   expect(explored![0]!.schedules).toBeGreaterThan(0);
   expect(status).not.toBe("failed");
   const { stdout: shown } = await startHarness(["report", latestRun(cwd)], cwd);
-  expect(shown.replaceAll(/\s+/g, " ")).toMatch(/Virtual time, plain-client: \d+ schedules played\./);
+  expect(shown.replaceAll(/\s+/g, " ")).toMatch(/\d+ schedules in virtual time/);
 });
 
 test("a lock whose extend gives whole seconds is found by the default run, and again when its plan is replayed", async () => {
@@ -24,7 +24,7 @@ test("a lock whose extend gives whole seconds is found by the default run, and a
   const { result, folder } = await runLock(["--duration", "4s", "--rounds", "1", "--seed", "2", "--lock", lock]);
   const { stdout } = await startHarness(["replay", folder, "--virtual", "--json"], folderForTest());
   for (const { trials, findings } of [result, lockResultSchema.parse(JSON.parse(stdout))]) {
-    // Beside the run, the lock is searched in virtual time. How much is found there depends on the time.
+    // Beside the run, the lock is searched in virtual time.
     const planned = trials?.map(({ scenario }) => scenario).filter((scenario) => scenario !== "virtual-time");
     expect(planned).toEqual(["contention", "short-lease", "job-throws", "slow-network"]);
     expect(findings.map(({ check, class: kind }) => `${check}: ${kind}`)).toContain("renewal: shortened lease");

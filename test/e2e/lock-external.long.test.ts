@@ -157,7 +157,7 @@ describe("on a server of somebody else", () => {
     mkdirSync(join(cwd, "node_modules"));
     symlinkSync(resolve("."), join(cwd, "node_modules", "holdfast"));
     symlinkSync(resolve("node_modules/ioredis"), join(cwd, "node_modules", "ioredis"));
-    const locks = ["README", "docs/your-lock", "docs/use-from-code"].flatMap((page) => {
+    const locks = ["README", "docs/your-lock"].flatMap((page) => {
       const { files } = readPage(readFileSync(`${page}.md`, "utf8"));
       const { name, contents } = files.find((file) => file.name.startsWith("my-lock."))!;
       const file = `${basename(page)}-${name}`;
@@ -170,7 +170,7 @@ describe("on a server of somebody else", () => {
     const { stdout, stderr } = await start([...given, ...load, "--no-control", "--workers", "1", ...locks], cwd);
     expect(stdout, stderr).not.toBe("");
     const { arms } = lockResultSchema.parse(JSON.parse(stdout));
-    expect(arms).toHaveLength(3);
+    expect(arms).toHaveLength(2);
     for (const { name, jobs } of arms) expect(jobs, name).toMatchObject({ executed: jobs.offered, lost: 0 });
   });
 

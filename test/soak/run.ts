@@ -1,5 +1,6 @@
 // npm run soak -- faults [--runs N] [--seed N] [--at-once N]
 // npm run soak -- accused [--seeds N] [--seed N] [--minutes N] [--only lock|matrix] [--load N] [--at-once N]
+// npm run soak -- agree [own|npm|broken|LOCK ...] [--seed N] [--real]
 // npm run soak -- model [--commands N] [--seed N]
 // npm run soak -- virtual [--lock NAME] [--schedules N] [--seed N] [--twice [--node PATH]]
 // npm run soak -- matrix [--lock NAME] [--scenario NAME]
@@ -9,6 +10,7 @@
 // npm run soak -- simulated-bugs [PACKAGE ...] [--real]
 // Long runs that look for what a test cannot: each file says what. All end with 1 when something is wrong.
 import { soakAccused } from "./accused.ts";
+import { soakAgree } from "./agree.ts";
 import { soakDefects } from "./defects.ts";
 import { soakKnownBugs } from "./known-bugs.ts";
 import { soakMatrix } from "./matrix.ts";
@@ -21,6 +23,7 @@ import { soakVirtual } from "./virtual.ts";
 const soaks: Readonly<Record<string, (args: string[]) => Promise<number>>> = {
   faults: soakFaults,
   accused: soakAccused,
+  agree: soakAgree,
   model: soakModel,
   virtual: soakVirtual,
   defects: soakDefects,

@@ -79,7 +79,7 @@ test("a defect is told while the search goes on, and an interrupted search keeps
   });
   const { status, defects } = exploreResultSchema.parse(JSON.parse((await run).stdout));
   expect(status).toBe("interrupted");
-  expect(defects[0]?.steps).toEqual(["Between its first GET and the next DEL, worker 1 paused for 1.3 s."]);
+  expect(defects[0]?.steps).toEqual(["Worker 1 sent its first DEL, and it reached Redis 1.3 s late."]);
 });
 
 /** Searches a lock of the fixtures, and ends the search when it has printed this text. */
@@ -195,4 +195,27 @@ test.skipIf(process.platform !== "linux")("it runs in a terminal, too", async ()
     reject: false,
   });
   expect(stdout).toContain("Report:");
+});
+
+async function exploreFixture(file: string, ...args: string[]) {
+  const lock = resolve("test/fixtures/locks", file);
+  const { stdout } = await startHarness(["explore", "--lock", lock, ...args, "--json"], folderForTest());
+  return exploreResultSchema.parse(JSON.parse(stdout));
+}
+
+test.each([
+  ["adds-the-drift.mjs", "valid grant"],
+  ["shares-its-timer.mjs", "release"],
+])("%s violates %s in the aimed schedules, which no seed changes", async (file, name) => {
+  const { properties } = await exploreFixture(file, "--time", "1ms");
+  expect(properties).toContainEqual(expect.objectContaining({ name, state: "violated" }));
+});
+
+test("a seed and a number of schedules give the same result on one core and on three", async () => {
+  const onCores = async (cores: string) => {
+    const result = await exploreFixture("plain-client.mjs", "--seed", "4", "--schedules", "150", "--cores", cores);
+    const { properties, findings, tried, margins } = result;
+    return { properties, findings, tried, margins };
+  };
+  expect(await onCores("3")).toEqual(await onCores("1"));
 });

@@ -1,0 +1,17 @@
+import { expect, test } from "vitest";
+import { addPart } from "../../../../harness/lock/virtual/long-run.ts";
+import { addFigures } from "../../../../harness/results/add-figures.ts";
+import { lockResult } from "../../../fixtures/results/lock-result.ts";
+
+test("the parts of a long run keep no histograms but those of the first and the last, and no value is lost", () => {
+  const all = [1, 2, 3, 4].map((seed) => lockResult({ seed, rounds: 1 }));
+  const kept = [all[0]];
+  for (const part of structuredClone(all.slice(1))) addPart(kept, part);
+  const sumOf = (parts) =>
+    addFigures(
+      parts.map(({ arms }) => arms[2]),
+      1,
+    );
+  expect(sumOf(kept)).toEqual(sumOf(all));
+  expect(kept.map(({ arms }) => arms[2].acquire.hdr !== "")).toEqual([true, false, false, true]);
+});
