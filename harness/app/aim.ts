@@ -85,8 +85,8 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
   const injected: Promise<void>[] = [];
   const leaders = new Set(profile.jobLocks.filter(({ ofLeader }) => ofLeader).map(({ name }) => name));
   const lockedJobs = profile.jobLocks.length > leaders.size;
-  /** The locks that faults have taken. Many queues give a job up when it loses its second worker, and no usual incident does that. */
-  const hit = new Set<string>();
+  /** When faults took each lock. Many queues give a job up when it loses its second worker, and no usual incident does that. */
+  const hitNs = new Map<string, number>();
   let lastHitNs = 0;
   const noMore = new AbortController();
   const ending = AbortSignal.any([stage.signal, noMore.signal]);
@@ -171,7 +171,7 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
       }
       await observation.caughtUp();
       const holds = holdsOf(worker);
-      for (const { key } of holds) if (!leaders.has(lockName(key))) hit.add(key);
+      for (const { key } of holds) if (!leaders.has(lockName(key))) hitNs.set(key, journal.now());
       const one = inject(stage, fault, aim.endsWhenTakenOver ? takenOver(holds, held) : undefined);
       stage.mark("aimed", { fault: one.id, heldSinceNs, keys: holds.map(({ key }) => key) } satisfies Aimed);
       injected.push(one.over);
@@ -191,8 +191,11 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
         await sleepUnlessAborted(STEP_MS, ending);
         if (held.length > 0) await observation.caughtUp();
         const holds = holdsOf(worker);
-        for (const key of hit) if (!live.holds().some((hold) => hold.key === key)) hit.delete(key);
-        const isFree = held.length > 0 && !holds.some(({ key }) => hit.has(key));
+        const isSecondTry = ({ key, sinceNs }: LiveHold) => {
+          const atNs = hitNs.get(key) ?? Number.POSITIVE_INFINITY;
+          return sinceNs > atNs && live.releasedNs(key) < atNs;
+        };
+        const isFree = held.length > 0 && !holds.some(isSecondTry);
         const aim = isFree ? waiting.find((each) => fits(each, held, holds, heldSinceNs)) : undefined;
         if (aim) {
           waiting.splice(waiting.indexOf(aim), 1);
