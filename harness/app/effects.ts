@@ -74,7 +74,7 @@ export function jobIn(line: string, pattern: RegExp): string | undefined {
   };
   const match = pattern.exec(line);
   if (match && (match[1] === undefined || !/["\\]/.test(match[1]))) return match[1] ?? match[0];
-  if (!match && !/^\s*\{|="/.test(line)) return undefined;
+  if (!match && !line.startsWith("{") && !line.includes('="')) return undefined;
   for (const [quoted] of line.matchAll(/"(?:[^"\\]|\\.)*"/g)) {
     const name = nameIn(plainLine(unquoted(quoted)).trimEnd());
     if (name !== undefined) return name;
