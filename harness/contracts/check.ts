@@ -117,4 +117,14 @@ export interface Check {
   check(run: CheckedRun): Finding[];
   /** Sentences that say what the check could not judge in this run, and why. If nothing else is found, the run is then unknown. */
   doubts?(run: CheckedRun): string[];
+  /** @deprecated It has no effect. */
+  timed?: true;
+  /** @deprecated It has no effect. */
+  suspicions?: true;
+  /** @deprecated It has no effect. */
+  followsFromHang?: true;
+  /** @deprecated It has no effect. */
+  gravest?: readonly string[];
+  /** @deprecated It has no effect. */
+  lesser?: readonly string[];
 }
