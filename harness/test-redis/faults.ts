@@ -2,9 +2,10 @@ import type { PlannedFault } from "../contracts/fault.ts";
 import type { FaultNetwork, Injection, SystemUnderTest } from "../faults/fault.ts";
 import { injectFault } from "../faults/inject.ts";
 import type { ProxyCore } from "../faults/proxy/proxy-core.ts";
+import type { ServerFaultName } from "../faults/registry.ts";
 import type { RunningTopology } from "../redis/topologies/topology.ts";
-import { refusal } from "./options.ts";
 import { type FaultContext, readFaults, type TestedFault } from "./read-faults.ts";
+import { refusal } from "./refusal.ts";
 
 interface Setting extends Pick<FaultContext, "servers" | "options" | "tellsServersApart"> {
   topology: RunningTopology;
@@ -24,6 +25,14 @@ interface Started extends TestedFault {
 
 /** Some faults of servers must know their duration in advance. Without `for=`, they hold this long at least. */
 const UNTIL_HEALED_MS = 120_000;
+
+/** During every other lasting fault of a server, Holdfast's own connection cannot write either. */
+const LEAVE_TTLS_WRITABLE: ReadonlySet<string> = new Set<ServerFaultName>([
+  "redis-oom",
+  "redis-eviction",
+  "redis-slow",
+  "redis-failover",
+]);
 
 /** The faults of one `testRedis`. */
 export class Faults {
@@ -47,8 +56,7 @@ export class Faults {
 
   /** Returns the ids of the faults. If one cannot be started, none is in effect. */
   async start(text: unknown, aim: Pick<FaultContext, "clients" | "client">): Promise<string[]> {
-    // A server may still be starting again after a fault whose time was up.
-    await Promise.allSettled([...this.#unhealed.values()].map(({ ended }) => ended));
+    await this.#endings();
     const ids: string[] = [];
     try {
       for (const { definition, planned } of readFaults(text, { ...this.#setting, ...aim })) {
@@ -85,6 +93,20 @@ export class Faults {
       if (!("command" in fault.definition.parameters)) return true;
       return this.#setting.proxy.stats().faults.some((one) => one.id === id && one.commands > 0);
     });
+  }
+
+  /** The name of a fault in effect that keeps TTLs from being changed. */
+  async blockingTtls(): Promise<string | undefined> {
+    await this.#endings();
+    return [...this.#unhealed.values()].find(
+      ({ definition: { name, group, lasts }, injection, ended }) =>
+        group === "redis" && lasts && injection && !ended && !LEAVE_TTLS_WRITABLE.has(name),
+    )?.definition.name;
+  }
+
+  /** A server may still be starting again after a fault whose time was up. */
+  async #endings(): Promise<void> {
+    await Promise.allSettled([...this.#unhealed.values()].map(({ ended }) => ended));
   }
 
   /** Healing the second would restore the settings of the first, which would then never end. */

@@ -5,7 +5,8 @@ import { crossSlotWarning } from "../redis/cluster-slots.ts";
 import type { NodeNetwork } from "../redis/node-handle.ts";
 import { CommandLog } from "./command-log.ts";
 import type { Faults } from "./faults.ts";
-import { type Options, readDurationMs, refusal } from "./options.ts";
+import { type Options, readDurationMs } from "./options.ts";
+import { refusal } from "./refusal.ts";
 import type { Servers } from "./servers.ts";
 
 export type InstanceInfo = Pick<Servers, "kind" | "version" | "sentinel"> & { nodes: readonly ListenAddress[] };
@@ -102,6 +103,12 @@ export class Instance {
 
   async advanceClock(duration: unknown): Promise<void> {
     const ms = readDurationMs(duration);
+    const blocking = await (await this.#faults)?.blockingTtls();
+    if (blocking) {
+      throw refusal(
+        `advanceClock cannot change TTLs during ${blocking}. Heal it first, or use a fault of the network, such as black-hole or refuse.`,
+      );
+    }
     const { shortenTtls } = await import("./shorten-ttls.ts");
     await shortenTtls(await this.#servers.topology(), ms);
   }

@@ -1,6 +1,7 @@
 import { didYouMean } from "../core/config/nearest.ts";
 import { parseDurationMs } from "../core/config/units.ts";
-import { messageOf, UsageError } from "../core/errors.ts";
+import { messageOf } from "../core/errors.ts";
+import { refusal } from "./refusal.ts";
 import type { TestRedisOptions } from "./types.ts";
 
 export type Options = {
@@ -17,8 +18,6 @@ const ALLOWED: Readonly<Record<keyof TestRedisOptions, readonly string[] | "stri
   seed: "number",
   clusterWarning: "boolean",
 };
-
-export const refusal = (message: string) => new UsageError(`testRedis: ${message}`);
 
 /** @throws UsageError */
 export function readOptions(given: unknown): Options {
@@ -50,13 +49,14 @@ export function readOptions(given: unknown): Options {
 
 /** @throws UsageError */
 export function readDurationMs(duration: unknown): number {
-  if (typeof duration === "number" && duration >= 0) return Math.ceil(duration);
-  if (typeof duration !== "string") {
-    throw refusal(`advanceClock takes a number of ms from 0 on, or a text such as "10s", not ${duration}.`);
-  }
+  let ms = duration;
   try {
-    return Math.ceil(parseDurationMs(duration));
+    // As a step of a clock it may be longer than a timer can wait: sessions last for weeks.
+    if (typeof duration === "string") ms = parseDurationMs(duration, { signed: true });
   } catch (error) {
     throw refusal(`advanceClock: ${messageOf(error)}`);
   }
+  if (typeof ms === "number" && ms >= 0) return Math.ceil(ms);
+  const given = typeof duration === "number" ? duration : JSON.stringify(duration);
+  throw refusal(`advanceClock takes a number of ms from 0 on, or a text such as "10s", not ${given}.`);
 }

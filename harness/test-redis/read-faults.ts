@@ -4,7 +4,8 @@ import type { FaultDefinition } from "../faults/fault.ts";
 import { expandFaults, type PlanContext, resolveEntries } from "../faults/plan-language/fault-plan.ts";
 import { type FaultEntry, findFault, parseEntries, planError } from "../faults/plan-language/parse.ts";
 import { faultRegistry } from "../faults/registry.ts";
-import { type Options, refusal } from "./options.ts";
+import type { Options } from "./options.ts";
+import { refusal } from "./refusal.ts";
 import type { Servers } from "./servers.ts";
 
 export interface FaultContext {
@@ -42,6 +43,9 @@ function readFault(entry: FaultEntry, context: FaultContext): TestedFault {
   if (timed) throw planError(timed.name, `a fault starts when the test calls fault(): leave out ${timed.name.text}=.`);
   if (definition.name === "redis-sleep" && !given("for")) {
     throw planError(entry.name, "redis-sleep cannot be healed early, and needs a duration: redis-sleep(for=2s).");
+  }
+  if (client && definition.group !== "network") {
+    throw planError(entry.name, `${definition.name} meets every client: call redis.fault() instead.`);
   }
   const aimed = entry.arguments.find(({ name }) => name.text === "target" || name.text === "a");
   if (aimed && client)

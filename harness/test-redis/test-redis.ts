@@ -1,5 +1,6 @@
 import { resolve } from "node:path";
 import { type HostProcess, hostProcess } from "./host-process.ts";
+import { refusal } from "./refusal.ts";
 import type { TestFault, TestRedis, TestRedisAddress, TestRedisOptions } from "./types.ts";
 
 /** Starts a Redis with faults for a test. If the test's process ends without `close`, the Redis ends with it. */
@@ -14,12 +15,24 @@ export async function testRedis(options: TestRedisOptions = {}): Promise<TestRed
       ? Promise.reject(new Error("This testRedis is closed. Call testRedis() for another."))
       : host.call(name, ...args);
 
-  async function fault(faults: string, client?: string): Promise<TestFault> {
+  async function fault([faults, second]: unknown[], client?: string): Promise<TestFault> {
+    // `map` passes an index.
+    if (second !== undefined && typeof second !== "number") {
+      throw refusal('fault takes one text, with all faults and their parameters: "refuse(for=1s), redis-flush".');
+    }
     const faultIds = await call("fault", id, faults, client);
     return {
       heal: async () => (closed ? undefined : call("heal", id, faultIds)),
       hasFired: () => call("hasFired", id, faultIds),
     };
+  }
+
+  async function heal(given?: unknown): Promise<void> {
+    // As a hook it gets the context of the test runner, which is no mistake.
+    if (typeof given === "string" || "hasFired" in Object(given)) {
+      throw refusal("redis.heal() heals every fault. To heal one, call heal() of what fault() has returned.");
+    }
+    await call("heal", id, undefined);
   }
 
   const close = () => {
@@ -32,11 +45,11 @@ export async function testRedis(options: TestRedisOptions = {}): Promise<TestRed
     version,
     nodes: nodes.map(addressOf),
     sentinel,
-    fault: (faults) => fault(faults),
-    heal: () => call("heal", id, undefined),
+    fault: (...given) => fault(given),
+    heal,
     async client() {
       const { name, ...address } = await call("addClient", id);
-      return { ...addressOf(address), name, fault: (faults) => fault(faults, name) };
+      return { ...addressOf(address), name, fault: (...given) => fault(given, name) };
     },
     commands: () => call("commands", id).then(inThisRealm),
     warnings: () => call("warnings", id).then(inThisRealm),

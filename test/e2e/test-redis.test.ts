@@ -117,6 +117,48 @@ describe.each(["real", "simulated"])("a %s server", (server) => {
   });
 });
 
+test("advanceClock goes beyond a week, and never back", async () => {
+  const redis = await start({ server: "simulated" });
+  const client = clientOf(redis);
+  await client
+    .pipeline()
+    .setex("month", 30 * 86_400, "1")
+    .setex("year", 365 * 86_400, "1")
+    .exec();
+  await redis.advanceClock("31d");
+  expect([await client.get("month"), await client.get("year")]).toEqual([null, "1"]);
+  await expect(redis.advanceClock("-5s")).rejects.toThrow('from 0 on, or a text such as "10s", not "-5s"');
+});
+
+test("advanceClock names the fault that keeps it from the keys, and works during the others", async () => {
+  const redis = await start({ server: "simulated" });
+  const client = clientOf(redis);
+  await client.setex("a", 600, "1");
+  for (const name of ["redis-read-only", "redis-pause", "redis-maxclients"]) {
+    const fault = await redis.fault(name);
+    await expect(redis.advanceClock("1h")).rejects.toThrow(`cannot change TTLs during ${name}`);
+    await fault.heal();
+  }
+  expect(await client.get("a")).toBe("1");
+  await redis.fault("black-hole, redis-oom, redis-pause(on=command(DEL))");
+  await redis.advanceClock("1h");
+  await redis.heal();
+  expect(await client.get("a")).toBe(null);
+});
+
+test("arguments that would be ignored are refused", async () => {
+  const redis = await start({ server: "simulated" });
+  const other = await redis.client();
+  const fault = await redis.fault("redis-oom");
+  for (const one of [fault, "redis-oom"]) await expect(redis.heal(one)).rejects.toThrow("heals every fault");
+  for (const at of [redis, other]) await expect(at.fault("refuse", { for: "1s" })).rejects.toThrow("takes one text");
+  await expect(other.fault("redis-pause")).rejects.toThrow("meets every client: call redis.fault()");
+  await expect(clientOf(redis).set("a", "1")).rejects.toThrow(/^OOM/);
+  // As a hook, it gets the context of the test runner.
+  await redis.heal({ task: {} });
+  expect(await clientOf(redis).set("a", "1")).toBe("OK");
+});
+
 test("the model names a command that it lacks", async () => {
   const redis = await start({ server: "simulated" });
   await expect(clientOf(redis).call("DEBUG", "SLEEP", 0)).rejects.toThrow("DEBUG");
@@ -140,6 +182,7 @@ test("the model holds writes in a client pause, refuses clients, and steps its c
 test.each([
   ["blackhole", 'Did you mean "black-hole"?'],
   ["latency(bse=1ms)", 'Did you mean "base"?'],
+  ["lose-reply(cmd=GET)", "nth, at, every, for, on, after, target."],
   ["refuse(at=1s)", "leave out at="],
   ["refuse(on=grant)", "on=command(SET)"],
   ["worker-kill", "testRedis starts none"],

@@ -14,7 +14,7 @@ export function nearestName(written: string, names: Iterable<string>): string | 
 
 /** ` Did you mean "x"?`, or the list of valid names. Starts with a space. */
 export function didYouMean(written: string, names: Iterable<string>): string {
-  const all = [...names];
+  const all = [...new Set(names)];
   const nearest = nearestName(written, all);
   if (nearest !== undefined) return ` Did you mean "${nearest}"?`;
   return all.length > 0 ? ` There is: ${all.join(", ")}.` : "";

@@ -1,0 +1,3 @@
+import { UsageError } from "../core/errors.ts";
+
+export const refusal = (message: string) => new UsageError(`testRedis: ${message}`);
