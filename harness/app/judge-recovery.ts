@@ -92,6 +92,9 @@ function stepAround({ marks }: JudgedRound, atNs: number): { startNs: number; en
   };
 }
 
+const OLD_CONNECTIONS =
+  " In this fault, connections that were open stay on the demoted server, which refuses writes with READONLY.";
+
 function stuckFinding(round: JudgedRound, mark: HistoryEvent, stuck: Stuck, helped: unknown): Found {
   const { boundMs, isSilent, workers, keys, jobs, left } = stuck;
   const { startNs } = stepAround(round, mark.atNs);
@@ -122,9 +125,11 @@ function stuckFinding(round: JudgedRound, mark: HistoryEvent, stuck: Stuck, help
   const lastSaid = [...groupBy(said, ({ worker, outcome }) => `${worker} ${outcome}`).values()].flatMap((all) =>
     all.slice(-1),
   );
-  const refusal = round
-    .ofWorkers("refused")
-    .findLast(({ atNs }) => atNs < mark.atNs && atNs > mark.atNs - boundMs * 1e6)?.detail?.text;
+  // Only an error that still came at the end explains why work is stuck.
+  const refusal = lastSaid
+    .filter(({ atNs }) => atNs > mark.atNs - (boundMs * 1e6) / 2)
+    .map(({ detail }) => detail?.text)
+    .join("\n");
   const isStuck = (hold: JudgedRound["holds"][number]) => !hold.release && !hold.next && hold.leaseEndNs > mark.atNs;
   const holds = round.holds.filter(
     (hold) => isStuck(hold) && (round.endOf(processOf(hold))?.atNs ?? mark.atNs) < mark.atNs,
@@ -148,9 +153,9 @@ function stuckFinding(round: JudgedRound, mark: HistoryEvent, stuck: Stuck, help
   const [name, why] =
     helped === "restarted"
       ? [
-          /^READONLY|read-only scripts/.test(`${refusal}`) || only?.name === "managed-failover"
+          /READONLY|read-only scripts/.test(refusal)
             ? "stays on the replica"
-            : /^NOSCRIPT/.test(`${refusal}`)
+            : refusal.includes("NOSCRIPT")
               ? "script not loaded again"
               : "stuck process",
           "New workers went on, so the processes were stuck.",
@@ -163,7 +168,7 @@ function stuckFinding(round: JudgedRound, mark: HistoryEvent, stuck: Stuck, help
     check: name === "locked for ever" ? "lost work" : "recovery",
     class: name,
     count: 1,
-    message: `${after}, ${facts}.${waited} ${why}`,
+    message: `${after}, ${facts}.${waited} ${why}${name === "stuck process" && only?.name === "managed-failover" ? OLD_CONNECTIONS : ""}`,
     evidence: [...byTime.values()].sort((a, b) => a.atNs - b.atNs),
   };
 }

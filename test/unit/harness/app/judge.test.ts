@@ -218,6 +218,13 @@ describe("recovery", () => {
     });
   });
 
+  test("a failover is the cause only if Redis still refuses the writes", () => {
+    const story = `1 0 adds 7;; 2 1 does 7;; 100 0 fault managed-failover client:1;; ${stuck({ isSilent: true })};; ${helped("restarted")}`;
+    const classWith = (atMs: number) =>
+      judge(`${story};; ${atMs} 1 is refused {"command":"EVAL","text":"READONLY replica"}`).first?.class;
+    expect([200, 49_000].map(classWith)).toEqual(["stuck process", "stays on the replica"]);
+  });
+
   test("a lock without a TTL whose holder was killed", () => {
     const story = `${outage};; 300 1 locks lock:8;; 310 0 fault worker-kill worker:1;; 310 1 is killed;; ${stuck({ keys: ["lock:8"] })}`;
     expect(judge(story).first?.class).toBe("locked for ever");
