@@ -67,13 +67,14 @@ export async function startWorkerThread(stepDeadlineMs: number | undefined): Pro
       heartbeat[HEARTBEAT.stop] = 0;
       const number = ++calls;
       running = number;
-      const isLoading = name === "open" && stepDeadlineMs !== undefined;
+      const isSetUp = name === "open" || name === "narrow";
+      const isLoading = isSetUp && stepDeadlineMs !== undefined;
       const unwatch = watch(heartbeat, isLoading ? Math.max(stepDeadlineMs, LOAD_DEADLINE_MS) : stepDeadlineMs, kill);
       const answer = channel.call(name, ...args).finally(() => {
         unwatch();
         if (running === number) running = 0;
       });
-      return name === "open" ? answer.catch(refuseAdapter) : answer;
+      return isSetUp ? answer.catch(refuseAdapter) : answer;
     },
     stop() {
       heartbeat[HEARTBEAT.stop] = 1;
@@ -90,7 +91,7 @@ export async function startWorkerThread(stepDeadlineMs: number | undefined): Pro
   };
 }
 
-/** No schedule runs during `open`. So if the thread breaks, the adapter cannot be used at all. */
+/** No schedule runs during `open` and `narrow`. So if the thread breaks, the adapter cannot be used at all. */
 function refuseAdapter(error: unknown): never {
   if (!(error instanceof BrokenThread) || error.wasStopped) throw error;
   throw new UsageError(

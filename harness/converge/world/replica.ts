@@ -45,7 +45,8 @@ export function withChanges<Adapter extends object, Changes>(
       copy[name] = typeof value === "function" ? value.bind(adapter) : value;
     }
   }
-  return { ...(copy as Adapter), ...changes };
+  // A proxy may have properties that it does not list.
+  return Object.create(adapter, Object.getOwnPropertyDescriptors({ ...copy, ...changes }));
 }
 
 const NEEDED = ["apply", "export", "receive", "value", "save"] as const;
