@@ -9,6 +9,7 @@ import { formatDuration, formatNumber, interruptedHeadline, plural, visible } fr
 /** The report of `harness explore`: each defect with its steps, and the faults that the lock tolerates. */
 export function exploreDocument(result: ExploreResult): ReportDocument {
   const { lock, ttlMs, durationMs, defects, suspicions = [], margins } = result;
+  const isRenewed = !margins.some(({ fault }) => fault === "long job");
   const worst = worstDefect(result);
   const others = defects.filter((defect) => defect !== worst);
   return {
@@ -42,7 +43,7 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
       {
         id: "margins",
         title: "Margins",
-        lead: `One fault at a time, at its worst moment, with a lease of ${formatDuration(ttlMs)}.`,
+        lead: `One fault at a time, at its worst moment in a ${isRenewed ? "job that outlasts the lease" : "short job"}.`,
         blocks: [{ list: margins.map(({ told }) => told) }],
       },
       {

@@ -51,20 +51,26 @@ interface DescribedEvidence {
   events: DescribedEvent[];
 }
 
+const LONG_KEY = 24;
+
 /** An excerpt of the history in words, in the order of time. */
 export function describeEvidence(evidence: readonly Evidence[]): DescribedEvidence {
   const common = { round: shared(evidence, "round"), key: shared(evidence, "key"), job: shared(evidence, "job") };
   const first = evidence[0]?.atNs ?? 0;
+  // The heading has the whole key. In the lines below it, its last part is enough.
+  const key = String(common.key ?? "");
+  const end = key.length > LONG_KEY ? /:[^:]+$/.exec(key)?.[0] : undefined;
+  const brief = (text: string) => (end === undefined ? text : text.split(key).join(`…${end}`));
   const events = evidence.map((event) => ({
     sinceFirstMs: (event.atNs - first) / 1e6,
     actor: actorOf(event),
-    what: describeEvent(event),
+    what: brief(describeEvent(event)),
     facts: factsOf(event, {
       withJob: common.job === undefined,
       withKey: common.key === undefined,
       withToken: isTokenOfRedis(event, evidence),
     }),
-    note: event.note === undefined ? undefined : visible(event.note, 400),
+    note: event.note === undefined ? undefined : brief(visible(event.note, 400)),
   }));
   const named = Object.entries(common).flatMap(([name, value]) =>
     // The round 0 is a schedule of a search.

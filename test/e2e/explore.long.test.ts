@@ -106,7 +106,7 @@ test("a WATCH that two jobs of one worker share is found by an aimed schedule", 
 });
 
 test("a timer that outlives a failed release is one defect, and a renewal that races with the expiry needs exact timing", async () => {
-  const defects = await defectsUntil("leaks-its-timer.ts", "Found: After a release");
+  const defects = await defectsUntil("leaks-its-timer.ts", "Found: The lock went on renewing");
   expect(defects.filter(({ inherent }) => !inherent)).toMatchObject([
     { tag: "exclusion: broken promise", needsExactTiming: true },
     { tag: "orphan lock: renewed after a failed release", needsExactTiming: false },
@@ -204,8 +204,8 @@ async function exploreFixture(file: string, ...args: string[]) {
 }
 
 test.each([
-  ["adds-the-drift.mjs", "valid grant"],
-  ["shares-its-timer.mjs", "release"],
+  ["adds-the-drift.ts", "valid grant"],
+  ["shares-its-timer.ts", "release"],
 ])("%s violates %s in the aimed schedules, which no seed changes", async (file, name) => {
   const { properties } = await exploreFixture(file, "--time", "1ms");
   expect(properties).toContainEqual(expect.objectContaining({ name, state: "violated" }));

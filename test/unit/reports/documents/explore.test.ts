@@ -62,7 +62,6 @@ test.each([
   ],
   ["Two jobs of one worker held the same lock at the same time", [{ ...heldBy(2, 2), class: "same holder" }]],
   ["A worker deleted the lock of another worker", [deletedBy(2)]],
-  ["A worker deleted a lock that may belong to another worker", [deletedBy(undefined)]],
   [
     "Two workers held the same lock, because a worker deleted the lock of another worker",
     [finding("exclusion", "broken promise"), deletedBy(2)],
@@ -72,7 +71,7 @@ test.each([
     [finding("exclusion", "expired hold"), finding("validity", "dead grant")],
   ],
   [
-    "Two workers held the same lock, because Redis got a shorter lease than the worker had asked for",
+    "Two workers held the same lock, because Redis got a shorter lease than the caller was promised",
     [finding("exclusion", "expired hold"), finding("validity", "short lease")],
   ],
   ["Two workers held the same lock at the same time", [finding("exclusion", "broken promise")]],

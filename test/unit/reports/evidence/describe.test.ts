@@ -66,3 +66,10 @@ describe("an excerpt of the history in words", () => {
     }
   });
 });
+
+it("names a long key once in full", () => {
+  const key = "billing:eu-west:customer:1000427:invoice:k1";
+  const asks = { atNs: 0, round: 1, arm: "a", worker: 1, op: "acquire", phase: "invoke", key, note: `asks for ${key}` };
+  const { common, events } = describeEvidence([asks]);
+  expect([common, events[0].note]).toEqual([["round 1", `key ${key}`], "asks for …:k1"]);
+});
