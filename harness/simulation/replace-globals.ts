@@ -105,6 +105,8 @@ function withStorages(call: () => void): () => void {
 
 /** As in Node, a timer with a longer time, a negative one or none at all takes one millisecond. */
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
+/** Timers from this length on remember where they were started. A stack trace for each timer would cost too much. */
+const LONG_TIMER_MS = 2_000;
 let lastTimerId = 0;
 
 /** A timer, with the methods of Node's. */
@@ -115,6 +117,7 @@ class VirtualTimer {
   private readonly delayNs: number;
   private readonly id = ++lastTimerId;
   private holdsOpen = true;
+  private readonly origin: Error | undefined;
   private isCleared = false;
   private readonly call: () => void;
   private readonly repeats: boolean;
@@ -124,6 +127,7 @@ class VirtualTimer {
     this.delayNs = (ms >= 1 && ms <= LONGEST_TIMER_MS ? Math.trunc(ms) : 1) * 1e6;
     this.call = withStorages(call);
     this.repeats = repeats;
+    if (repeats || ms >= LONG_TIMER_MS) this.origin = new Error();
     this.arm();
   }
 
@@ -131,6 +135,7 @@ class VirtualTimer {
     this.event = this.time.at(this.time.nowNs + this.delayNs + this.time.timerLateNs, this.fire, this.process);
     this.event.isTimer = true;
     if (this.holdsOpen) this.process.open.Timeout += 1;
+    this.noteOrigin();
   }
 
   private readonly fire = (): void => {
@@ -144,6 +149,11 @@ class VirtualTimer {
     this.time.cancel(this.event);
     this.event = undefined;
     if (this.holdsOpen) this.process.open.Timeout -= 1;
+    this.noteOrigin();
+  }
+
+  private noteOrigin(): void {
+    if (this.origin) this.process.timerOrigins[this.event && this.holdsOpen ? "add" : "delete"](this.origin);
   }
 
   clear(): void {
@@ -179,6 +189,7 @@ class VirtualTimer {
   private setRef(holdsOpen: boolean): this {
     if (this.event && holdsOpen !== this.holdsOpen) this.process.open.Timeout += holdsOpen ? 1 : -1;
     this.holdsOpen = holdsOpen;
+    this.noteOrigin();
     return this;
   }
 

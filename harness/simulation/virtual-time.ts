@@ -262,6 +262,8 @@ export class VirtualProcess {
   heldBack: VirtualEvent[] = [];
   /** Timers and connections that are open now, by the kind that `process.getActiveResourcesInfo` gives. */
   readonly open = { Timeout: 0, TCPSocketWrap: 0 };
+  /** Has a stack trace for each long timer that is open. */
+  readonly timerOrigins = new Set<Error>();
   /** Called once when the process ends, for any reason. */
   readonly onEnd = new Set<() => void>();
   /** Called for an uncaught error in the process. */

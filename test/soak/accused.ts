@@ -156,9 +156,11 @@ function ofMatrix(json: unknown): Outcome {
   const cells = matrixResultSchema.parse(json).cells.filter(({ verdict }) => verdict !== "not-applicable");
   return {
     judgements: cells.length,
-    found: cells.flatMap(({ lock, scenario, checks, reason, evidence, replay }) =>
-      checks.map((check) => {
+    found: cells.flatMap(({ lock, scenario, verdict, checks, reason, evidence, replay }) =>
+      (verdict === "broke" || verdict === "hung" ? checks : []).flatMap((check) => {
         const shown = evidence.find((finding) => finding.check === check);
+        // A cell also names the checks of its warnings.
+        if (!shown && evidence.length > 0) return [];
         return { lock, scenario, check, replay, message: shown ? `${shown.class}. ${shown.message}` : reason };
       }),
     ),

@@ -1,6 +1,8 @@
 // npm run soak -- faults [--runs N] [--seed N] [--at-once N]
 // npm run soak -- accused [--seeds N] [--seed N] [--minutes N] [--only lock|matrix] [--load N] [--at-once N]
 // npm run soak -- agree [own|npm|broken|LOCK ...] [--seed N] [--real]
+// npm run soak -- generated [--locks N] [--seed N] [--minutes N]
+
 // npm run soak -- model [--commands N] [--seed N]
 // npm run soak -- virtual [--lock NAME] [--schedules N] [--seed N] [--twice [--node PATH]]
 // npm run soak -- matrix [--lock NAME] [--scenario NAME]
@@ -12,6 +14,7 @@
 import { soakAccused } from "./accused.ts";
 import { soakAgree } from "./agree.ts";
 import { soakDefects } from "./defects.ts";
+import { soakGenerated } from "./generated.ts";
 import { soakKnownBugs } from "./known-bugs.ts";
 import { soakMatrix } from "./matrix.ts";
 import { soakModel } from "./model.ts";
@@ -24,6 +27,7 @@ const soaks: Readonly<Record<string, (args: string[]) => Promise<number>>> = {
   faults: soakFaults,
   accused: soakAccused,
   agree: soakAgree,
+  generated: soakGenerated,
   model: soakModel,
   virtual: soakVirtual,
   defects: soakDefects,

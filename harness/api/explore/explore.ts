@@ -71,7 +71,7 @@ export async function makeExploreRequest(
   }
   const subject = await subjectOf(lock!, await findChecks(values.check, baseFolder(origins.check, context)));
   const schedule = given.schedule === undefined ? undefined : parseSchedule(given.schedule);
-  const defect = given.defect === undefined ? undefined : parseKnownDefect(given.defect);
+  const defect = given.defect === undefined ? undefined : parseKnownDefect(given.defect, subject.checks !== undefined);
   // The faults of a schedule wait for certain commands. Without `defect`, a lock that sends other commands would pass untried.
   if (!defect !== !schedule)
     throw impossible("The options schedule and defect need each other. `harness explore` writes a test that has both.");

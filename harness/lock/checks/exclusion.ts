@@ -80,6 +80,12 @@ export const mutualExclusion: Checker = {
       why: "A lock in Redis relies on a server that keeps its keys and measures time correctly. A fault took this away.",
       fix: `${FENCE} Keep the counter of the tokens where such a fault cannot reach it. A longer TTL or renewal does not help.`,
     },
+    // Only stored results and emitted tests still have this class.
+    "linearizability: granted while held": {
+      title: "The lock was granted although somebody held it",
+      why: "The other holder's lease could not have ended yet.",
+      followsFrom: ["exclusion"],
+    },
     "late effects: after a lost signal": {
       title: "A worker wrote although it had been told that its lock was lost",
       why: "The lock reported the loss, and the job went on.",

@@ -205,7 +205,7 @@ function shortened(round: LockRound, hold: Hold): Case | undefined {
         change.event.detail.serverMs - before.event.detail.serverMs,
       );
       const dueMs = Math.max(before.ttlMs - sinceMs, askedMs);
-      if (change.ttlMs >= dueMs - CLOSE_MS) continue;
+      if (change.ttlMs >= Math.min(dueMs, round.plan.ttlMs) - CLOSE_MS) continue;
       const given = change.ttlMs > 0 ? `only ${durationOfMs(change.ttlMs)}` : "no time, which deletes it";
       const message = () =>
         `A renewal by ${worker(hold.execution)} shortened its lease on ${hold.key}: on node ${node}, ${commandOf(change.event)} gave the key ${given}, in place of ${durationOfMs(dueMs)} or more.`;

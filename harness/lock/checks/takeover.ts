@@ -61,15 +61,29 @@ export function explainTakeover(round: LockRound, overlap: Holders): Explanation
 function sameHolder(round: LockRound, { holders }: Holders): Explanation | undefined {
   for (const { key, execution, acquire, startNs } of holders.filter((hold) => round.entriesOf(hold).length === 0)) {
     const asking = { startNs: acquire.invoke?.atNs ?? startNs, endNs: startNs + round.errorNs };
+    const isOwnWrite = (entry: Entry) =>
+      entry.written.worker === execution.worker &&
+      entry.startNs >= asking.startNs &&
+      entry.startNs <= asking.endNs &&
+      !round.holderOf(entry);
+    if (round.entriesNamed(key).some(isOwnWrite)) continue;
     const shared = round
       .entriesNamed(key)
       .filter((entry) => round.holderOf(entry)?.execution.worker === execution.worker);
     for (const entry of shared.filter((one) => intersects(one, asking.startNs, asking.endNs))) {
       const name = entry.type === "string" ? entry.value : entry.member;
       const again = round
-        .commandsOn(key, asking)
-        .find(({ detail }) => detail.worker === execution.worker && wordsOf(detail).includes(name));
-      if (!again || again === entry.written.event) continue;
+        .commandsOn(key, {
+          startNs: Math.max(asking.startNs, entry.startNs),
+          endNs: Math.min(asking.endNs, entry.endNs),
+        })
+        .find(
+          ({ detail }) =>
+            detail.worker === execution.worker &&
+            detail !== entry.written.event.detail &&
+            wordsOf(detail).includes(name),
+        );
+      if (!again) continue;
       return {
         tag: "exclusion: same holder",
         reason: `the lock sent the same value for two jobs, in ${commandOf(again)}`,

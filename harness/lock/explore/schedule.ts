@@ -61,10 +61,7 @@ const scheduleSchema = z.strictObject({
 
 const knownDefectSchema = z.strictObject({
   /** The finding from which its other findings follow: `ownership: deleted`. */
-  tag: z.string().refine((tag) => {
-    const [check = "", kind = ""] = tag.split(": ");
-    return classOf({ check, class: kind }) !== undefined;
-  }, "no check has this finding"),
+  tag: z.string(),
   /** The seed of the search that found it. */
   seed: z.int().nonnegative(),
   /** The number of the first schedule that showed it. */
@@ -86,7 +83,17 @@ export const writtenSchedule = (schedule: Schedule): WrittenSchedule => ({
 });
 
 /** Reads a defect that code gives. @throws UsageError if the value is not a defect */
-export const parseKnownDefect = (given: unknown): KnownDefect => parse(knownDefectSchema, given, "defect");
+export function parseKnownDefect(given: unknown, hasOwnChecks = false): KnownDefect {
+  const isKnown = ({ tag }: KnownDefect) => {
+    const [check = "", kind = ""] = tag.split(": ");
+    return hasOwnChecks || classOf({ check, class: kind }) !== undefined;
+  };
+  return parse(
+    knownDefectSchema.refine(isKnown, { path: ["tag"], error: "no check has this finding" }),
+    given,
+    "defect",
+  );
+}
 
 function parse<Value>(schema: z.ZodType<Value>, given: unknown, what: string): Value {
   const parsed = schema.safeParse(given);

@@ -149,7 +149,7 @@ async function openTopology(options: RunServersOptions, runNetwork: RunNetwork |
   const network = runNetwork?.nodes;
   if (plan.topology === "external") {
     const needs = commandsOfFaults(plan.rounds.flatMap(({ faults }) => faults));
-    if (plan.trace) needs.push({ by: "--trace on", words: ["MONITOR"] });
+    if (plan.trace && plan.traceBy !== "proxy") needs.push({ by: "--trace on", words: ["MONITOR"] });
     const running = await connectExternal({ addresses: externalServers, keyPrefix, network, needs });
     const cancelRemoval = removeKeysAfterDeath({
       addresses: externalServers,

@@ -169,6 +169,19 @@ function startQueueServer(time: VirtualTime, network: VirtualNetwork): LockNode 
 
 const addressOf = (worker: number) => sourceAddress(`client:${worker}`);
 
+/** The packages whose own code started a timer that is still open. The first frames of a stack are those of the simulation. */
+const packagesWithTimers = ({ timerOrigins }: VirtualProcess): string[] => [
+  ...new Set(
+    [...timerOrigins].flatMap(({ stack = "" }) => {
+      const caller = stack
+        .split("\n")
+        .slice(1)
+        .find((frame) => !/[\\/]harness[\\/]/.test(frame));
+      return /.*node_modules[\\/]((?:@[^\\/]+[\\/])?[^\\/]+)/.exec(caller ?? "")?.[1] ?? [];
+    }),
+  ),
+];
+
 /** Events go into the history at once. A process that has ended records nothing. */
 function journalOn(
   process: VirtualProcess,
@@ -198,7 +211,7 @@ function journalOn(
       wallMs: entry.wallMs,
       validUntilMs: entry.validUntilMs,
       error: entry.error,
-      detail: entry.detail,
+      detail: entry.detail?.leftOpen ? { ...entry.detail, leftBy: packagesWithTimers(process) } : entry.detail,
     };
     onEvent(event as unknown as HistoryEvent);
   };

@@ -26,7 +26,7 @@ for (let draw = 1, left = Number(count); left > 0; draw++) {
   if (!played) continue;
   left -= 1;
   part.played += 1;
-  if (hashes === "true") hash.update(JSON.stringify(played.round.events));
+  if (hashes === "true") hash.update(JSON.stringify(played.round.index.armRound.events));
   if (played.checkError) part.found.push({ tag: "error", message: played.checkError, schedule });
   for (const finding of played.findings) {
     if (!finding.inherent) part.found.push({ tag: tagOf(finding), message: finding.message, schedule });

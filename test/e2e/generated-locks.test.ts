@@ -1,0 +1,11 @@
+import { expect, test } from "vitest";
+import { MISTAKES } from "../fixtures/locks/recipes.ts";
+import { judgeGeneratedLocks } from "../soak/generated.ts";
+
+test("sound locks pass, and each mistake violates its property with a true cause", { timeout: 180_000 }, async () => {
+  const count = 2 * Object.keys(MISTAKES).length;
+  const answers = [];
+  for await (const answer of judgeGeneratedLocks(count, 1)) answers.push(answer);
+  expect(answers).toHaveLength(count);
+  expect(answers.filter(({ wrong }) => wrong !== undefined)).toEqual([]);
+});

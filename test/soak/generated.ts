@@ -1,0 +1,57 @@
+import { createInterface } from "node:readline";
+import { parseArgs } from "node:util";
+import { execa } from "execa";
+import { subjectOf } from "../../harness/api/explore/explore.ts";
+import { findMatrixLocks } from "../../harness/api/workloads.ts";
+import { FOR_SHORT_RUNS } from "../../harness/simulation/simulation-process.ts";
+import { bundleProgram } from "../bundle.ts";
+import type { Recipe } from "../fixtures/locks/recipes.ts";
+
+export interface Answer {
+  recipe: Recipe;
+  /** Begins with `accused`, `missed` or `false cause`. Undefined: the judge was right. */
+  wrong?: string | undefined;
+}
+
+/** Generates locks, in turns a sound one and one with a mistake, and says of each whether the judge was right. */
+export async function* judgeGeneratedLocks(count: number, seed: number): AsyncGenerator<Answer> {
+  const program = await bundleProgram("test/soak/programs/judge-generated.ts");
+  const [lock] = await findMatrixLocks(["./test/fixtures/locks/generated.ts"], process.cwd());
+  const args = [program, JSON.stringify(await subjectOf(lock!)), String(seed), String(count)];
+  const run = execa(process.execPath, [...FOR_SHORT_RUNS, ...args], { buffer: false, stderr: "inherit" });
+  try {
+    for await (const line of createInterface({ input: run.stdout })) yield JSON.parse(line) as Answer;
+    await run;
+  } finally {
+    run.catch(() => {});
+    if (run.pid !== undefined) run.kill();
+  }
+}
+
+/** No sound lock may be accused, no stated cause may be false, and 95 % of the mistakes must be found under the right property. */
+export async function soakGenerated(args: string[]): Promise<number> {
+  const { values } = parseArgs({
+    args,
+    options: {
+      locks: { type: "string", default: "4000" },
+      seed: { type: "string", default: "1" },
+      minutes: { type: "string", default: "600" },
+    },
+  });
+  const endMs = Date.now() + Number(values.minutes) * 60_000;
+  const tally = { sound: 0, accused: 0, broken: 0, missed: 0, "false cause": 0 };
+  for await (const { recipe, wrong } of judgeGeneratedLocks(Number(values.locks), Number(values.seed))) {
+    tally[recipe.mistake === "none" ? "sound" : "broken"] += 1;
+    if (wrong !== undefined) {
+      tally[wrong.split(":")[0] as keyof typeof tally] += 1;
+      console.log(`${JSON.stringify(recipe)}\n  ${wrong}`);
+    }
+    if (Date.now() > endMs) break;
+  }
+  console.log(
+    Object.entries(tally)
+      .map(([name, count]) => `${name}: ${count}`)
+      .join(", "),
+  );
+  return tally.accused + tally["false cause"] > 0 || tally.missed > 0.05 * tally.broken ? 1 : 0;
+}
