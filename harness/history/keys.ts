@@ -193,8 +193,12 @@ class ServerReplay {
           this.clear(key, ending(change.ifValue !== undefined));
         return;
       case "remove":
-        for (const entry of key.entries.values())
-          if (change.fits(entry.member, entry.value)) this.end(key, entry, ending(change.isByName));
+        for (const entry of key.entries.values()) {
+          if (!change.fits(entry.member, entry.value)) continue;
+          const overMs = change.isByName ? -1 : event.detail.serverMs + 1 - leaseEndMs(entry);
+          if (overMs < 0) this.end(key, entry, ending(change.isByName));
+          else this.expireMember(key, entry, event, this.nowNs - overMs * 1e6);
+        }
         if (key.entries.size === 0) this.clear(key, ending(false));
         return;
       case "expire": {
@@ -288,6 +292,12 @@ class ServerReplay {
     this.clear(key, { how: "expired", event: event ?? notice }, atNs);
   }
 
+  /** The TTLs that other holders gave the key were no part of this member's lease. */
+  private expireMember(key: Key, entry: Entry, event: CommandEvent, atNs: number): void {
+    entry.changes = entry.changes.filter((change) => change.atNs <= lastWriteOf(entry).atNs + 1e6);
+    this.end(key, entry, { how: "expired", event }, atNs);
+  }
+
   /** Notices come on another connection than the commands, and may overtake them. So a notice ends no entry. */
   private noteExpiry(key: Key, event: TraceEvent): void {
     const isDue = key.expiresNs <= this.nowNs + UNSURE_MS * 1e6;
@@ -341,6 +351,17 @@ class ServerReplay {
     this.unsureUntilNs = endNs + this.longestTtlMs * 1e6;
     this.nowNs = endNs;
   }
+}
+
+const lastWriteOf = ({ written, changes }: Entry): Change => changes.findLast(({ setsTtl }) => !setsTtl) ?? written;
+
+/** A sorted set has no TTL for each member. So the score is a time of day: when the lease ends, or when it began. */
+function leaseEndMs(entry: Entry): number {
+  const { ttlMs } = lastChangeOf(entry);
+  if (!/^\d{13}$/.test(entry.value)) return Number.POSITIVE_INFINITY;
+  const scoreMs = Number(entry.value);
+  const writtenMs = lastWriteOf(entry).event.detail.serverMs;
+  return scoreMs > writtenMs + UNSURE_MS ? scoreMs : scoreMs + (ttlMs ?? Number.POSITIVE_INFINITY);
 }
 
 /** True if the key is in one state after the command, whatever it held before. */

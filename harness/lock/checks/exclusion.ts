@@ -250,6 +250,8 @@ function endedLease(round: LockRound, { earlier, later, startNs }: Overlap): Exp
 /** What the lock had promised to a holder at this time. A lock that renews itself promises until it reports a loss, if it can. */
 function leaseAt(round: LockRound, hold: Hold, atNs: number): LeasePromise {
   if (round.renewal !== "auto") return round.promiseOf(hold, atNs);
+  const late = lateGrantOf(round, hold);
+  if (late) return { endNs: late.key.endNs, from: hold.acquire.end, basis: "ttl" };
   const fault = renewalStoppedBy(round, hold, atNs);
   const endNs = fault?.startNs ?? (hold.endedBy === "lost" ? hold.endNs : Number.POSITIVE_INFINITY);
   return { endNs, from: fault?.injected ?? hold.acquire.end, basis: "automatic renewal" };
@@ -273,7 +275,9 @@ function renewalStoppedBy(round: LockRound, hold: Hold, atNs: number): FaultWind
     !effects.link &&
     effects.server !== "gone" &&
     key.endNs - endNs > 0.6 * round.ttlMs * 1e6;
-  const sinceNs = key ? lastChangeOf(key).atNs - round.errorNs : (hold.acquire.invoke?.atNs ?? hold.startNs);
+  const sinceNs = key
+    ? Math.min(lastChangeOf(key).atNs, key.endNs - round.ttlMs * 1e6) - round.errorNs
+    : (hold.acquire.invoke?.atNs ?? hold.startNs);
   return round
     .faultsDuring({ startNs: sinceNs, endNs: key?.end?.how === "expired" ? key.endNs : atNs }, number)
     .find((fault) => isInterruption(fault) && !fault.effects.hitsOneCommand && !leavesTime(fault));
@@ -312,9 +316,10 @@ function lostKey(round: LockRound, { earlier, later }: Overlap): Explanation | u
 }
 
 /** For a lock that renews itself: the holder's wait for a processor, ms, if this wait explains why its key expired. */
-function starvedMs(round: LockRound, { earlier }: Overlap): number | undefined {
+function starvedMs(round: LockRound, { earlier, startNs }: Overlap): number | undefined {
   const key = round.decidingKeyOf(earlier);
   if (round.renewal !== "auto" || key?.end?.how !== "expired" || round.capabilities.isSimulated) return undefined;
+  if (key.endNs > startNs + round.errorNs) return undefined;
   const next = round.renewalsOf(earlier).find((event) => round.timeOf(event) > key.endNs);
   const actedNs = next ? round.timeOf(next) : earlier.endedBy === "release" ? Number.POSITIVE_INFINITY : earlier.endNs;
   const longestMs = longestWaitMs(round, earlier, lastChangeOf(key).atNs, Math.min(actedNs, earlier.endNs));

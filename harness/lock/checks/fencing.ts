@@ -19,7 +19,7 @@ export const fencing: Checker = {
     },
     "fencing: counter expires": {
       title: "The counter of the fencing tokens has a TTL",
-      why: "When nobody has used the lock for this long, the tokens begin at 1 again. The resource then refuses every new holder.",
+      why: "When it expires, the tokens begin at 1 again. The resource then refuses every new holder.",
       fix: "Keep the counter without a TTL.",
     },
     "fencing: token not unique": {

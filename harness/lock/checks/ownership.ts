@@ -242,7 +242,10 @@ function tokensUsedAgain(round: LockRound): Case[] {
   if (!round.capabilities.decides) return [];
   const tokens = round.holds.flatMap((hold) => {
     const { token } = hold.acquire.end;
-    const key = round.keysOf(hold).find(({ type, end }) => type === "string" && end?.by?.isChecked);
+    // A release may have written a marker over the token.
+    const isToken = ({ type, end, value, written }: Entry) =>
+      type === "string" && end?.by?.isChecked && written.event.detail.args.includes(value);
+    const key = round.keysOf(hold).find(isToken);
     return [
       ...(token === undefined ? [] : [{ hold, token, isInRedis: false }]),
       ...(key && key.value !== token ? [{ hold, token: key.value, isInRedis: true }] : []),

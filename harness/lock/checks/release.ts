@@ -115,7 +115,9 @@ function blockingEntries(round: LockRound): Entry[] {
     `${entry.physicalKey.replace(nameOf(entry), "")} ${entry.written.event.detail.command}`;
   const shapes = new Set(ofHolds.map(shapeOf));
   const isLikeHolds = (entry: Entry) =>
-    entry.type !== "set" && entry.written.isChecked && (shapes.size === 0 || shapes.has(shapeOf(entry)));
+    (entry.type !== "set" || (shapes.size === 0 && entry.written.event.detail.command === "SADD")) &&
+    entry.written.isChecked &&
+    (shapes.size === 0 || shapes.has(shapeOf(entry)));
   return [...ofHolds, ...round.entries.filter((entry) => !round.holderOf(entry) && isLikeHolds(entry))];
 }
 

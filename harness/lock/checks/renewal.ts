@@ -45,6 +45,7 @@ export const renewal: Checker = {
       why: "The key of the worker was gone before the call, and the job was not told.",
       fix: "Compare the token and extend the key in one Lua script. If the script extended nothing, answer that the worker is not the owner.",
       followsFrom: ["renewal: taken again", "ownership: extended", "ownership: replaced"],
+      despiteLostWrites: true,
     },
     "renewal: taken again": {
       title: "A renewal took a lock again that had expired",
@@ -80,7 +81,9 @@ export const renewal: Checker = {
     holdsWithKeys(round) === 0 ? whyNoKeys(round) : "No job held the lock for longer than its lease.",
   cases: (round) =>
     round.holds.flatMap((hold) =>
-      [lostKey, shortened, extendedNothing, flood, lostAfterRelease].flatMap((find) => find(round, hold) ?? []),
+      [lostKey, ignoredLoss, shortened, extendedNothing, flood, lostAfterRelease].flatMap(
+        (find) => find(round, hold) ?? [],
+      ),
     ),
 };
 
@@ -164,6 +167,32 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
       "Abort the job by a timer before the lease ends. Count the lease by a monotonic clock from the moment at which the last successful renewal was sent.",
     );
   return caseOf(hold, { ...found, message, diagnosis }, ...notes);
+}
+
+/** The server lost the key. A whole lease after its last renewal, the lock has still not told the job. */
+function ignoredLoss(round: LockRound, hold: Hold): Case | undefined {
+  const key = round.decidingKeyOf(hold);
+  if (round.renewal !== "auto" || key?.end?.how !== "lost" || !tellsHolder(round, hold)) return undefined;
+  const { worker: number } = hold.execution;
+  const after = { startNs: key.endNs, endNs: hold.endNs };
+  const isLong = hold.endNs - key.endNs > round.ttlMs * 1e6 + NOTICES_WITHIN_NS + 2 * round.errorNs;
+  const isWrittenAgain = round
+    .entriesNamed(hold.key)
+    .some(({ written }) => written.worker === number && written.atNs > key.endNs && written.atNs < hold.endNs);
+  const isPaused = round.faultsDuring(after, number).some(({ effects }) => effects.worker);
+  const renewed = round.renewalsOf(hold).find((event) => round.timeOf(event) > key.endNs);
+  if (!isLong || !renewed || isWrittenAgain || isPaused || round.capabilities.nodes > 1) return undefined;
+  const message = () =>
+    `Redis lost the key of ${hold.key}, and the job of ${worker(hold.execution)} went on for ${duration(hold.endNs - key.endNs)} without being told.`;
+  const diagnosis = () =>
+    likely("The lock takes each answer to a renewal for a success.", "Abort the job if a renewal extended nothing.");
+  return caseOf(
+    hold,
+    { tag: "linearizability: extended without holding", atNs: hold.endNs, message, diagnosis },
+    [key.end.event, "the key is gone"],
+    [renewed, "this renewal finds no key"],
+    [hold.endEvent, "the job ends"],
+  );
 }
 
 /** Any lock must be able to renew in time if its event loop is blocked for less than this, ms. */

@@ -39,7 +39,7 @@ export const validGrant: Checker = {
     },
     "validity: dead grant": {
       title: "The lock was granted after its lease had already ended",
-      why: "It took longer than the TTL until acquire returned, and the lock did not subtract this time from the lease.",
+      why: "It took longer than the TTL until acquire returned, and the lock was granted anyway.",
       fix: "Measure with a monotonic clock how long acquire takes. Refuse the lock if too little of its lease is left.",
       harmlessWhenFenced: true,
       timed: true,

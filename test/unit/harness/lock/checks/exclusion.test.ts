@@ -1,5 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
+import { replayKeys } from "../../../../../harness/history/keys.ts";
+import type { TraceEvent } from "../../../../../harness/history/trace-events.ts";
 import { blind, checkNamed, command, event, execution, fault, keyspace, ready, runOf, worker } from "./hand-written.ts";
 
 const exclusion = checkNamed("exclusion", "mutual exclusion");
@@ -635,4 +637,29 @@ test("a value that a waiting job wrote to another key is not the value of the fi
     command(50, "SET k1 value-of-second-job PX 1000"),
   ];
   expect(classes(events)).toEqual(["broken promise"]);
+});
+
+test("a late grant is no broken promise, also if the lock renews itself", () => {
+  const events = [
+    ready(0, 1, { renewal: "auto", tellsLoss: false }),
+    ...execution({ worker: 1, acquire: [0, 1_200, { token: "t1" }], release: [1_300, 1_301] }),
+    ...execution({ worker: 2, job: "j2", acquire: [1_100, 1_110, { token: "t2" }], release: [1_400, 1_401] }),
+    command(5, "SET k1 t1 NX PX 1000"),
+    command(1_105, "SET k1 t2 NX PX 1000"),
+  ];
+  expect(found(events, { excusesLimits: true })).toMatchObject([{ class: "expired hold", kind: "limit" }]);
+});
+
+test("a member of a sorted set has expired when its score is older than the TTL of the key", () => {
+  const start = 1_767_225_600_000;
+  const enter = (worker: number, atMs: number, clockMs: number) =>
+    [
+      `ZREMRANGEBYSCORE k1 -inf ${start + clockMs - 1_000}`,
+      `ZADD k1 ${start + clockMs} t${worker}`,
+      "PEXPIRE k1 1000",
+    ].map((text) => command(atMs, text, { by: "lua", worker, serverMs: start + atMs }));
+  const endAt = (atMs: number, clockMs: number) =>
+    replayKeys([...enter(1, 0, 0), ...enter(2, 900, 900), ...enter(3, atMs, clockMs)] as TraceEvent[]).entries[0]?.end
+      ?.how;
+  expect([endAt(1_100, 1_100), endAt(950, 60_000)]).toEqual(["expired", "deleted"]);
 });

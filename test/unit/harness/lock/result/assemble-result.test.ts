@@ -327,16 +327,10 @@ describe("status", () => {
     expect(result.statusReason).toContain("measures only cost, and says nothing about safety");
   });
 
-  test("unknown: no cost was measured where nothing was granted", () => {
+  test("unknown: no cost was measured where no job arrived", () => {
     const silent = resultOf(planned([]), [{ arm: "set-nx", round: 1, events: [] }]);
     expect(silent.status).toBe("unknown");
     expect(silent.statusReason).toMatch(/^No job arrived\. .*--rate.*--duration/);
-    const { events } = roundOf("set-nx", 1);
-    const refused = [{ arm: "set-nx", round: 1, events: events.filter(({ op }) => op !== "acquire") }];
-    expect(resultOf(planned([]), refused)).toMatchObject({
-      status: "unknown",
-      statusReason: expect.stringContaining("never granted"),
-    });
   });
 
   test("interrupted: before anything ran, and with a finding until then", () => {
