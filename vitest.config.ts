@@ -2,18 +2,14 @@ import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 
 /**
- * Unit tests that get a process for each file: they need a Redis server, or replace modules or globals permanently. All other unit tests share
- * their processes, so that they do not load the sources again for each file.
+ * Unit tests that get a process for each file, because they replace modules or globals permanently. All other unit tests share their
+ * processes, so that they do not load the sources again for each file.
  */
 const isolated = [
-  "workloads/locks",
-  "workloads/queues",
-  "harness/simulation",
-  "harness/lock/virtual",
-  "harness/cli/commands",
-  "harness/api/*",
-  "harness/test-redis",
-].map((folder) => `test/unit/${folder}/**/*.test.ts`);
+  "test/unit/harness/simulation/*.test.ts",
+  "test/unit/harness/lock/virtual/**/*.test.ts",
+  "test/unit/harness/api/merge/*.test.ts",
+];
 
 /** Tests that take many seconds each. `npm run test:long` runs them. */
 const long = ["test/**/*.long.test.ts"];
@@ -22,7 +18,7 @@ const long = ["test/**/*.long.test.ts"];
 const maxWorkers = 3;
 
 /** The files that take longest. They begin first, so that none of them is still running alone when all others are done. */
-const longest = ["lock", "app", "cli"];
+const longest = ["lock", "app"];
 
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
@@ -49,13 +45,12 @@ export default defineConfig({
     projects: [
       {
         test: {
+          ...onServers,
           name: "unit",
           include: ["test/unit/**/*.test.ts"],
           exclude: [...isolated, ...long],
           isolate: false,
-          testTimeout: 120_000,
-          hookTimeout: 120_000,
-          maxWorkers,
+          globalSetup: ["test/redis-once.ts"],
         },
       },
       {

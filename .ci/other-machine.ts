@@ -56,7 +56,7 @@ try {
     "test/unit/harness/core/folders.test.ts",
     "test/e2e/redis-find.long.test.ts",
   ]);
-  run(["test/e2e/cli.test.ts"], "-t", "nothing can be made|could not be written");
+  run(["test/e2e/cli.long.test.ts"], "-t", "nothing can be made|could not be written");
 } finally {
   rmSync(folder, { recursive: true, force: true });
 }

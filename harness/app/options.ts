@@ -141,7 +141,7 @@ export const appOptions = {
   }),
   skipFaults: listOption({
     group: trouble,
-    type: oneOf(...DEFAULT_FAULTS),
+    type: { ...oneOf(...DEFAULT_FAULTS), argument: "FAULT" },
     examples: ["managed-failover"],
     summary: "Leave out these default faults",
   }),

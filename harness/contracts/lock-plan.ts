@@ -241,3 +241,9 @@ const consistentPlan = lockPlanSchema.loose().superRefine((plan, context) => {
  * @throws ZodError
  */
 export const parseLockPlan = (value: unknown): LockPlan => consistentPlan.parse(value);
+
+/** The plan with its fields in the order in which it is parsed. So a stored plan that is written again has the same bytes. */
+export function inFieldOrder(plan: LockPlan): LockPlan {
+  const names = Object.keys(lockPlanSchema.shape) as (keyof LockPlan)[];
+  return Object.fromEntries(names.filter((name) => name in plan).map((name) => [name, plan[name]])) as LockPlan;
+}

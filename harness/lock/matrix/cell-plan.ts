@@ -1,5 +1,6 @@
 import type { TopologyName } from "../../contracts/fault.ts";
 import type { LockPlan, PlannedArrival, PlannedTrial } from "../../contracts/lock-plan.ts";
+import { inFieldOrder } from "../../contracts/lock-plan.ts";
 import type { Scenario, ScenarioPlan } from "../../contracts/scenario.ts";
 import { resolveOptions } from "../../core/config/option.ts";
 import { randomStream } from "../../core/random-stream.ts";
@@ -35,7 +36,7 @@ export function planOfCell({ lock, scenario, seed }: Cell, workloads: MatrixWork
   const ack = queue.ack.includes(plan.ack ?? "inside") ? (plan.ack ?? "inside") : queue.ack[0]!;
   const options = plan.queue?.options;
   const { faults: _, ...settings } = plan;
-  return {
+  return inFieldOrder({
     ...settingsOf({ ...DEFAULTS, concurrency: 1, visibility: plan.visibilityMs }),
     ...(Object.fromEntries(Object.entries(settings).filter(([, value]) => value !== undefined)) as Pick<
       ScenarioPlan,
@@ -52,7 +53,7 @@ export function planOfCell({ lock, scenario, seed }: Cell, workloads: MatrixWork
     rounds: [{ round: 1, order: [0], arrivals: arrivalsOf(plan, seed), faults }],
     proxied: true,
     trace: true,
-  };
+  });
 }
 
 function loadOf({ load, roundMs, workers }: ScenarioPlan): LockPlan["load"] {

@@ -2,6 +2,7 @@ import { randomExponential, randomLogNormal } from "d3-random";
 import type { FaultDescription, PlannedFault } from "../../contracts/fault.ts";
 import type { ChangedDefault } from "../../contracts/lock-adapter.ts";
 import type { JobTime, LockPlan, PlannedArm, PlannedArrival, PlannedRound } from "../../contracts/lock-plan.ts";
+import { inFieldOrder } from "../../contracts/lock-plan.ts";
 import type { ModuleRef } from "../../contracts/module-ref.ts";
 import { formatDurationMs, formatRate } from "../../core/config/units.ts";
 import { type RandomStream, randomStream } from "../../core/random-stream.ts";
@@ -61,7 +62,7 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
     };
   });
   const faults = rounds.flatMap((round) => round.faults);
-  return {
+  return inFieldOrder({
     ...settingsOf(values),
     seed,
     topology,
@@ -80,7 +81,7 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
     trace: isTraced(experiment, faults) || undefined,
     traceBy: topology === "external" && values.trace === "auto" && faults.length > 0 ? "proxy" : undefined,
     profile: experiment.faults.profile,
-  };
+  });
 }
 
 /** A trace costs throughput. So a run that measures cost has none. */
