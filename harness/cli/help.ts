@@ -19,7 +19,7 @@ export function formatStartPage(width: number): string {
   }
   const column = columnOf(sections.flatMap(({ rows }) => rows));
   const lines = [
-    "Tests Redis locks, workers of queues, and replicas (CRDTs) while things go wrong.",
+    "Tests Redis locks, services on Redis, and replicas (CRDTs) under faults.",
     ...sections.flatMap(({ title, rows }) => ["", `${title}:`, ...table(rows, width, column)]),
     "",
     "If Holdfast is installed in your project, the command is `npx harness`.",

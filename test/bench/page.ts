@@ -15,7 +15,8 @@ export interface BenchmarkFigures extends Pick<Benchmark, "name" | "method"> {
 const head = `# Benchmarks
 
 Each figure was measured together with a comparable program, its peer. The ratio of the two is valid for other machines too. The absolute
-figures are valid only for the named machine.
+figures are valid only for the named machine. The ratios of the proxy, the observer effect, saturation and Lua are medians of the rounds' ratios, so they can differ
+from the ratio of the two medians.
 
 \`npm run bench\` in a checkout measures all figures again. \`npm run bench -- start-up\` runs the benchmarks whose names begin with
 "start-up", and \`-- --write\` writes the figures to this page. \`harness bench\` measures single operations, and needs no checkout:

@@ -17,7 +17,7 @@ const loaded = async (module: Promise<{ command: unknown }>): Promise<Command> =
 export const commandIndex: readonly CommandEntry[] = [
   {
     name: "app",
-    summary: "Can your own worker do a job twice? Runs it unchanged, while things go wrong",
+    summary: "Does your service survive Redis trouble? Runs it unchanged, under the faults of production",
     group: "Run",
     load: () => loaded(import("./app.ts")),
   },
