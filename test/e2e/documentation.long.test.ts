@@ -1,13 +1,16 @@
 import { readFileSync } from "node:fs";
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { missingFrom, readPage, unmarkedCommands } from "../documentation/page.ts";
 import { pagePaths, readersFolder, removeFolder, runPage } from "../documentation/run-page.ts";
 
 /** `npm run soak:docs` runs every command as it is written; otherwise the long ones are shortened as the pages say. */
 const full = process.env.HOLDFAST_DOCS_FULL === "1";
 
+// Most commands start servers and workers: on two cores, more pages at once only starve each other.
+vi.setConfig({ maxConcurrency: 2 });
+
 describe.concurrent("the commands of the documentation work as pasted", () => {
-  test.for(pagePaths())("%s", { timeout: full ? 3_600_000 : 180_000 }, async (path, { expect, onTestFinished }) => {
+  test.for(pagePaths())("%s", { timeout: full ? 3_600_000 : 600_000 }, async (path, { expect, onTestFinished }) => {
     const page = readPage(readFileSync(path, "utf8"));
     const folder = readersFolder();
     onTestFinished(() => removeFolder(folder));
@@ -16,11 +19,11 @@ describe.concurrent("the commands of the documentation work as pasted", () => {
     outcomes.forEach(({ command, exitCode, output }, index) => {
       const { exit: usual, soakExit } = expected[index]!.directives;
       const exit = full ? (soakExit ?? usual) : usual;
-      expect(exit, `${path}: ${command}\nended with ${exitCode}:\n${output}`).toContain(exitCode);
+      expect.soft(exit, `${path}: ${command}\nended with ${exitCode}:\n${output}`).toContain(exitCode);
       // A busy machine may end a run with another of its exit codes, and then with other words.
       const { sample } = expected[index]!;
       if (sample === undefined || exitCode !== usual[0]) return;
-      expect(missingFrom(output, sample), `${path}: the sample output of ${command}\n${output}`).toEqual([]);
+      expect.soft(missingFrom(output, sample), `${path}: the sample output of ${command}\n${output}`).toEqual([]);
     });
   });
 });

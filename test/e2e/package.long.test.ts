@@ -54,16 +54,20 @@ describe("what is packed", () => {
     expect(["preinstall", "install", "postinstall", "prepare"].filter((name) => name in scripts)).toEqual([]);
   });
 
-  test("is the built command, the types of the public interface, and the notices; no sources, no tests, no maps", () => {
+  test("is the built command, the types of the public interface, the examples and the notices; no other sources, no tests, no maps", () => {
     const paths = packed.files.map(({ path }) => path);
     expect(
       paths.filter((path) => !/^(bin|dist|docs)\/|^(README|CHANGELOG)\.md$|^LICENSE$|^package\.json$/.test(path)),
     ).toEqual([]);
-    expect(paths.filter((path) => /\.map$|(?<!\.d)\.ts$|\.test\./.test(path))).toEqual([]);
+    expect(paths.filter((path) => /\.map$|\.test\./.test(path))).toEqual([]);
+    // `harness init` copies the shipped simulations, so they stay sources.
+    const sources = paths.filter((path) => /(?<!\.d)\.ts$/.test(path));
+    expect(sources.filter((path) => !path.startsWith("dist/workloads/simulations/"))).toEqual([]);
+    expect(sources).toContain("dist/workloads/simulations/rate-limiter/rate-limiter.sim.ts");
     expect(paths).toContain("dist/types/harness/api/library.d.cts");
     expect(paths.filter((path) => /^dist\/types\/(reports\/html|workloads\/locks)/.test(path))).toEqual([]);
     // Megabytes: of the tarball, and of what it unpacks to.
-    expect(packed.size / 1e6).toBeLessThan(1.6);
+    expect(packed.size / 1e6).toBeLessThan(1.8);
     expect(packed.unpackedSize / 1e6).toBeLessThan(7);
   });
 
