@@ -50,8 +50,11 @@ export interface LockRegistryEntry extends RegistryEntry {
   family: LockFamily;
   /** For a broken lock: the wrong assumption of its author, one sentence without a full stop at the end. */
   wrongThought?: string;
-  /** For a broken lock: the scenario that shows the mistake, and the check that must find it. `and` has other checks that find it. */
-  caughtBy?: { scenario: string; check: string; and?: readonly string[] };
+  /**
+   * For a broken lock: the scenario that shows the mistake, and the check that must find it. `and` has other checks that find it.
+   * `isHarmless`: the mistake violates no property, so a warning is enough.
+   */
+  caughtBy?: { scenario: string; check: string; and?: readonly string[]; isHarmless?: boolean };
   /** For a sound lock: the scenarios that it cannot survive, each with the reason. In all others, no check may find anything. */
   soundBut?: Readonly<Record<string, string>>;
   /** For the lock of a queue: the name of this queue. The lock works with no other. */

@@ -86,11 +86,13 @@ function cellCounts(result: MatrixResult): Record<CellVerdict, number> {
   return counts;
 }
 
-/** How many of the locks that are broken on purpose were judged, and how many broke. */
+/** How many of the locks that are broken on purpose were judged, and how many broke or got the warning that a self-test expects. */
 function foundOut(result: MatrixResult): { found: number; judged: number } {
   const breaks = (is: (cell: MatrixCell) => boolean) =>
     [...onPurposeOf(result)].filter((lock) => result.cells.some((cell) => cell.lock === lock && is(cell))).length;
-  return { found: breaks(isBad), judged: breaks(isJudged) };
+  const isExpected = ({ lock, scenario }: MatrixCell) =>
+    result.selfTest?.some((one) => one.lock === lock && one.scenario === scenario && one.verdict === "as expected");
+  return { found: breaks((cell) => isBad(cell) || isExpected(cell) === true), judged: breaks(isJudged) };
 }
 
 /** Says which locks held, and how often the others failed. Locks that are broken on purpose are left out. */

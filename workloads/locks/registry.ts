@@ -41,7 +41,7 @@ const broken: readonly BrokenEntry[] = [
     name: "broken-renewal-outlives-release",
     summary: "A renewing lock whose release leaves the timer alone",
     wrongThought: "The renewal notices by itself that the key is gone",
-    caughtBy: { scenario: "release-races-renewal", check: "hygiene" },
+    caughtBy: { scenario: "contention", check: "ownership", and: ["hygiene"] },
   },
   {
     name: "broken-wall-clock",
@@ -89,7 +89,8 @@ const broken: readonly BrokenEntry[] = [
     name: "broken-refused-by-itself",
     summary: "set-nx that sends a command again when no answer came",
     wrongThought: "A command that was not answered did nothing",
-    caughtBy: { scenario: "redis-stop", check: "liveness" },
+    // The key that it leaves behind ends with its lease, as that of a dead holder does.
+    caughtBy: { scenario: "redis-stop", check: "liveness", isHarmless: true },
   },
 ];
 

@@ -216,7 +216,7 @@ export function judgeSelfTest(
 }
 
 function judge(
-  expectation: Expectation,
+  { isHarmless, ...expectation }: Expectation,
   outcome: Pick<CellOutcome, "verdict" | "reason" | "checks"> | undefined,
 ): SelfTestCase {
   const { checks } = expectation;
@@ -227,11 +227,13 @@ function judge(
     return { ...expectation, verdict: outcome.verdict === "held" ? "as expected" : "not reached", reason };
   }
   const silent = checks.filter((check) => !outcome.checks.includes(check));
-  if (silent.length === 0) return { ...expectation, verdict: "as expected", reason };
+  const isViolated = outcome.verdict === "broke" || outcome.verdict === "hung";
+  if (silent.length === 0 && (isViolated || isHarmless)) return { ...expectation, verdict: "as expected", reason };
   if (outcome.verdict === "unknown" || outcome.verdict === "not-applicable") {
     return { ...expectation, verdict: "not reached", reason };
   }
-  return { ...expectation, verdict: "missed", reason: `${silent.join(" and ")} found nothing. ${reason}` };
+  const missed = silent.length > 0 ? `${silent.join(" and ")} found nothing` : "A warning is not enough";
+  return { ...expectation, verdict: "missed", reason: `${missed}. ${reason}` };
 }
 
 function describeCases(cases: readonly SelfTestCase[]): string {
@@ -246,6 +248,8 @@ export interface Expectation {
   scenario: string;
   /** Checks that must find something; none: no check may find anything. */
   checks: readonly string[];
+  /** True: a warning is enough. Otherwise a broken lock must violate a property. */
+  isHarmless?: boolean | undefined;
 }
 
 /**
@@ -258,8 +262,8 @@ export function expectationsOf(
 ): Expectation[] {
   return locks.flatMap(({ name: lock, caughtBy, soundBut }): Expectation[] => {
     if (caughtBy) {
-      const { scenario, check, and = [] } = caughtBy;
-      return [{ lock, scenario, checks: [check, ...and] }];
+      const { scenario, check, and = [], isHarmless } = caughtBy;
+      return [{ lock, scenario, checks: [check, ...and], isHarmless }];
     }
     if (!soundBut) return [];
     return scenarios

@@ -73,6 +73,15 @@ describe("what is said of a matrix", () => {
     );
   });
 
+  it("counts a warning as found if the self-test expects it", () => {
+    const result = matrixOf({ "broken/x": ["held"] });
+    const { lock, scenario } = result.cells[0]!;
+    const said = (verdict) =>
+      matrixSentences({ ...result, selfTest: [{ lock, scenario, checks: ["liveness"], verdict }] });
+    expect(said("as expected")[0]).toContain("found 1 of 1");
+    expect(said("missed")[0]).toContain("found 0 of 1");
+  });
+
   it("is the same in every report", () => {
     const result = matrixOf({ a: ["unknown"], b: ["not-applicable"] }, "unknown");
     for (const { name } of builtInReporters) {

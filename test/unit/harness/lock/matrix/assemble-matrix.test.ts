@@ -148,6 +148,14 @@ describe("the self-test of the checks", () => {
     expect(judged({ b: broke("exclusion"), m: held })).toEqual(["failed", "missed", "as expected"]);
   });
 
+  test("takes a warning only for a mistake that does no harm", () => {
+    const warned = { ...held, checks: ["ownership"] };
+    expect(judged({ b: warned, m: held })).toEqual(["failed", "missed", "as expected"]);
+    const harmless = [{ ...broken, isHarmless: true }];
+    expect(judgeSelfTest(harmless, () => warned).status).toBe("passed");
+    expect(judgeSelfTest(harmless, () => held).status).toBe("failed");
+  });
+
   test("fails on a finding against a sound lock", () => {
     expect(judged({ b: broke("ownership"), m: broke("hygiene") })).toEqual(["failed", "as expected", "false alarm"]);
   });
