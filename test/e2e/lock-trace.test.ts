@@ -56,6 +56,7 @@ async function trace(): Promise<Traced> {
     templates: [{ node: 1, db: 0, role: "lock", before: "lock:", after: "" }],
     journal,
     startNs: process.hrtime.bigint(),
+    workerAt: (address) => (address.endsWith(`:${client.stream.localPort}`) ? 2 : undefined),
   });
   onTestFinished(() => recorder.stop(0));
   const details = (kind: TraceDetail["kind"]) =>
@@ -79,14 +80,15 @@ describe("the command trace of a node", () => {
     await client.set("other", "1");
     await client.eval(RELEASE, 1, "lock:a", "t1");
     await recorder.stop(5_000);
-    expect(commands()).toEqual(["SET client", "EVAL client", "GET lua", "DEL lua"]);
-    expect(details("command")[3]).toMatchObject({ physicalKey: "lock:a", scriptArgs: ["lock:a", "t1"], node: 1 });
+    expect(commands()).toEqual(["SET client", "SET client", "EVAL client", "GET lua", "DEL lua"]);
+    expect(details("command").map(({ worker }) => worker)).toEqual([2, 2, 2, 2, 2]);
+    expect(details("command")[4]).toMatchObject({ physicalKey: "lock:a", scriptArgs: ["lock:a", "t1"], node: 1 });
     expect(details("gap")).toEqual([]);
     const times = entries.map(({ atNs }) => atNs!);
     expect(times).toEqual([...new Set(times)].sort((a, b) => a - b));
-    expect(new Set(entries.filter(({ detail }) => detail?.kind === "command").map(({ key }) => key))).toEqual(
-      new Set(["a"]),
-    );
+    // A key that the lock does not declare is traced too, without a name.
+    const names = entries.filter(({ detail }) => detail?.kind === "command").map(({ key }) => key);
+    expect(names).toEqual(["a", undefined, "a", "a", "a"]);
   });
 
   test("a transaction that watches the key comes as WATCH, MULTI, its commands, EXEC", async () => {
@@ -142,7 +144,7 @@ describe("the command trace of a node", () => {
     );
     await single.nodes[0]!.admin.flushall();
     await recorder.stop(5_000);
-    expect(commands()).toEqual(["SET client", "PTTL fault", "PEXPIRE fault", "FLUSHALL fault"]);
+    expect(commands()).toEqual(["SET client", "EVAL fault", "PTTL fault", "PEXPIRE fault", "FLUSHALL fault"]);
   });
 
   test("a restart of the server is a gap, and the trace goes on after it", async () => {
