@@ -15,7 +15,7 @@ export interface Cause {
   /** The finding that the title describes. Its count says how often it happened. */
   told: ShownFinding;
   why: string;
-  /** Undefined: no cause is known, so there is nothing to advise. */
+  /** Undefined: no cause is known, or it is a limit, so there is nothing to advise. */
   fix: string | undefined;
   /** True: no lock can prevent it, so it does not fail the run. */
   inherent: boolean;
@@ -82,7 +82,7 @@ function causeOf(root: ShownFinding, group: readonly ShownFinding[], classOf: Cl
       why === undefined
         ? root.message
         : `${isGuess ? "Likely cause: " : ""}${why.startsWith(reason.trim()) ? "" : reason}${why}`,
-    fix: root.kind ? diagnosis?.fix : text?.fix,
+    fix: root.inherent ? undefined : root.kind ? diagnosis?.fix : text?.fix,
     inherent: root.inherent === true,
     root,
     findings: [shown, ...group.filter((finding) => finding !== shown)],

@@ -95,18 +95,13 @@ function triedSentence({ tried }: ExploreResult): string {
   );
 }
 
-/** Replaces the usual advice to renew the lock, because renewals do not help while a fault lasts longer than the lease. */
-const FIX_OF_LIMIT =
-  "Let the resource check a fencing token, so that it refuses a late write. A longer TTL only makes this rarer.";
-
 const SEARCH_AGAIN = "Then search again, because one mistake can hide another.";
 
 /** The one cause that the findings of a defect have. */
 export function causeOfDefect(result: ExploreResult, defect: ExploredDefect): ShownCause {
   const cause = causeInSchedule(defect.findings.map((place) => result.findings[place] as Finding));
   const { inherent, steps, faults = [], replay, test } = defect;
-  const isBeyondRenewal = inherent && faults.length > 0 && textOfFinding(cause.root)?.outlivedLease;
-  const fix = isBeyondRenewal ? FIX_OF_LIMIT : cause.fix;
+  const fix = inherent ? undefined : cause.fix;
   return {
     ...cause,
     fix: fix && defect === worstDefect(result) ? `${fix} ${SEARCH_AGAIN}` : fix,

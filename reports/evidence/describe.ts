@@ -5,6 +5,7 @@ import { ORACLES } from "../../harness/converge/oracles/registry.ts";
 import { checkRegistry, classOf } from "../../harness/lock/checks/registry.ts";
 import { type Cause, capital, groupByCause, type ShownFinding, sentence } from "../../harness/results/causes.ts";
 import { formatDuration, visible } from "../format.ts";
+import { type Classified, olderTextOf } from "./older-classes.ts";
 
 /** Groups the findings of any kind of result by their cause. */
 export function causesOf(findings: readonly ShownFinding[]): Cause[] {
@@ -17,9 +18,10 @@ export function causesOf(findings: readonly ShownFinding[]): Cause[] {
 }
 
 /** What a finding means, why it happens and what helps. Undefined if only an older version has this kind of finding. */
-export function textOfFinding(finding: { check: string; class: string }): FindingClass | undefined {
+export function textOfFinding(finding: Classified): FindingClass | undefined {
+  const text = classOf(finding);
   // A class without a proven cause has no fix, and then a cause has none.
-  return classOf(finding) ?? (appFindingTexts[finding.class] as FindingClass | undefined);
+  return text ? { ...text, ...olderTextOf(finding) } : (appFindingTexts[finding.class] as FindingClass | undefined);
 }
 
 /** Explains the name of a check in a report: its rule, and the title of the finding. */

@@ -99,7 +99,11 @@ async function searchAndMeasure(subject: Subject, options: ExploreOptions): Prom
       return outcome?.broke ?? false;
     };
     const isTimeOver = () => (isCutShort = "timeMs" in budget && usedMs > MARGINS_SHARE * budget.timeMs);
-    const margins = [...(await findMargins({ renewal, holder }, breaks, isTimeOver)), ...longLease(ownLeaseMs)];
+    const { holders } = subject.lock.capabilities;
+    const margins = [
+      ...(await findMargins({ renewal, holder, holders }, breaks, isTimeOver)),
+      ...longLease(ownLeaseMs),
+    ];
     return { ...explored, margins, warnings: isCutShort ? [...warnings, MARGINS_MISSING] : warnings };
   } finally {
     for (const each of [...processes, confirmer]) each?.end();

@@ -35,6 +35,8 @@ export interface MeasuredLock {
   /** Who renews the lock while a job runs. */
   renewal: LockCapabilities["renewal"];
   holder: Holder;
+  /** How many may hold the lock at the same time. */
+  holders?: number | undefined;
 }
 
 function variedOf({ renewal, holder }: MeasuredLock): Varied[] {
@@ -125,6 +127,8 @@ export async function findMargins(
   breaks: (schedule: Schedule) => Promise<boolean>,
   isTimeOver: () => boolean = () => false,
 ): Promise<Margin[]> {
+  // These schedules never fill a semaphore, so they would not put it to the test.
+  if ((lock.holders ?? 1) > 1) return [];
   if (await breaks(askedFor(SHORT_JOB_MS, lock.renewal))) return [];
   const margins: Margin[] = [];
   for (const { fault, say, ...varied } of variedOf(lock)) {

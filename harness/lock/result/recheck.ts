@@ -51,14 +51,8 @@ export async function recheck(
       : [];
   const doubts = [...ofParts, ...(stored.doubts ?? [])];
   const gap = interrupted === undefined ? whatIsMissing(run) : undefined;
-  // Findings do not count if events are missing.
-  const untested = outcome.properties.map(({ arm, name }) => ({
-    arm,
-    name,
-    state: "not tested" as const,
-    message: "",
-  }));
-  const result = assembleLockResult(run, gap === undefined ? outcome : { properties: untested }, {
+  // If events are missing, findings do not count, and it is not even known which properties the lock offers.
+  const result = assembleLockResult(run, gap === undefined ? outcome : {}, {
     ...stored,
     durationMs: lacksLength(stored) ? recordedMs(run.armRounds) : stored.durationMs,
     plan: { file, sha256, faultsText },

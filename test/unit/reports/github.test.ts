@@ -14,7 +14,7 @@ describe("annotations", () => {
         /^::error title=Holdfast lock%3A failed::Two workers held the same lock, .* Renew the lock/,
       ),
       expect.stringMatching(
-        /^::error title=set-nx%3A The lock left timers or connections open .*::A process that wants to end/,
+        /^::error title=set-nx%3A The lock left timers or connections open .*::They keep a process alive that wants to end/,
       ),
       "",
     ]);

@@ -45,12 +45,13 @@ const heldBy = (...workers: number[]) =>
     workers.map((worker) => ({ op: "acquire", phase: "ok", worker })),
   );
 
-test("a limit that needs a fault does not advise to renew the lock, and one of a long job does", () => {
+test("a limit has no fix, with a fault or without", () => {
   const result = { ...exploreResult(), findings: [{ ...finding("exclusion", "expired hold"), evidence: [] }] };
   const limit = { ...result.defects[0]!, findings: [0], inherent: true };
   const faults = [{ name: "worker-stop", target: "worker:2", fromNs: 0, toNs: 1 }];
-  expect(causeOfDefect(result, { ...limit, faults }).fix).toMatch(/^Let the resource check a fencing token/);
-  expect(causeOfDefect(result, { ...limit, faults: [] }).fix).toMatch(/^Renew the lock/);
+  expect(causeOfDefect(result, { ...limit, faults }).fix).toBeUndefined();
+  expect(causeOfDefect(result, { ...limit, faults: [] }).fix).toBeUndefined();
+  expect(causeOfDefect(result, { ...limit, faults: [], inherent: false }).fix).toMatch(/^Renew the lock/);
 });
 
 test.each([
@@ -62,6 +63,9 @@ test.each([
   ],
   ["Two jobs of one worker held the same lock at the same time", [{ ...heldBy(2, 2), class: "same holder" }]],
   ["A worker deleted the lock of another worker", [deletedBy(2)]],
+  ["A worker deleted a lock that may belong to another worker", [deletedBy(undefined)]],
+  ["A worker deleted a lock that may belong to another worker", [deletedBy(1)]],
+  ["A worker deleted the lock of another worker", [{ ...deletedBy(undefined), kind: "violation" }]],
   [
     "Two workers held the same lock, because a worker deleted the lock of another worker",
     [finding("exclusion", "broken promise"), deletedBy(2)],

@@ -36,6 +36,11 @@ describe("the causes of findings", () => {
     expect(cause?.fix).toBe("Compare the token and delete the key in one Lua script.");
   });
 
+  it("have no fix if they are a limit", () => {
+    expect(causesOf([found("validity", "no majority")])[0]?.fix).toBeDefined();
+    expect(causesOf([found("validity", "no majority", 1, { inherent: true })])[0]?.fix).toBeUndefined();
+  });
+
   it("stay apart for two locks, and for findings that have nothing to do with each other", () => {
     const other = { arm: "my-lock" };
     expect(causesOf([found("exclusion", "expired hold"), found("duplicates", "concurrent", 1, other)])).toHaveLength(2);
@@ -74,6 +79,6 @@ test("a job that was never done is told by what kept the lock: a renewal that we
   expect(titles(neverDone)).toEqual(["A job was never done"]);
   expect(titles(neverDone, left)).toEqual(["The lock was released, but its key stayed in Redis"]);
   expect(titles(neverDone, left, finding("hygiene", "renewal after release"))).toEqual([
-    "The lock renewed its key after the release",
+    "The lock sent commands for its key after the release",
   ]);
 });

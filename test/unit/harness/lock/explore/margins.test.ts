@@ -59,3 +59,7 @@ test("without renewal a job may last a little less than the lease", async () => 
 test("a lock that breaks by itself has no margin", async () => {
   expect(await findMargins(renewing, async () => true)).toEqual([]);
 });
+
+test("a semaphore has no margin, because one rival does not fill it", async () => {
+  expect(await findMargins({ ...renewing, holders: 2 }, async () => false)).toEqual([]);
+});

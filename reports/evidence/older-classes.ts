@@ -1,0 +1,52 @@
+import type { FindingClass } from "../../harness/contracts/check.ts";
+import { tagOf } from "../../harness/results/causes.ts";
+
+/** As much of a finding as is at hand. */
+export interface Classified {
+  check: string;
+  class: string;
+  /** Missing in the results of older versions. */
+  kind?: string | undefined;
+  evidence?: readonly {
+    atNs: number;
+    op?: string;
+    phase?: string;
+    worker?: number;
+    detail?: Record<string, unknown> | undefined;
+  }[];
+}
+
+const unchecked = (verb: string, act: string, step: string) => ({
+  title: `A worker ${verb} a lock that may belong to another worker`,
+  why: `The check of the owner and the ${step} must be one step. If the check is missing, or is a separate command, the key can belong to another worker by then.`,
+  fix: `Compare the token and ${act} the key in one Lua script.`,
+});
+
+/** Older versions did not record who sent a command. These classes claimed less then, or had other causes. */
+const OLDER: Readonly<Record<string, Partial<FindingClass>>> = {
+  "ownership: deleted": unchecked("deleted", "delete", "deletion"),
+  "ownership: extended": unchecked("extended", "extend", "extension"),
+  "ownership: replaced": {
+    title: "A key was overwritten while a worker held it",
+    why: "The command wrote a new value without asking whose key it was.",
+    fix: "Take the key with SET NX, and renew it with a Lua script that compares the token first.",
+  },
+  "liveness: left by a release": {
+    followsFrom: [
+      "orphan lock: renewed after a failed release",
+      "hygiene: renewal after release",
+      "ownership: extended",
+      "orphan lock: no TTL",
+    ],
+  },
+};
+
+/** What differs from today's text of the class, if an older version stored the finding. */
+export function olderTextOf(finding: Classified): Partial<FindingClass> | undefined {
+  const { check, kind, evidence } = finding;
+  if (kind !== undefined || evidence === undefined) return undefined;
+  const holder = evidence.find(({ op, phase }) => op === "acquire" && phase === "ok")?.worker;
+  const sender = evidence.findLast(({ op }) => op === "trace")?.detail?.worker;
+  const showsTheft = holder !== undefined && sender !== undefined && sender !== holder;
+  return check === "ownership" && showsTheft ? undefined : OLDER[tagOf(finding)];
+}
