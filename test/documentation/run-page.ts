@@ -20,7 +20,7 @@ export function readersFolder(): string {
   const installed = join(folder, "node_modules", "holdfast");
   for (const path of ["package.json", "dist"]) cpSync(path, join(installed, path), { recursive: true });
   const { dependencies } = JSON.parse(readFileSync("package.json", "utf8"));
-  const optional = ["vitest", "vite", "yjs", "loro-crdt", "bullmq", "redis"];
+  const optional = ["vitest", "vite", "yjs", "loro-crdt", "bullmq", "redis", "redis-semaphore"];
   for (const name of [...Object.keys(dependencies), ...optional]) {
     mkdirSync(dirname(join(folder, "node_modules", name)), { recursive: true });
     symlinkSync(resolve("node_modules", name), join(folder, "node_modules", name));
