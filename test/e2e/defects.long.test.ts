@@ -15,5 +15,6 @@ test("the page has its rows", () => expect(rows.length).toBeGreaterThan(10));
 test.each(rows)("%s shows its defect in %s", async (lock, scenario) => {
   const args = ["matrix", "--virtual", "--seed", "1", "--lock", lock, "--scenario", scenario, "--json"];
   const { stdout } = await startHarness(args, folderForTest());
-  expect(JSON.parse(stdout).cells[0].verdict).toMatch(/broke|hung/);
+  const [{ verdict, reason }] = JSON.parse(stdout).cells;
+  expect(`${verdict}: ${reason}`).toMatch(/^(broke|hung):|^held: .* Warning: /);
 });

@@ -305,6 +305,8 @@ function hang(round: LockRound, execution: Execution, { invoke, end }: RecordedC
     invoke.op === "acquire"
       ? takenTimesOf(round)(execution.key ?? "")
           .filter((time) => time.execution !== execution)
+          // A key that the worker wrote during this call, without a grant, does not excuse the call.
+          .filter((time) => time.writer !== execution.worker || time.startNs < pending.startNs)
           .map((time) =>
             time.isGuess ? { ...time, startNs: Math.max(time.startNs, time.endNs - 2 * round.ttlMs * 1e6) } : time,
           )

@@ -10,6 +10,8 @@ import { LONG_LEASE_FACTOR, type LockRound, nameOf } from "./round.ts";
 export interface TakenTime extends Span {
   /** Absent: the trace shows a key, and not whose it is. */
   execution?: Execution | undefined;
+  /** The worker that wrote a key which no grant followed. */
+  writer?: number | undefined;
   /** An acquire without an answer, whose commands the trace does not show. It may have had the key for one lease of this time. */
   isGuess?: boolean;
 }
@@ -35,7 +37,11 @@ export const takenTimesOf = oncePerObject((round: LockRound): ((name: string) =>
         (entry.end?.by ? hold.endNs : undefined))
       : startNs;
     if (sinceNs !== undefined)
-      add(nameOf(entry), { startNs, endNs: Math.min(endNs, sinceNs + leaseNs) + round.errorNs });
+      add(nameOf(entry), {
+        startNs,
+        endNs: Math.min(endNs, sinceNs + leaseNs) + round.errorNs,
+        writer: hold ? undefined : entry.written.worker,
+      });
   }
   for (const execution of round.index.executions.values()) {
     for (const acquire of execution.acquires) {
