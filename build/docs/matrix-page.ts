@@ -1,8 +1,8 @@
 import type { CellVerdict, MatrixResult } from "../../harness/results/matrix-schema.ts";
 import { table } from "./markdown.ts";
 
-/** The part of `docs/matrix.md` from the heading `## Measured` on. Locks that are broken on purpose are left out. */
-export function measuredPart({ locks, cells, replay, environment, tool }: MatrixResult): string {
+/** The part of `docs/matrix.md` from `## Measured` on, for a virtual matrix. Locks that are broken on purpose are left out. */
+export function measuredPart({ locks, cells, seed, environment, tool }: MatrixResult): string {
   const rows = locks
     .filter(({ brokenOnPurpose }) => !brokenOnPurpose)
     .map(({ name }) => {
@@ -12,7 +12,7 @@ export function measuredPart({ locks, cells, replay, environment, tool }: Matrix
       const held = `${scenarios("held").length}/${own.length}`;
       return [name, held, ...NOT_HELD.map((verdict) => scenarios(verdict).join(", "))];
     });
-  const setting = `\`${replay}\`, with Holdfast ${tool.version} on Node ${environment.node}:`;
+  const setting = `\`npx harness matrix --virtual --seed ${seed}\`, with Holdfast ${tool.version} on Node ${environment.node}:`;
   return `## Measured\n\n${setting}\n\n${table(["lock", "held", ...NOT_HELD], rows)}\n`;
 }
 

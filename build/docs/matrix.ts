@@ -1,4 +1,4 @@
-// npm run docs:matrix -- DIR: writes the verdicts of a stored matrix into docs/matrix.md.
+// npm run docs:matrix -- DIR: writes the verdicts of a stored virtual matrix into docs/matrix.md.
 import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { readResult } from "../../harness/results/store.ts";
