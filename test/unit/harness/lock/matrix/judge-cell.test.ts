@@ -140,8 +140,6 @@ describe("the verdict of a cell", () => {
   });
 });
 
-describe("what is left of a cell for which the machine was too busy", () => {});
-
 describe("was the machine too busy?", () => {
   const round = (lines: Line[]) => [
     { arm: "set-nx", round: 1, events: [...milestones, ...lines].map((line) => event(line)) },
