@@ -33,7 +33,7 @@ interface Times {
 /** Reads and validates a history of a million events, checks it, and makes its result and report. Each run is a new process. */
 export const checks: Benchmark = {
   name: "checks",
-  method: `Medians of ${RUNS} runs, on a history of ${EVENTS.toLocaleString("en")} events, with 70,000 jobs in 10 rounds of arms. The values are processor time, because other programs lengthen it less than the time by the clock`,
+  method: `A history of ${EVENTS.toLocaleString("en")} events and 70,000 jobs. CPU time, medians of ${RUNS} runs`,
   async run() {
     const folder = await mkdtemp(join(tmpdir(), "holdfast-bench-"));
     try {
@@ -54,26 +54,26 @@ export const checks: Benchmark = {
 function figuresOf(runs: readonly Measured[]): Figure[] {
   const of = (name: string, times: (run: Measured) => Times, atMost: number): Figure => {
     const cpuMs = median(runs.map((run) => times(run).cpuMs));
-    const wallMs = median(runs.map((run) => times(run).wallMs));
-    const measured = `${(cpuMs / 1000).toFixed(2)} s (${(wallMs / 1000).toFixed(2)} s by the clock)`;
-    return { name: `1,000,000 events: ${name}`, measured, value: cpuMs / 1000, unit: "s", goal: { atMost } };
+    const measured = `${(cpuMs / 1000).toFixed(2)} s`;
+    return { name, measured, value: cpuMs / 1000, unit: "s", goal: { atMost } };
   };
   const bytes = Math.max(...runs.map(({ reportBytes }) => reportBytes));
   const peak = Math.max(...runs.map(({ peakMegabytes }) => peakMegabytes));
   return [
     of("read and validated", ({ read }) => read, 5),
     of("every check", ({ check }) => check, 3),
-    of("figures and result", ({ assemble }) => assemble, 3),
-    of("report written", ({ report }) => report, 2),
+    { ...of("figures and result", ({ assemble }) => assemble, 3), detail: true },
+    { ...of("report written", ({ report }) => report, 2), detail: true },
     {
-      name: "1,000,000 events: size of the report",
+      name: "size of the report",
       measured: `${(bytes / 1e6).toFixed(2)} MB`,
       value: bytes / 1e6,
       unit: "MB",
       goal: { atMost: 2 },
+      detail: true,
     },
     {
-      name: "1,000,000 events: memory at the most",
+      name: "peak memory",
       measured: `${peak.toFixed(0)} MB`,
       value: peak,
       unit: "MB",
@@ -99,8 +99,8 @@ async function openingOf(file: string): Promise<Figure[]> {
     const ms = median(times);
     return [
       {
-        name: "1,000,000 events: report opened in Chromium",
-        measured: `${ms.toFixed(0)} ms`,
+        name: "report opened in Chromium",
+        measured: `${(ms / 1000).toFixed(2)} s`,
         value: ms / 1000,
         unit: "s",
         goal: { atMost: 1 },

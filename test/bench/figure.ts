@@ -9,13 +9,17 @@ export interface Figure {
   /** measured / peer, or the measured value itself if the goal is absolute. */
   value: number;
   goal: { atMost: number } | { atLeast: number };
-  /** Unit of `value` for the table: `x`, `ms`, ... */
+  /** Unit of `value`: `x` for a ratio, `ms`, ... */
   unit: string;
+  /** measured / peer, if the goal is absolute and there is a peer. */
+  ratio?: number;
+  /** True: the figure is printed, but stands in docs/benchmarks.md only when it misses its goal. */
+  detail?: boolean;
 }
 
 export interface Benchmark {
   name: string;
-  /** What runs, and how often. Sentences, without the last full stop. */
+  /** What runs, and how often. One line, without the last full stop. */
   method: string;
   run(): Promise<Figure[]>;
 }

@@ -16,7 +16,7 @@ const SATURATION_SECONDS = 5;
 export const observerEffect: Benchmark = {
   name: "observer effect",
   method:
-    "Three programs run in turns, 3 times each. The first is the harness with 4 workers and 100 jobs/s of 20 ms, without faults or proxy. The second is a simple producer with 4 simple ioredis workers. They send the same commands for each job, because the commands of one job delay the acquire of another. The third is the same, but its workers ask for their next job before they acquire, as the workers of the harness do",
+    "4 workers, 100 jobs/s of 20 ms, no faults or proxy, 3 rounds. The peer sends the same commands for each job, in a second variant also in the same order",
   async run() {
     const ours: number[] = [];
     const bare: number[] = [];
@@ -37,10 +37,7 @@ export const observerEffect: Benchmark = {
       unit: "x",
       goal: { atMost: 1.1 },
     });
-    return [
-      against("acquire p50 against a bare loop", bare),
-      against("acquire p50 against a bare loop that asks first", asksFirst),
-    ];
+    return [against("acquire P50", bare), against("acquire P50, same order", asksFirst)];
   },
 };
 
@@ -48,7 +45,7 @@ export const observerEffect: Benchmark = {
 export const saturation: Benchmark = {
   name: "saturation",
   method:
-    "Three programs run in turns, 3 times each. The first is the harness with `--rate max` and 4 workers that write journals. The second is `redis-benchmark -c 64` with SET NX PX and the release script. The third has 4 simple ioredis processes with auto-pipelining, as many cycles in flight, and no journal",
+    "`--rate max` with 4 workers that write journals, 3 rounds. The peers have as many cycles of SET NX PX and the release script in flight, and no journal",
   async run() {
     const ours: number[] = [];
     const peer: number[] = [];
@@ -63,7 +60,7 @@ export const saturation: Benchmark = {
     const perSecond = (values: number[]) => `${Math.round(median(values)).toLocaleString("en")} cycles/s`;
     return [
       {
-        name: "saturation, journals on",
+        name: "acquire and release",
         measured: perSecond(ours),
         peer: `redis-benchmark ${perSecond(peer)}`,
         value: against(peer),
@@ -71,7 +68,7 @@ export const saturation: Benchmark = {
         goal: { atLeast: 1 },
       },
       {
-        name: "saturation, journals on, against a bare loop",
+        name: "the same",
         measured: perSecond(ours),
         peer: `bare ioredis ${perSecond(bare)}`,
         value: against(bare),
@@ -85,7 +82,7 @@ export const saturation: Benchmark = {
 /** How late the load generator starts jobs. */
 export const lateness: Benchmark = {
   name: "open loop",
-  method: "4 workers without faults, with 20 and with 2,000 jobs/s of 1 ms, for 6 s each",
+  method: "How late jobs of 1 ms start, with 4 workers, no faults, and 6 s for each rate",
   async run() {
     const figures: Figure[] = [];
     for (const [rate, p99Goal] of [
@@ -95,15 +92,15 @@ export const lateness: Benchmark = {
       const result = await harnessLock(["--rate", rate, "--job-time", "constant(1ms)", "--duration", "6s"]);
       const { lateP50Ms, lateP99Ms, dropped } = lockArm(result).starts;
       const late = (name: string, value: number | null, atMost: number): Figure => ({
-        name: `${rate}: ${name}`,
+        name: `${name} at ${rate}`,
         measured: `${value?.toFixed(2)} ms`,
         value: value ?? Number.NaN,
         unit: "ms",
         goal: { atMost },
       });
-      figures.push(late("starts late by p50", lateP50Ms, 1), late("starts late by p99", lateP99Ms, p99Goal));
-      const name = `${rate}: starts dropped`;
-      figures.push({ name, measured: String(dropped), value: dropped, unit: "", goal: { atMost: 0 } });
+      figures.push({ ...late("P50", lateP50Ms, 1), detail: true }, late("P99", lateP99Ms, p99Goal));
+      const name = `dropped at ${rate}`;
+      figures.push({ name, measured: String(dropped), value: dropped, unit: "", goal: { atMost: 0 }, detail: true });
     }
     return figures;
   },

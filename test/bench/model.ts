@@ -12,10 +12,8 @@ return {count, redis.call("PTTL", KEYS[1])}`;
 
 /** How fast the served model runs a script, compared with the stand-in that most tests use. */
 export const modelScripts: Benchmark = {
-  name: "simulated Redis, Lua",
-  method:
-    `A rate limiter's script of three lines, ${CALLS} calls one after the other, medians of ${ROUNDS} rounds in turns after one to warm up. ` +
-    "The model is called by ioredis through a loopback port, and ioredis-mock in memory. The values are processor time, with the client's",
+  name: "simulated Redis",
+  method: `A rate limiter's script, ${ROUNDS} warm rounds of ${CALLS} calls. CPU time with the client's: ioredis on a loopback port, and ioredis-mock in memory. The ratio is of speeds`,
   async run() {
     const { default: RedisMock } = await import("ioredis-mock");
     const served = await serveModel();
@@ -27,11 +25,11 @@ export const modelScripts: Benchmark = {
       rounds.shift();
       return [
         {
-          name: "a Lua call on the model against ioredis-mock",
+          name: "a Lua call",
           measured: `${median(rounds.map(([modelUs]) => modelUs)).toFixed(0)} µs`,
           peer: `ioredis-mock ${median(rounds.map(([, mockUs]) => mockUs)).toFixed(0)} µs`,
           value: median(rounds.map(([modelUs, mockUs]) => mockUs / modelUs)),
-          unit: "x as fast",
+          unit: "x",
           goal: { atLeast: 5 },
         },
       ];

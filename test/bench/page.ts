@@ -1,69 +1,76 @@
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { type Benchmark, type Figure, isMet } from "./figure.ts";
 
-/** Where and when the figures were measured. */
-export interface Measurement {
-  machine: string;
-  /** `2026-01-31`. */
-  date: string;
+/** What the page says of one benchmark. */
+interface Entry {
+  rows: string[];
+  method: string;
+  /** Date and machine. */
+  measuredOn: string;
 }
 
 export interface BenchmarkFigures extends Pick<Benchmark, "name" | "method"> {
   figures: readonly Figure[];
+  measuredOn: string;
 }
 
 const head = `# Benchmarks
 
-Each figure was measured together with a comparable program, its peer. The ratio of the two is valid for other machines too. The absolute
-figures are valid only for the named machine. The ratios of the proxy, the observer effect, saturation and Lua are medians of the rounds' ratios, so they can differ
-from the ratio of the two medians.
+A figure and its peer are measured in turns, in one run, so their ratio is valid on other machines too. Where a benchmark has rounds, the
+ratio is the median of the rounds' ratios, and can differ from the ratio of the two medians.
 
-\`npm run bench\` in a checkout measures all figures again. \`npm run bench -- start-up\` runs the benchmarks whose names begin with
-"start-up", and \`-- --write\` writes the figures to this page. \`harness bench\` measures single operations, and needs no checkout:
+In a clone, \`npm run bench -- [NAME] [--write]\` measures them, prints more detail, and writes this page. \`harness bench\` measures single
+operations, and needs no clone:
 
 <!-- test: replace "clock measure" with "clock --time 20ms --rounds 2" -->
 
 \`\`\`sh
 npx harness bench clock measure
-\`\`\`
+\`\`\``;
 
-<!-- The sections below are written by \`npm run bench -- --write\`. -->
-`;
+export const tableHead = "| benchmark | figure | peer | ratio | goal |\n| --- | --- | --- | --- | --- |";
 
-/** Writes figures to the page. Sections of benchmarks that did not run now stay as they are. */
-export function writePage(path: string, results: readonly BenchmarkFigures[], measurement: Measurement): void {
-  const old = existsSync(path) ? readFileSync(path, "utf8") : "";
-  writeFileSync(path, pageText(old, results, measurement));
-}
-
-export function pageText(old: string, results: readonly BenchmarkFigures[], measurement: Measurement): string {
-  const sections = new Map<string, string>();
-  for (const section of old.split(/^(?=## )/m).slice(1)) sections.set(/^## (.*)$/m.exec(section)?.[1] ?? "", section);
-  for (const result of results) sections.set(result.name, sectionOf(result, measurement));
-  return `${[head.trim(), ...[...sections.values()].map((section) => section.trim())].join("\n\n")}\n`;
-}
-
-function sectionOf({ name, method, figures }: BenchmarkFigures, { machine, date }: Measurement): string {
-  return [
-    `## ${name}`,
-    `${method}.`.replace(/\.\.$/, "."),
-    [...tableHead, ...figures.map(row)].join("\n"),
-    `Measured on ${date}: ${machine}.`,
-  ].join("\n\n");
-}
-
-export const tableHead: readonly string[] = [
-  "| figure | measured | peer in the same run | value | goal | met |",
-  "| --- | --- | --- | --- | --- | --- |",
-];
-
-/** A figure as a row of the table. */
-export function row(figure: Figure): string {
-  const { name, measured, peer, value, unit, goal } = figure;
-  const goalText = "atMost" in goal ? `<= ${goal.atMost}` : `>= ${goal.atLeast}`;
-  const shown = `${value.toFixed(value < 10 ? 2 : 0)} ${unit}`.trim();
-  return (
-    `| ${name} | ${measured} | ${peer ?? ""} | ${shown} | ${goalText} ${unit}`.trimEnd() +
-    ` | ${isMet(figure) ? "yes" : "no"} |`
+/** The page with the new figures of one benchmark. The others stay as they are. `names` has all benchmarks, in their order. */
+export function pageText(old: string, result: BenchmarkFigures, names: readonly string[]): string {
+  const known = entriesOf(old);
+  const shown = result.figures.filter((figure) => !figure.detail || !isMet(figure));
+  known.set(result.name, { ...result, rows: rowsOf(result.name, shown) });
+  const entries = names.flatMap((name) => (known.has(name) ? [{ ...known.get(name)!, name }] : []));
+  const countOf = (measuredOn: string) => entries.filter((entry) => entry.measuredOn === measuredOn).length;
+  const [usual] = entries.map(({ measuredOn }) => measuredOn).sort((a, b) => countOf(b) - countOf(a));
+  const methods = entries.map(
+    ({ name, method, measuredOn }) =>
+      `- **${name}**: ${method}.${measuredOn === usual ? "" : ` Measured on ${measuredOn}.`}`,
   );
+  const table = [tableHead, ...entries.flatMap(({ rows }) => rows)].join("\n");
+  return `${[head, table, `Measured on ${usual}.`, "## Methods", methods.join("\n")].join("\n\n")}\n`;
+}
+
+function entriesOf(page: string): Map<string, Entry> {
+  const usual = /^Measured on (.*)\.$/m.exec(page)?.[1] ?? "";
+  const entries = new Map<string, Entry>();
+  for (const [, name, method, measuredOn] of page.matchAll(/^- \*\*(.*?)\*\*: (.*?)\.(?: Measured on (.*)\.)?$/gm))
+    entries.set(name!, { rows: [], method: method!, measuredOn: measuredOn ?? usual });
+  let entry: Entry | undefined;
+  for (const [row, name] of page.matchAll(/^\| (.*?) ?\|.*$/gm)) {
+    if (name !== "") entry = entries.get(name!);
+    entry?.rows.push(row);
+  }
+  return entries;
+}
+
+/** Only the first row names the benchmark. */
+export function rowsOf(benchmark: string, figures: readonly Figure[]): string[] {
+  return figures.map((figure, index) => {
+    const { name, measured, peer, value, unit, goal } = figure;
+    const bound = "atMost" in goal ? `≤ ${goal.atMost}` : `≥ ${goal.atLeast}`;
+    const ratio = figure.ratio ?? (unit === "x" ? value : undefined);
+    const cells = [
+      index === 0 ? benchmark : "",
+      `${name}: ${measured}`,
+      peer,
+      ratio?.toFixed(ratio < 10 ? 2 : 0),
+      `${bound}${unit === "x" || unit === "" ? "" : ` ${unit}`}${isMet(figure) ? "" : ", **missed**"}`,
+    ];
+    return `|${cells.map((cell) => (cell ? ` ${cell} ` : " ")).join("|")}|`;
+  });
 }

@@ -12,8 +12,8 @@ const CONNECTIONS = 8;
 
 /** How exact the delays of the proxy are, by its own records, and by the round trips of a client with and without a delay. */
 export const proxyAccuracy: Benchmark = {
-  name: "delays of the proxy",
-  method: `Medians of ${RUNS} runs of ${MEASURED_MS / 1000} s, after a warm-up of ${WARM_UP_MS / 1000} s. A client sends PING at random times over ${CONNECTIONS} connections. The error is the time of the write, minus the time of the read, minus the wanted delay. "From outside" is a quantile of the round trips, minus the same quantile without a delay, minus the wanted delay`,
+  name: "proxy delays",
+  method: `PING at random times over ${CONNECTIONS} connections, medians of ${RUNS} warm runs of ${MEASURED_MS / 1000} s. The error is the added round trip as the client sees it, minus the wanted delay`,
   async run() {
     reduceTimerSlack();
     return withRedis(async ({ port }, _redis, supervisor) => {
@@ -60,34 +60,21 @@ async function measure(
   const what = `${delayMs} ms at ${perSecond}/s`;
   const of = (pick: (run: (typeof inside)[number]) => number) => median(inside.map(pick));
   const cpu = `CPU ${(100 * of((run) => run.cpu)).toFixed(0)} %`;
-  const figure = (name: string, value: number, peer: string, atMost: number): Figure => ({
-    name: `${what}, ${name}`,
+  const figure = (name: string, value: number, atMost: number): Figure => ({
+    name: `${name} of ${what}`,
     measured: `${value.toFixed(3)} ms`,
-    peer,
     value,
     unit: "ms",
     goal: { atMost },
   });
   const p99Goal = perSecond === 120 ? 1 : 0.5;
-  const beyond = (name: string, quantile: keyof RoundTrips, atMost: number) => {
-    const seen = `${outside[quantile].toFixed(3)} ms with, ${base[quantile].toFixed(3)} ms without the delay`;
-    return figure(`from outside ${name}`, outside[quantile] - base[quantile] - delayMs, seen, atMost);
-  };
+  const own = (quantile: keyof RoundTrips) => of((run) => run[quantile]);
+  const seen = (quantile: keyof RoundTrips) => outside[quantile] - base[quantile] - delayMs;
   return [
-    figure(
-      "error p50",
-      of((run) => run.p50Ms),
-      cpu,
-      0.1,
-    ),
-    figure(
-      "error p99",
-      of((run) => run.p99Ms),
-      cpu,
-      p99Goal,
-    ),
-    beyond("p50", "p50Ms", 0.1),
-    beyond("p99", "p99Ms", p99Goal + 0.3),
+    { ...figure(`in the proxy (${cpu}), P50 error`, own("p50Ms"), 0.1), detail: true },
+    { ...figure("in the proxy, P99 error", own("p99Ms"), p99Goal), detail: true },
+    { ...figure("P50 error", seen("p50Ms"), 0.1), detail: delayMs > 1 },
+    { ...figure("P99 error", seen("p99Ms"), p99Goal + 0.3), detail: delayMs > 1 },
   ];
 }
 

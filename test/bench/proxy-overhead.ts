@@ -12,8 +12,8 @@ const COMMANDS = 8_000;
 
 /** How much time the proxy adds without a fault, compared with a simple proxy in Node, and with Toxiproxy if it is installed. */
 export const proxyOverhead: Benchmark = {
-  name: "proxy without a fault",
-  method: `Medians of ${PAIRS} rounds, in turns. The latency is the p50 of ${COMMANDS} SET NX PX, one after the other, minus the p50 without a proxy. The throughput is that of \`redis-benchmark -c 50\`. Toxiproxy is measured if \`toxiproxy-server\` is on PATH or in TOXIPROXY_SERVER`,
+  name: "proxy",
+  method: `${PAIRS} rounds of ${COMMANDS} SET NX PX in a row, and of \`redis-benchmark -c 50\`. Toxiproxy is measured if \`toxiproxy-server\` is on PATH or in TOXIPROXY_SERVER`,
   async run() {
     const servers = new BenchServers();
     const redisPort = await servers.startRedis();
@@ -49,17 +49,17 @@ async function compare(ports: ReadonlyMap<string, number>, servers: BenchServers
   const ratio = (of: number[], to: number[]) => median(of.map((value, round) => value / (to[round] ?? Number.NaN)));
   return peers.flatMap((peer): Figure[] => [
     {
-      name: `added p50 against ${peer}`,
-      measured: `${median(added("fault proxy")).toFixed(0)} us`,
-      peer: `${peer} ${median(added(peer)).toFixed(0)} us`,
+      name: "added P50",
+      measured: `${median(added("fault proxy")).toFixed(0)} µs`,
+      peer: `${peer} ${median(added(peer)).toFixed(0)} µs`,
       value: ratio(added("fault proxy"), added(peer)),
       unit: "x",
       goal: { atMost: peer === "Toxiproxy" ? 0.45 : 1.3 },
     },
     {
-      name: `throughput against ${peer}`,
-      measured: `${median(rates.get("fault proxy") ?? []).toFixed(0)} /s`,
-      peer: `${peer} ${median(rates.get(peer) ?? []).toFixed(0)} /s`,
+      name: "throughput",
+      measured: `${median(rates.get("fault proxy") ?? []).toFixed(0)}/s`,
+      peer: `${peer} ${median(rates.get(peer) ?? []).toFixed(0)}/s`,
       value: ratio(rates.get("fault proxy") ?? [], rates.get(peer) ?? []),
       unit: "x",
       goal: { atLeast: peer === "Toxiproxy" ? 1 : 0.8 },

@@ -1,34 +1,33 @@
 // npm run bench [-- NAME...] [--write]: runs all benchmarks, or those whose names begin with one of the given words. Prints each
 // figure beside its peer and its goal. The ratios are what counts, because absolute figures depend on the machine.
 // --write writes the figures to docs/benchmarks.md after each benchmark. So no figure is lost if a later benchmark fails.
+import { readFileSync, writeFileSync } from "node:fs";
 import os from "node:os";
-import { row, tableHead, writePage } from "./page.ts";
+import { pageText, rowsOf, tableHead } from "./page.ts";
 import { benchmarks } from "./registry.ts";
 
 const PAGE = "docs/benchmarks.md";
 
+const names = benchmarks.map(({ name }) => name);
 const words = process.argv.slice(2);
 const wanted = words.filter((word) => word !== "--write");
 const chosen = benchmarks.filter(({ name }) => wanted.length === 0 || wanted.some((word) => name.startsWith(word)));
 if (chosen.length === 0) {
-  console.error(
-    `No benchmark is named ${wanted.join(" or ")}. There are: ${benchmarks.map(({ name }) => name).join(", ")}.`,
-  );
+  console.error(`No benchmark is named ${wanted.join(" or ")}. There are: ${names.join(", ")}.`);
   process.exit(64);
 }
 
-console.log(`${machine()}\n`);
-console.log(tableHead.join("\n"));
+const measuredOn = `${new Date().toISOString().slice(0, 10)}: ${machine()}`;
+console.log(`${measuredOn}\n\n${tableHead}`);
 for (const benchmark of chosen) {
-  const measuredOn = machine();
   const figures = await benchmark.run();
-  for (const figure of figures) console.log(row(figure));
-  if (!words.includes("--write")) continue;
-  writePage(PAGE, [{ ...benchmark, figures }], { machine: measuredOn, date: new Date().toISOString().slice(0, 10) });
+  console.log(rowsOf(benchmark.name, figures).join("\n"));
+  if (words.includes("--write"))
+    writeFileSync(PAGE, pageText(readFileSync(PAGE, "utf8"), { ...benchmark, figures, measuredOn }, names));
 }
 console.log(`\n${chosen.map(({ name, method }) => `- ${name}: ${method}`).join("\n")}`);
 
-/** The machine, with its load in the last minute, because figures from a busy machine are worse. */
+/** The machine, with its load before the first benchmark, because figures from a busy machine are worse. */
 function machine(): string {
   const cpu = os.cpus()[0]?.model.trim() ?? "unknown CPU";
   return `${cpu}, ${os.availableParallelism()} cores, Node ${process.version}, load ${os.loadavg()[0]?.toFixed(1)}`;

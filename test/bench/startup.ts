@@ -6,7 +6,7 @@ const RUNS = 15;
 /** How long the command takes to start, compared with Node itself. */
 export const startup: Benchmark = {
   name: "start-up",
-  method: `Medians of ${RUNS} runs of \`harness --help\` and of \`node -e 0\`, in turns`,
+  method: `Medians of ${RUNS} runs. The peer is \`node -e 0\``,
   async run() {
     const bare: number[] = [];
     const help: number[] = [];
@@ -19,7 +19,15 @@ export const startup: Benchmark = {
     const peer = `bare Node ${bareMs.toFixed(0)} ms`;
     return [
       { name: "harness --help", measured, peer, value: helpMs / bareMs, unit: "x", goal: { atMost: 2 } },
-      { name: "harness --help, absolute", measured, peer, value: helpMs, unit: "ms", goal: { atMost: 250 } },
+      {
+        name: "harness --help, absolute",
+        measured,
+        peer,
+        value: helpMs,
+        unit: "ms",
+        goal: { atMost: 250 },
+        detail: true,
+      },
     ];
   },
 };

@@ -20,9 +20,7 @@ const KINDS = [
 /** How long a test waits for its Redis. */
 export const testRedisReady: Benchmark = {
   name: "testRedis",
-  method:
-    `The time until the first answer to PING. Medians of ${RUNS} starts, in turns with a bare \`redis-server\` that is asked every ` +
-    `millisecond. The first call in a process also starts the helper process: median of ${FIRST_RUNS} new processes`,
+  method: `Time until PING is answered, medians of ${RUNS} starts. The first call in a process also starts a helper process (${FIRST_RUNS} starts)`,
   async run() {
     const redis = await findRedis();
     const figures: Figure[] = [];
@@ -38,7 +36,7 @@ export const testRedisReady: Benchmark = {
       for (const call of ["later", "first"] as const) {
         const [ms, bare] = [median(times[call]), median(times.bare)];
         figures.push({
-          name: `testRedis, ${server} server, ${call === "first" ? "first call in a process" : "each further call"}`,
+          name: `${server}, ${call} call`,
           measured: `${ms.toFixed(1)} ms`,
           peer: `redis-server ${bare.toFixed(1)} ms`,
           value: ms / bare,

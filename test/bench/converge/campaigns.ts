@@ -15,15 +15,15 @@ const WARM_UP_SECONDS = 5;
 
 export const convergeThreads: Benchmark = {
   name: "converge: threads",
-  method: `\`harness converge\` runs with one thread, with two threads, and as two processes with one thread each. They take turns of ${TURN_MS} ms, while the others are stopped, until each had ${SECONDS_EACH} s. The schedules of such a run of ${WARM_UP_SECONDS} s are subtracted, as the warm-up. The values are ratios to one thread`,
+  method: `Schedules relative to one thread, in turns of ${TURN_MS} ms for ${SECONDS_EACH} s each, without the first ${WARM_UP_SECONDS} s`,
   async run() {
     const warmUp = await schedulesInTurns(WARM_UP_SECONDS);
     const all = await schedulesInTurns(SECONDS_EACH);
     const ratio = (side: keyof typeof all) => (all[side] - warmUp[side]) / (all.one - warmUp.one);
     return [
       {
-        name: "two threads against one",
-        measured: `${ratio("threads").toFixed(2)} x (${(all.threads / all.one).toFixed(2)} x with the warm-up)`,
+        name: "two threads",
+        measured: `${ratio("threads").toFixed(2)} x`,
         peer: `two processes ${ratio("processes").toFixed(2)} x`,
         value: ratio("threads"),
         unit: "x",
@@ -71,7 +71,7 @@ const sum = (numbers: readonly number[]): number => numbers.reduce((total, numbe
 
 export const convergeZoo: Benchmark = {
   name: "converge: zoo",
-  method: "The median time of three runs of `harness converge --zoo` on two threads",
+  method: "`harness converge --zoo` on two threads, median of 3 runs",
   async run() {
     const runs: ConvergeResult[] = [];
     for (const seed of ["1", "2", "3"]) runs.push(await harness("--zoo", "--threads", "2", "--seed", seed));
@@ -80,20 +80,20 @@ export const convergeZoo: Benchmark = {
     const all = runs[0]!.crdts.length;
     return [
       {
-        name: `zoo of ${all}, two cores`,
-        measured: `${seconds.toFixed(1)} s, ${killed} killed`,
+        name: "all broken CRDTs",
+        measured: `${seconds.toFixed(1)} s`,
         value: seconds,
         unit: "s",
         goal: { atMost: 10 },
       },
-      { name: "zoo, killed", measured: `${killed} of ${all}`, value: killed, unit: "mutants", goal: { atLeast: all } },
+      { name: "found", measured: `${killed} of ${all}`, value: killed, unit: "", goal: { atLeast: all } },
     ];
   },
 };
 
 export const convergeExhaustive: Benchmark = {
   name: "converge: exhaustive",
-  method: "`harness converge --exhaustive --depth 5` of the document in three regions, standard alphabet, two threads",
+  method: "`harness converge --exhaustive --depth 5` on two threads",
   async run() {
     const { crdts } = await harness("--exhaustive", "--depth", "5", "--threads", "2");
     const [crdt] = crdts;
@@ -101,8 +101,8 @@ export const convergeExhaustive: Benchmark = {
     const schedules = crdt!.schedules.toLocaleString("en");
     return [
       {
-        name: "exhaustive, depth 5",
-        measured: `${seconds.toFixed(1)} s, ${schedules} schedules, exhausted: ${crdt!.exhaustive!.exhausted}`,
+        name: `${schedules} schedules${crdt!.exhaustive!.exhausted ? "" : ", not exhausted"}`,
+        measured: `${seconds.toFixed(1)} s`,
         value: seconds,
         unit: "s",
         goal: { atMost: 60 },
@@ -113,8 +113,7 @@ export const convergeExhaustive: Benchmark = {
 
 export const convergeShrink: Benchmark = {
   name: "converge: shrinking",
-  method:
-    "The processor time to shorten a counterexample of 60 events, with the deep oracles. It is measured for every broken type that is a changed copy of a correct one",
+  method: "CPU time for a counterexample of 60 events, of each broken variant of a correct CRDT",
   async run() {
     const program = await bundleProgram("test/bench/converge/shrink-program.ts");
     const refs = crdtRegistry
@@ -126,15 +125,15 @@ export const convergeShrink: Benchmark = {
     const middle = median(shrunk.map(({ cpuMs }) => cpuMs));
     return [
       {
-        name: "shrinking 60 events, median",
-        measured: `${middle.toFixed(0)} ms of ${shrunk.length}`,
+        name: "median",
+        measured: `${middle.toFixed(0)} ms`,
         value: middle,
         unit: "ms",
         goal: { atMost: 300 },
       },
       {
-        name: "shrinking 60 events, slowest",
-        measured: `${slowest.cpuMs.toFixed(0)} ms (${slowest.name}, ${slowest.oracle})`,
+        name: "slowest",
+        measured: `${slowest.cpuMs.toFixed(0)} ms (${slowest.name})`,
         value: slowest.cpuMs,
         unit: "ms",
         goal: { atMost: 300 },
@@ -147,14 +146,14 @@ const MEMORY_SCHEDULES = 1_000_000;
 
 export const convergeMemory: Benchmark = {
   name: "converge: memory",
-  method: `The heap after a forced garbage collection, during ${MEMORY_SCHEDULES.toLocaleString("en")} schedules. A tenth as many run before, as a warm-up. The value is the growth that a straight line through all points gives for 10,000,000 schedules`,
+  method: `The heap after garbage collection, extrapolated from ${MEMORY_SCHEDULES.toLocaleString("en")} warm schedules`,
   async run() {
     const program = await bundleProgram("test/bench/converge/memory-program.ts");
     const { stdout } = await execa(process.execPath, ["--expose-gc", program, String(MEMORY_SCHEDULES)]);
     const heaps = JSON.parse(stdout) as number[];
     const grows = (slope(heaps) * 10 * 10_000_000) / MEMORY_SCHEDULES;
-    const measured = `${heaps[0]!.toFixed(2)} MB to ${heaps.at(-1)!.toFixed(2)} MB`;
-    return [{ name: "heap over 10,000,000", measured, value: grows, unit: "MB", goal: { atMost: 10 } }];
+    const measured = `${grows.toFixed(2)} MB`;
+    return [{ name: "growth in 10,000,000 schedules", measured, value: grows, unit: "MB", goal: { atMost: 10 } }];
   },
 };
 

@@ -6,17 +6,18 @@ const EVENTS = 20;
 /** The runner with its oracles against a loop that only compares values at the end, on the reference document. */
 export const convergeRunner: Benchmark = {
   name: "converge: document",
-  method: `Schedules of ${EVENTS} events on 3 replicas of the immutable document, in one thread. The peer is a simple hand-written loop over the same schedules. Both run in turns of 150 ms, each in its own process. The values are medians of processor time`,
+  method: `Schedules of ${EVENTS} events on 3 replicas, in one thread, by CPU time. The bare loop runs the same schedules and only compares the final values`,
   async run() {
     const contestants = ["bare loop", "step tier", "default tiers"] as const;
     const places = await race({ module: "types/document", contestants, events: EVENTS, durationMs: 20_000 });
     const bare = places["bare loop"].perSecond;
     const of = (name: "step tier" | "default tiers", atLeast: number): Figure => ({
-      name: `document, ${name}, a core`,
-      measured: `${thousands(places[name].perSecond)} schedules/s`,
-      peer: `bare loop ${thousands(bare)} /s, ratio ${places[name].ratio.toFixed(2)}`,
+      name: name,
+      measured: `${thousands(places[name].perSecond)}/s`,
+      peer: `bare loop ${thousands(bare)}/s`,
+      ratio: places[name].ratio,
       value: places[name].perSecond,
-      unit: "schedules/s",
+      unit: "a second",
       goal: { atLeast },
     });
     return [of("step tier", 50_000), of("default tiers", 35_000)];
@@ -26,7 +27,8 @@ export const convergeRunner: Benchmark = {
 /** The libraries in the default tiers. */
 export const convergeLibraries: Benchmark = {
   name: "converge: libraries",
-  method: `The same with yjs, automerge and loro. The value is the speed of the default tiers, divided by the speed of the simple loop. The simple loop ends each schedule with two exchanges of everything, and the runner mostly with one`,
+  method:
+    "The same, in the default tiers. The bare loop ends a schedule with two full exchanges, Holdfast mostly with one",
   async run() {
     return [
       await library({ module: "libraries/yjs", durationMs: 12_000 }, 0.85),
@@ -40,9 +42,9 @@ async function library(of: Pick<Race, "module" | "durationMs">, atLeast: number)
   const places = await race({ ...of, contestants: ["bare loop", "default tiers"], events: EVENTS });
   const { perSecond, ratio } = places["default tiers"];
   return {
-    name: `${of.module.replace("libraries/", "")}, default tiers`,
-    measured: `${thousands(perSecond)} schedules/s`,
-    peer: `bare loop ${thousands(places["bare loop"].perSecond)} /s`,
+    name: of.module.replace("libraries/", ""),
+    measured: `${thousands(perSecond)}/s`,
+    peer: `bare loop ${thousands(places["bare loop"].perSecond)}/s`,
     value: ratio,
     unit: "x",
     goal: { atLeast },
