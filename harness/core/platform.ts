@@ -8,3 +8,6 @@ export function requireSignals(): void {
     { code: "NEEDS_WSL" },
   );
 }
+
+/** The environment of a Node process that opens no TLS connection. Node reads these certificates at its start, which can take four times as long. */
+export const envWithoutTls = (): NodeJS.ProcessEnv => ({ ...process.env, NODE_EXTRA_CA_CERTS: "" });

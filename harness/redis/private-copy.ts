@@ -1,7 +1,6 @@
 import { randomBytes } from "node:crypto";
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { z } from "zod";
 import { messageOf } from "../core/errors.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
 import {
@@ -17,13 +16,6 @@ import {
 } from "./find-system.ts";
 
 const MANIFEST = "holdfast.json";
-
-/** Paths are below the copy's folder, which may be moved. */
-const manifestSchema = z.object({
-  server: z.string(),
-  libraries: z.array(z.string()),
-  packages: z.array(z.string()),
-});
 
 export interface PrivateCopyOptions {
   system: FindSystem;
@@ -75,14 +67,17 @@ function copyFolder({ system, cache }: PrivateCopyOptions): string {
 }
 
 async function openCopy(system: FindSystem, folder: string, how: FoundHow): Promise<RedisInstallation | string> {
-  let manifest: z.infer<typeof manifestSchema>;
+  let server: string;
+  let libraries: string;
   try {
-    manifest = manifestSchema.parse(JSON.parse(readFileSync(join(folder, MANIFEST), "utf8")));
+    // The file is our own, and `join` refuses what is no path. A schema library would slow the start of testRedis.
+    const manifest: FetchedPrograms = JSON.parse(readFileSync(join(folder, MANIFEST), "utf8"));
+    server = join(folder, manifest.server);
+    libraries = manifest.libraries.map((path) => join(folder, path)).join(":");
   } catch (error) {
     return `${folder} holds no private copy: ${messageOf(error)}`;
   }
-  const libraries = manifest.libraries.map((path) => join(folder, path)).join(":");
-  return inspectServer(system, join(folder, manifest.server), how, { LD_LIBRARY_PATH: libraries });
+  return inspectServer(system, server, how, { LD_LIBRARY_PATH: libraries });
 }
 
 async function moveIntoPlace(system: FindSystem, fresh: string, folder: string): Promise<void> {

@@ -1,6 +1,7 @@
 import { Channel, childProcessPort, type Functions } from "../core/channel.ts";
 import { HarnessError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
+import { envWithoutTls } from "../core/platform.ts";
 import { processorTimeMs } from "../core/process-state.ts";
 import { type Supervisor, spawnOwned } from "../core/supervisor/parent.ts";
 
@@ -49,6 +50,7 @@ export function startWatchedProcess<Offered extends Functions<Offered>, Listener
   { supervisor, signal, isAlone }: ProcessOwner,
 ): WatchedProcess<Offered> {
   const child = spawnOwned(supervisor, process.execPath, [...(isAlone ? [] : FOR_SHORT_RUNS), builtFile(entry)], {
+    env: envWithoutTls(),
     stdio: ["ignore", "ignore", stderr, "ipc"],
     serialization: "advanced",
   });

@@ -2,6 +2,7 @@ import { spawn } from "node:child_process";
 import { tmpdir } from "node:os";
 import { Channel, childProcessPort } from "../core/channel.ts";
 import { builtFile } from "../core/folders.ts";
+import { envWithoutTls } from "../core/platform.ts";
 import type { Host, HostEvents } from "./host.ts";
 import { type Owned, removeOwned } from "./owner.ts";
 
@@ -26,7 +27,7 @@ function startHostProcess(): HostProcess {
     windowsHide: true,
     serialization: "advanced",
     cwd: tmpdir(),
-    env: { ...process.env, NODE_OPTIONS: "" },
+    env: { ...envWithoutTls(), NODE_OPTIONS: "" },
     stdio: ["ignore", "ignore", "inherit", "ipc"],
   });
   let owned: Owned = { pids: [], folders: [] };

@@ -7,16 +7,7 @@ import { createInterface } from "node:readline";
 import { UnavailableError } from "../errors.ts";
 import { builtFile } from "../folders.ts";
 import { withinTime } from "../waiting.ts";
-import {
-  type CleanupReport,
-  cleanUp,
-  emptyRegister,
-  noticeSchema,
-  type Order,
-  realSystem,
-  toLine,
-  updateRegister,
-} from "./cleanup.ts";
+import type { CleanupReport, Order } from "./cleanup.ts";
 import { foreignProcesses, identify, marked, RUN_ID_VARIABLE, signalProcess } from "./process-identity.ts";
 
 /**
@@ -52,6 +43,8 @@ const CLOSE_TIMEOUT_MS = 60_000;
 
 /** @param options.runId names the run among all others of this machine */
 export async function startSupervisor(options: { runId: string; entry?: string }): Promise<Supervisor> {
+  // testRedis starts no supervisor, and need not wait for the schemas of its messages.
+  const { cleanUp, emptyRegister, noticeSchema, realSystem, toLine, updateRegister } = await import("./cleanup.ts");
   const { runId, entry = builtFile("harness/core/supervisor/entry.js") } = options;
   const child = spawn(process.execPath, [entry, runId], {
     detached: true,

@@ -2,6 +2,7 @@ import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process"
 import { EventEmitter, once } from "node:events";
 import { Channel, childProcessPort } from "../../core/channel.ts";
 import { builtFile } from "../../core/folders.ts";
+import { envWithoutTls } from "../../core/platform.ts";
 import { type Supervisor, spawnOwned } from "../../core/supervisor/parent.ts";
 import type { CommandWatch, FaultNetwork } from "../fault.ts";
 import type { Exchange } from "./connection/connection.ts";
@@ -18,7 +19,11 @@ interface FaultProxyOptions {
 /** Starts the proxy in a process of its own. */
 export async function startFaultProxy({ supervisor, seed }: FaultProxyOptions): Promise<FaultProxy> {
   const args = [builtFile("harness/faults/proxy/entry.js"), String(seed)];
-  const options: SpawnOptions = { serialization: "advanced", stdio: ["ignore", "ignore", "inherit", "ipc"] };
+  const options: SpawnOptions = {
+    env: envWithoutTls(),
+    serialization: "advanced",
+    stdio: ["ignore", "ignore", "inherit", "ipc"],
+  };
   const proxy = new FaultProxy(
     supervisor ? spawnOwned(supervisor, process.execPath, args, options) : spawn(process.execPath, args, options),
   );
