@@ -30,7 +30,10 @@ class LongestFirst extends BaseSequencer {
   }
 }
 
-const onServers = { testTimeout: 120_000, hookTimeout: 120_000, maxWorkers };
+/** Each of the many Node processes of the tests would read these certificates at its start. Only `npm install` needs them. */
+const env = { NODE_EXTRA_CA_CERTS: "", CA_CERTS_FOR_NPM: process.env.NODE_EXTRA_CA_CERTS ?? "" };
+
+const onServers = { testTimeout: 120_000, hookTimeout: 120_000, maxWorkers, env };
 
 // On a busy machine, `harness lock` waits for up to two minutes for its search.
 const onTheCommand = {

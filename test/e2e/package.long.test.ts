@@ -23,6 +23,7 @@ beforeAll(async () => {
     ["install", "--save-dev", "--no-audit", "--no-fund", "--prefer-offline", tarball],
     {
       cwd: join(folder, "user"),
+      env: { NODE_EXTRA_CA_CERTS: process.env.CA_CERTS_FOR_NPM },
     },
   );
   warnings = installed.stderr;
