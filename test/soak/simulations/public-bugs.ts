@@ -6,7 +6,7 @@ import { happensForReal, harness, RESULTS } from "./explore.ts";
 
 const SOURCES = "test/soak/simulations/public-bugs";
 
-/** The table "Public bugs" of docs/simulations.md. */
+/** The bugs that docs/defects.md lists for simulations. */
 const BUGS = [
   { name: "rate-limit-redis", affected: "3.0.2", fixed: "3.1.0", beside: ["ioredis@4"] },
   { name: "ioredis", affected: "4.28.3", fixed: "5.0.0", beside: [] },
