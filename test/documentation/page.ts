@@ -96,6 +96,7 @@ export function missingFrom(output: string, sample: string): string[] {
 const shapeOf = (text: string): string =>
   stripVTControlCharacters(text)
     .replace(/\d{8}T\d{6}Z-\w+/g, "0")
+    .replace(/\d+ min (?=\d+ s\b)/g, "")
     .replace(/\d[\d,.]*( (µs|ms|s|min)\b)?/g, "0")
     .replace(/[\s─]+/g, " ")
     .trim();

@@ -1,0 +1,12 @@
+// jiti .ci/readme-sample.ts FILE: fails if the README's sample output has a line that FILE, the output of the main job, lacks.
+import { readFileSync } from "node:fs";
+import { missingFrom } from "../test/documentation/page.ts";
+
+const sample = /^```text\n(.+?)^```$/ms.exec(readFileSync("README.md", "utf8"))![1]!;
+// CI stores the run in another folder.
+const output = readFileSync(process.argv[2]!, "utf8").replace(/\S*\/(?=lock-\d{8}T)/g, "harness-results/");
+const missing = missingFrom(output, sample);
+if (missing.length > 0) {
+  console.error(`The main job no longer prints these lines of README.md:\n${missing.join("\n")}`);
+  process.exit(1);
+}
