@@ -1,5 +1,6 @@
 import type { CommandIo } from "../api/io.ts";
 import { table } from "../api/terminal.ts";
+import { shellQuote } from "../core/config/option.ts";
 import { formatDurationMs } from "../core/config/units.ts";
 
 /** Prints the plan of `--dry-run`, which is JSON. A person at a terminal gets its fields as a table instead. */
@@ -23,7 +24,10 @@ const MAX_ITEMS = 20;
 function fieldsOf(fields: object, between = "; "): [name: string, text: string][] {
   return Object.entries(fields).flatMap(([key, value]): [string, string][] => {
     const isTime = key.endsWith("Ms") && typeof value === "number";
-    const text = isTime ? formatDurationMs(value) : textOf(value, between);
+    const isCommand = (key === "command" || key === "args") && Array.isArray(value);
+    const text = isTime
+      ? formatDurationMs(value)
+      : textOf(isCommand ? value.map(shellQuote).join(" ") : value, between);
     const name = (isTime ? key.slice(0, -2) : key).replace(/(?<=[a-z])[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
     return text === "" ? [] : [[name, text]];
   });
@@ -34,6 +38,11 @@ function textOf(value: unknown, between: string): string {
   if (typeof value === "boolean") return value ? "yes" : "no";
   // JSON escapes the control characters.
   if (typeof value !== "object") return /\p{Cc}/u.test(String(value)) ? JSON.stringify(value) : String(value);
+  if ("argument" in value) {
+    // A module, as the user named it.
+    const { name: _, path: __, argument, ...rest } = value as Record<string, unknown>;
+    return [textOf(argument, between), textOf(rest, between)].filter(Boolean).join(", ");
+  }
   if (!Array.isArray(value))
     return fieldsOf(value)
       .map((field) => field.join(" "))

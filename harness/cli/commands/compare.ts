@@ -57,6 +57,10 @@ export const command = defineCommand({
     }
     const { compareStored } = await import("../../api/compare/run.ts");
     const request = await makeCompareRequest(options, positionals, context);
+    if (values.dryRun) {
+      printPlan(serializePlan({ base: request.sides[0], head: request.sides[1] ?? "latest" }), values.json, io);
+      return 0;
+    }
     return await reportRun(await compareStored(request, io), request, io);
   },
 });

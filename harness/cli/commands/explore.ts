@@ -20,7 +20,7 @@ export const command = defineCommand({
     if (simulation !== undefined) {
       const request = await makeSimulationRequest(simulation, options, { cwd: io.cwd, argv: io.argv, file });
       if (!options.values.dryRun) return await reportRun(await recordSimulationRun(request, io), request, io);
-      io.stdout(`${JSON.stringify({ ...request.simulation, ...request.search }, null, 2)}\n`);
+      printPlan(`${JSON.stringify({ ...request.simulation, ...request.search }, null, 2)}\n`, request.json, io);
       return 0;
     }
     const request = await makeExploreRequest(options, { cwd: io.cwd, argv: io.argv, file });

@@ -1,7 +1,14 @@
 import { expect, test } from "vitest";
 import { printPlan } from "../../../../harness/cli/dry-run.ts";
 
-const plan = { schema: "harness.plan/1", seed: 7, roundMs: 5_000, check: null, crdts: [{ name: "a" }, { name: "b" }] };
+const plan = {
+  schema: "harness.plan/1",
+  seed: 7,
+  roundMs: 5_000,
+  check: null,
+  command: ["node", "my worker.js"],
+  crdts: [{ name: "a" }, { name: "b", path: "/b.js", argument: "./b.js" }],
+};
 const json = JSON.stringify(plan);
 
 function printed(wantsJson, isTerminal) {
@@ -12,7 +19,7 @@ function printed(wantsJson, isTerminal) {
 
 test("a terminal gets the plan as a table", () => {
   expect(printed(false, true).split("\n").slice(2)).toEqual([
-    ...["  seed   7", "  round  5s", "  crdts  name a", "         name b"],
+    ...["  seed     7", "  round    5s", "  command  node 'my worker.js'", "  crdts    name a", "           ./b.js"],
     "",
   ]);
 });
