@@ -62,7 +62,7 @@ export interface ShownCause extends Cause {
   example?: { picture: () => Markup; lines: (paint: Paint, width: number) => readonly string[] };
   /** The command that reproduces the failure. */
   replay?: string;
-  /** The file of a test that plays the same steps. */
+  /** The file of a test that runs the same steps. */
   test?: string | undefined;
 }
 

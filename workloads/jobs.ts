@@ -40,7 +40,7 @@ const jobs = {
   },
 
   /**
-   * The witness refuses the number once a later holder has written. The job has failed then, and is tried again. The
+   * The effect log refuses the number once a later holder has written. The job has failed then, and is tried again. The
    * control has no lock, and writes without a fencing token.
    */
   invoice: {

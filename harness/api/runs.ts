@@ -64,7 +64,7 @@ export async function runLock(given: LockRunOptions = {}): Promise<LockResult> {
 export interface ConvergeRunOptions extends RunOptions, CodeSection<typeof convergeOptions> {}
 
 /**
- * Runs `harness converge`: plays random schedules, or all short schedules, and checks the replicas after each step.
+ * Runs `harness converge`: runs random schedules, or all short schedules, and checks the replicas after each step.
  * Resolves with the result. Its `status` says whether they converged. Rejects with a `UsageError` if an option is wrong, and with an
  * `UnavailableError` if something is missing.
  */

@@ -86,7 +86,7 @@ export interface FindingClass extends FindingText {
   /** The findings of the same lock that can cause this one, such as `exclusion: expired hold`. `exclusion`: all classes of this check. */
   followsFrom?: readonly string[];
   /**
-   * True: the finding occurs when the holder, Redis, or the network stands still for longer than the lease. No lock can
+   * True: the finding occurs when the holder, Redis, or the network pauses for longer than the lease. No lock can
    * prevent that.
    */
   outlivedLease?: true;

@@ -2,7 +2,7 @@ import type { Clock } from "./clock.ts";
 import type { Field, Operation } from "./crdt-fields.ts";
 
 /**
- * A replicated data type under test. The runner plays thousands of schedules on it. It gives the replicas their ids, times and random
+ * A replicated data type under test. The runner runs thousands of schedules on it. It gives the replicas their ids, times and random
  * numbers, so that a run can be repeated.
  *
  * There are two styles:

@@ -47,7 +47,7 @@ export type FaultGroup = "network" | "redis" | "worker";
  * fault without any effects only slows things down.
  */
 export interface FaultEffects {
-  /** What happens to the target workers. `stopped`: the whole process stands still. `blocked`: its event loop is busy. */
+  /** What happens to the target workers. `stopped`: the whole process is paused. `blocked`: its event loop is busy. */
   worker?: "stopped" | "blocked" | "killed" | "told to end";
   /** `out of service`: the server runs, and lets commands wait or refuses them. `gone`: it has ended, or another one replaces it. */
   server?: "out of service" | "gone";

@@ -43,7 +43,7 @@ export type Operation =
   | "round"
   /** A measurement in a worker: memory, delay of the event loop, handles, or an unhandled error. detail is a SampleDetail. */
   | "sample"
-  /** An entry of the witness's log, in the order of the log, with the time at which the log was read. detail is a WitnessDetail. */
+  /** An entry of the effect log, in the order of the log, with the time at which the log was read. detail is a WitnessDetail. */
   | "witness"
   /** What a Redis server did, with the time at which the run learned of it. detail is a TraceDetail. A benchmark has no trace. */
   | "trace";
@@ -76,7 +76,7 @@ export interface FaultDetail {
 /** The detail of a `witness` event. The event itself has job, key, execution, fencingToken and outcome (`accepted`, `fenced`, `would-refuse`). */
 export interface WitnessDetail {
   effect?: string;
-  /** When the witness recorded it, in ns since the start of the run. Absent: not known. */
+  /** When the effect log recorded it, in ns since the start of the run. Absent: not known. */
   atNs?: number;
   /** For effects on a shared document. */
   document?: string;

@@ -33,8 +33,8 @@ export interface JobModule {
 }
 
 /**
- * The witness is a Redis server without faults, which records what the jobs did. An effect names its execution. If a client sends the same
- * effect again, the witness counts it only once.
+ * The effect log is a Redis server without faults, which records what the jobs did. An effect names its execution. If a client sends the same
+ * effect again, the effect log counts it only once.
  */
 export interface Witness {
   /** Records an effect of this execution: an e-mail sent, a webhook called. */
@@ -44,7 +44,7 @@ export interface Witness {
   /** Writes a shared document without checking its version. */
   write(document: string, value: number): Promise<EffectOutcome>;
   /**
-   * Writes with a fencing token. The witness refuses the write if it has seen a higher token for this document. With `--fencing off`, it
+   * Writes with a fencing token. The effect log refuses the write if it has seen a higher token for this document. With `--fencing off`, it
    * accepts every write, and marks in its log those that it would have refused.
    */
   writeFenced(document: string, value: number, fencingToken: number): Promise<EffectOutcome>;
@@ -53,6 +53,6 @@ export interface Witness {
 export interface EffectOutcome {
   /** False: the log already had this effect. `accepted` is then the answer of the first time. */
   first: boolean;
-  /** False: the witness refused the write because of its fencing token. */
+  /** False: the effect log refused the write because of its fencing token. */
   accepted: boolean;
 }

@@ -35,7 +35,7 @@ const plannedArm = z.object({
   changedDefaults: z.array(changedDefaultSchema).readonly().optional(),
   /** The lease of a lock inside the queue, which the queue decides. Absent: the TTL of the plan. */
   ttlMs: z.number().positive().optional(),
-  /** True: after the grant, the worker asks the queue whether its delivery is still the latest. Reports call this the delivery check. */
+  /** True: after the grant, the worker asks the queue whether its delivery is still the latest. Reports call this the re-check. */
   look: z.boolean(),
 });
 
@@ -127,7 +127,7 @@ const planWithoutTrials = z.object({
   trace: z.boolean().optional(),
   /** `proxy`: the trace is what the fault proxy saw, and the servers get no command for it. Absent: MONITOR. */
   traceBy: z.literal("proxy").optional(),
-  /** True: Holdfast chose this situation, as in a search. What no lock can prevent in it is a limit, and no violation. */
+  /** True: Holdfast chose this schedule, as in a search. What no lock can prevent in it is a limit, and no violation. */
   excusesLimits: z.boolean().optional(),
   /** The modules with the user's own checks. */
   checks: z.array(z.string()).readonly().optional(),

@@ -59,7 +59,7 @@ export interface ScenarioPlan {
 
 /** Something that must happen in the run. If it does not happen, the scenario cannot judge the lock. */
 export interface ReachCondition {
-  /** What must happen: `a worker stood still within its hold`. */
+  /** What must happen: `a worker paused within its hold`. */
   name: string;
   /** Why it may not happen on a quiet machine, as a sentence. */
   usualReason?: string;
@@ -75,7 +75,7 @@ export interface Premise {
   why: string;
 }
 
-/** A situation of some seconds that tests a lock. */
+/** A run of some seconds that tests a lock. */
 export interface Scenario {
   name: string;
   /** One sentence, without a full stop at the end. */

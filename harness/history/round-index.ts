@@ -3,7 +3,7 @@ import type { HistoryEvent } from "../contracts/history.ts";
 import type { LockCapabilities } from "../contracts/lock-adapter.ts";
 import { oncePerObject } from "../core/collections.ts";
 
-/** One call of the lock, the queue or the witness: its start and its answer. Either may be missing, for example after a kill. */
+/** One call of the lock, the queue or the effect log: its start and its answer. Either may be missing, for example after a kill. */
 export interface RecordedCall {
   invoke?: HistoryEvent;
   /** The answer. Absent if the call never returned. */
@@ -60,7 +60,7 @@ export interface RoundIndex {
   /** By `<worker>.<incarnation>`. */
   incarnations: ReadonlyMap<string, Incarnation>;
   faults: readonly HistoryEvent[];
-  /** The witness's log, in its order. */
+  /** The effect log, in its order. */
   witness: readonly HistoryEvent[];
   samples: readonly HistoryEvent[];
   trace: readonly HistoryEvent[];

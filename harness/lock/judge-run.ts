@@ -222,7 +222,7 @@ function roundsOfPlan(armRounds: readonly ArmRound[], { rounds }: LockPlan): Arm
   return armRounds.filter((each) => rounds.some(({ round }) => round === each.round));
 }
 
-/** How many duplicates the look prevented (`none-literal` minus `none`), and how many each lock prevented (`none` minus the lock). */
+/** How many duplicates the re-check prevented (`none-literal` minus `none`), and how many each lock prevented (`none` minus the lock). */
 function preventedDuplicates(arms: readonly ArmResult[], plan: LockPlan): LockResult["removed"] {
   const duplicated = (accept: (arm: PlannedArm) => boolean) => {
     const planned = plan.arms.find(accept);

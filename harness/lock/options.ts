@@ -59,7 +59,7 @@ export const lockPresets = [
       jobTime: ["lognormal(p50=1s, p99=6s, max=5s)"],
       rate: ["600/min"],
       faults: ["incident"],
-      // The queue is on the same Redis, so it stands still too.
+      // The queue is on the same Redis, so it pauses too.
       queueOn: ["lock"],
     },
   },
@@ -397,7 +397,7 @@ const rules: readonly Rule[] = [
   },
   ({ lock }) => {
     const twice = lock.find((name, index) => lock.indexOf(name) !== index);
-    return twice === undefined ? undefined : `--lock ${twice} is given twice: every arm needs a name of its own.`;
+    return twice === undefined ? undefined : `--lock ${twice} is given twice: each lock needs a name of its own.`;
   },
   ({ lock }) => (lock.length === 0 ? "There is no lock to test: give --lock NAME or a file." : undefined),
 ];

@@ -37,7 +37,7 @@ const suspicionSchema = defectSchema.pick({ tag: true, steps: true, replay: true
 /** How much of one fault the lock tolerates if nothing else goes wrong. */
 const marginSchema = z.object({
   fault: z.string(),
-  /** `A worker may stand still for up to 0.9 s.` */
+  /** `A worker may pause for up to 0.9 s.` */
   told: z.string(),
   /** Nothing breaks if the fault lasts this long, or a clock steps this far, in ms. */
   standsMs: z.number(),

@@ -64,7 +64,7 @@ const contentionSchema = z.object({
   splitVotes: z.int(),
   /** Redis commands that carried the token of a hold, on the node that got most of them; null: no command trace. */
   commandsPerHold: z.object({ holds: z.int(), total: z.int(), most: z.int() }).nullable(),
-  /** Grants whose lease had already ended when acquire returned, because the worker stood still. No lock can notice this. */
+  /** Grants whose lease had already ended when acquire returned, because the worker was paused. No lock can notice this. */
   unseenDeadGrants: z.int(),
   /** The longest time for which a server had a key that no worker held. null: there is no command trace. */
   longestOrphanMs: z.number().nullable(),
@@ -264,7 +264,7 @@ export const lockResultSchema = z.object({
   power: powerSchema.nullable(),
   bounds: z.array(boundsSchema),
   advice: adviceSchema,
-  /** How many duplicated jobs the look prevented (`none-literal` minus `none`), and how many each lock prevented (`none` minus the lock). */
+  /** How many duplicated jobs the re-check prevented (`none-literal` minus `none`), and how many each lock prevented (`none` minus the lock). */
   removed: z.object({ byLook: z.int().nullable(), byLock: z.array(z.object({ arm: z.string(), jobs: z.int() })) }),
   /** Absent: the run had no trials, for example because the user chose the faults. */
   trials: z.array(trialSchema).optional(),

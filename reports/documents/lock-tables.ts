@@ -156,8 +156,8 @@ function measures(result: LockResult): Measure[] {
       shown: ({ jobs, role }) => role === "lock" && jobs.skipped > 0,
     },
     {
-      label: "Stopped by the check",
-      hint: "the delivery check saw that the job belonged to another worker by then",
+      label: "Stopped by the re-check",
+      hint: "the re-check saw that the job belonged to another worker by then",
       cell: (arm) => plain(formatNumber(arm.refusedDeliveries)),
       shown: (arm) => arm.refusedDeliveries > 0,
     },
@@ -290,7 +290,7 @@ const maxRounds = 400;
 
 export const roundsTable = ({ arms }: LockResult): Table => ({
   head: [
-    "Arm and round",
+    "Lock and round",
     "Jobs",
     "Twice or more",
     "at once",

@@ -156,7 +156,7 @@ function timedArms({ arms }: LockResult): TimedArm<ArmResult>[] {
   return arms.slice(0, maxArms).map((arm) => {
     const series: SeriesName =
       arm.role === "lock" ? (`s${(locks++ % 6) + 1}` as SeriesName) : isLiteral(arm) ? "s-literal" : "s-control";
-    const control = isLiteral(arm) ? "No lock, no check" : "No lock";
+    const control = isLiteral(arm) ? "No lock, no re-check" : "No lock";
     return { arm, series, label: arm.role === "lock" ? armTitle(arm).name : control };
   });
 }
@@ -181,7 +181,7 @@ export function faultDetails(faults: readonly FaultRecord[]): Block[] {
       formatDuration(healedAtMs),
       visible(error, 300),
     ]);
-  const head = ["Fault", "Arm", "Target", "Parameters", "Planned", "Injected", "Healed", "Error"];
+  const head = ["Fault", "Round", "Target", "Parameters", "Planned", "Injected", "Healed", "Error"];
   return [
     {
       details: `Every fault, as it happened (${formatNumber(faults.length)})`,

@@ -98,7 +98,7 @@ function shared(evidence: readonly Evidence[], name: "round" | "key" | "job"): s
 }
 
 function actorOf(event: Evidence): string {
-  if (event.op === "witness") return "witness";
+  if (event.op === "witness") return "effect log";
   if (event.op === "fault") return "fault";
   if (event.op === "trace") return `node ${event.detail?.node ?? "?"}`;
   if (event.worker === 0) return "harness";

@@ -118,7 +118,7 @@ export function exploredSentences({ explored = [], trials = [] }: LockResult): s
     const open = mistakes.filter((title) => trialOf(title)?.verdict !== "broke");
     if (open.length === 0) return [];
     const [made, was] = open.length === 1 ? ["a mistake", "was"] : [`${open.length} mistakes`, "were"];
-    // Some mistakes are not played on real processes, or could not be.
+    // Some mistakes are not run on real processes, or could not be.
     const isUnseen = open.every((title) => trialOf(title)?.verdict === "held");
     const unseen = isUnseen ? ` that ${was} not seen on real processes` : "";
     return [`But in virtual time, ${visible(arm, 60)} made ${made}${unseen}: ${visible(open.join(". "), 600)}.`];
@@ -209,14 +209,14 @@ function twice({ ranTwice, fenced }: TrialResult): string {
   return `, and so ${plural(ranTwice, "job")} ran twice${fenced ? "" : ". Only fencing tokens prevent this"}`;
 }
 
-/** What the delivery check removed and what the lock removed, in jobs. */
+/** What the re-check removed and what the lock removed, in jobs. */
 export function removedSentences(result: LockResult): string[] {
   const control = mainControl(result);
   const literal = result.arms.find(isLiteral);
   const sentences: string[] = [];
   if (result.removed.byLook !== null && literal !== undefined && control !== undefined && control !== literal) {
     sentences.push(
-      `The delivery check ${changed(result.removed.byLook)} (${formatNumber(literal.jobs.duplicated)} → ${formatNumber(control.jobs.duplicated)}).`,
+      `The re-check ${changed(result.removed.byLook)} (${formatNumber(literal.jobs.duplicated)} → ${formatNumber(control.jobs.duplicated)}).`,
     );
   }
   for (const { arm, jobs } of result.removed.byLock) {
@@ -350,7 +350,9 @@ function harmSentences({ arms }: LockResult): string[] {
     harmed === 0
       ? "every row is as one execution leaves it, unharmed: such a job needs no lock"
       : `${plural(harmed, "row")} did not end as one execution leaves them`;
-  return [`The job is idempotent: ${plural(duplicated, "job")} ran twice or more in all arms together, and ${state}.`];
+  return [
+    `The job is idempotent: ${plural(duplicated, "job")} ran twice or more with and without the lock together, and ${state}.`,
+  ];
 }
 
 function changedDefaultSentences(result: LockResult): string[] {
@@ -410,7 +412,7 @@ interface ArmTitle {
 }
 
 export function armTitle(arm: NamedArm): ArmTitle {
-  const role = arm.role === "lock" ? "with lock" : isLiteral(arm) ? "no lock, no delivery check" : "no lock";
+  const role = arm.role === "lock" ? "with lock" : isLiteral(arm) ? "no lock, no re-check" : "no lock";
   return { role, name: visible(arm.name, 40) };
 }
 

@@ -14,7 +14,7 @@ export const command = defineCommand({
   positionals: [
     {
       name: "SCENE",
-      summary: `Scenes to play: ${labScenes.map(({ id }) => id).join(", ")}. Default: all`,
+      summary: `Scenes to run: ${labScenes.map(({ id }) => id).join(", ")}. Default: all`,
       many: true,
     },
   ],

@@ -64,7 +64,7 @@ export interface Bullmq {
   ) => BullmqWorker;
   /** Thrown by a processor that has put its job back. */
   WaitingError: new () => Error;
-  /** Thrown for a job that no retry will mend. */
+  /** Thrown for a job that no retry will fix. */
   UnrecoverableError: new (
     message: string,
   ) => Error;

@@ -8,7 +8,7 @@ export interface ExecutionEffect {
   job: string;
   /** The steps that the worker recorded. Absent if the worker's journal was lost. */
   steps: Execution | undefined;
-  /** The entry in the witness's log. If there is none, the answer that the worker got. */
+  /** The entry in the effect log. If there is none, the answer that the worker got. */
   proof: HistoryEvent;
   /** When the worker sent the effect. */
   atNs: number;
@@ -18,8 +18,8 @@ export interface ExecutionEffect {
 }
 
 /**
- * The effects of each job, in the order in which they were sent. The witness has a log of them. If a round was interrupted, the
- * log may be incomplete; then the answers that the workers got from the witness count as well.
+ * The effects of each job, in the order in which they were sent. The effect log has them. If a round was interrupted, the
+ * log may be incomplete; then the answers that the workers got from the effect log count as well.
  */
 export const effectsByJob = oncePerObject(
   (index: RoundIndex): ReadonlyMap<string, readonly ExecutionEffect[]> => readEffects(index),

@@ -250,12 +250,12 @@ export function describePlan(plan: LockPlan, descriptions: readonly FaultDescrip
       `${plan.topology}, queue ${plan.queue.name} on ${plan.queueOn === "own" ? "a server of its own" : "the lock's server"}`,
     ],
     ["workers", `${plan.workers}, each handling up to ${plan.concurrency} jobs at once`],
-    ["arms", arms.map(({ name, role }) => `${name} (${role})`).join(", ")],
+    ["compared", arms.map(({ name, role }) => `${name} (${role === "control" ? "baseline" : role})`).join(", ")],
     [
       "load",
       load.kind === "max"
         ? `as fast as possible, ${load.inFlight} in flight for each worker`
-        : `${formatRate({ perMinute: load.perMinute })}, ${load.arrivals}, ${load.keys === "per-job" ? "a key for each job" : `${load.keys} keys`}: ${arrivals} jobs for each arm`,
+        : `${formatRate({ perMinute: load.perMinute })}, ${load.arrivals}, ${load.keys === "per-job" ? "a key for each job" : `${load.keys} keys`}: ${arrivals} jobs for each lock and baseline`,
     ],
     ["job", `${plan.job.name}, ${formatJobTime(plan.job.time)}`],
     [
@@ -266,7 +266,7 @@ export function describePlan(plan: LockPlan, descriptions: readonly FaultDescrip
       "queue",
       `visibility ${formatDurationMs(plan.visibilityMs)}, claims every ${formatDurationMs(plan.claimIntervalMs)}, acknowledged ${plan.ack === "after" ? "after" : "before"} the release, refused jobs: ${plan.onSkip}`,
     ],
-    ["rounds", `${rounds.length} of ${formatDurationMs(plan.roundMs)}, every arm once in each`],
+    ["rounds", `${rounds.length} of ${formatDurationMs(plan.roundMs)}, each with every lock and baseline`],
   ];
   const lines = facts.map(([name, text]) => `${name.padEnd(9)} ${text}`);
   for (const round of rounds) {

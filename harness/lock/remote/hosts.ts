@@ -50,7 +50,7 @@ export interface RemoteHosts {
 
 /** How long a new connection may take to prove that it knows the token, ms. */
 const OPENING_LIMIT_MS = 5_000;
-/** Round trips to the witness that are needed before the first worker starts. */
+/** Round trips to the effect log that are needed before the first worker starts. */
 const FIRST_TRIPS = 3;
 const ALIGN_LIMIT_MS = 15_000;
 
@@ -257,7 +257,7 @@ class Hosts implements RemoteHosts {
         if (alignment) return alignment;
       }
       if (performance.now() > deadline) {
-        throw new Error(`the clock of ${host.name} is not known: the witness cannot be reached from there`);
+        throw new Error(`the clock of ${host.name} is not known: the effect log cannot be reached from there`);
       }
       await new Promise((resolve) => setTimeout(resolve, 20));
     }

@@ -50,7 +50,7 @@ const assignmentSchema = z.looseObject({
 export const toHostSchema = z.discriminatedUnion("type", [
   z.object({ type: z.literal("refused"), reason: z.string() }),
   z.object({ type: z.literal("welcome") }),
-  /** The servers run: the host starts to ask the witness for its time. Times count from `baseSeconds` since the epoch. */
+  /** The servers run: the host starts to ask the effect log for its time. Times count from `baseSeconds` since the epoch. */
   z.object({ type: z.literal("begin"), baseSeconds: z.int() }),
   /**
    * The host starts a worker process, and calls `load` in it. Times in the journal count from `zeroNs` on the host's

@@ -11,9 +11,9 @@ export interface WitnessClock {
 }
 
 /**
- * Asks the witness for its time every 200 ms, several times in a row, and reports the quickest round trip.
+ * Asks the effect log for its time every 200 ms, several times in a row, and reports the quickest round trip.
  * @param now this side's monotonic clock, ns, from any zero
- * @param baseSeconds seconds since the epoch that the witness's answers are counted from
+ * @param baseSeconds seconds since the epoch that the effect log's answers are counted from
  */
 export function watchWitnessClock(
   node: LockNode,

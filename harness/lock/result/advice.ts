@@ -62,7 +62,7 @@ function expiredHoldNotes(findings: readonly Finding[]): Note[] {
       text:
         `In ${arm}, ${count === 1 ? "a worker" : `${count} times a worker`} went on after its lease had ended, while another worker held the key. ` +
         "Renew the lock while the job runs, after each third of the TTL, and stop the job when the lock is lost. " +
-        "Or let the resource refuse late writes by a fencing token. If the whole process stands still, only fencing helps.",
+        "Or let the resource refuse late writes by a fencing token. If the whole process pauses, only fencing helps.",
     }));
 }
 
@@ -118,7 +118,7 @@ function worthNotes({ product, worthIt, threshold, meanJobMs }: Advice["lockWort
       topic: "lock-worth-it",
       text:
         `Two jobs hardly ever run at the same time: ${meanJobMs.toFixed(1)} ms of critical code x the jobs per second is ${product.toPrecision(2)}, below ${threshold}. ` +
-        "So different jobs need no lock. But if your queue can deliver one job twice, you still need a lock, or a job that is safe to repeat.",
+        "So different jobs need no lock. But if your queue can deliver one job twice, you still need a lock, or a job that is idempotent.",
     },
   ];
 }

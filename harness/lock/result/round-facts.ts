@@ -29,7 +29,7 @@ export interface RoundFacts {
   /** How long jobs arrived. */
   loadNs: number;
   jobs: JobCounts;
-  /** How many deliveries the look found to be stale. Refusals of the lock are `jobs.skipped`. */
+  /** How many deliveries the re-check found to be stale. Refusals of the lock are `jobs.skipped`. */
   refusedDeliveries: number;
   crashes: number;
   /**
@@ -169,7 +169,7 @@ function acquiresOf(executions: readonly Execution[]): TimedAcquire[] {
   return acquires;
 }
 
-/** The acquires during which neither the servers nor the worker stood still or were cut off. */
+/** The acquires during which neither the servers nor the worker were paused or cut off. */
 function outsideStalls(index: RoundIndex, acquires: readonly TimedAcquire[]): number[] {
   const during = interruptionsDuring(index);
   return acquires

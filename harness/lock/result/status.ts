@@ -100,7 +100,7 @@ function passedReason({ plan, arms, bounds }: Concluding): string {
     return `There were no faults. So this run measures only cost, and says nothing about safety.${tookLonger ? why : ""}`;
   }
   const windows = Math.min(...bounds.map(({ faultWindows }) => faultWindows.n));
-  return `Nothing was found in ${windowsText(windows)}. \`harness explore\` tests hundreds of situations in ten seconds.`;
+  return `Nothing was found in ${windowsText(windows)}. \`harness explore\` tests hundreds of schedules in ten seconds.`;
 }
 
 export function costOnly({ rounds, load }: LockPlan): boolean {
@@ -150,7 +150,7 @@ export function boundsOf(arm: string, rounds: readonly RoundIndex[]): Bounds {
 }
 
 /**
- * The fault windows that count for a verdict: those in which something stood still, was cut off, or lost its keys. If a round has no such
+ * The fault windows that count for a verdict: those in which something was paused, was cut off, or lost its keys. If a round has no such
  * fault, a slow network counts.
  */
 function judgedFaults(index: RoundIndex): FaultWindow[][] {

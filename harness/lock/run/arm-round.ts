@@ -54,7 +54,7 @@ const FINISH_GRACE_MS = 10_000;
 /** How long the queue may take to drain, beyond the time after which it delivers a lost job again, ms. */
 const DRAIN_GRACE_MS = 5_000;
 
-/** How long workers may take to end, and the witness to answer, when the run is ended early, ms. */
+/** How long workers may take to end, and the effect log to answer, when the run is ended early, ms. */
 const ABORTED_FINISH_MS = 500;
 const ABORTED_READ_MS = 3_000;
 
@@ -68,7 +68,7 @@ export type ArmRoundPhase =
 
 /**
  * Connects the workers, runs the load and the faults, heals the faults, drains the queue, ends the workers, and records the
- * log of the witness. Everything that happened is in the journals afterwards, also when the signal ended the round early.
+ * effect log. Everything that happened is in the journals afterwards, also when the signal ended the round early.
  */
 export async function runArmRound(options: ArmRoundOptions): Promise<void> {
   const { workers, journal } = options;

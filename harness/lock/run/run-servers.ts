@@ -52,7 +52,7 @@ export interface RunServers {
    * @throws Error that names a server that does not answer
    */
   answers(): Promise<void>;
-  /** Removes everything that a round left on the servers, except on the witness. */
+  /** Removes everything that a round left on the servers, except on the effect log. */
   empty(): Promise<void>;
   /** Rejects when a server or the proxy ends by itself. */
   broken: Promise<never>;

@@ -2,7 +2,7 @@ import { Redis } from "ioredis";
 import type { EffectOutcome, Witness } from "../../contracts/job.ts";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 
-/** An entry of the witness's log: one effect that happened. */
+/** An entry of the effect log: one effect that happened. */
 export interface WitnessEntry {
   execution: string;
   effect: string;
@@ -19,7 +19,7 @@ export interface WitnessEntry {
   readVersion?: number | undefined;
 }
 
-/** The orchestrator's view of the witness. */
+/** The orchestrator's view of the effect log. */
 export interface WitnessReader {
   /** Forgets everything: before each round. */
   empty(): Promise<void>;
@@ -86,7 +86,7 @@ interface EffectOwner {
 }
 
 export interface WitnessClient {
-  /** The witness as one execution of a job sees it. */
+  /** The effect log as one execution of a job sees it. */
   forExecution(owner: EffectOwner): Witness;
   close(): void;
 }
@@ -126,7 +126,7 @@ interface EffectClient extends Redis {
   effect(...args: (string | number)[]): Promise<[first: number, accepted: number]>;
 }
 
-/** Connects to the witness directly, so that no fault affects the connection. */
+/** Connects to the effect log directly, so that no fault affects the connection. */
 export function connectWitness(node: LockNode, { enforceFencing }: { enforceFencing: boolean }): WitnessClient {
   const client = new Redis({
     host: node.host,
@@ -182,9 +182,9 @@ export function connectWitness(node: LockNode, { enforceFencing }: { enforceFenc
   };
 }
 
-/** The witness's keys. It holds nothing else, and is emptied before each round. */
+/** The effect log's keys. It holds nothing else, and is emptied before each round. */
 const witnessKeys = {
-  /** Stream: one entry per effect, in the order in which they reached the witness. */
+  /** Stream: one entry per effect, in the order in which they reached the effect log. */
   log: "witness:log",
   /** Set: the jobs with at least one effect. */
   jobs: "witness:jobs",

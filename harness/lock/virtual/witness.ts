@@ -9,7 +9,7 @@ interface Document {
   highestToken: number;
 }
 
-/** The witness of a simulation: it does what the script `EFFECT` of the real one does, without a server. */
+/** The effect log of a simulation: it does what the script `EFFECT` of the real one does, without a server. */
 export class SimulatedWitness {
   private readonly log: WitnessEntry[] = [];
   private readonly seen = new Map<string, WitnessEntry["outcome"]>();

@@ -21,7 +21,7 @@ export interface Workloads {
   job: Job;
 }
 
-/** A connected worker: its lock, its queue, its witness, its journal. */
+/** A connected worker: its lock, its queue, its effect log, its journal. */
 export interface ConnectedWorker {
   lock: Lock;
   journal: Journal;

@@ -241,7 +241,7 @@ async function perform(
   }
 }
 
-/** The witness, with each effect in the journal: before the call, so that a kill cannot hide the effect, and after it. */
+/** The effect log, with each effect in the journal: before the call, so that a kill cannot hide the effect, and after it. */
 function journalled(
   witness: Witness,
   hold: HeldLock,

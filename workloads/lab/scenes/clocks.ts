@@ -122,6 +122,6 @@ export const clockDrift: Scene<GuardedClock> = {
     { label: "refused", value: String(refusals) },
   ],
   moral:
-    "Refuse as a whole, change nothing, say it loudly, and take it later: the clock needs mending, not the data. A clock " +
+    "Refuse as a whole, change nothing, say it loudly, and take it later: the clock needs fixing, not the data. A clock " +
     "that is behind shows up just as well, as everyone else's messages being ahead.",
 };
