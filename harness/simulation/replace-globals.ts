@@ -6,6 +6,7 @@ import perfHooks from "node:perf_hooks";
 import timers from "node:timers";
 import timersPromises from "node:timers/promises";
 import { promisify } from "node:util";
+import { type Callee, type Caller, callerOf } from "./caller.ts";
 import { currentSimulation, setSimulation } from "./current-simulation.ts";
 import { closeEscapes, type EscapeOptions, refuseRealSockets } from "./escapes.ts";
 import { VirtualNetwork } from "./network.ts";
@@ -105,7 +106,7 @@ function withStorages(call: () => void): () => void {
 
 /** As in Node, a timer with a longer time, a negative one or none at all takes one millisecond. */
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
-/** Timers from this length on remember where they were started. A stack trace for each timer would cost too much. */
+/** Timers from this length on remember who started them. That would cost too much for each timer. */
 const LONG_TIMER_MS = 2_000;
 let lastTimerId = 0;
 
@@ -117,17 +118,18 @@ class VirtualTimer {
   private readonly delayNs: number;
   private readonly id = ++lastTimerId;
   private holdsOpen = true;
-  private readonly origin: Error | undefined;
+  private readonly origin: Caller | undefined;
   private isCleared = false;
   private readonly call: () => void;
   private readonly repeats: boolean;
 
-  constructor(call: () => void, delayMs: number | undefined, repeats: boolean) {
+  /** @param starter the function that the code has called to get this timer */
+  constructor(call: () => void, delayMs: number | undefined, repeats: boolean, starter?: Callee) {
     const ms = Number(delayMs);
     this.delayNs = (ms >= 1 && ms <= LONGEST_TIMER_MS ? Math.trunc(ms) : 1) * 1e6;
     this.call = withStorages(call);
     this.repeats = repeats;
-    if (repeats || ms >= LONG_TIMER_MS) this.origin = new Error();
+    if (starter && this.process.timerOrigins && (repeats || ms >= LONG_TIMER_MS)) this.origin = callerOf(starter);
     this.arm();
   }
 
@@ -153,7 +155,7 @@ class VirtualTimer {
   }
 
   private noteOrigin(): void {
-    if (this.origin) this.process.timerOrigins[this.event && this.holdsOpen ? "add" : "delete"](this.origin);
+    if (this.origin) this.process.timerOrigins![this.event && this.holdsOpen ? "add" : "delete"](this.origin);
   }
 
   clear(): void {
@@ -210,11 +212,10 @@ function replaceTimers(): void {
   // Wrong arguments go to Node's own functions, which throw their errors.
   const realSetTimeout = setTimeout;
   const realSignalTimeout = AbortSignal.timeout;
-  const start =
-    (repeats: boolean) =>
-    (callback: (...args: unknown[]) => void, delayMs?: number, ...args: unknown[]): VirtualTimer => {
+  const start = (repeats: boolean) =>
+    function startTimer(callback: (...args: unknown[]) => void, delayMs?: number, ...args: unknown[]): VirtualTimer {
       if (typeof callback !== "function") realSetTimeout(callback);
-      const timer: VirtualTimer = new VirtualTimer(() => callback.apply(timer, args), delayMs, repeats);
+      const timer: VirtualTimer = new VirtualTimer(() => callback.apply(timer, args), delayMs, repeats, startTimer);
       return timer;
     };
   const clear = (timer: unknown) => {

@@ -30,7 +30,7 @@ export class VirtualSocket extends Duplex implements Side {
 
   constructor({ allowHalfOpen = false }: SocketOptions = {}) {
     // `_destroy` emits `close` itself, because the event of a socket has an argument.
-    super({ allowHalfOpen, emitClose: false });
+    super({ allowHalfOpen, emitClose: false, decodeStrings: false });
     const { time, network } = currentSimulation();
     this.process = time.current;
     this.network = network;
@@ -111,7 +111,7 @@ export class VirtualSocket extends Duplex implements Side {
 
   override _read(): void {}
 
-  override _write(bytes: Buffer, encoding: BufferEncoding, done: (error?: Error | null) => void): void {
+  override _write(bytes: Buffer | string, encoding: BufferEncoding, done: (error?: Error | null) => void): void {
     if (this.connecting) {
       this.once("connect", () => this._write(bytes, encoding, done));
       return;
@@ -120,13 +120,13 @@ export class VirtualSocket extends Duplex implements Side {
     if (this.process.state === "ended") return;
     this.idle?.refresh();
     // The sender may use the memory of these bytes again at once.
-    const copy = Buffer.from(bytes);
+    const copy = Buffer.from(bytes as string, encoding);
     this.send((peer) => peer.receive(copy));
     done();
   }
 
-  override _writev(chunks: { chunk: Buffer }[], done: (error?: Error | null) => void): void {
-    this._write(Buffer.concat(chunks.map(({ chunk }) => chunk)), "binary", done);
+  override _writev(chunks: { chunk: string; encoding: BufferEncoding }[], done: (error?: Error | null) => void): void {
+    this._write(Buffer.concat(chunks.map(({ chunk, encoding }) => Buffer.from(chunk, encoding))), "binary", done);
   }
 
   override _final(done: (error?: Error | null) => void): void {

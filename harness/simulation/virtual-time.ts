@@ -1,6 +1,7 @@
 import type { AsyncLocalStorage } from "node:async_hooks";
 import TinyQueue from "tinyqueue";
 import type { ClockChange } from "../faults/fault.ts";
+import type { Caller } from "./caller.ts";
 import { enterScope, type ModuleScope } from "./module-scopes.ts";
 
 /** Wall clock of every simulated process when virtual time begins: 2026-01-01T00:00:00Z, ms since the epoch. */
@@ -262,8 +263,8 @@ export class VirtualProcess {
   heldBack: VirtualEvent[] = [];
   /** Timers and connections that are open now, by the kind that `process.getActiveResourcesInfo` gives. */
   readonly open = { Timeout: 0, TCPSocketWrap: 0 };
-  /** Has a stack trace for each long timer that is open. */
-  readonly timerOrigins = new Set<Error>();
+  /** If this is set, it has the caller of each long timer that is open. */
+  timerOrigins: Set<Caller> | undefined;
   /** Called once when the process ends, for any reason. */
   readonly onEnd = new Set<() => void>();
   /** Called for an uncaught error in the process. */

@@ -90,9 +90,15 @@ const cut = (text: string) => (text.length > ARGUMENT_LENGTH ? text.slice(0, ARG
 /** A short name for a script: its beginning and its digest. Scripts that release and scripts that renew often begin alike. */
 function nameOf(script: string): string {
   if (script.length <= SCRIPT_LENGTH) return script;
-  const digest = createHash("sha1").update(script).digest("hex").slice(0, 8);
-  return `${script.slice(0, SCRIPT_LENGTH - digest.length - 1)}#${digest}`;
+  if (script !== named.script) {
+    const digest = createHash("sha1").update(script).digest("hex").slice(0, 8);
+    named = { script, name: `${script.slice(0, SCRIPT_LENGTH - digest.length - 1)}#${digest}` };
+  }
+  return named.name;
 }
+
+/** The last script, which is most often the next one, too. */
+let named = { script: "", name: "" };
 
 const SCRIPTS = new Set(["EVAL", "EVALSHA", "EVAL_RO", "EVALSHA_RO", "FCALL", "FCALL_RO"]);
 /** Locks send these all the time. Their first argument is their only key. */

@@ -169,18 +169,13 @@ function startQueueServer(time: VirtualTime, network: VirtualNetwork): LockNode 
 
 const addressOf = (worker: number) => sourceAddress(`client:${worker}`);
 
-/** The packages whose own code started a timer that is still open. The first frames of a stack are those of the simulation. */
-const packagesWithTimers = ({ timerOrigins }: VirtualProcess): string[] => [
-  ...new Set(
-    [...timerOrigins].flatMap(({ stack = "" }) => {
-      const caller = stack
-        .split("\n")
-        .slice(1)
-        .find((frame) => !/[\\/]harness[\\/]/.test(frame));
-      return /.*node_modules[\\/]((?:@[^\\/]+[\\/])?[^\\/]+)/.exec(caller ?? "")?.[1] ?? [];
-    }),
-  ),
-];
+/** The packages whose own code started a timer that is still open. */
+function packagesWithTimers({ timerOrigins }: VirtualProcess): string[] {
+  const packages = [...timerOrigins!].flatMap(
+    ({ stack }) => /.*node_modules[\\/]((?:@[^\\/]+[\\/])?[^\\/]+)/.exec(stack)?.[1] ?? [],
+  );
+  return [...new Set(packages)].filter((name) => name !== "holdfast");
+}
 
 /** Events go into the history at once. A process that has ended records nothing. */
 function journalOn(

@@ -1,6 +1,7 @@
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { inspect, stripVTControlCharacters } from "node:util";
+import { callerOf } from "../caller.ts";
 import { remembered } from "../remembered.ts";
 import { cut } from "./timeline.ts";
 
@@ -82,14 +83,8 @@ export function watchedAssert<Assert extends object>(
 ): Assert {
   const members = new Map<PropertyKey, unknown>();
   const apply = (target: Assert, self: unknown, args: unknown[]) => {
-    if (wantsPlace()) {
-      const [caller, limit] = [{ stack: "" }, Error.stackTraceLimit];
-      Error.stackTraceLimit = 1;
-      Error.captureStackTrace(caller, apply);
-      Error.stackTraceLimit = limit;
-      const place = placeIn(caller.stack);
-      if (place) called(place);
-    }
+    const place = wantsPlace() && placeIn(callerOf(apply).stack);
+    if (place) called(place);
     return Reflect.apply(target as () => unknown, self, args);
   };
   return new Proxy(assert, {
