@@ -53,7 +53,8 @@ export async function watchEffects(
   const pattern = new RegExp(source.pattern);
   const read = (worker: number, line: string) => {
     const identity = jobIn(line, pattern);
-    if (identity !== undefined) onEffect({ identity, text: quotable(line.trim()) }, worker);
+    // A part of a string keeps the whole chunk of output in memory. A copy does not.
+    if (identity !== undefined) onEffect(structuredClone({ identity, text: quotable(line.trim()) }), worker);
   };
   if (source.in === "output") return { ...unused, read };
   if (source.in === "file") return { ...unused, close: await followFile(source.path, (line) => read(0, line)) };

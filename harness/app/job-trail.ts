@@ -27,7 +27,7 @@ const SAMPLE = 50;
 export function createJobTrail(nameOfScript: (hash: string) => string | undefined = () => undefined): JobTrail {
   let noted: Request[] = [];
   let characters = 0;
-  let byWord: Map<string, Set<Request>> | undefined;
+  let byWord: Map<string, Request[]> | undefined;
   return {
     note(request) {
       if (isIdlePoll(request)) return;
@@ -42,7 +42,7 @@ export function createJobTrail(nameOfScript: (hash: string) => string | undefine
     follow(jobs, effects) {
       byWord ??= indexOf(noted);
       const index = byWord;
-      const withWord = (word: string) => [...(index.get(word) ?? [])];
+      const withWord = (word: string) => index.get(word) ?? [];
       const done = new Set(effects.slice(0, SAMPLE).map(({ job }) => nameInRedis(`${job}`, index)));
       const label = labelOf([...done], withWord);
       return jobs.flatMap((job) => {
@@ -117,14 +117,14 @@ const namesAt = (place: Place | undefined, fetches: readonly Request[]): string[
       });
 
 /** Indexes the requests by each word of their commands and replies. */
-function indexOf(noted: readonly Request[]): Map<string, Set<Request>> {
-  const byWord = new Map<string, Set<Request>>();
+function indexOf(noted: readonly Request[]): Map<string, Request[]> {
+  const byWord = new Map<string, Request[]>();
   for (const each of noted) {
     const sent = each.commands.flatMap(({ keys, values }) => [...keys, ...keys.flatMap(partsOf), ...values]);
     for (const word of new Set([...sent, ...each.texts].flatMap((text) => [text, ...wordsOf(text)]))) {
       const known = byWord.get(word);
-      if (known) known.add(each);
-      else byWord.set(word, new Set([each]));
+      if (known) known.push(each);
+      else byWord.set(word, [each]);
     }
   }
   return byWord;
