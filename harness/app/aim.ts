@@ -47,7 +47,7 @@ const OUTPUT_MS = 300;
 /** A job that takes this long may have to renew its lock, in ms. */
 const LONG_JOB_MS = 2_000;
 
-/** Whether the commands of the program show when a worker has a job. If not, a fault comes at any command. */
+/** Whether the commands of the program show when a worker has a job. If not, a fault comes at any command, or without one if none has a key. */
 export const showsJobs = ({ jobLocks, takes }: Profile): boolean => jobLocks.length + takes.size > 0;
 
 /** Holds back the bytes between a worker and Redis in one direction. */
@@ -195,7 +195,7 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
           const atNs = hitNs.get(key) ?? Number.POSITIVE_INFINITY;
           return sinceNs > atNs && live.releasedNs(key) < atNs;
         };
-        const isFree = held.length > 0 && !holds.some(isSecondTry);
+        const isFree = (held.length > 0 || !profile.usesKeys) && !holds.some(isSecondTry);
         const aim = isFree ? waiting.find((each) => fits(each, held, holds, heldSinceNs)) : undefined;
         if (aim) {
           waiting.splice(waiting.indexOf(aim), 1);

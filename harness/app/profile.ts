@@ -41,6 +41,8 @@ export interface Profile {
   lateWrite: { command: string; key: string } | undefined;
   /** The locks that are acquired again and again under the same key. */
   recurring: readonly string[];
+  /** False: workers sent no command with a key, like those that only publish and subscribe. */
+  usesKeys: boolean;
   /** True: each worker had a part in the work. */
   isSpread: boolean;
 }
@@ -142,6 +144,7 @@ export function createStudy(): Study {
         paceMs: largest([...durationsMs.slice(-1), ...gapsMs]),
         takes,
         withoutTtl,
+        usesKeys: latest.size > 0,
         asks: new Set([...takes.keys()].filter((kind) => findsItsWork || idleKinds.has(kind))),
         lastRead: lastOf(ofData.map(({ read }) => read)) ?? lastOf(readsBeforeEffects),
         lateWrite: command === undefined || key === undefined ? undefined : { command, key },

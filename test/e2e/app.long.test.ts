@@ -50,6 +50,15 @@ test.concurrent("a kill between SETNX and EXPIRE stops periodic work for ever", 
   expect((await runApp(options, ["node", fixture("two-commands.mjs")])).classes).toEqual(["locked for ever"]);
 });
 
+test.concurrent("faults hit a program that only publishes and subscribes", async ({ expect }) => {
+  const skipped =
+    "refuse,redis-restart,drop-idle,managed-failover,worker-clock,worker-terminate,worker-stop,partition,redis-pause";
+  const options = ["--effect", "got (\\S+)", "--workers", "1", "--skip-faults", skipped];
+  const { result, exitCode, why } = await runApp(options, ["node", fixture("subscriber.mjs")]);
+  expect(exitCode, why).toBe(0);
+  expect(result?.outcomes?.map(({ name }) => name)).toEqual(["worker-kill", "worker-kill", "reset"]);
+});
+
 test.concurrent("requests wait while Redis is paused, unless the service has a timeout", async ({ expect }) => {
   const options = [
     "--request",
