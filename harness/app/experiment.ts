@@ -97,7 +97,10 @@ export async function runAppExperiment(
     const profile = study.profileOf(armRounds[0]?.events ?? [], { workers: plan.workers, idleKinds: calm.idleKinds });
     const reason = reasonOf(profile, recoveryBoundMs(plan, profile));
     tell(`Nothing went wrong without faults. ${reason}`);
-    steps = given ? [givenStep(given.faults, given.lastsMs)] : defaultSteps({ ...options, ...calm, profile });
+    const { steps: all, leftOut } = given
+      ? { steps: [givenStep(given.faults, given.lastsMs)], leftOut: [] as string[] }
+      : defaultSteps({ ...options, ...calm, profile });
+    steps = all;
     const { producerUsesRedis } = calm;
     for (let tries = 1; steps.length > 0 && !signal.aborted; ) {
       const next = steps as [Step, ...Step[]];
@@ -108,11 +111,8 @@ export async function runAppExperiment(
         tell("No fault took work from a worker. So they are aimed again.");
       else steps = steps.slice(played.steps);
     }
-    const unplayed = signal.aborted ? [] : steps.map(({ name }) => name);
-    const leftOut = [
-      ...(options.skipped.length > 0 ? [`${options.skipped.join(", ")} (--skip-faults)`] : []),
-      ...(unplayed.length > 0 ? [`${unplayed.join(", ")} (the run had failed, and its time was up)`] : []),
-    ];
+    if (steps.length > 0 && !signal.aborted)
+      leftOut.push(`${steps.map(({ name }) => name).join(", ")} (the run had failed, and its time was up)`);
     return { faultsReason: reason, leftOut };
   } finally {
     await servers.close();

@@ -36,7 +36,7 @@ const GRACE_MS = 30_000;
 const time = (ms: number) => formatDurationMs(Math.ceil(ms));
 
 /** The faults of production, one after the other. Those that take a job from its worker share a step, because each waits for the same timeouts. */
-export function defaultSteps(circumstances: Circumstances): Step[] {
+export function defaultSteps(circumstances: Circumstances): { steps: Step[]; leftOut: string[] } {
   const { plan, profile, topology, skipped, isProducerProxied } = circumstances;
   const { timeoutsMs, paceMs, leaseMs, lateWrite } = profile;
   const workers = Array.from({ length: plan.workers }, (_, index) => `client:${index + 1}`).join("+");
@@ -84,7 +84,7 @@ export function defaultSteps(circumstances: Circumstances): Step[] {
     write && connections(`delay-request(${write}, delay=700ms, for=5s, target=${workers})`, 5_000),
     plan.effects?.in === "requests" && connections(RECEIVER_HANG, LATE_MS),
     isAwayShort && connections(away, awayMs),
-    clock && {
+    typeof clock === "object" && {
       name: "worker-clock",
       lastsMs: RESUME_MS + 2 * paceMs,
       environmentOf: (worker: number) => (worker === 1 ? clock : {}),
@@ -98,7 +98,13 @@ export function defaultSteps(circumstances: Circumstances): Step[] {
       ? connections("redis-failover(for=5s)", 5_000, { isIdle: true })
       : connections(`managed-failover(target=${workers})`, 0),
   ];
-  return steps.filter((step): step is Step => typeof step === "object" && isWanted(step.name));
+  return {
+    steps: steps.filter((step): step is Step => typeof step === "object" && isWanted(step.name)),
+    leftOut: [
+      ...(skipped.length > 0 ? [`${skipped.join(", ")} (--skip-faults)`] : []),
+      ...(typeof clock === "string" && isWanted("worker-clock") ? [`worker-clock (${clock})`] : []),
+    ],
+  };
 }
 
 const nameOf = (fault: string): string => fault.split("(")[0] ?? "";
@@ -230,9 +236,9 @@ async function withWrongClock(stage: Stage): Promise<"done" | "stuck"> {
   });
 }
 
-/** The environment that sets the wall clock of a process ahead. Undefined: the program is not Node.js, and libfaketime is not installed. */
-function wrongClock({ plan, temporaryFolder, environment }: Circumstances): Record<string, string> | undefined {
-  if (plan.workers === 1) return undefined;
+/** The environment that sets the wall clock of a process ahead, or the reason why there is none. */
+function wrongClock({ plan, temporaryFolder, environment }: Circumstances): Record<string, string> | string {
+  if (plan.workers === 1) return "it needs two workers";
   const [first = ""] = plan.command[0]?.split(" ") ?? [];
   if (/^(node|npm|npx|pnpm|yarn|tsx|ts-node)$/.test(basename(first))) {
     const file = join(temporaryFolder, "wrong-clock.cjs");
@@ -242,7 +248,7 @@ function wrongClock({ plan, temporaryFolder, environment }: Circumstances): Reco
     };
   }
   const library = installedFaketime();
-  if (library === undefined) return undefined;
+  if (library === undefined) return "install libfaketime, or start the program with node";
   return { LD_PRELOAD: library, FAKETIME: `+${CLOCK_OFFSET_MS / 1000}`, FAKETIME_DONT_FAKE_MONOTONIC: "1" };
 }
 

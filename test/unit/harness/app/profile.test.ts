@@ -1,8 +1,14 @@
-import { expect, test } from "vitest";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { createStudy } from "../../../../harness/app/profile.ts";
 import { recoveryBoundMs } from "../../../../harness/app/recovery.ts";
+import { defaultSteps } from "../../../../harness/app/steps.ts";
 import { plan } from "../../../fixtures/results/app-result.ts";
 import { roundOf } from "./story.ts";
+
+vi.mock("../../../../harness/redis/faketime.ts", () => ({ installedFaketime: () => undefined }));
 
 /** The profile of a calm round in which each of two workers does two jobs like this one. `J` is the job, `W` its worker, and times start at 0. */
 function profileOf(job: string) {
@@ -50,4 +56,26 @@ test("a counter that gets its TTL in a second command is known with the reply af
   expect(
     profileOf("0 INCR hits:J -> :1;; 1 EXPIRE hits:J 5 -> :1;; 2 INCR hits:J -> :2;; 3 does J").withoutTtl,
   ).toEqual(new Set(["INCR hits:* 1"]));
+});
+
+test("a wrong clock that the program cannot be given is named as left out", () => {
+  const temporaryFolder = mkdtempSync(join(tmpdir(), "holdfast-clock-"));
+  onTestFinished(() => rmSync(temporaryFolder, { recursive: true }));
+  const stepsOf = (command: string[]) => {
+    const { steps, leftOut } = defaultSteps({
+      plan: { ...plan, command },
+      profile: profileOf("0 does J"),
+      topology: "single",
+      skipped: [],
+      isProducerProxied: false,
+      temporaryFolder,
+      environment: {},
+    });
+    return { hasClock: steps.some(({ name }) => name === "worker-clock"), leftOut };
+  };
+  expect(stepsOf(["node", "worker.js"])).toEqual({ hasClock: true, leftOut: [] });
+  expect(stepsOf(["python", "worker.py"])).toEqual({
+    hasClock: false,
+    leftOut: ["worker-clock (install libfaketime, or start the program with node)"],
+  });
 });
