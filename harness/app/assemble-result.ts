@@ -41,12 +41,15 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
   const { properties, findings, limits, jobs, locks, takeOvers, outcomes } = judgement;
   const shown = armRounds.find(({ round }) => round === findings[0]?.evidence[0]?.round) ?? armRounds.at(-1);
   const marks = armRounds.flatMap(({ events }) => events.filter(({ op }) => op === "round"));
+  const reason = [reasonOf(plan, judgement), findings.length > 0 && failoverAdvice(plan, armRounds)]
+    .filter(Boolean)
+    .join(" ");
   return {
     schema: "harness.result/1",
     kind: "app",
     ...envelope,
     status: interrupted === undefined ? verdictOf(properties) : "interrupted",
-    statusReason: interrupted === undefined ? reasonOf(plan, judgement) : sentence(interrupted),
+    statusReason: interrupted === undefined ? reason : sentence(interrupted),
     seed: plan.seed,
     program: [...plan.command],
     workers: plan.workers,
@@ -84,6 +87,18 @@ function reasonOf(plan: AppPlan, { properties, findings, jobs, outcomes }: AppJu
   ]
     .filter(Boolean)
     .join(" ");
+}
+
+/** Not every Redis fails over in this way. So the user must learn whether this fault alone fails the run. */
+function failoverAdvice(plan: AppPlan, armRounds: readonly ArmRound[]): string | undefined {
+  const name = "managed-failover";
+  // It has a round to itself.
+  const others = armRounds.filter(
+    ({ events }) => !events.some((one) => one.outcome === "step" && one.detail?.name === name),
+  );
+  return others.length < armRounds.length && judgeApp(plan, others).findings.length === 0
+    ? `Only the fault ${name} did harm. If you do not use a managed Redis: --skip-faults ${name}.`
+    : undefined;
 }
 
 /** Warns of locks that are deleted without a check of the token. If this did harm, a finding reports it instead. */

@@ -63,7 +63,10 @@ function lostLock({ faults, endOf, ofWorkers }: JudgedRound, lost: SeenHold): Ca
     return { class: "lock removed by another", message };
   }
   const endNs = Math.min(leaseEndNs, next.atNs);
-  const during = faults.filter((one) => isInterruption(one) && one.startNs < endNs && one.endNs >= renewal.atNs);
+  // A fault that healed in time left the worker a chance to renew. So the one that lasted until the latest moment comes first.
+  const during = faults
+    .filter((one) => isInterruption(one) && one.startNs < endNs && one.endNs >= renewal.atNs)
+    .sort((a, b) => Math.min(b.endNs, endNs) - Math.min(a.endNs, endNs));
   const end = endOf(processOf(lost));
   const ended = end && end.atNs < endNs ? end : undefined;
   const own = faults.filter(({ process, startNs }) => process === processOf(lost) && startNs < endNs);

@@ -111,7 +111,7 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   "stays on the replica": {
     title: "Workers stayed connected to the old primary after a failover",
     why: "A managed Redis keeps its address. Open connections stay on the demoted server, which refuses writes with READONLY.",
-    fix: "Connect again after READONLY. In ioredis: reconnectOnError: (error) => error.message.includes('READONLY'). If your Redis never fails over like this: --skip-faults managed-failover.",
+    fix: "Connect again after READONLY. In ioredis and BullMQ, this option of the connection does it: reconnectOnError: (error) => error.message.includes('READONLY') && 2. The 2 sends the refused command again.",
   },
   "script not loaded again": {
     title: "Workers did not load their script again",

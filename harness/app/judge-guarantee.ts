@@ -138,16 +138,34 @@ function judgeRepeat(
   };
   const diagnosis: Diagnosis = index < DIAGNOSED ? diagnoseRepeat(round, effects) : bare;
   const excuse = excuseOf(plan, round, "at-least-once", diagnosis, second.atNs);
-  const { lost } = diagnosis;
-  const renewedNs = (lost?.renewal ?? lost?.grant)?.atNs ?? 0;
-  const stalledNs = lost && /too short|renewal/.test(diagnosis.class) ? round.stalledNs(renewedNs, lost.leaseEndNs) : 0;
-  if (lost && !excuse && stalledNs > (lost.leaseEndNs - renewedNs) / 3) {
-    doubts.push(
-      `The lock ${lost.key} ran out while this machine stalled for ${duration(stalledNs)}. Run it again on a quieter machine.`,
-    );
+  const doubt = excuse ? undefined : busyMachine(round, diagnosis, effects);
+  if (doubt) {
+    doubts.push(doubt);
     return [];
   }
   return [{ ...diagnosis, check: "duplicates", job: first.job, jobs: 1, excuse }];
+}
+
+/** A lease that ran out without a fault proves nothing if the machine stalled, or if the job would have ended in time with a free processor. */
+function busyMachine(
+  round: JudgedRound,
+  { lost, class: name }: Diagnosis,
+  effects: readonly HistoryEvent[],
+): string | undefined {
+  if (!lost || !/too short|renewal/.test(name)) return undefined;
+  const { key, leaseEndNs, grant, renewal: { atNs: renewedNs } = grant } = lost;
+  const ofHolder = [...effects, ...(round.commands.get(`${effects[0]?.job}`) ?? [])].filter(
+    (one) => processOf(one) === processOf(lost),
+  );
+  const doneNs = Math.max(...ofHolder.map(({ atNs }) => atNs));
+  // A wait is recorded after its end.
+  const waits = round.marks("waited").filter(({ atNs }) => atNs > renewedNs && atNs < doneNs + 1e9);
+  const waitedNs = waits.reduce((sum, { detail }) => sum + Number(detail?.waitedMs) * 1e6, 0);
+  const stalledNs = round.stalledNs(renewedNs, leaseEndNs);
+  const lostNs = doneNs - waitedNs < leaseEndNs ? Math.max(waitedNs, stalledNs) : stalledNs;
+  return lostNs > (leaseEndNs - renewedNs) / 3
+    ? `The lock ${key} ran out while this machine stalled for ${duration(lostNs)}. Run it again on a quieter machine.`
+    : undefined;
 }
 
 /** Jobs without an effect are lost if nothing waits for them any more. If they still wait, the property `recovery` has them. */

@@ -125,9 +125,10 @@ function stuckFinding(round: JudgedRound, mark: HistoryEvent, stuck: Stuck, help
   const lastSaid = [...groupBy(said, ({ worker, outcome }) => `${worker} ${outcome}`).values()].flatMap((all) =>
     all.slice(-1),
   );
-  // Only an error that still came at the end explains why work is stuck.
+  // Only an error that went on for long explains why work is stuck. It need not last to the end, because clients give up.
+  const stuckSinceNs = Math.min(mark.atNs - boundMs * 1e6, (isSilent && faults.at(-1)?.endNs) || mark.atNs);
   const refusal = lastSaid
-    .filter(({ atNs }) => atNs > mark.atNs - (boundMs * 1e6) / 2)
+    .filter(({ atNs }) => atNs > stuckSinceNs + (boundMs * 1e6) / 2)
     .map(({ detail }) => detail?.text)
     .join("\n");
   const isStuck = (hold: JudgedRound["holds"][number]) => !hold.release && !hold.next && hold.leaseEndNs > mark.atNs;

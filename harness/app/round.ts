@@ -10,6 +10,7 @@ import { type Journal, journalPath, openJournal } from "../history/journal.ts";
 import { type Balancer, connectTo, startBalancer } from "./http.ts";
 import { liveState } from "./live-state.ts";
 import { createLoad, type Load } from "./load.ts";
+import { watchMachine } from "./machine.ts";
 import { createMoments } from "./moments.ts";
 import { ARM, type Observation, type Observed, observeRound } from "./observe-round.ts";
 import { servesHttp } from "./plan.ts";
@@ -281,21 +282,6 @@ function recordFailover(journal: Journal, former: string): void {
   const named = { id: `failover-${journal.now()}`, name: "sentinel-failover", target: former, params: {} };
   const detail: FaultDetail = { ...named, effects, action: "observed", plannedAtMs: null, lasts: false };
   journal.record({ op: "fault", phase: "info", outcome: "observed", detail: { ...detail } });
-}
-
-const STALL_MS = 250;
-
-/** Records when the machine gives this process no time. Workers then get none either, which excuses what is late. */
-function watchMachine(journal: Journal): { stalledMs(): number; stop(): void } {
-  let stalledMs = 0;
-  let lastNs = journal.now();
-  const timer = setInterval(() => {
-    const loopDelayMaxMs = (journal.now() - lastNs) / 1e6 - LOOK_EVERY_MS;
-    lastNs = journal.now();
-    stalledMs += Math.max(0, loopDelayMaxMs);
-    if (loopDelayMaxMs > STALL_MS) journal.record({ op: "sample", phase: "info", detail: { loopDelayMaxMs } });
-  }, LOOK_EVERY_MS);
-  return { stalledMs: () => stalledMs, stop: () => clearInterval(timer) };
 }
 
 /** Runs the user's check. The workers still run, so that it can ask them. */

@@ -80,6 +80,9 @@ export function schedulerTimesMs(): { ranMs: number; waitedMs: number } {
 /** A clock that stands still while this thread waits for a processor, ms. So a busy machine does not use up a time limit. */
 export const unhinderedNowMs = (): number => performance.now() - timesOfThread("/proc/thread-self").waitedMs;
 
+/** How long the main thread of a process has waited for a processor, ms. */
+export const waitedForProcessorMs = (pid: number): number => timesOfThread(`/proc/${pid}`).waitedMs;
+
 function timesOfThread(folder: string): { ranMs: number; waitedMs: number } {
   try {
     const [ranNs, waitedNs] = readFileSync(`${folder}/schedstat`, "utf8").split(" ");

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { assembleAppResult } from "../../../../harness/app/assemble-result.ts";
 import { judgeApp } from "../../../../harness/app/judge.ts";
 import { verdictOf } from "../../../../harness/verdict/verdict.ts";
 import { plan } from "../../../fixtures/results/app-result.ts";
@@ -47,6 +48,11 @@ describe("a job that ran twice", () => {
     ["worker ended", killed],
     ["renewal stopped", toldToEnd],
     ["Redis away", `${lockOf7};; 110 0 fault redis-pause node:1 1050;; 150 1 does 7;; ${takeOver}`],
+    // The late reply had arrived long before the lease ended.
+    [
+      "Redis away",
+      `${lockOf7};; 105 0 fault partition client:1 300;; 110 0 fault redis-pause node:1 1050;; 450 1 does 7;; ${takeOver}`,
+    ],
     ["lock too short", `${lockOf7};; 20 0 fault worker-kill worker:3;; ${takeOver};; 1300 1 does 7`],
     ["lock removed by another", `${lockOf7};; 150 1 does 7;; 160 3 deletes lock:7;; ${takeOver}`],
     [
@@ -113,6 +119,10 @@ describe("a job that ran twice", () => {
     const calm = `${calmStory};; ${lockOf7};; ${takeOver};; 1300 1 does 7`;
     expect(judge(undefined, {}, calm).verdict).toBe("failed");
     expect(judge(undefined, {}, `${calm};; 1100 0 stalls 900`).verdict).toBe("unknown");
+    const waited = '1000 0 mark waited {"waitedMs":600}';
+    expect(judge(undefined, {}, `${calm};; ${waited}`).verdict).toBe("unknown");
+    // This job would have outlasted its lease on a quiet machine, too.
+    expect(judge(undefined, {}, `${calm.replace("1300 1", "3000 1")};; ${waited}`).verdict).toBe("failed");
   });
 });
 
@@ -218,11 +228,29 @@ describe("recovery", () => {
     });
   });
 
-  test("a failover is the cause only if Redis still refuses the writes", () => {
+  test("a failover is the cause only if Redis refuses the writes for long", () => {
     const story = `1 0 adds 7;; 2 1 does 7;; 100 0 fault managed-failover client:1;; ${stuck({ isSilent: true })};; ${helped("restarted")}`;
     const classWith = (atMs: number) =>
       judge(`${story};; ${atMs} 1 is refused {"command":"EVAL","text":"READONLY replica"}`).first?.class;
-    expect([200, 49_000].map(classWith)).toEqual(["stuck process", "stays on the replica"]);
+    expect([200, 20_000, 49_000].map(classWith)).toEqual([
+      "stuck process",
+      "stays on the replica",
+      "stays on the replica",
+    ]);
+  });
+
+  test("the way around the managed failover is named only if no other fault did harm", () => {
+    const failover = ended(`100 0 fault managed-failover client:1;; 200 1 is crashed {"code":1}`);
+    const reasonAfter = (story: string) =>
+      assembleAppResult({
+        plan: { ...plan, ...oneByOne },
+        armRounds: [calmStory, ended(story), failover.replace('"crash"', '"managed-failover"')].map((one, index) =>
+          roundOf(index + 1, one),
+        ),
+        meta: { faults: [] },
+      }).statusReason;
+    expect(reasonAfter(`${outage};; 10600 2 does 8`)).toMatch(/Only the fault .* --skip-faults managed-failover\.$/);
+    expect(reasonAfter(paused)).not.toContain("--skip-faults");
   });
 
   test("a lock without a TTL whose holder was killed", () => {
