@@ -19,6 +19,8 @@ import { findPrivateCopy, hasApt, makePrivateCopy, type PrivateCopyOptions } fro
 export interface FindRedisOptions {
   /** `--redis-bin`: a server's binary, or the folder that holds it. Absent: HARNESS_REDIS_BIN counts. */
   redisBin?: string | undefined;
+  /** How the user spells this option, for messages. Default: `--redis-bin`. */
+  optionName?: string;
   /** `docker`: in containers, even if there is another Redis. */
   runtime?: "process" | "docker" | undefined;
   /** Gets a line of text when something takes long. */
@@ -72,7 +74,7 @@ export async function findInstalledRedis(
 ): Promise<RedisInstallation | undefined> {
   const { system = thisMachine(options.supervisor) } = options;
   const named = options.redisBin || system.env.HARNESS_REDIS_BIN;
-  if (named) return findNamed(system, named);
+  if (named) return findNamed(system, named, options.optionName ?? "--redis-bin");
   const onPathFound = await findOnPath(system, tried);
   return onPathFound ?? findPrivateCopy({ system, cache: options.cache ?? cacheFolder(system.env) });
 }
@@ -86,9 +88,9 @@ async function findEngine(options: FindRedisOptions, system: FindSystem): Promis
   );
 }
 
-async function findNamed(system: FindSystem, named: string): Promise<RedisInstallation> {
+async function findNamed(system: FindSystem, named: string, optionName: string): Promise<RedisInstallation> {
   const how = named === system.env.HARNESS_REDIS_BIN ? "environment" : "flag";
-  const source = how === "flag" ? "--redis-bin" : "HARNESS_REDIS_BIN";
+  const source = how === "flag" ? optionName : "HARNESS_REDIS_BIN";
   const candidates = system.isFolder(named) ? SERVER_NAMES.map((name) => join(named, name)) : [named];
   const server = candidates.find((path) => system.isExecutable(path));
   if (!server) {

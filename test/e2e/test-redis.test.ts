@@ -200,7 +200,7 @@ test.each([
   [{ sever: "real" }, 'Did you mean "server"?'],
   [{ server: "fake" }, 'one of auto, real, simulated, not "fake"'],
   [{ server: "simulated", topology: "cluster" }, "needs real servers"],
-  [{ redisBin: "/no/such/redis" }, "/no/such/redis is not an executable file"],
+  [{ redisBin: "/no/such/redis" }, "redisBin /no/such/redis is not an executable file"],
 ])("the options %j are refused", async (options, message) => {
   await expect(testRedis(options)).rejects.toThrow(message);
 });
