@@ -9,9 +9,18 @@ export type Task<Value> = Generator<PromiseLike<unknown>, Value, unknown>;
 export const isPromise = <Value>(answer: Awaitable<Value>): answer is PromiseLike<Value> =>
   typeof answer === "object" && answer !== null && typeof (answer as PromiseLike<Value>).then === "function";
 
-/** The `await` of a task. Code that runs at every step asks `isPromise` first, to save the generator. */
-export function* wait<Value>(answer: Awaitable<Value>): Task<Value> {
-  return isPromise(answer) ? ((yield answer) as Value) : answer;
+/** A task that has ended. `yield*` reads its value at once, so one object serves all answers, and no generator is made. */
+const ended = { done: true, value: undefined as unknown, next: () => ended, [Symbol.iterator]: () => ended };
+
+/** The `await` of a task: `yield* wait(answer)`. */
+export function wait<Value>(answer: Awaitable<Value>): Task<Value> {
+  if (isPromise(answer)) return waitFor(answer);
+  ended.value = answer;
+  return ended as unknown as Task<Value>;
+}
+
+function* waitFor<Value>(promise: PromiseLike<Value>): Task<Value> {
+  return (yield promise) as Value;
 }
 
 /** Runs a task. The result is a promise only if the task had to wait. */
