@@ -16,6 +16,8 @@ const RESTART_GRACE_MS = 2_000;
 const SETTLE_MS = 700;
 /** While a worker has not shown that it works, it is offered a job this often, in ms. */
 const OFFER_EVERY_MS = 700;
+/** Most idle workers ask for work within this time, in ms. So the producer's command need not run again for them. */
+const ASKS_WITHIN_MS = 6_000;
 const MAX_OFFER = 8;
 const LOOK_EVERY_MS = 250;
 
@@ -157,15 +159,18 @@ async function awaitWork(stage: Stage, sinceNs: number, bounds: Bounds): Promise
     const missing = Math.max(0, (count?.missing ?? 0) - stage.lostJobs);
     const stored = isEndless ? new Map<string, number>() : await openWork(stage, missing > 0);
     const [depth, workedNs] = [sum(stored.values()), live.workedNs()];
-    const { workers, keys, leftBehind } = lagging(stage, sinceNs);
+    const { workers: idle, keys, leftBehind } = lagging(stage, sinceNs);
     const isWaiting = missing + depth + load.pending() > 0;
+    // A worker may wait for a job without a word. If there is none to give it, its silence proves nothing.
+    const workers = isEndless || isWaiting || stage.canAdd() ? idle : [];
     const hasOffered = isEndless || load.calledNs >= sinceNs;
     const isSilent = workedNs <= sinceNs && (hasOffered || missing + load.pending() > 0);
 
     // Only new work shows whether a program works again. Offers become rarer while they find no taker.
     const needsWork =
       plan.work.from === "command"
-        ? workedNs <= sinceNs && !isWaiting && !hasOffered
+        ? !isWaiting &&
+          ((workedNs <= sinceNs && !hasOffered) || (workers.length > 0 && msSince(workedNs) > ASKS_WITHIN_MS))
         : ((workedNs <= sinceNs && !isAtWork(stage)) || workers.length > 0) &&
           (!hasOffered || msSince(load.calledNs) > Math.max(OFFER_EVERY_MS, msSince(sinceNs) / 5));
     if (needsWork && stage.canAdd()) {
