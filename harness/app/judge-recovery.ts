@@ -127,7 +127,7 @@ function stuckFinding(round: JudgedRound, mark: HistoryEvent, stuck: Stuck, help
   );
   // Only an error that went on for long explains why work is stuck. It need not last to the end, because clients give up.
   const stuckSinceNs = Math.min(mark.atNs - boundMs * 1e6, (isSilent && faults.at(-1)?.endNs) || mark.atNs);
-  const refusal = lastSaid
+  const refusal = said
     .filter(({ atNs }) => atNs > stuckSinceNs + (boundMs * 1e6) / 2)
     .map(({ detail }) => detail?.text)
     .join("\n");

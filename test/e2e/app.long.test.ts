@@ -1,6 +1,6 @@
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { expect, test, vi } from "vitest";
 import { findRedis } from "../../harness/redis/find.ts";
 import { freePort } from "../../harness/redis/server.ts";
@@ -57,6 +57,21 @@ test.concurrent("faults hit a program that only publishes and subscribes", async
   const { result, exitCode, why } = await runApp(options, ["node", fixture("subscriber.mjs")]);
   expect(exitCode, why).toBe(0);
   expect(result?.outcomes?.map(({ name }) => name)).toEqual(["worker-kill", "worker-kill", "reset"]);
+});
+
+test.concurrent("a worker that waits in BRPOP is not stuck if no job comes after the fault", async ({ expect }) => {
+  const options = [...sent, "--workers", "2", "--start", enqueue, "--recover-within", "15s"];
+  const faults = given("worker-kill(at=8s, target=worker:1)");
+  const { states, why } = await runApp([...options, ...faults], ["node", fixture("pops.mjs")]);
+  expect(states.recovery, why).toBe("not tested");
+});
+
+test.concurrent("a write that the demoted server refuses is the cause, also outside a script", async ({ expect }) => {
+  const options = ["--never", "impossible", "--workers", "1", "--recover-within", "4s"];
+  const program = `const redis = new (require("${resolve("node_modules/ioredis")}"))(process.env.REDIS_URL);
+    setInterval(() => redis.incr("beats").catch(() => {}), 200);`;
+  const { classes, why } = await runApp([...options, ...given("managed-failover(at=1s)")], ["node", "-e", program]);
+  expect(classes, why).toEqual(["stays on the replica"]);
 });
 
 test.concurrent("requests wait while Redis is paused, unless the service has a timeout", async ({ expect }) => {

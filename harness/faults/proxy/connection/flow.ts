@@ -303,6 +303,7 @@ export class RequestFlow extends Flow {
       case "answer":
         this.replaceFrame(frame);
         this.answer(kind, onRequest.action.bytes, onRequest.fault);
+        if (pendingReplies.keepsRequests) this.reportRefusal(frame, onRequest.action.bytes);
         // No reply will come to this command. A fault that waits for the reply starts now.
         for (const { fault, action } of replyFaults ?? [])
           if (action.kind === "delay-reply" && !fault.isOver) action.onArrival?.();
@@ -360,6 +361,12 @@ export class RequestFlow extends Flow {
     if (kind === "script") this.connection.shared.scripts.observe(requestArguments(frame.bytes));
     this.connection.pendingReplies.expect(kind, frame, faults);
     if (kind === "replication") this.framer.giveUp();
+  }
+
+  /** For the client, an error of the proxy is one of the server. */
+  private reportRefusal(request: Frame, reply: Buffer): void {
+    const answer = readAnswer(reply);
+    if (answer.value === "error") this.connection.report([requestArguments(request.bytes).map(String)], answer);
   }
 
   /**

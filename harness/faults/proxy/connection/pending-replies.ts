@@ -38,7 +38,7 @@ export class PendingReplies {
   isLost = false;
   inTransaction = false;
 
-  private readonly keepsRequests: boolean;
+  readonly keepsRequests: boolean;
   private requests: readonly Words[] | undefined;
   private queue: PendingReply[] = [];
   /** Index of the next reply in `queue`. */
