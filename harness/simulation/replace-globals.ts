@@ -129,7 +129,8 @@ class VirtualTimer {
     this.delayNs = (ms >= 1 && ms <= LONGEST_TIMER_MS ? Math.trunc(ms) : 1) * 1e6;
     this.call = withStorages(call);
     this.repeats = repeats;
-    if (starter && this.process.timerOrigins && (repeats || ms >= LONG_TIMER_MS)) this.origin = callerOf(starter);
+    if (starter && (repeats || ms >= LONG_TIMER_MS) && this.process.originsToNote-- > 0)
+      this.origin = callerOf(starter);
     this.arm();
   }
 
@@ -155,7 +156,7 @@ class VirtualTimer {
   }
 
   private noteOrigin(): void {
-    if (this.origin) this.process.timerOrigins![this.event && this.holdsOpen ? "add" : "delete"](this.origin);
+    if (this.origin) this.process.timerOrigins[this.event && this.holdsOpen ? "add" : "delete"](this.origin);
   }
 
   clear(): void {

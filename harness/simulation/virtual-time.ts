@@ -263,8 +263,9 @@ export class VirtualProcess {
   heldBack: VirtualEvent[] = [];
   /** Timers and connections that are open now, by the kind that `process.getActiveResourcesInfo` gives. */
   readonly open = { Timeout: 0, TCPSocketWrap: 0 };
-  /** If this is set, it has the caller of each long timer that is open. */
-  timerOrigins: Set<Caller> | undefined;
+  /** The callers of the long timers that are open. To find one is slow, so only the first `originsToNote` timers have one. */
+  readonly timerOrigins = new Set<Caller>();
+  originsToNote = 0;
   /** Called once when the process ends, for any reason. */
   readonly onEnd = new Set<() => void>();
   /** Called for an uncaught error in the process. */

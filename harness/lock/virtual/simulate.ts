@@ -171,7 +171,7 @@ const addressOf = (worker: number) => sourceAddress(`client:${worker}`);
 
 /** The packages whose own code started a timer that is still open. */
 function packagesWithTimers({ timerOrigins }: VirtualProcess): string[] {
-  const packages = [...timerOrigins!].flatMap(
+  const packages = [...timerOrigins].flatMap(
     ({ stack }) => /.*node_modules[\\/]((?:@[^\\/]+[\\/])?[^\\/]+)/.exec(stack)?.[1] ?? [],
   );
   return [...new Set(packages)].filter((name) => name !== "holdfast");

@@ -43,7 +43,7 @@ export function startSimulatedWorker(
   const { worker, incarnation } = assignment;
   const orchestrator = time.current;
   const process = new VirtualProcess(`worker:${worker}`, time, world.addressOf(worker));
-  process.timerOrigins = new Set();
+  process.originsToNote = 50;
   let connected: ConnectedWorker | undefined;
   let tellExit: (exit: WorkerExit) => void = () => {};
   const exited = new Promise<WorkerExit>((resolve) => {

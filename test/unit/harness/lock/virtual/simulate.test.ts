@@ -85,6 +85,14 @@ test("a lock can read a file while it connects, before its time limit is over", 
   expect(findings).toEqual([]);
 });
 
+test("a timer that outlives the lock is traced to the package that started it", async () => {
+  const filename = "/project/node_modules/@acme/lock/index.js";
+  const startTimer = (await import("node:vm")).compileFunction("setInterval(() => {}, 1000)", [], { filename });
+  const createLock: LockModule["createLock"] = (context) => startTimer() ?? setNx.createLock(context);
+  const { armRounds } = await simulate({ plan: planOf("leaks", []), startProcess: () => ({ ...setNx, createLock }) });
+  expect(armRounds[0]!.events.find(({ detail }) => detail?.leftOpen)?.detail?.leftBy).toEqual(["@acme/lock"]);
+});
+
 test("a worker that stands still for longer than its lease does its work too late", async () => {
   const stop: Faults = [
     {
