@@ -1,101 +1,141 @@
 import { notStrictEqual } from "node:assert";
-import { readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { availableParallelism, tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { execa } from "execa";
+import { FOR_SHORT_RUNS } from "../../harness/simulation/simulation-process.ts";
+import { sum } from "../../harness/statistics/sums.ts";
 import { bundleProgram } from "../bundle.ts";
-import type { Benchmark } from "./figure.ts";
+import type { Benchmark, Figure } from "./figure.ts";
 
-const [WARM_SCHEDULES, SCHEDULES] = [1_000, 3_000];
+/** A warm figure is that of `MEASURED` schedules after `WARM` others. */
+export const [WARM, MEASURED] = [800, 1_200];
 const JOBS = 100_000;
-const BARE_JOBS = 100_000;
-const BARE_SCHEDULES = 3_000;
 const BULLMQ_HOURS = 72;
 
-const count = (value: number) => value.toLocaleString("en");
-
-/** How fast virtual time is. */
+/** How fast locks are in virtual time. */
 export const simulation: Benchmark = {
   name: "virtual time",
   method:
-    `A schedule: \`harness explore --lock set-nx --cores 1\` with ${count(WARM_SCHEDULES + SCHEDULES)} schedules, less the same with ${count(WARM_SCHEDULES)}. ` +
-    `A job: \`harness lock --virtual --lock set-nx --no-control\` with ${count(JOBS)} jobs, with its start, faults, properties and reports. ` +
-    "The values are processor time of all processes. The use of the cores is this time divided by the time on the clock. " +
-    "The peers run on the same engine and Redis model, without queue, proxy, history and checks, and their start is not counted. " +
-    "A bare job is SET NX and the release script, through unmodified ioredis. A bare schedule connects 3 new clients, does 6 bare jobs, and closes them. " +
-    "BullMQ has one worker with its default options, a job that is delayed by a day, and a job that is repeated each hour",
-  async run() {
-    const folder = await mkdtemp(join(tmpdir(), "holdfast-bench-"));
-    try {
-      const search = (schedules: number) =>
-        harness(folder, ["explore", "--lock", "set-nx", "--cores", "1", "--schedules", String(schedules)]);
-      const warm = await search(WARM_SCHEDULES);
-      const scheduleMs = ((await search(WARM_SCHEDULES + SCHEDULES)).cpuMs - warm.cpuMs) / SCHEDULES;
-      const load = ["--rate", "1200", "--duration", `${JOBS / 20}s`];
-      const long = await harness(folder, ["lock", "--virtual", "--lock", "set-nx", "--no-control", ...load]);
-      const jobMs = long.cpuMs / JOBS;
-      const program = await bundleProgram("test/bench/programs/virtual-time.ts");
-      const cpuMsOfEach = async (workload: string, count: number) =>
-        Number((await execa(process.execPath, [program, workload, String(count)])).stdout);
-      const bareJobMs = await cpuMsOfEach("jobs", BARE_JOBS);
-      const bareScheduleMs = await cpuMsOfEach("schedules", BARE_SCHEDULES);
-      const bullmqS = (BULLMQ_HOURS * (await cpuMsOfEach("bullmq", BULLMQ_HOURS))) / 1e3;
-      return [
-        {
-          name: "a schedule of the lock search, warm",
-          measured: `${scheduleMs.toFixed(2)} ms`,
-          peer: `bare schedule: ${bareScheduleMs.toFixed(2)} ms`,
-          value: scheduleMs / bareScheduleMs,
-          unit: "x",
-          goal: { atMost: 5 },
-        },
-        {
-          name: "a job of `lock --virtual`",
-          measured: `${(jobMs * 1e3).toFixed(0)} µs`,
-          peer: `bare job: ${(bareJobMs * 1e3).toFixed(0)} µs`,
-          value: jobMs / bareJobMs,
-          unit: "x",
-          goal: { atMost: 10 },
-        },
-        {
-          name: `cores that this run uses, of ${availableParallelism()}`,
-          measured: (long.cpuMs / long.clockMs).toFixed(2),
-          value: long.cpuMs / long.clockMs,
-          unit: "x",
-          goal: { atLeast: Math.min(1.7, 0.85 * availableParallelism()) },
-        },
-        {
-          name: `${BULLMQ_HOURS} hours of BullMQ`,
-          measured: `${bullmqS.toFixed(1)} s`,
-          value: bullmqS,
-          unit: "s",
-          goal: { atMost: 10 },
-        },
-      ];
-    } finally {
-      await rm(folder, { recursive: true, force: true });
-    }
-  },
+    "Processor time of `set-nx`. Peers have only ioredis, engine and model. A bare job is SET NX and its release; a bare schedule has 3 new clients and 6 jobs",
+  run: async () => [await lockSearch(), ...(await longRun()), await idleBullmq()],
 };
 
-/** Runs the command, and gives its time on the clock, and the processor time of it and of its child processes. */
-async function harness(cwd: string, args: readonly string[]): Promise<{ clockMs: number; cpuMs: number }> {
-  const before = childrenMs();
-  const { durationMs, stdout } = await execa(
-    process.execPath,
-    [resolve("dist/harness/cli/bin.js"), ...args, "--seed", "1", "--json"],
-    { cwd, reject: false },
-  );
-  // A run that fails ends early. Without a baseline, a run that finds nothing is unknown.
-  notStrictEqual(JSON.parse(stdout).status, "failed");
-  return { clockMs: durationMs, cpuMs: childrenMs() - before };
+/** The processor time of one unit of a workload of `programs/virtual-time.ts`, with the flags of a process that simulates. */
+export async function bareMs(workload: string, ...counts: number[]): Promise<number> {
+  const program = await bundleProgram("test/bench/programs/virtual-time.ts");
+  return Number((await execa(process.execPath, [...FOR_SHORT_RUNS, program, workload, ...counts.map(String)])).stdout);
 }
 
-/** Processor time of all child processes that have ended, ms, which Node does not tell (proc(5), fields 16 and 17 of stat). */
+export async function againstBareSchedule(name: string, ms: number, atMost: number): Promise<Figure> {
+  const peerMs = await bareMs("schedules", MEASURED, WARM);
+  const [measured, peer] = [`${ms.toFixed(2)} ms`, `bare schedule: ${peerMs.toFixed(2)} ms`];
+  return { name, measured, peer, value: ms / peerMs, unit: "x", goal: { atMost } };
+}
+
+export async function lockSearch(): Promise<Figure> {
+  const cpuMsOf = async (schedules: number) =>
+    (await passing("explore", "--lock", "set-nx", "--cores", "1", "--schedules", String(schedules))).cpuMs;
+  const ms = ((await cpuMsOf(WARM + MEASURED)) - (await cpuMsOf(WARM))) / MEASURED;
+  return await againstBareSchedule("lock search, warm", ms, 5);
+}
+
+export async function longRun(): Promise<Figure[]> {
+  const load = ["--rate", "1200", "--duration", `${JOBS / 20}s`];
+  const { cpuMs, seconds, memoryMb } = await passing("lock", "--virtual", "--lock", "set-nx", "--no-control", ...load);
+  const [jobMs, peerMs, cores] = [cpuMs / JOBS, await bareMs("jobs", JOBS / 2), cpuMs / 1e3 / seconds];
+  const half = memoryMb.length >> 1;
+  const [earlyMb, lateMb] = [Math.max(...memoryMb.slice(0, half)), Math.max(...memoryMb.slice(half))];
+  return [
+    {
+      name: `one of ${JOBS.toLocaleString("en")} jobs`,
+      measured: `${(jobMs * 1e3).toFixed(0)} µs`,
+      peer: `bare job: ${(peerMs * 1e3).toFixed(0)} µs`,
+      value: jobMs / peerMs,
+      unit: "x",
+      goal: { atMost: 10 },
+    },
+    {
+      name: "peak memory, second half",
+      measured: `${lateMb.toFixed(0)} MB`,
+      peer: `first half: ${earlyMb.toFixed(0)} MB`,
+      value: lateMb / earlyMb,
+      unit: "x",
+      goal: { atMost: 1.2 },
+    },
+    {
+      name: `busy cores, of ${availableParallelism()}`,
+      measured: cores.toFixed(2),
+      value: cores,
+      unit: "x",
+      goal: { atLeast: Math.min(1.7, 0.85 * availableParallelism()) },
+    },
+  ];
+}
+
+/** One worker with its default options, a job that is delayed by a day, and a job that is repeated each hour. */
+async function idleBullmq(): Promise<Figure> {
+  const value = (BULLMQ_HOURS * (await bareMs("bullmq", BULLMQ_HOURS))) / 1e3;
+  const measured = `${value.toFixed(1)} s`;
+  return { name: `${BULLMQ_HOURS} hours of BullMQ`, measured, value, unit: "s", goal: { atMost: 10 } };
+}
+
+/** A run that fails ends early. Without a baseline, a run that finds nothing is unknown. */
+async function passing(...args: string[]) {
+  const run = await harness(".", ...args);
+  notStrictEqual(run.result.status, "failed");
+  return run;
+}
+
+/** Runs a command with seed 1. The processor time and the samples of memory include its child processes. */
+export async function harness(cwd: string, ...[command, ...args]: string[]) {
+  const out = await mkdtemp(join(tmpdir(), "holdfast-bench-"));
+  const options = ["--seed", "1", "--json", "--out", out];
+  const beforeMs = childrenMs();
+  const running = execa(process.execPath, [resolve("dist/harness/cli/bin.js"), command!, ...options, ...args], {
+    cwd,
+    reject: false,
+  });
+  const memoryMb: number[] = [];
+  const seenMs = new Map<number, number>();
+  const sampling = setInterval(() => {
+    const stats = treeOf(running.pid!);
+    memoryMb.push((sum(stats, (stat) => stat[24]!) * 4_096) / 1e6);
+    for (const stat of stats) seenMs.set(stat[1]!, (stat[14]! + stat[15]!) * 10);
+  }, 1_000);
+  const { stdout, stderr, durationMs } = await running;
+  clearInterval(sampling);
+  await rm(out, { recursive: true, force: true });
+  if (stdout === "") throw new Error(stderr);
+  // The system does not count a child that the command has killed and not waited for.
+  const cpuMs = Math.max(
+    childrenMs() - beforeMs,
+    sum([...seenMs.values()], (ms) => ms),
+  );
+  return { result: JSON.parse(stdout), seconds: durationMs / 1e3, cpuMs, memoryMb };
+}
+
+/** The fields of /proc/PID/stat by their numbers in proc(5). None: the process has ended. */
+function statOf(pid: string): number[] {
+  try {
+    const fields = readFileSync(`/proc/${pid}/stat`, "utf8").replace(/ \(.*\)/s, " name");
+    return [0, ...fields.split(" ").map(Number)];
+  } catch {
+    return [];
+  }
+}
+
+/** Processor time of all child processes that have ended, which Node does not tell. */
 function childrenMs(): number {
-  const fields = readFileSync("/proc/self/stat", "utf8")
-    .replace(/^.*\) /, "")
-    .split(" ");
-  return (Number(fields[13]) + Number(fields[14])) * 10;
+  const stat = statOf("self");
+  return (stat[16]! + stat[17]!) * 10;
+}
+
+/** The fields of a process and of its descendants. */
+function treeOf(pid: number): number[][] {
+  const all = readdirSync("/proc").flatMap((name) => (/^\d+$/.test(name) ? [statOf(name)] : []));
+  const tree = all.filter((stat) => stat[1] === pid);
+  for (const parent of tree) tree.push(...all.filter((stat) => stat[4] === parent[1]));
+  return tree;
 }

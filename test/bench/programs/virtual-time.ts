@@ -1,5 +1,5 @@
 // Runs one workload on the engine and the Redis model alone, and prints the processor time of one unit of its work, in ms.
-// Usage: virtual-time.mjs jobs|schedules|bullmq COUNT
+// Usage: virtual-time.mjs jobs|schedules|bullmq COUNT [COUNT_BEFORE]
 import { deepStrictEqual, strictEqual } from "node:assert";
 import { randomUUID } from "node:crypto";
 import { randomStream } from "../../../harness/core/random-stream.ts";
@@ -63,7 +63,8 @@ const workloads: Record<string, (count: number) => Promise<void>> = {
   },
 };
 
-const [name = "", count] = process.argv.slice(2);
+const [name = "", count, warmUp] = process.argv.slice(2);
+if (warmUp) await workloads[name]!(Number(warmUp));
 const before = process.cpuUsage();
 await workloads[name]!(Number(count));
 const { user, system } = process.cpuUsage(before);
