@@ -12,6 +12,7 @@ const BUGS = [
   { name: "ioredis", affected: "4.28.3", fixed: "5.0.0", beside: [] },
   { name: "redis", affected: "4.0.0", fixed: "4.0.1", beside: [] },
   { name: "bullmq", affected: "5.7.8", fixed: "5.7.15", beside: [] },
+  { name: "bullmq", affected: "6.1.2", fixed: "6.9.0", beside: ["ioredis@5"] },
 ];
 
 /** Searches old versions of packages from the registry, with the default options. A bug counts if the fixed version passes. */
@@ -21,8 +22,10 @@ export async function soakPublicBugs(args: string[]): Promise<number> {
     allowPositionals: true,
     options: { real: { type: "boolean" } },
   });
+  const isChosen = ({ name, affected }: (typeof BUGS)[number]) =>
+    only.length === 0 || only.some((word) => `${name}@${affected}`.startsWith(word));
   let missed = 0;
-  for (const { name, affected, fixed, beside } of BUGS.filter((bug) => only.length === 0 || only.includes(bug.name))) {
+  for (const { name, affected, fixed, beside } of BUGS.filter(isChosen)) {
     for (const version of [affected, fixed]) {
       const folder = await projectWith(name, version, beside);
       const result = await harness(["explore", "recovers.sim.mjs", "--seed", "1"], folder);

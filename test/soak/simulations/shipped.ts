@@ -5,6 +5,7 @@ import { parseArgs } from "node:util";
 import { COMMAND_FAULTS } from "../../../harness/contracts/command-fault.ts";
 import { Channel, childProcessPort } from "../../../harness/core/channel.ts";
 import { lengthsOf, Strategy, variantsOf } from "../../../harness/simulation/search/strategy.ts";
+import { FOR_SHORT_RUNS } from "../../../harness/simulation/simulation-process.ts";
 import { simulationRegistry } from "../../../workloads/simulations/registry.ts";
 import { happensForReal, harness } from "./explore.ts";
 
@@ -19,6 +20,7 @@ export async function soakShipped(args: string[]): Promise<number> {
   const { values, positionals: only } = parseArgs({ args, allowPositionals: true, options });
   const [seeds, real, schedules, twice] = [values.seeds, values.real, values.schedules, values.twice].map(Number);
   let [wrong, replayed, happened] = [0, 0, 0];
+  const hashes: string[] = [];
   const report = (isRight: boolean, line: string) => {
     wrong += Number(!isRight);
     console.log(`${isRight ? "ok   " : "WRONG"} ${line}`);
@@ -45,18 +47,28 @@ export async function soakShipped(args: string[]): Promise<number> {
       report(status === "passed", `${name}: ${statusReason} (${id})`);
     }
     if (twice > 0) {
-      const [first, second] = [await hashOfSchedules(name, twice), await hashOfSchedules(name, twice)];
+      const [first, second] = await Promise.all([hashOfSchedules(name, twice), hashOfSchedules(name, twice)]);
+      hashes.push(first);
       report(first === second, `${name}: ${twice} schedules in two processes: ${first}, ${second}`);
     }
   }
+  if (twice > 0) console.log(`Digest of ${twice * hashes.length} schedules: ${digestOf(hashes)}`);
   if (replayed > 0)
     report(happened >= 0.9 * replayed, `${happened} of ${replayed} findings happened on real processes`);
   return wrong > 0 ? 1 : 0;
 }
 
-/** A hash of every command, reply and output of the first schedules of a search, with their times. It is the same on every machine. */
+const digestOf = (texts: readonly string[]) => createHash("sha256").update(texts.join()).digest("hex").slice(0, 16);
+
+/**
+ * A hash of every command, reply and output of the first schedules of a search, with their times. Compare it within one checkout:
+ * BullMQ sends the stack of a failed job to Redis, with the paths of the files.
+ */
 async function hashOfSchedules(name: string, schedules: number): Promise<string> {
-  const child = fork(resolve("dist/harness/simulation/virtual/entry.js"), { serialization: "advanced", execArgv: [] });
+  const child = fork(resolve("dist/harness/simulation/virtual/entry.js"), {
+    serialization: "advanced",
+    execArgv: FOR_SHORT_RUNS,
+  });
   const channel = new Channel(childProcessPort(child, "The simulation"), { pulse() {} });
   const simulation = { file: resolve(`dist/workloads/simulations/${name}/${name}.sim.ts`), member: "default" };
   try {
@@ -65,14 +77,14 @@ async function hashOfSchedules(name: string, schedules: number): Promise<string>
       keeps: "commands",
     });
     const strategy = new Strategy(1, commands, variantsOf(COMMAND_FAULTS, lengthsOf(times)));
-    const hash = createHash("sha256");
+    const hashes: string[] = [];
     for (let number = 0; number < schedules; number++) {
       const schedule = strategy.next();
       const run = await channel.call("run", simulation, { schedule, keeps: "timeline" });
       strategy.learn(schedule, run.commands);
-      hash.update(run.timeline.hashes.join());
+      hashes.push(digestOf(run.timeline.hashes));
     }
-    return hash.digest("hex").slice(0, 16);
+    return digestOf(hashes);
   } finally {
     child.kill("SIGKILL");
   }
