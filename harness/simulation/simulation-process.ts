@@ -4,6 +4,7 @@ import { builtFile } from "../core/folders.ts";
 import { envWithoutTls } from "../core/platform.ts";
 import { processorTimeMs } from "../core/process-state.ts";
 import { type Supervisor, spawnOwned } from "../core/supervisor/parent.ts";
+import type { ParentListener } from "./serve.ts";
 
 // Simulations run in a process, and not in a thread: nobody can end a thread that waits in a synchronous call.
 
@@ -36,17 +37,13 @@ export interface ProcessOwner {
 export interface WatchedProcess<Offered extends Functions<Offered>> {
   /** @throws HarnessError if the code under test keeps the process busy for ever, or blocks it */
   call: Channel<Offered>["call"];
-  /** Begins the watch anew, because the process has shown that it goes on. False: pauses it, because no code under test runs. */
-  watch(isRunning: boolean): void;
-  /** Rejects the running call. */
-  fail(error: Error): void;
   end(): void;
 }
 
-export function startWatchedProcess<Offered extends Functions<Offered>, Listener extends Functions<Listener>>(
+/** @param entry a built file that calls `serve` */
+export function startWatchedProcess<Offered extends Functions<Offered>>(
   entry: string,
   stderr: "inherit" | "ignore",
-  listener: Listener,
   { supervisor, signal, isAlone }: ProcessOwner,
 ): WatchedProcess<Offered> {
   const child = spawnOwned(supervisor, process.execPath, [...(isAlone ? [] : FOR_SHORT_RUNS), builtFile(entry)], {
@@ -54,13 +51,14 @@ export function startWatchedProcess<Offered extends Functions<Offered>, Listener
     stdio: ["ignore", "ignore", stderr, "ipc"],
     serialization: "advanced",
   });
-  const channel = new Channel<Offered, Listener>(childProcessPort(child, "The process that simulates"), listener);
   const watchdog = new Watchdog();
-  let isWatched = false;
+  let [openCalls, isWatched] = [0, false];
   const watch = (isRunning: boolean) => {
     watchdog.reset();
-    isWatched = isRunning;
+    isWatched = isRunning && openCalls > 0;
   };
+  const listener: ParentListener = { pulse: watch, crashed: (message) => channel.close(new Error(message)) };
+  const channel = new Channel<Offered, ParentListener>(childProcessPort(child, "The process that simulates"), listener);
   const timer = setInterval(async () => {
     const error = watchdog.look(await processorTimeMs(child.pid!));
     if (error && isWatched) channel.close(error);
@@ -70,11 +68,10 @@ export function startWatchedProcess<Offered extends Functions<Offered>, Listener
   signal.addEventListener("abort", abort, { once: true });
   return {
     call(name, ...args) {
-      watch(true);
-      return channel.call(name, ...args).finally(() => watch(false));
+      // A later call waits in the queue of the process, and is watched from the end of the one before it.
+      if (++openCalls === 1) watch(true);
+      return channel.call(name, ...args).finally(() => watch(--openCalls > 0));
     },
-    watch,
-    fail: (error) => channel.close(error),
     end() {
       clearInterval(timer);
       signal.removeEventListener("abort", abort);

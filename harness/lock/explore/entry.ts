@@ -1,14 +1,10 @@
-import { prepareThread } from "../../simulation/replace-globals.ts";
+// The process in which the schedules of a lock search run.
+import { serve } from "../../simulation/serve.ts";
 
-// The exit of this process, before it is replaced.
-const trueExit = process.exit.bind(process);
-await prepareThread();
-limitErrorOutput();
-
-const { Channel, parentProcessPort } = await import("../../core/channel.ts");
-const { ScheduleRunner } = await import("./runner.ts");
-new Channel(parentProcessPort(), new ScheduleRunner());
-process.on("disconnect", () => trueExit());
+await serve({ watches: "call" }, async () => {
+  limitErrorOutput();
+  return new (await import("./runner.ts")).ScheduleRunner();
+});
 
 /** A lock that logs its errors would repeat them in hundreds of schedules. Only the first messages are shown. */
 function limitErrorOutput(): void {

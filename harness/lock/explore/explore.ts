@@ -116,19 +116,7 @@ function coresFor(budget: Budget): number {
   return Math.max(1, Math.min(availableParallelism(), Math.floor(worthIt)));
 }
 
-type RunnerProcess = Pick<WatchedProcess<ScheduleRunner>, "call" | "end">;
+type RunnerProcess = WatchedProcess<ScheduleRunner>;
 
-function startRunner(owner: ProcessOwner): RunnerProcess {
-  const started: WatchedProcess<ScheduleRunner> = startWatchedProcess(ENTRY, "inherit", {}, owner);
-  let open = 0;
-  return {
-    end: started.end,
-    call(name, ...args) {
-      open += 1;
-      // The end of a call pauses the watch, but the process may have another one in its queue.
-      return started.call(name, ...args).finally(() => started.watch(--open > 0));
-    },
-  };
-}
-
-const ENTRY = "harness/lock/explore/entry.js";
+const startRunner = (owner: ProcessOwner): RunnerProcess =>
+  startWatchedProcess("harness/lock/explore/entry.js", "inherit", owner);

@@ -1,3 +1,4 @@
+import { withCpuMs } from "../../simulation/search/pool.ts";
 import { type Observed, type Outcome, observe, outcomeOf } from "./observe.ts";
 import { createPlayer, type Player, type Subject } from "./play.ts";
 import { LONG_JOB, type Schedule } from "./schedule.ts";
@@ -9,36 +10,24 @@ export interface Ran {
   cpuMs: number;
 }
 
-/** The functions of a process that runs schedules for a search. Calls wait for each other, because a process has one virtual time. */
+/** The functions of a process that runs schedules for a search. */
 export class ScheduleRunner {
   private loaded: { subject: Subject; play: Player } | undefined;
-  private last: Promise<unknown> = Promise.resolve();
 
   /** Loads fresh copies of the lock. @param defect the tag that an emitted test names */
-  load(subject: Subject, defect?: string): Promise<void> {
-    return this.inTurn(async () => {
-      this.loaded = { subject, play: createPlayer(subject, defect) };
-      await this.loaded.play({ ...LONG_JOB, jobs: [] });
-    });
+  async load(subject: Subject, defect?: string): Promise<void> {
+    this.loaded = { subject, play: createPlayer(subject, defect) };
+    await this.loaded.play({ ...LONG_JOB, jobs: [] });
   }
 
   observe(): Promise<Observed> {
-    return this.inTurn(() => observe(this.loaded!.subject.lock, this.loaded!.play));
+    return observe(this.loaded!.subject.lock, this.loaded!.play);
   }
 
   run(schedule: Schedule): Promise<Ran> {
-    return this.inTurn(async () => {
-      const before = process.cpuUsage();
+    return withCpuMs(async () => {
       const judged = await this.loaded!.play(schedule);
-      const outcome = judged && outcomeOf(judged);
-      const { user, system } = process.cpuUsage(before);
-      return { outcome, cpuMs: (user + system) / 1_000 };
+      return { outcome: judged && outcomeOf(judged) };
     });
-  }
-
-  private inTurn<Value>(act: () => Promise<Value>): Promise<Value> {
-    const turn = this.last.then(act);
-    this.last = turn.catch(() => {});
-    return turn;
   }
 }

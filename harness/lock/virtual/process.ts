@@ -1,20 +1,13 @@
 import { availableParallelism, totalmem } from "node:os";
-import { runInOrder } from "../../simulation/search/pool.ts";
+import { type Campaign, runInOrder } from "../../simulation/search/pool.ts";
 import { type ProcessOwner, startWatchedProcess, type WatchedProcess } from "../../simulation/simulation-process.ts";
-import type { SimulationListener, SimulationServer } from "./simulation-server.ts";
+import type { SimulationServer } from "./simulation-server.ts";
 
 export type SimulationProcess = WatchedProcess<SimulationServer>;
 
-/** Starts a process in which lock plans are carried out in virtual time, one after the other. */
-export function startSimulationProcess(owner: ProcessOwner): SimulationProcess {
-  const listener: SimulationListener = {
-    pulse: (isRunning) => started.watch(isRunning),
-    crashed: (message) => started.fail(new Error(message)),
-  };
-  // What a lock prints is dropped, as in a real worker.
-  const started: SimulationProcess = startWatchedProcess("harness/lock/virtual/entry.js", "ignore", listener, owner);
-  return started;
-}
+/** Starts a process in which lock plans are carried out in virtual time. What a lock prints is dropped, as in a real worker. */
+export const startSimulationProcess = (owner: ProcessOwner): SimulationProcess =>
+  startWatchedProcess("harness/lock/virtual/entry.js", "ignore", owner);
 
 /** What a process needs at most, with room to spare. */
 const BYTES_A_PROCESS = 600e6;
@@ -41,21 +34,14 @@ export async function onAllCores<Outcome>(
     Math.min(count, mostProcesses, availableParallelism(), Math.floor(bytes / BYTES_A_PROCESS)),
   );
   const processes = Array.from({ length }, () => startSimulationProcess({ ...owner, isAlone: length === 1 }));
-  // A process has one virtual time, so its tasks wait for each other.
-  const runners = processes.map((started) => {
-    let last: Promise<unknown> = Promise.resolve();
-    return (index: number) => {
-      const outcome = last.then(() => task(started, index));
-      last = outcome;
-      return outcome;
-    };
-  });
+  const runners = processes.map((started) => (index: number) => task(started, index));
   let next = 0;
+  const campaign: Campaign<number, Outcome> = {
+    next: () => (next < count ? next++ : undefined),
+    consume: (index, outcome) => onDone(outcome, index),
+  };
   try {
-    await runInOrder(runners, {
-      next: () => (next < count ? next++ : undefined),
-      consume: (index, outcome) => onDone(outcome, index),
-    });
+    await runInOrder(runners, campaign, 1);
   } finally {
     for (const { end } of processes) end();
   }

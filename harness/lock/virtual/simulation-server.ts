@@ -19,14 +19,6 @@ import { hasModel } from "./queue.ts";
 import { streamRound } from "./simulate.ts";
 import type { StartProcess } from "./worker.ts";
 
-/** The functions that this process calls in its parent. */
-export interface SimulationListener {
-  /** True: events still happen. False: a simulation has ended. */
-  pulse(isRunning: boolean): void;
-  /** Nobody caught an error. The process cannot be used any more. */
-  crashed(message: string): void;
-}
-
 export interface JudgedPart {
   result: LockResult;
   /** The events, as lines of a history. Only a part that failed has them. */

@@ -1,8 +1,8 @@
 import { HarnessError } from "../../core/errors.ts";
 import type { SimulationRef } from "../scene/definition.ts";
 import type { RunOrder } from "../scene/observed.ts";
-import { type ProcessOwner, startWatchedProcess, type WatchedProcess } from "../simulation-process.ts";
-import type { VirtualRun, VirtualRunner } from "../virtual/runner.ts";
+import { type ProcessOwner, startWatchedProcess } from "../simulation-process.ts";
+import type { VirtualRun, virtualRunner } from "../virtual/runner.ts";
 
 /** A process that runs one simulation in virtual time, as often as it is asked to. */
 export interface SimulationProcess {
@@ -11,17 +11,9 @@ export interface SimulationProcess {
 }
 
 export function startSimulationProcess(simulation: SimulationRef, owner: ProcessOwner): SimulationProcess {
-  let calls = 0;
-  const pulse = () => child.watch(calls > 0);
-  const child: WatchedProcess<VirtualRunner> = startWatchedProcess(
-    "harness/simulation/virtual/entry.js",
-    "ignore",
-    { pulse },
-    owner,
-  );
+  const child = startWatchedProcess<typeof virtualRunner>("harness/simulation/virtual/entry.js", "ignore", owner);
   return {
     async run(order) {
-      calls += 1;
       try {
         return await child.call("run", simulation, order);
       } catch (error) {
@@ -30,11 +22,8 @@ export function startSimulationProcess(simulation: SimulationRef, owner: Process
           .replace(/^.*?(?=kept|blocked)/, "The code under test ")
           .replace(/ `harness .*/, "");
         throw new HarnessError(message, error);
-      } finally {
-        calls -= 1;
-        pulse();
       }
     },
-    end: () => child.end(),
+    end: child.end,
   };
 }

@@ -1,6 +1,14 @@
 /** Runs one schedule, usually in another process. It gets a second call before the first has ended, and must queue it. */
 export type Runner<Schedule, Outcome> = (schedule: Schedule) => Promise<Outcome>;
 
+/** Adds the processor time of this process to an outcome. A search counts its budget in it. */
+export async function withCpuMs<Outcome>(run: () => Promise<Outcome>): Promise<Outcome & { cpuMs: number }> {
+  const before = process.cpuUsage();
+  const outcome = await run();
+  const { user, system } = process.cpuUsage(before);
+  return { cpuMs: (user + system) / 1e3, ...outcome };
+}
+
 export interface Campaign<Schedule, Outcome> {
   /** The next schedule. Undefined: there is none, unless a later outcome gives rise to one. */
   next(): Schedule | undefined;
@@ -10,8 +18,6 @@ export interface Campaign<Schedule, Outcome> {
 
 /** How many schedules are drawn before their outcomes are known. It must not depend on the number of cores. */
 export const AHEAD = 48;
-/** With a second schedule in its queue, a runner does not wait for this process. */
-const AT_ONCE = 2;
 
 interface Task<Schedule, Outcome> {
   schedule: Schedule;
@@ -23,11 +29,13 @@ interface Task<Schedule, Outcome> {
  * Runs the schedules of a campaign on several runners. `next` and `consume` are called in the same order however many runners there are, and
  * however fast each one is. So a campaign that learns from outcomes gives the same findings on every machine.
  * @param runners each one takes part as soon as it is ready
+ * @param atOnce with a second schedule in its queue, a runner does not wait for this process. A few long ones spread better without that
  * @throws the error of the first schedule that has one, or of a runner that did not start
  */
 export async function runInOrder<Schedule, Outcome>(
   runners: readonly (Runner<Schedule, Outcome> | Promise<Runner<Schedule, Outcome>>)[],
   campaign: Campaign<Schedule, Outcome>,
+  atOnce = 2,
 ): Promise<void> {
   const drawn: Task<Schedule, Outcome>[] = [];
   const waiting: Task<Schedule, Outcome>[] = [];
@@ -45,7 +53,7 @@ export async function runInOrder<Schedule, Outcome>(
     }
   };
   const join = (runner: Runner<Schedule, Outcome>) => {
-    free.push(...new Array(AT_ONCE).fill(runner));
+    free.push(...new Array(atOnce).fill(runner));
     dispatch();
   };
   let notStarted: Promise<never> | undefined;

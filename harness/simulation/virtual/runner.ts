@@ -4,6 +4,7 @@ import { loadDefinition, optionsOf, type SimulationRef } from "../scene/definiti
 import { filesLoaded } from "../scene/loader.ts";
 import type { Observed, RunOrder } from "../scene/observed.ts";
 import { perform } from "../scene/sim.ts";
+import { withCpuMs } from "../search/pool.ts";
 import { NEEDS_INJECTOR, VirtualStage } from "./stage.ts";
 
 export interface VirtualRun extends Observed {
@@ -15,26 +16,17 @@ export interface VirtualRun extends Observed {
   injects: boolean;
 }
 
-/** Runs simulations in this thread, one after the other. */
-export class VirtualRunner {
-  private last: Promise<unknown> = Promise.resolve();
-
-  run(simulation: SimulationRef, order: RunOrder): Promise<VirtualRun> {
-    const run = this.last.then(() => this.runNow(simulation, order));
-    this.last = run.catch(() => {});
-    return run;
-  }
-
-  private async runNow(simulation: SimulationRef, order: RunOrder): Promise<VirtualRun> {
-    const before = process.cpuUsage();
-    const run = await attempt(simulation, order, false).catch((error: unknown) => {
-      if (error !== NEEDS_INJECTOR) throw error;
-      return attempt(simulation, order, true);
-    });
-    const { user, system } = process.cpuUsage(before);
-    return { cpuMs: (user + system) / 1e3, files: order.keeps && filesLoaded(), ...run };
-  }
-}
+/** The functions of a process that runs simulations. */
+export const virtualRunner = {
+  run: (simulation: SimulationRef, order: RunOrder): Promise<VirtualRun> =>
+    withCpuMs(async () => {
+      const run = await attempt(simulation, order, false).catch((error: unknown) => {
+        if (error !== NEEDS_INJECTOR) throw error;
+        return attempt(simulation, order, true);
+      });
+      return { files: order.keeps && filesLoaded(), ...run };
+    }),
+};
 
 /** @param injects true: the simulation injects faults itself. Few do, and the proxy makes a run slower */
 async function attempt(

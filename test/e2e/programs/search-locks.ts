@@ -1,6 +1,7 @@
 // Searches one lock after the other for mistakes, as `harness explore` does, but in one process: node search-locks.mjs SUBJECTS, as JSON. Prints a
 // line for each lock.
 import { prepareThread } from "../../../harness/simulation/replace-globals.ts";
+import { oneAtATime } from "../../../harness/simulation/serve.ts";
 
 const trueExit = process.exit.bind(process);
 await prepareThread();
@@ -9,7 +10,7 @@ const { withRenewal } = await import("../../../harness/lock/explore/observe.ts")
 const { search } = await import("../../../harness/lock/explore/search.ts");
 
 for (const subject of JSON.parse(process.argv[2]!)) {
-  const runner = new ScheduleRunner();
+  const runner = oneAtATime(new ScheduleRunner());
   await runner.load(subject);
   const { renewal, holder, warnings, doubt } = await runner.observe();
   const searched = await search({

@@ -32,6 +32,13 @@ test("a campaign that learns gets the same schedules on one runner and on three 
   expect(three).toEqual({ consumed: one.consumed, used: 3 });
 });
 
+test("two long tasks go to two runners", async () => {
+  const [tasks, used] = [[1, 2], []];
+  const runners = ["a", "b"].map((name) => async () => used.push(name));
+  await runInOrder(runners, { next: () => tasks.pop(), consume: () => false }, 1);
+  expect(used).toEqual(["a", "b"]);
+});
+
 test("a runner that does not start ends the campaign with its error", async () => {
   const campaign = { next: () => 1, consume: () => false };
   await expect(runInOrder([Promise.reject(new Error("no start"))], campaign)).rejects.toThrow("no start");
