@@ -215,8 +215,8 @@ class TurnPlayer {
   private readonly turns: Turn[] = [];
   /** The index of the first turn that has not begun. */
   private next = 0;
-  /** The workers of this turn, if they were started ahead. */
-  private nextWorkers: RoundWorkers | undefined;
+  /** The workers of this turn and of the following ones, if they were started ahead. */
+  private readonly waiting: RoundWorkers[] = [];
 
   constructor(options: PlayTurnsOptions & EarlyEnd) {
     this.options = options;
@@ -229,35 +229,34 @@ class TurnPlayer {
     this.turns.push(...turns);
   }
 
-  /** Starts the workers of the next turn, unless they run already. Undefined: no further turn is to be played. */
-  startNextWorkers(): RoundWorkers | undefined {
-    const turn = this.turns[this.next];
-    if (!turn || this.options.signal.aborted) return undefined;
-    this.nextWorkers ??= workersFor(turn, { ...this.options, servers: this.nextServerSet.servers });
-    return this.nextWorkers;
+  /** Starts the workers of so many next turns, unless they run already. */
+  startNextWorkers(turns = 1): void {
+    const { options, waiting } = this;
+    const end = Math.min(this.next + turns, this.turns.length);
+    for (let index = this.next + waiting.length; index < end && !options.signal.aborted; index += 1)
+      waiting.push(workersFor(this.turns[index] as Turn, { ...options, servers: this.serverSetOf(index).servers }));
   }
 
   /** Resolves when every turn has begun, and a further one may begin. */
   async beginAll(): Promise<void> {
     while (this.next < this.turns.length) {
-      const serverSet = this.nextServerSet;
+      const serverSet = this.serverSetOf(this.next);
       await serverSet.idle;
-      const workers = this.startNextWorkers();
-      if (!workers) return;
-      this.nextWorkers = undefined;
-      await this.begin(this.next++, serverSet, workers);
+      if (this.options.signal.aborted) return;
+      this.startNextWorkers();
+      await this.begin(this.next++, serverSet, this.waiting.shift() as RoundWorkers);
     }
   }
 
   /** Waits for the turns that have begun. */
   async close(): Promise<void> {
     await Promise.all(this.serverSets.map(({ idle }) => idle));
-    this.nextWorkers?.kill();
+    for (const workers of this.waiting) workers.kill();
     for (const { witness } of this.serverSets) witness.close();
   }
 
-  private get nextServerSet(): ServerSet {
-    return this.serverSets[this.next % this.serverSets.length] as ServerSet;
+  private serverSetOf(index: number): ServerSet {
+    return this.serverSets[index % this.serverSets.length] as ServerSet;
   }
 
   /** Resolves when the next turn may begin: when this one drains, or with one set of servers, when it is over. */
@@ -269,9 +268,10 @@ class TurnPlayer {
       const onPhase = (phase: ArmRoundPhase) => {
         // Once the next turn has begun, only that one reports its progress.
         if (index === this.next - 1) options.onProgress(progressOf(turn, index, phase, serverSet.witness));
-        // No lock is measured in the two baselines, and their workers mostly wait. So they run side by side.
-        const isBeside = this.serverSets.length > 1 && isBaseline(turn) && isBaseline(turns[index + 1]);
-        if (phase.phase !== (isBeside ? "load" : "drain")) return;
+        // No lock is measured in a baseline, and its workers mostly wait. So later workers start now, and two baselines run side by side.
+        const hasRoom = this.serverSets.length > 1 && isBaseline(turn);
+        if (hasRoom && phase.phase === "load") this.startNextWorkers(turn.plan.workers <= FEW_WORKERS ? 2 : 1);
+        if (phase.phase !== (hasRoom && isBaseline(turns[index + 1]) ? "load" : "drain")) return;
         this.startNextWorkers();
         if (this.serverSets.length > 1) nextMayBegin();
       };
@@ -281,6 +281,9 @@ class TurnPlayer {
     });
   }
 }
+
+/** With more workers, two further sets of processes would take too much memory. */
+const FEW_WORKERS = 8;
 
 const isBaseline = (turn: Turn | undefined): boolean => turn?.arm.role === "control";
 
