@@ -15,7 +15,11 @@ export async function soakAgree(args: string[]): Promise<number> {
   const { values, positionals: only } = parseArgs({
     args,
     allowPositionals: true,
-    options: { seed: { type: "string", default: "1" }, real: { type: "boolean", default: false } },
+    options: {
+      seed: { type: "string", default: "1" },
+      rounds: { type: "string", default: "3" },
+      real: { type: "boolean", default: false },
+    },
   });
   const locks = lockRegistry
     .filter(({ name, queue }) => queue === undefined && !name.startsWith("none"))
@@ -26,9 +30,10 @@ export async function soakAgree(args: string[]): Promise<number> {
     ".",
   )) {
     const common = ["--lock", name, "--seed", values.seed];
-    const run = ["lock", ...common, ...(capabilities.nodes > 1 ? ["--topology", "redlock"] : [])];
+    const rounds = ["--rounds", values.rounds, "--duration", `${5 * Number(values.rounds)}s`];
+    const run = ["lock", ...common, ...rounds, ...(capabilities.nodes > 1 ? ["--topology", "redlock"] : [])];
     // As many schedules as the search beside `harness lock` has.
-    const explored = await harness("explore", ...common, "--schedules", "300");
+    const explored = await harness("explore", ...common, "--schedules", String(100 * Number(values.rounds)));
     const runs = [await harness(...run, "--virtual"), ...(values.real ? [await harness(...run)] : [])];
     const problems = runs.flatMap(({ status, replay }) => (status === explored.status ? [] : `${status}: ${replay}`));
     for (const { file, inherent, findings, replay } of explored.defects) {

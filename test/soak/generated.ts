@@ -9,6 +9,7 @@ import type { Recipe } from "../fixtures/locks/recipes.ts";
 
 export interface Answer {
   recipe: Recipe;
+  schedules: number;
   /** Begins with `accused`, `missed` or `false cause`. Undefined: the judge was right. */
   wrong?: string | undefined;
 }
@@ -16,7 +17,8 @@ export interface Answer {
 /** Generates locks, in turns a sound one and one with a mistake, and says of each whether the judge was right. */
 export async function* judgeGeneratedLocks(count: number, seed: number): AsyncGenerator<Answer> {
   const program = await bundleProgram("test/soak/programs/judge-generated.ts");
-  const [lock] = await findMatrixLocks(["./test/fixtures/locks/generated.ts"], process.cwd());
+  // The bundle counts as a package, so it is not loaded again for each schedule. It has no state of its own.
+  const [lock] = await findMatrixLocks([await bundleProgram("test/fixtures/locks/generated.ts")], process.cwd());
   const args = [program, JSON.stringify(await subjectOf(lock!)), String(seed), String(count)];
   const run = execa(process.execPath, [...FOR_SHORT_RUNS, ...args], { buffer: false, stderr: "inherit" });
   try {
@@ -39,19 +41,25 @@ export async function soakGenerated(args: string[]): Promise<number> {
     },
   });
   const endMs = Date.now() + Number(values.minutes) * 60_000;
-  const tally = { sound: 0, accused: 0, broken: 0, missed: 0, "false cause": 0 };
-  for await (const { recipe, wrong } of judgeGeneratedLocks(Number(values.locks), Number(values.seed))) {
+  const tally = { sound: 0, accused: 0, broken: 0, missed: 0, "false cause": 0, different: 0, schedules: 0 };
+  const recipes = new Set<string>();
+  const print = () =>
+    console.log(
+      Object.entries(tally)
+        .map(([name, count]) => `${name}: ${count}`)
+        .join(", "),
+    );
+  for await (const { recipe, schedules, wrong } of judgeGeneratedLocks(Number(values.locks), Number(values.seed))) {
     tally[recipe.mistake === "none" ? "sound" : "broken"] += 1;
+    tally.different = recipes.add(JSON.stringify(recipe)).size;
+    tally.schedules += schedules;
     if (wrong !== undefined) {
       tally[wrong.split(":")[0] as keyof typeof tally] += 1;
       console.log(`${JSON.stringify(recipe)}\n  ${wrong}`);
     }
     if (Date.now() > endMs) break;
+    if ((tally.sound + tally.broken) % 200 === 1) print();
   }
-  console.log(
-    Object.entries(tally)
-      .map(([name, count]) => `${name}: ${count}`)
-      .join(", "),
-  );
+  print();
   return tally.accused + tally["false cause"] > 0 || tally.missed > 0.05 * tally.broken ? 1 : 0;
 }

@@ -1,8 +1,7 @@
 // npm run soak -- faults [--runs N] [--seed N] [--at-once N]
 // npm run soak -- accused [--seeds N] [--seed N] [--minutes N] [--only lock|matrix] [--load N] [--at-once N]
-// npm run soak -- agree [own|npm|broken|LOCK ...] [--seed N] [--real]
+// npm run soak -- agree [own|npm|broken|LOCK ...] [--seed N] [--rounds N] [--real]
 // npm run soak -- generated [--locks N] [--seed N] [--minutes N]
-
 // npm run soak -- model [--commands N] [--seed N]
 // npm run soak -- virtual [--lock NAME] [--schedules N] [--seed N] [--twice [--node PATH]]
 // npm run soak -- matrix [--lock NAME] [--scenario NAME]

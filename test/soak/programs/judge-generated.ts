@@ -1,9 +1,9 @@
 // Judges generated locks: node judge-generated.mjs SUBJECT SEED COUNT. Prints a line for each lock.
 import type { Finding } from "../../../harness/contracts/check.ts";
-import { randomStream } from "../../../harness/core/random-stream.ts";
+import { type RandomStream, randomStream } from "../../../harness/core/random-stream.ts";
 import type { Schedule } from "../../../harness/lock/explore/schedule.ts";
 import { prepareThread } from "../../../harness/simulation/replace-globals.ts";
-import { drawRecipe, MISTAKES, type Mistake, whyWrong } from "../../fixtures/locks/recipes.ts";
+import { drawRecipe, MISTAKES, type Mistake, type Recipe, whyWrong } from "../../fixtures/locks/recipes.ts";
 import type { Answer } from "../generated.ts";
 
 await prepareThread();
@@ -19,32 +19,62 @@ const play = createPlayer(subject);
 /** Of the aimed schedules, and of random ones, a sound lock gets this many each. */
 const SAMPLE = 2;
 
-/** Even numbers are sound locks. The odd ones have each mistake in turn. A broken lock gets the aimed schedules until its property is violated. */
+const drawn = new Set<string>();
+
+/** Another recipe than all before, as long as one is easily found. */
+function newRecipe(random: RandomStream, mistake: Recipe["mistake"], tries = 50): Recipe {
+  const recipe = drawRecipe(random, mistake);
+  if (drawn.has(JSON.stringify(recipe)) && tries > 0) return newRecipe(random, mistake, tries - 1);
+  drawn.add(JSON.stringify(recipe));
+  return recipe;
+}
+
+/** A search runs all aimed schedules, so their order decides nothing. Those that have shown a mistake before come first. */
+const successful = new Set<string>();
+const nameOf = (mistake: string, { faults, workers, ttlMs }: Schedule) =>
+  JSON.stringify([mistake, faults, workers, ttlMs]);
+
+/**
+ * Even numbers are sound locks. The odd ones have each mistake in turn. A broken lock gets one aimed schedule by chance, in which no
+ * cause may be false either, and then the others until its property is violated.
+ */
 async function judgeGenerated(number: number): Promise<Answer> {
   const random = randomStream(Number(seed), "generated", number);
   const mistakes = Object.keys(MISTAKES) as Mistake[];
   const mistake = number % 2 === 0 ? "none" : mistakes[((number - 1) / 2) % mistakes.length]!;
-  const recipe = drawRecipe(random, mistake);
+  const recipe = newRecipe(random, mistake);
   subject.lock.module.options = recipe;
   const renewal = recipe.renewalsPerLease > 0 ? "auto" : "none";
-  const capabilities = { renewal, fencing: "none", nodes: 1, client: "ioredis" } as const;
+  const capabilities = { renewal, fencing: "none", nodes: 1, client: recipe.client } as const;
   const calm = contention({ capabilities });
   const violations: Finding[] = [];
+  let schedules = 0;
   const judge = async (schedule: Schedule) => {
     const judged = await play(schedule);
     if (judged?.checkError) throw new Error(judged.checkError);
+    schedules += 1;
     violations.push(...(judged?.findings ?? []).filter(({ kind }) => kind === "violation"));
     return judged;
   };
   const holder = holderIn((await judge(calm))!.round)!;
   const aimed = [...aimedAt(holder, calm, { capabilities })];
-  const commands = holder.commands.map(({ name }) => name);
-  const sample = () => [random.pick(aimed), drawSchedule(random, { capabilities, commands })];
-  for (const schedule of mistake === "none" ? Array.from({ length: SAMPLE }, sample).flat() : aimed) {
-    if (mistake !== "none" && violations.some(({ property }) => property === MISTAKES[mistake].property)) break;
-    await judge(schedule);
+  if (mistake === "none") {
+    const commands = holder.commands.map(({ name }) => name);
+    for (let left = SAMPLE; left > 0; left -= 1) {
+      await judge(random.pick(aimed));
+      await judge(drawSchedule(random, { capabilities, commands }));
+    }
+  } else {
+    const isFound = () => violations.some(({ property }) => property === MISTAKES[mistake].property);
+    const rank = (schedule: Schedule) => Number(!successful.has(nameOf(mistake, schedule)));
+    await judge(random.pick(aimed));
+    for (const schedule of aimed.toSorted((a, b) => rank(a) - rank(b))) {
+      if (isFound()) break;
+      await judge(schedule);
+      if (isFound()) successful.add(nameOf(mistake, schedule));
+    }
   }
-  return { recipe, wrong: whyWrong(recipe, violations) };
+  return { recipe, schedules, wrong: whyWrong(recipe, violations) };
 }
 
 for (let number = 0; number < Number(count); number += 1)
