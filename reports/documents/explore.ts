@@ -136,7 +136,7 @@ function withMistakeInTitle(findings: readonly Finding[]): Cause {
   const because = mistake.replace(/^(The|An?) /, (article) => article.toLowerCase());
   return {
     ...cause,
-    title: `Two workers held the same lock, because ${because}`,
+    title: `${cause.told.title?.startsWith("Too many") ? "Too many" : "Two"} workers held the same lock, because ${because}`,
     why: cause.why.replace(`${mistake}. `, ""),
   };
 }

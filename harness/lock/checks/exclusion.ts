@@ -210,8 +210,8 @@ function caseOf(round: LockRound, overlap: Overlap): Case {
 
 function whoHeld({ earlier, holders, startNs, endNs }: Overlap): string {
   const names = [...new Set(holders.map(({ execution }) => worker(execution)))];
-  const who =
-    names.length === holders.length ? names.join(" and ") : `${count(holders.length, "job")} of ${names.join(" and ")}`;
+  const all = names.join(", ").replace(/, (?!.*, )/, " and ");
+  const who = names.length === holders.length ? all : `${count(holders.length, "job")} of ${all}`;
   return `${who} ${holders.length === 2 ? "both" : "all"} held ${earlier.key} for ${duration(endNs - startNs)}`;
 }
 

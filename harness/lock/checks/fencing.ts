@@ -20,7 +20,8 @@ export const fencing: Checker = {
     "fencing: counter expires": {
       title: "The counter of the fencing tokens has a TTL",
       why: "When it expires, the tokens begin at 1 again. The resource then refuses every new holder.",
-      fix: "Keep the counter without a TTL.",
+      fix: "Keep the counter in a key of its own, without a TTL.",
+      despiteLostWrites: true,
     },
     "fencing: token not unique": {
       title: "Two holders got the same fencing token",
@@ -92,7 +93,7 @@ const caseOf = (kind: string, pair: readonly [Fenced, Fenced], message: string, 
   atNs: Math.max(...pair.map(({ hold }) => hold.startNs)),
   executions: pair.map(({ hold }) => hold.execution),
   message: () => message,
-  notes: () => [...pair.map(granted), ...notes],
+  notes: () => [...[...new Set(pair)].map(granted), ...notes],
 });
 
 function notUnique(holds: readonly Fenced[]): Case[] {
@@ -184,17 +185,18 @@ const LARGEST_COUNT = 1e9;
 /** Each key that the first acquire counted up gets a TTL. So the counter of the tokens is one of them. */
 function expiringCounter(round: LockRound, [first]: readonly Fenced[]): Case[] {
   const counts = first && first.fence < LARGEST_COUNT ? countsOf(round, first.hold) : [];
-  const expiryOf = (count: CommandEvent) =>
-    round.trace
+  const expiries = counts.map((count) => {
+    const all = round.trace
       .filter(isCommand)
-      .findLast(
-        ({ detail }) => detail.physicalKey === count.detail.physicalKey && keyChangeOf(detail).kind === "expire",
-      );
-  const expiries = counts.map(expiryOf);
+      .filter(({ detail }) => detail.physicalKey === count.detail.physicalKey && keyChangeOf(detail).kind === "expire");
+    // A release may remove the TTL again, but a holder that dies sends none.
+    const atGrant = all.findLast((event) => round.timeOf(event) <= first!.hold.startNs + round.errorNs);
+    return [atGrant, all.at(-1)].find(
+      (event) => event && event.detail.command !== "PERSIST" && event.detail.client !== "fault",
+    );
+  });
   const [expiry] = expiries;
-  const isLasting = (event: CommandEvent | undefined) =>
-    !event || event.detail.command === "PERSIST" || event.detail.client === "fault";
-  if (!first || !expiry || expiries.some(isLasting)) return [];
+  if (!first || !expiry || expiries.includes(undefined)) return [];
   const message = `${commandOf(counts[0]!)} counts the fencing tokens, and ${commandOf(expiry)} lets this counter expire.`;
   const found = caseOf(
     "counter expires",

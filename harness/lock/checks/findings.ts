@@ -42,6 +42,7 @@ function toFinding(shown: Judged, count: number, cases: readonly Judged[]): Find
     class: name,
     arm: round.index.armRound.arm,
     count,
+    ...(round.capabilities.holders > 1 && { title: shown.text.title.replace(/^Two (?=.* held)/, "Too many ") }),
     message: `${shown.message()}${count > 1 ? ` ${count} cases in all.` : ""}`,
     inherent: kind === "limit" || undefined,
     kind,

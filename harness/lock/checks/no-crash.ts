@@ -2,7 +2,7 @@ import type { HistoryEvent, SampleDetail } from "../../contracts/history.ts";
 import { greatest, groupBy } from "../../core/collections.ts";
 import { lastErrorLine } from "../../core/errors.ts";
 import { duration } from "../../core/words.ts";
-import { type Case, type Checker, durationOfMs, proven, worker } from "./checker.ts";
+import { type Case, type Checker, durationOfMs, likely, proven, worker } from "./checker.ts";
 import type { LockRound } from "./round.ts";
 
 export const noCrash: Checker = {
@@ -86,7 +86,9 @@ function exits(round: LockRound): Case[] {
     const { code, signal, stderr } = ended.detail ?? {};
     const how = signal ? `by ${String(signal)}` : `with code ${String(code)}`;
     const words = typeof stderr === "string" && stderr !== "" ? `: ${lastErrorLine(stderr)}` : "";
-    return caseAt(round, ended, "unplanned exit", `${worker(ended)} ended ${how}, unplanned${words}`);
+    const found = caseAt(round, ended, "unplanned exit", `${worker(ended)} ended ${how}, unplanned${words}`);
+    const { why, fix } = noCrash.classes["hygiene: unhandled error"]!;
+    return code === 1 && words.includes("Error") ? { ...found, diagnosis: () => likely(why, fix) } : found;
   });
 }
 

@@ -23,7 +23,7 @@ import { effectsByJob } from "./effects.ts";
 import type { Hold } from "./holds.ts";
 import { wedgedWorkers } from "./idle-workers.ts";
 import { type LockRound, nameOf } from "./round.ts";
-import { goneNs, takenTimesOf } from "./taken-times.ts";
+import { goneNs, type TakenTime, takenTimesOf } from "./taken-times.ts";
 import { askingDuring } from "./trace.ts";
 
 const LEFTOVERS = [
@@ -168,8 +168,14 @@ function refusals(round: LockRound): Case[] {
   const allowedNs = round.allowedWaitNs + (isQuorum ? round.ttlMs * 1e6 : 0);
   return [...groupBy(unsuccessful(round), ({ execution }) => execution.key ?? "")].flatMap(([name, attempts]) => {
     const taken = takenTimesOf(round)(name);
-    const freeSinceNs = ({ end }: Attempt) =>
-      taken.reduce((latest, { startNs, endNs }) => (startNs < end.atNs ? Math.max(latest, endNs) : latest), 0);
+    const freeSinceNs = (attempt: Attempt) =>
+      taken.reduce(
+        (latest, time) =>
+          time.startNs < attempt.end.atNs && !(isQuorum && isOwn(time, attempt))
+            ? Math.max(latest, time.endNs)
+            : latest,
+        0,
+      );
     const needless = attempts.filter(
       (attempt) => freeSinceNs(attempt) < attempt.invoke.atNs && !isExcused(round, attempt),
     );
@@ -191,6 +197,10 @@ function refusals(round: LockRound): Case[] {
     });
   });
 }
+
+/** A key that the worker wrote during a call, without a grant, does not excuse this call. */
+const isOwn = (time: TakenTime, { execution, invoke }: Omit<Attempt, "end">): boolean =>
+  (time.writer === execution.worker || time.execution === execution) && time.startNs >= invoke.atNs;
 
 /** A fault hit the attempt, or a wrapper such as `withLock` sent no command for the key: it may take another lock first. */
 function isExcused(round: LockRound, attempt: Attempt): boolean {
@@ -304,9 +314,7 @@ function hang(round: LockRound, execution: Execution, { invoke, end }: RecordedC
   const taken =
     invoke.op === "acquire"
       ? takenTimesOf(round)(execution.key ?? "")
-          .filter((time) => time.execution !== execution)
-          // A key that the worker wrote during this call, without a grant, does not excuse the call.
-          .filter((time) => time.writer !== execution.worker || time.startNs < pending.startNs)
+          .filter((time) => time.execution !== execution && !isOwn(time, { execution, invoke }))
           .map((time) =>
             time.isGuess ? { ...time, startNs: Math.max(time.startNs, time.endNs - 2 * round.ttlMs * 1e6) } : time,
           )
@@ -411,6 +419,11 @@ function wrongAnswer(round: LockRound, hold: Hold): Case | undefined {
     );
   if (end.phase === "ok" && key.endNs < invoke.atNs - round.errorNs && !hasAnother)
     return found("released without holding", `Its key had been ${how} before`, event, `its key is ${how}`);
+  if (
+    end.outcome === "not-owner" &&
+    Math.min(key.endNs, round.promiseOf(hold, end.atNs).endNs) > end.atNs + round.errorNs
+  )
+    return found("owner told it is not", "Its key was still in Redis", key.written.event, "its key is written");
   if (end.phase !== "fail" || !isDeletedByIt) return undefined;
   const kind = end.outcome === "not-owner" ? "owner told it is not" : "failed release freed the key";
   return found(kind, `${commandOf(by.event)} had deleted its key during this call`, event, "this deletes the key");

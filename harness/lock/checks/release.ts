@@ -10,7 +10,7 @@ import {
 } from "../../history/fault-windows.ts";
 import { type Change, type Entry, lastChangeOf } from "../../history/keys.ts";
 import { isUnsuccessful } from "../../history/round-index.ts";
-import { isRequest } from "../../history/trace-events.ts";
+import { isRequest, wordsOf } from "../../history/trace-events.ts";
 import {
   type Case,
   type Checker,
@@ -102,7 +102,12 @@ export const release: Checker = {
   whyNotTested: whyNoKeys,
   cases: (round) => [
     ...blockingEntries(round).flatMap(
-      (entry) => orphan(round, entry) ?? leftByRelease(round, entry) ?? ungranted(round, entry) ?? [],
+      (entry) =>
+        orphan(round, entry) ??
+        leftByRelease(round, entry) ??
+        writtenAgain(round, entry) ??
+        ungranted(round, entry) ??
+        [],
     ),
     ...round.holds.flatMap((hold) => [...(longLease(round, hold) ?? []), ...(commandsAfterRelease(round, hold) ?? [])]),
   ],
@@ -313,6 +318,39 @@ function leftByRelease(round: LockRound, entry: Entry): Case | undefined {
   };
 }
 
+/** An entry with the value of a hold, which its worker wrote after the release had reached this server. It stayed until it expired. */
+function writtenAgain(round: LockRound, entry: Entry): Case | undefined {
+  const { written, node, value, startNs } = entry;
+  if (round.holderOf(entry) || entry.end?.how !== "expired" || entry.type !== "string") return undefined;
+  const isOwn = ({ execution }: Hold | Asking) => execution.worker === written.worker;
+  const hold = round
+    .holdsNamed(nameOf(entry))
+    .findLast((one) => isOwn(one) && one.endNs < startNs && round.keysOf(one).some((key) => key.value === value));
+  if (hold?.endedBy !== "release") return undefined;
+  const since = { startNs: hold.endNs, endNs: startNs };
+  const sent = round.commandsOn(hold.key, since).filter((event) => isRequest(event) && event.detail.node === node);
+  const before = sent.find((event) => event !== written.event && wordsOf(event.detail).includes(value));
+  if (!before || askingDuring(round.index)(since).some(isOwn) || written.event.detail.client === "lua")
+    return undefined;
+  return {
+    tag: "hygiene: renewal after release",
+    atNs: startNs,
+    executions: [hold.execution],
+    diagnosis: () =>
+      likely(
+        "A renewal was under way at the release, and wrote the key where it was missing.",
+        "Wait for a running renewal before the release, and let a renewal write no key.",
+      ),
+    message: () =>
+      `After ${worker(hold.execution)} had released ${hold.key}, ${commandOf(written.event)} wrote its key on node ${node}. The key stayed until it expired.`,
+    notes: () => [
+      [hold.endEvent, `${worker(hold.execution)} releases the lock`],
+      [written.event, "this writes the key again"],
+      [entry.end?.event, "only now is the key gone"],
+    ],
+  };
+}
+
 /** An entry that stayed until it expired, although the acquire that wrote it was refused. */
 function ungranted(round: LockRound, entry: Entry): Case | undefined {
   if (
@@ -337,11 +375,19 @@ function ungranted(round: LockRound, entry: Entry): Case | undefined {
         hold.execution.worker === entry.written.worker && hold.startNs < entry.endNs && hold.endNs > entry.startNs,
     );
   if (!call || !calls.every(isRefused) || call.endNs >= entry.endNs || isHeld) return undefined;
-  const isDisturbed =
-    round.faultsDuring({ startNs: call.startNs, endNs: entry.endNs }, call.execution.worker).length > 0;
+  const faults = round.faultsDuring({ startNs: call.startNs, endNs: entry.endNs }, call.execution.worker);
   const isQuorum = round.capabilities.nodes > 1;
   const isLate = pending.length === 0;
-  if ((isQuorum || isLate) && isDisturbed) return undefined;
+  // A slow server or network hides no attempt to delete the key.
+  const mayHaveTried = () =>
+    faults.some(({ effects }) => effects.worker ?? effects.clock ?? effects.link ?? effects.server === "gone") ||
+    round
+      .commandsOn(name, { startNs: entry.startNs, endNs: Number.POSITIVE_INFINITY })
+      .some(
+        ({ detail }) =>
+          detail !== entry.written.event.detail && detail.node === entry.node && wordsOf(detail).includes(entry.value),
+      );
+  if (faults.length > 0 && (isQuorum ? mayHaveTried() : isLate)) return undefined;
   const tries = () =>
     round.commandsOn(name, call).filter((event) => isRequest(event) && event.detail.worker === call.execution.worker);
   const isResent = () => new Set(tries().map(commandOf)).size < tries().length;

@@ -299,7 +299,7 @@ function flood(round: LockRound, hold: Hold): Case | undefined {
   // Where a worker calls extend itself, the lock may send two commands for each call.
   const allowed =
     round.capabilities.nodes * (10 + (10 * heldNs) / (round.ttlMs * 1e6) + 2 * hold.execution.extends.length);
-  const sent = round.renewal === "none" ? [] : round.renewalsOf(hold);
+  const sent = round.renewal === "none" ? [] : round.renewalsOf(hold, 0);
   if (sent.length <= allowed) return undefined;
   const message = () =>
     `One hold of ${hold.key} took ${sent.length} commands in ${duration(heldNs)}, under a TTL of ${durationOfMs(round.ttlMs)}. The last: ${commandOf(sent.at(-1)!)}.`;

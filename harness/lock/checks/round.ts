@@ -140,8 +140,8 @@ export class LockRound {
   }
 
   /** The commands that the holder sent while its job ran, and no call of its worker explains. */
-  renewalsOf({ key, execution, startNs, endNs }: Hold): CommandEvent[] {
-    const during = { startNs: startNs + SAME_CALL_NS + this.errorNs, endNs: endNs - SAME_CALL_NS };
+  renewalsOf({ key, execution, startNs, endNs }: Hold, marginNs = SAME_CALL_NS): CommandEvent[] {
+    const during = { startNs: startNs + marginNs + this.errorNs, endNs: endNs - marginNs };
     if (during.endNs <= during.startNs) return [];
     return this.commandsOn(key, during).filter((event) => {
       if (!isRequest(event) || event.detail.worker !== execution.worker || !isTimeKnown(this.index)(event))

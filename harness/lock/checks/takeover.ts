@@ -1,7 +1,7 @@
 import { duration } from "../../core/words.ts";
 import { type FaultWindow, faultWindows, intersects } from "../../history/fault-windows.ts";
 import { type Entry, lastChangeOf } from "../../history/keys.ts";
-import { type CommandEvent, wordsOf } from "../../history/trace-events.ts";
+import { isCommand, wordsOf } from "../../history/trace-events.ts";
 import { type Case, commandOf, likely, type Note, worker } from "./checker.ts";
 import type { Hold } from "./holds.ts";
 import type { LockRound } from "./round.ts";
@@ -111,15 +111,15 @@ function trustedClock(
     reason,
     notes: [[fault.injected, "the wall clock of a worker moves"], ...notes] satisfies Note[],
   });
-  const by = gone?.key.end?.by;
-  const wrong = gone && by && clockBehind(round, gone.key, by.event);
-  if (wrong) {
-    const reason = `${commandOf(by.event)} took the key of ${worker(gone.hold.execution)} by comparing times of the workers' clocks, which differed`;
+  const taking = gone?.key.end?.event;
+  const wrong = gone && clockBehind(round, gone.key);
+  if (wrong && taking && isCommand(taking)) {
+    const reason = `${commandOf(taking)} took the key of ${worker(gone.hold.execution)} by comparing times of the workers' clocks, which differed`;
     return explained(
       reason,
       wrong,
       [gone.key.written.event, "this writes a time of day"],
-      [by.event, "this takes the key away"],
+      [taking, "this takes the key away"],
     );
   }
   for (const hold of holders) {
@@ -152,9 +152,10 @@ function trustedClock(
 /** The fault of a clock, if an entry has a time of day, and the worker that wrote it or the one that took it away had a wrong clock. */
 export function clockBehind(
   round: LockRound,
-  { written, value }: Entry,
-  taking: CommandEvent,
+  { written, value, end }: Entry,
+  taking = end?.event,
 ): FaultWindow | undefined {
+  if (!taking || !isCommand(taking)) return undefined;
   const hasTime = (words: readonly string[]) => words.some((word) => /(?<!\d)(\d{13}|\d{10})(?!\d)/.test(word));
   // A script that gets no time of day has asked Redis for it.
   const sent = [written.event, taking].map(({ detail }) => detail.scriptArgs ?? detail.args);

@@ -18,6 +18,7 @@ import {
 } from "./checker.ts";
 import type { Hold } from "./holds.ts";
 import type { LockRound } from "./round.ts";
+import { clockBehind } from "./takeover.ts";
 
 export const validGrant: Checker = {
   property: "valid grant",
@@ -32,6 +33,7 @@ export const validGrant: Checker = {
       title: "The lock was granted, but its key was on too few servers",
       why: "A lock on several servers is safe only if more than half of them have its key.",
       fix: "Count only the servers that answered OK, and grant the lock only with a majority, such as 3 of 5.",
+      despiteLostWrites: true,
     },
     "validity: another's key": {
       title: "The lock was granted while another worker's key was in Redis",
@@ -146,6 +148,7 @@ export function lateGrantOf(
   const key = round.decidingKeyOf(hold);
   if (key?.end?.how !== "expired" || key.endNs + hold.errorNs + round.errorNs >= hold.startNs) return undefined;
   if (serverClockStep(round.index, key.node, { startNs: key.startNs, endNs: hold.startNs })) return undefined;
+  if (clockBehind(round, key)) return undefined;
   const repliedNs = Math.max(...round.keysOf(hold).map(({ startNs }) => startNs));
   const holdsReplies = (atNs: number) =>
     faultWindows(round.index).some(

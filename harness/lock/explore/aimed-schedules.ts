@@ -1,5 +1,14 @@
 import type { ScenarioLock } from "../../contracts/scenario.ts";
-import { type AimedCommand, at, COMMAND_FAULTS, type Fault, type Moment, nthCommand, type Servers } from "./faults.ts";
+import {
+  type AimedCommand,
+  at,
+  COMMAND_FAULTS,
+  type Fault,
+  type Moment,
+  nthCommand,
+  type Servers,
+  WAITS_MS,
+} from "./faults.ts";
 import {
   IDLE_MS,
   inOrder,
@@ -44,8 +53,8 @@ export function* aimedAt(holder: Holder, schedule: Schedule, lock: Lock): Genera
   const { worker } = holder;
   const rival = (worker % schedule.workers) + 1;
   const refusals: Fault = { name: "redis-oom", forMs: 2 * TTL_MS, when: at(0) };
+  yield* withFaultsAtCommands(holder, schedule);
   const single = [
-    ...faultsAtCommands(holder),
     ...[clockStep(rival, 60_000, SOON), clockStep(worker, -60_000, SOON), refusals],
     ...serverLosses(worker, nodes),
   ];
@@ -81,7 +90,7 @@ export function* aimedAt(holder: Holder, schedule: Schedule, lock: Lock): Genera
 const LONGEST_IDLE_MS = 21 * 24 * 3_600_000;
 /** Right after the grant. */
 const SOON = at(50);
-/** Of commands with the same name, only the first ones get a fault of their own. */
+/** Of commands with the same name, only the first ones and those of the release get a fault of their own. */
 const MAX_SAME_COMMANDS = 3;
 
 const clockStep = (worker: number, stepMs: number, when: Moment): Fault => ({
@@ -103,23 +112,30 @@ const cutOff = (worker: number, servers: Servers, when: Moment): Fault => ({
 /** Each command of the holder, with its number among those of its name, and the name of the next one. */
 export const numbered = ({ commands }: Pick<Holder, "commands">) =>
   commands
-    .map(({ name }, index) => ({
+    .map(({ name, atMs }, index) => ({
       command: name,
+      atMs,
       nth: commands.slice(0, index + 1).filter((one) => one.name === name).length,
       next: commands[index + 1]?.name,
     }))
-    .filter(({ nth }) => nth <= MAX_SAME_COMMANDS);
+    .filter(({ nth, atMs }) => nth <= MAX_SAME_COMMANDS || commands.at(-1)!.atMs - atMs < SAME_CALL_MS);
 
 /** Each command goes wrong in each way. Between two commands, the holder pauses once, and dies once. */
-function* faultsAtCommands(holder: Holder): Generator<Fault> {
-  const { worker } = holder;
+function* withFaultsAtCommands(holder: Holder, schedule: Schedule): Generator<Schedule> {
+  const { worker, commands } = holder;
   // The release comes first. A late acquire shows a limit of most locks, and that says less about this lock.
-  for (const { command, nth, next } of numbered(holder).reverse()) {
+  for (const { command, nth, next, atMs } of numbered(holder).reverse()) {
     if (next !== undefined) {
-      yield { name: "worker-stop", worker, forMs: PAST_LEASE_MS, when: { command, nth, next } };
-      yield { name: "worker-kill", worker, when: { command, nth, next } };
+      const when = { command, nth, next };
+      yield { ...schedule, faults: [{ name: "worker-stop", worker, forMs: PAST_LEASE_MS, when }] };
+      yield { ...schedule, faults: [{ name: "worker-kill", worker, when }] };
     }
-    for (const name of COMMAND_FAULTS) yield { name, worker, forMs: PAST_LEASE_MS, command: nthCommand(nth, command) };
+    // A delay ends with its fault. So the fault of a late command begins shortly before it.
+    const fromMs = atMs + PAST_LEASE_MS < WAITS_MS ? 0 : atMs - SAME_CALL_MS;
+    const missed = commands.filter((one) => one.name === command && one.atMs < fromMs).length;
+    const aimed = { worker, forMs: PAST_LEASE_MS, command: nthCommand(nth - missed, command, fromMs) };
+    const round = fromMs > 0 && { roundMs: fromMs + WAITS_MS };
+    for (const name of COMMAND_FAULTS) yield { ...schedule, ...round, faults: [{ name, ...aimed }] };
   }
 }
 

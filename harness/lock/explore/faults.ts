@@ -53,7 +53,7 @@ export const nthCommand = (nth: number, names: string, fromMs = 0): AimedCommand
 export const secondsOfMs = (ms: number): string => `${ms / 1_000} s`;
 
 /** How long a fault waits for its command. A connection whose reply was lost is reset at the end of this time. */
-const WAITS_MS = 3_000;
+export const WAITS_MS = 3_000;
 
 export function written(fault: Fault): WrittenFault {
   if (fault.name === "written") return { plan: fault.plan, told: fault.told };
@@ -115,7 +115,7 @@ function effectOf(fault: Exclude<Fault, { name: "written" }>): [parameters: stri
     case "redis-restart":
       return [
         [...onServers, `emptied=${fault.keepsKeys ? "no" : "yes"}`],
-        `${redis} restarted ${fault.keepsKeys ? "with" : "without"} its keys`,
+        `${redis} restarted ${fault.keepsKeys ? "with" : "without"} ${redis.startsWith("servers") ? "their" : "its"} keys`,
       ];
     case "redis-script-flush":
       return [[], "Redis forgot its scripts"];

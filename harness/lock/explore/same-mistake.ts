@@ -44,14 +44,17 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: Seen, known: 
   },
   {
     tags: WITHOUT_KEY,
-    explains: (seen) => hasErrors(seen) && hasFinding(seen, ...WITHOUT_KEY, "linearizability"),
+    explains: (seen) =>
+      hasFinding(seen, ...WITHOUT_KEY) ||
+      // While Redis refuses all writes, the trace may show no key at all.
+      (hasFault(seen, "redis-oom") && hasRoot(seen, "exclusion: broken promise")),
   },
   {
     tags: ["exclusion: same holder"],
     // With long jobs, the renewals may have a mistake of their own.
     explains: (seen) =>
       seen.schedule.concurrency !== undefined &&
-      hasRoot(seen, seen.schedule.jobs.some(outlivesLease) ? "exclusion: released early" : "exclusion"),
+      hasRoot(seen, "ownership", seen.schedule.jobs.some(outlivesLease) ? "exclusion: released early" : "exclusion"),
   },
   {
     tags: ["exclusion: released early"],

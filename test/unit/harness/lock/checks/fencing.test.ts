@@ -108,3 +108,14 @@ test("tokens that are the times of the workers' clocks are told as that", () => 
   // The seconds of Redis also fit a worker whose clock is less than a second ahead.
   expect(classes(pair(start / 1_000, start / 1_000, 700))).toEqual(["token not unique"]);
 });
+
+test("a counter with a TTL during a hold expires, also if each release removes the TTL", () => {
+  const sent = (atMs: number, text: string) => command(atMs, text, { worker: 1 });
+  const counted = [
+    ...grant(1, [0, 10], 1, { release: [500, 510] }),
+    sent(4, "PEXPIRE k1 1000"),
+    sent(5, "HINCRBY k1 epoch 1"),
+  ];
+  expect(classes([...counted, sent(505, "PERSIST k1")])).toEqual(["counter expires"]);
+  expect(classes([...counted, sent(6, "PERSIST k1")])).toEqual([]);
+});

@@ -166,3 +166,29 @@ test("a script that Redis has forgotten, and that is not sent again", () => {
   // A server that stands still carries out the flush only later.
   expect(classes([...failing, fault(300, "inject", { ...flush, doneAtNs: 505e6 }), ended])).toEqual([]);
 });
+
+test("a key that a renewal writes after the release has reached the server", () => {
+  const hold = execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [500, 510] });
+  const released = [...hold, command(5, "SET k1 t1 NX PX 1000"), command(505, "DELIFEQ k1 t1")];
+  const again = command(506, "SET k1 t1 NX PX 1000");
+  expect(classes([...released, again])).toEqual(["renewal after release"]);
+  expect(classes([...released, again, command(507, "DELIFEQ k1 t1")])).toEqual([]);
+  expect(classes([...released, command(506, "SET k1 done PX 1000", { worker: 1 })])).toEqual([]);
+});
+
+test("a release that answers not-owner while its key stays", () => {
+  const hold = execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [500, 510] }).map((each) =>
+    each.outcome === "released" ? { ...each, phase: "fail", outcome: "not-owner" } : each,
+  );
+  const answers = (ttlMs: number) =>
+    checkNamed("linearizability").check(runOf([...hold, command(5, `SET k1 t1 NX PX ${ttlMs}`)]));
+  expect(answers(1_000)).toMatchObject([{ class: "owner told it is not", kind: "warning" }]);
+  expect(answers(300)).toEqual([]);
+});
+
+test("the commands of a short hold count, too", () => {
+  const hold = execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [90, 91] });
+  const renewals = Array.from({ length: 20 }, (_, nth) => command(70 + nth, "EVALSHA renew 1 k1 t1"));
+  const events = [ready(0, 1, { renewal: "auto" }), ...hold, command(5, "SET k1 t1 NX PX 1000"), ...renewals];
+  expect(classes(events)).toEqual(["too many commands"]);
+});

@@ -41,6 +41,10 @@ test("two of five nodes are no majority, three are one", () => {
   const [finding] = found(...five, ...others, ...on(1, 2));
   expect(finding).toMatchObject({ class: "no majority", count: 1 });
   expect(finding?.message).toContain("its key was on 2 of 5 servers only");
+  const flush = fault(300, "inject", { name: "redis-flush", target: "node:3", lasts: false });
+  expect(found(...five, ...others, flush, ...on(1, 2)), "lost writes are no excuse").toMatchObject([
+    { kind: "violation" },
+  ]);
   expect(found(...five, ...others, ...on(1, 2, 3))).toEqual([]);
   expect(found(...five, ...others, ...on(1, 2), blind(550, 100, 3)), "node 3 was not watched").toEqual([]);
 });

@@ -61,6 +61,16 @@ describe("no grant", () => {
     expect(classes([...before, ...refusedAt(12_000, 13_200)])).toEqual(["no grant"]);
   });
 
+  test("the keys that a call writes do not excuse that it waits for one silent server, and then refuses", () => {
+    const hole = { name: "black-hole", target: "node:5" };
+    const written = (worker: number) => [
+      ...[ready(0, 1, { nodes: 5 }), fault(0, "inject", hole), fault(7_000, "heal", hole), ...attempt(2, [100, 5_100])],
+      ...[1, 2, 3, 4].map((node) => command(105, "SET k1 t2 NX PX 1000", { node, worker })),
+    ];
+    expect(classes(written(2))).toEqual(["no grant"]);
+    expect(classes(written(3))).toEqual([]);
+  });
+
   test("a released key is still refused after the claim interval and a second", () => {
     const [finding] = found([...held, ...refusedAt(700, 1900)]);
     expect(finding).toMatchObject({ class: "no grant", count: 1 });

@@ -123,3 +123,20 @@ test("the keys of an acquire that outlasts their TTL are not put down to another
   ]);
   expect(classes([ready(0, 1, { nodes: 5 }), ...winner, gone, ...refusals])).toEqual([]);
 });
+
+test("a server that answers late does not excuse a refused acquire that never deletes its key there", () => {
+  const events = [
+    ...[ready(0, 1, { nodes: 5 }), ...holder(50), set, command(50.5, "DEL k1", { by: "lua", scriptArgs: ["t1"] })],
+    ...[...attempt(2, [100, 400], { job: "b" }), command(105, "SET k1 t2 NX PX 1000", { worker: 2, by: "2" })],
+  ];
+  const during = (name: string, target: string) => [
+    ...events,
+    fault(90, "inject", { name, target }),
+    fault(900, "heal", { name, target }),
+  ];
+  expect(classes(during("redis-pause", "node:1"))).toEqual(["left after a refusal"]);
+  // Its command may be lost, or come after the key has expired.
+  expect(classes(during("partition", "client:2-node:1"))).toEqual([]);
+  const tooLate = command(1_500, "DELIFEQ k1 t2", { worker: 2, by: "2" });
+  expect(classes([...during("redis-pause", "node:1"), tooLate])).toEqual([]);
+});

@@ -134,3 +134,15 @@ test("a promised end after the key has expired: a TTL that was rounded down, or 
   const stepped = fault(0, "inject", { name: "worker-clock", target: "worker:1", params: { step: 1_000 } });
   expect(validity.check(runOf([stepped, set(5), ...promised(1_900)], { ttlMs: 1900 }))).toEqual([]);
 });
+
+test("a member that a worker with a slow clock dates back is no late grant", () => {
+  const nowMs = 1_767_225_600_000;
+  const sent = (atMs: number, text: string, worker: number) => command(atMs, text, { worker, serverMs: nowMs + atMs });
+  const run = runOf([
+    fault(0, "inject", { name: "worker-clock", target: "worker:1" }),
+    ...execution({ worker: 1, acquire: [100, 110], release: [500, 510] }),
+    ...[sent(105, `ZADD k1 ${nowMs - 60_000} a`, 1), sent(105, "PEXPIRE k1 1000", 1)],
+    sent(200, `ZREMRANGEBYSCORE k1 -inf ${nowMs - 800}`, 2),
+  ]);
+  expect(validity.check(run)).toEqual([]);
+});

@@ -21,16 +21,18 @@ const TWO_HOLDERS = "exclusion: broken promise";
 test("a grant after an error is one mistake, and a renewal that stops after an error is another", () => {
   const known = seen(["validity: no key", TWO_HOLDERS], ["error-reply"]);
   expect(isSameMistake(seen(["validity: another's key", TWO_HOLDERS], ["redis-oom"]), known)).toBe(true);
-  expect(isSameMistake(seen([TWO_HOLDERS, "linearizability: granted while held"], ["error-reply"]), known)).toBe(true);
+  expect(isSameMistake(seen([TWO_HOLDERS], ["redis-oom"]), known)).toBe(true);
   expect(isSameMistake(seen(["validity: another's key"], ["redis-pause"], { commandTimeoutMs: 50 }), known)).toBe(true);
   expect(isSameMistake(seen([TWO_HOLDERS], ["error-reply"]), known)).toBe(false);
-  expect(isSameMistake(seen(["validity: no majority", TWO_HOLDERS], ["partition"]), known)).toBe(false);
+  expect(isSameMistake(seen(["validity: no majority", TWO_HOLDERS], ["partition"]), known)).toBe(true);
 });
 
 test("one token for all jobs of a worker explains nothing that happens with one job at a time", () => {
   const known = seen(["exclusion: same holder"], [], { concurrency: 3 });
   expect(isSameMistake(seen(["exclusion: released early"], ["worker-stop"], { concurrency: 3 }), known)).toBe(true);
   expect(isSameMistake(seen(["exclusion: released early"], []), known)).toBe(false);
+  expect(isSameMistake(seen(["ownership: deleted"], [], { concurrency: 3 }), known)).toBe(true);
+  expect(isSameMistake(seen(["ownership: deleted"], ["delay-request"]), known)).toBe(false);
   const long = { concurrency: 3, jobs: [{ key: "k1", atMs: 0, forMs: 3_000 }] };
   expect(isSameMistake(seen(["exclusion: released early"], [], long), known)).toBe(true);
   expect(isSameMistake(seen([TWO_HOLDERS], ["partition"], long), known)).toBe(false);
