@@ -24,13 +24,11 @@ const simulation = (VERSION: string) =>
     sim.spawn("./worker.ts", { count: 2, env: { VERSION } });
 
     await sim.run("8s");
-    const before = sent.length;
     await sim.settle("20s");
     assert.ok(sent.includes("welcome"), "the welcome mail was never sent");
-    assert.ok(
-      sent.slice(before).some((id) => id.includes("digest")),
-      "the scheduler has stopped",
-    );
+    // A worker whose clock was ahead has sent digests early, so none may have been due since.
+    const { next = 0 } = (await queue.getJobScheduler("digest")) ?? {};
+    assert.ok(next > Date.now() - 1_000, "the scheduler has stopped");
   });
 
 export default simulation("correct");
