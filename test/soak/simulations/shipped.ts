@@ -60,14 +60,12 @@ export async function soakShipped(args: string[]): Promise<number> {
 
 const digestOf = (texts: readonly string[]) => createHash("sha256").update(texts.join()).digest("hex").slice(0, 16);
 
-/**
- * A hash of every command, reply and output of the first schedules of a search, with their times. Compare it within one checkout:
- * BullMQ sends the stack of a failed job to Redis, with the paths of the files.
- */
+/** A hash of every command, reply and output of the first schedules of a search, with their times. It is the same on every machine. */
 async function hashOfSchedules(name: string, schedules: number): Promise<string> {
   const child = fork(resolve("dist/harness/simulation/virtual/entry.js"), {
     serialization: "advanced",
-    execArgv: FOR_SHORT_RUNS,
+    // BullMQ sends the stack of a failed job to Redis, with the paths of this checkout.
+    execArgv: [...FOR_SHORT_RUNS, "--stack-trace-limit=0"],
   });
   const channel = new Channel(childProcessPort(child, "The simulation"), { pulse() {} });
   const simulation = { file: resolve(`dist/workloads/simulations/${name}/${name}.sim.ts`), member: "default" };
