@@ -2,10 +2,13 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import type { Redis } from "ioredis";
 import type {
   AcquireOutcome,
+  Lock,
   LockContext,
   LockNode,
+  LostListener,
   NodeError,
   PhysicalKey,
+  ReleaseOutcome,
 } from "../../../harness/contracts/lock-adapter.ts";
 import { loadPackage } from "../../load-package.ts";
 import { majorityOf } from "../quorum.ts";
@@ -37,9 +40,10 @@ export interface NodeTape {
  */
 export function failureOf(
   tape: NodeTape,
-  error: unknown,
+  error?: unknown,
 ): { outcome: "unknown"; error: unknown } | { outcome: "not-owner" } {
-  return tape.errors().length > 0 ? { outcome: "unknown", error } : { outcome: "not-owner" };
+  const [first] = tape.errors();
+  return first ? { outcome: "unknown", error: error ?? first.error } : { outcome: "not-owner" };
 }
 
 export interface NodeLog {
@@ -239,6 +243,79 @@ export async function endAll(holds: ReadonlyMap<string, RoutineHold>): Promise<v
   const all = [...holds.values()];
   for (const hold of all) hold.end();
   await atMost(CLOSE_LIMIT_MS, Promise.allSettled(all.map(({ ended }) => ended)));
+}
+
+export type Grant = Extract<AcquireOutcome, { outcome: "granted" }>;
+
+/** A library whose `using` runs a routine, renews the lock meanwhile, and aborts the routine's signal when that fails. */
+interface UsingLibrary<Handle, Locker> extends Pick<Lock, "capabilities" | "redisKeys" | "close"> {
+  tape(): NodeTape;
+  /** The library's object that has `acquire` and `using`. */
+  lockFor(key: string, ttlMs: number): Locker;
+  using(
+    locker: Locker,
+    routine: (signal: AbortSignal & { error?: Error }) => Promise<void>,
+    key: string,
+    ttlMs: number,
+  ): Promise<unknown>;
+  grantOf(handle: Handle): Grant;
+  notGranted(error: unknown, tape: NodeTape): AcquireOutcome;
+  /** @param tape what the nodes answer from the end of the routine on */
+  released(ended: Promise<void>, tape: NodeTape): Promise<ReleaseOutcome>;
+}
+
+export function usingLock<Handle, Locker extends { acquire(...args: never[]): Promise<Handle> }>(
+  library: UsingLibrary<Handle, Locker>,
+): Lock {
+  const holds = new Map<string, RoutineHold & { tape: NodeTape }>();
+  let lostListener: LostListener = () => {};
+  return {
+    capabilities: library.capabilities,
+    acquire(key, ttlMs) {
+      const locker = library.lockFor(key, ttlMs);
+      const tape = library.tape();
+      // `using` does not give the token to its routine. So the token is taken from the acquire that `using` calls.
+      let handle: Handle | undefined;
+      const observed = Object.assign(Object.create(locker) as Locker, {
+        acquire: async (...args: never[]) => {
+          handle = await locker.acquire(...args);
+          return handle;
+        },
+      });
+      return new Promise((resolve) => {
+        const hold = (signal: AbortSignal & { error?: Error }) => {
+          const grant = library.grantOf(handle as Handle);
+          const { token } = grant;
+          signal.addEventListener("abort", () => {
+            lostListener({ key, token, reason: signal.error?.message ?? "the library aborted its signal" });
+          });
+          const { routine, end } = createRoutine();
+          holds.set(token, { end, ended, tape });
+          resolve(grant);
+          return routine;
+        };
+        const ended: Promise<unknown> = tape.record(() => library.using(observed, hold, key, ttlMs));
+        ended.catch((error: unknown) => {
+          if (!handle) resolve(library.notGranted(error, tape));
+        });
+      });
+    },
+    async release(_key, token, { error } = {}) {
+      const hold = holds.get(token);
+      if (!hold) return { outcome: "not-owner" };
+      holds.delete(token);
+      hold.tape.calls.length = 0;
+      return await library.released(endRoutine(hold, error), hold.tape);
+    },
+    onLost(listener) {
+      lostListener = listener;
+    },
+    redisKeys: library.redisKeys,
+    async close() {
+      await endAll(holds);
+      await library.close();
+    },
+  };
 }
 
 /** Waits for the promise, but not longer than this. A later error is ignored. */

@@ -7,7 +7,7 @@ import type {
 } from "../../../harness/contracts/lock-adapter.ts";
 import { loadPackage } from "../../load-package.ts";
 import { readRetries } from "../support.ts";
-import { connectNodeRedis, createNodeLog, type NodeRedisClient, notGranted } from "./libraries.ts";
+import { connectNodeRedis, createNodeLog, failureOf, type NodeRedisClient, notGranted } from "./libraries.ts";
 import { npmPackages } from "./registry.ts";
 
 interface RedisKitHold {
@@ -104,8 +104,7 @@ async function createRedisKitLock(
     } catch (error) {
       return { outcome: "unknown", error };
     }
-    const [first] = tape.errors();
-    return first ? { outcome: "unknown", error: first.error } : { outcome: "not-owner" };
+    return failureOf(tape);
   };
 
   return {
@@ -131,8 +130,7 @@ async function createRedisKitLock(
       holds.delete(token);
       const tape = log.tape();
       if (await tape.record(() => hold.release())) return { outcome: "released" };
-      const [first] = tape.errors();
-      return first ? { outcome: "unknown", error: first.error } : { outcome: "not-owner" };
+      return failureOf(tape);
     },
     redisKeys: (key) => context.nodes.map(({ db }, index) => ({ node: index + 1, db, key: nameOf(key) })),
     async close() {

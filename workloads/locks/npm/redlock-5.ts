@@ -6,26 +6,23 @@ import type {
   LockCapabilities,
   LockContext,
   LockModule,
-  LostListener,
 } from "../../../harness/contracts/lock-adapter.ts";
 import type { NeededPackage } from "../../../harness/contracts/module-ref.ts";
 import { loadPackage } from "../../load-package.ts";
 import { readRetries } from "../support.ts";
 import {
   connectIoredisNodes,
-  createRoutine,
-  endAll,
-  endRoutine,
   failureOf,
+  type Grant,
   type IoredisNodes,
   type NodeTape,
   notGranted,
-  type RoutineHold,
+  usingLock,
 } from "./libraries.ts";
 import { npmPackages } from "./registry.ts";
 
-/** A hold of redlock 5 and of what was forked from it. */
-interface Redlock5Lock {
+/** A hold of redlock, and of what was forked from it. */
+export interface Redlock5Lock {
   value: string;
   /** ms since the epoch. */
   expiration: number;
@@ -63,7 +60,12 @@ const oneAttempt: ChangedDefault = {
   why: "an acquire is one attempt; releases and extensions keep the default",
 };
 
-const manualCapabilities: LockCapabilities = { renewal: "manual", fencing: "none", nodes: 5, client: "ioredis 6" };
+export const manualCapabilities: LockCapabilities = {
+  renewal: "manual",
+  fencing: "none",
+  nodes: 5,
+  client: "ioredis 6",
+};
 
 const usingCapabilities: LockCapabilities = { ...manualCapabilities, renewal: "auto" };
 const usingChanges: readonly ChangedDefault[] = [
@@ -118,22 +120,30 @@ interface Made {
   make: (clients: readonly Redis[]) => Redlock5;
 }
 
-/** acquire, extend and release, each called by the holder. */
 function createManual({ context, name, make }: Made): Lock {
   const retryCount = readRetries(name, context.options);
   const nodes = connectIoredisNodes(context, name);
-  const redlock = make(nodes.clients);
+  return manualRedlock(nodes, make(nodes.clients), { retryCount }, refusal);
+}
+
+/** acquire, extend and release, each called by the holder. redlock 4 has the same functions under other names. */
+export function manualRedlock(
+  nodes: IoredisNodes,
+  redlock: Omit<Redlock5, "using">,
+  settings: Redlock5Settings,
+  outcomeOf: typeof refusal,
+): Lock {
   const holds = new Map<string, Redlock5Lock>();
   return {
     capabilities: manualCapabilities,
     async acquire(key, ttlMs) {
       const tape = nodes.log.tape();
       try {
-        const hold = await tape.record(() => redlock.acquire([nodes.keyOf(key)], ttlMs, { retryCount }));
+        const hold = await tape.record(() => redlock.acquire([nodes.keyOf(key)], ttlMs, settings));
         holds.set(hold.value, hold);
-        return { outcome: "granted", token: hold.value, validUntil: hold.expiration };
+        return grantOf(hold);
       } catch (error) {
-        return refusal(error, nodes, tape);
+        return outcomeOf(error, nodes, tape);
       }
     },
     async extend(_key, token, ttlMs) {
@@ -165,73 +175,34 @@ function createManual({ context, name, make }: Made): Lock {
   };
 }
 
-interface UsingHold extends RoutineHold {
-  tape: NodeTape;
-}
-
 /** `using()`: the library renews by itself and aborts its signal when that fails. */
 function createUsing({ context, name, make }: Made): Lock {
   const retryCount = readRetries(name, context.options);
   const nodes = connectIoredisNodes(context, name);
   const redlock = make(nodes.clients);
-  const holds = new Map<string, UsingHold>();
-  let lostListener: LostListener = () => {};
-
-  function acquire(key: string, ttlMs: number): Promise<AcquireOutcome> {
-    const tape = nodes.log.tape();
-    // `using` does not give the token to its routine. So the token is taken from the acquire that `using` calls.
-    let hold: Redlock5Lock | undefined;
-    const observed = Object.assign(Object.create(redlock) as Redlock5, {
-      acquire: async (...args: Parameters<Redlock5["acquire"]>) => {
-        hold = await redlock.acquire(...args);
-        return hold;
-      },
-    });
-    return new Promise((resolve) => {
-      const settings = { retryCount, ...threshold(ttlMs) };
-      const ended = tape.record(() =>
-        observed.using([nodes.keyOf(key)], ttlMs, settings, (signal) => {
-          const { value: token, expiration } = hold as Redlock5Lock;
-          signal.addEventListener("abort", () => {
-            lostListener({ key, token, reason: signal.error?.message ?? "the library aborted its signal" });
-          });
-          const { routine, end } = createRoutine();
-          holds.set(token, { end, ended, tape });
-          resolve({ outcome: "granted", token, validUntil: expiration });
-          return routine;
-        }),
-      );
-      ended.catch((error: unknown) => {
-        if (!hold) resolve(refusal(error, nodes, tape));
-      });
-    });
-  }
-
-  return {
+  return usingLock<Redlock5Lock, Redlock5>({
     capabilities: usingCapabilities,
-    acquire,
-    async release(_key, token, { error } = {}) {
-      const hold = holds.get(token);
-      if (!hold) return { outcome: "not-owner" };
-      holds.delete(token);
-      hold.tape.calls.length = 0;
-      try {
-        await endRoutine(hold, error);
-        return { outcome: "released" };
-      } catch (failure) {
-        return failureOf(hold.tape, failure);
-      }
-    },
-    onLost(listener) {
-      lostListener = listener;
-    },
+    tape: nodes.log.tape,
+    lockFor: () => redlock,
+    using: (lock, routine, key, ttlMs) =>
+      lock.using([nodes.keyOf(key)], ttlMs, { retryCount, ...threshold(ttlMs) }, routine),
+    grantOf,
+    notGranted: (error, tape) => refusal(error, nodes, tape),
+    released: (ended, tape) =>
+      ended.then(
+        () => ({ outcome: "released" }),
+        (error: unknown) => failureOf(tape, error),
+      ),
     redisKeys: (key) => nodes.everywhere(nodes.keyOf(key)),
-    async close() {
-      await endAll(holds);
-      await nodes.close();
-    },
-  };
+    close: nodes.close,
+  });
 }
+
+const grantOf = ({ value, expiration }: Redlock5Lock): Grant => ({
+  outcome: "granted",
+  token: value,
+  validUntil: expiration,
+});
 
 function threshold(ttlMs: number): Redlock5Settings {
   if (ttlMs >= EXTENSION_THRESHOLD_MS + ROOM_ABOVE_THRESHOLD_MS) return {};

@@ -6,7 +6,6 @@ import type {
   LockCapabilities,
   LockContext,
   LockModule,
-  LostListener,
 } from "../../../harness/contracts/lock-adapter.ts";
 import { loadPackage } from "../../load-package.ts";
 import { majorityOf } from "../quorum.ts";
@@ -14,12 +13,11 @@ import { acquireError, readRetries, updateError } from "../support.ts";
 import {
   connectIoredisNodes,
   createNodeLog,
-  createRoutine,
-  endAll,
-  endRoutine,
+  failureOf,
+  type Grant,
   type NodeTape,
   notGranted,
-  type RoutineHold,
+  usingLock,
 } from "./libraries.ts";
 import { npmPackages } from "./registry.ts";
 
@@ -138,7 +136,7 @@ function open(context: LockContext, name: string, { quorum, using }: Shape): Ope
   };
 }
 
-const grantOf = ({ value, acquiredAt, ttl }: Handle): AcquireOutcome => ({
+const grantOf = ({ value, acquiredAt, ttl }: Handle): Grant => ({
   outcome: "granted",
   token: value,
   // The library does not return this time, but its own `using` computes it in this way.
@@ -171,8 +169,7 @@ function createUniversal(context: LockContext, name: string, shape: Shape): Lock
       } catch (error) {
         return updateError(error);
       }
-      const [first] = tape.errors();
-      return first ? { outcome: "unknown", error: first.error } : { outcome: "not-owner" };
+      return failureOf(tape);
     },
     async release(_key, token) {
       const hold = holds.get(token);
@@ -184,16 +181,11 @@ function createUniversal(context: LockContext, name: string, shape: Shape): Lock
       } catch (error) {
         return updateError(error);
       }
-      const [first] = tape.errors();
-      return first ? { outcome: "unknown", error: first.error } : { outcome: "not-owner" };
+      return failureOf(tape);
     },
     redisKeys: opened.redisKeys,
     close: opened.close,
   };
-}
-
-interface UsingHold extends RoutineHold {
-  tape: NodeTape;
 }
 
 /**
@@ -202,63 +194,15 @@ interface UsingHold extends RoutineHold {
  */
 function createUniversalUsing(context: LockContext, name: string, shape: Shape): Lock {
   const opened = open(context, name, shape);
-  const holds = new Map<string, UsingHold>();
-  let lostListener: LostListener = () => {};
-  return {
-    capabilities: opened.capabilities,
-    acquire(key, ttlMs) {
-      const lock = opened.lockFor(key, ttlMs);
-      const tape = opened.tape();
-      // `using` does not give the token to its routine. So the token is taken from the acquire that `using` calls.
-      let handle: Handle | undefined;
-      const observed = Object.assign(Object.create(lock) as UniversalLock, {
-        acquire: async () => {
-          handle = await lock.acquire();
-          return handle;
-        },
-      });
-      return new Promise((resolve) => {
-        const ended: Promise<unknown> = tape.record(() =>
-          observed.using((signal) => {
-            const held = handle as Handle;
-            signal.addEventListener("abort", () => {
-              lostListener({
-                key,
-                token: held.value,
-                reason: signal.error?.message ?? "the library aborted its signal",
-              });
-            });
-            const { routine, end } = createRoutine();
-            holds.set(held.value, { end, ended, tape });
-            resolve(grantOf(held));
-            return routine;
-          }),
-        );
-        ended.catch((error: unknown) => {
-          if (!handle) resolve(opened.notGranted(error, tape));
-        });
-      });
-    },
-    async release(_key, token, { error } = {}) {
-      const hold = holds.get(token);
-      if (!hold) return { outcome: "not-owner" };
-      holds.delete(token);
-      const { tape } = hold;
-      tape.calls.length = 0;
-      await endRoutine(hold, error);
+  return usingLock<Handle, UniversalLock>({
+    ...opened,
+    using: (lock, routine) => lock.using(routine),
+    grantOf,
+    async released(ended, tape) {
+      await ended;
       const releases = tape.calls.filter(({ method }) => method === "delIfMatch");
       const freed = releases.filter(({ result }) => "reply" in result && result.reply === true).length;
-      if (freed >= majorityOf(opened.nodes)) return { outcome: "released" };
-      const [first] = tape.errors();
-      return first ? { outcome: "unknown", error: first.error } : { outcome: "not-owner" };
+      return freed >= majorityOf(opened.nodes) ? { outcome: "released" } : failureOf(tape);
     },
-    onLost(listener) {
-      lostListener = listener;
-    },
-    redisKeys: opened.redisKeys,
-    async close() {
-      await endAll(holds);
-      await opened.close();
-    },
-  };
+  });
 }

@@ -170,7 +170,12 @@ export function testContract(isWanted: (family: string) => boolean): void {
 
     test("with a command timeout it does not wait for a mute server for ever, if it says so", async () => {
       const lock = await make({ commandTimeoutMs: 200 });
-      granted(await lock.acquire("warm", 30_000, unaborted));
+      // On a busy machine, connecting can outlast the timeout.
+      let tries = 0;
+      await until(
+        () => lock.acquire(`warm-${tries++}`, 30_000, unaborted),
+        ({ outcome }) => outcome === "granted",
+      );
       for (const server of servers) server.pause();
       const pending = lock.acquire("order-1", 600_000, unaborted);
       if ((lock.capabilities.commandTimeout ?? "full") !== "full") {
