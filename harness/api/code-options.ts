@@ -4,8 +4,9 @@ import { fileKey, type Given, type OptionTable, type Resolved, resolveOptions } 
 import { formatDurationMs } from "../core/config/units.ts";
 import { UsageError } from "../core/errors.ts";
 import type { commonOptions } from "./config/common-options.ts";
-import { type ConfigFile, readConfigFile, type Section } from "./config/config-file.ts";
+import { readConfigFile, type Section } from "./config/config-file.ts";
 import type { CommandIo } from "./io.ts";
+import type { RequestContext } from "./request.ts";
 import { createProgress, usesColour } from "./terminal.ts";
 
 /** The place of your own module: a path, relative to `cwd`, or `new URL("./my-lock.ts", import.meta.url)`. */
@@ -53,31 +54,29 @@ export function givenOptions(given: { readonly cwd?: string | undefined }, calle
   });
 }
 
-interface ResolvedCode<Table extends OptionTable> {
-  options: Resolved<Table>;
-  file: ConfigFile | undefined;
-}
-
 /**
  * Resolves the options of a call, in this order: code, the named configuration file, the preset, the defaults. The
  * default report is HTML only. Throws `UsageError`.
  * @param caller name of the function, for messages
+ * @param argv the command that the function stands for, with its arguments
  */
-export async function resolveCode<Table extends OptionTable>(
+export async function resolveCall<Table extends OptionTable>(
+  caller: string,
+  argv: readonly [command: string, ...string[]],
   table: Table,
-  given: object,
-  { caller, section, cwd }: { caller: string; section: string; cwd: string },
-): Promise<ResolvedCode<Table>> {
-  const { config } = given as RunOptions;
-  const code = fromCode(table, given as Readonly<Record<string, unknown>>, caller);
-  const file = config === undefined ? undefined : await readConfigFile({ named: config, cwd });
-  const sources = file ? [code, file.given(section)] : [code];
+  given: RunOptions,
+): Promise<{ options: Resolved<Table>; context: RequestContext; io: CommandIo }> {
+  const { cwd } = givenOptions(given, caller);
+  const code = fromCode(table, given, caller);
+  const file = given.config === undefined ? undefined : await readConfigFile({ named: given.config, cwd });
+  const sources = file ? [code, file.given(argv[0])] : [code];
   const reports: Given = { kind: "derived", nameOf: () => "used from code", texts: { reporter: ["html"] } };
-  return { options: resolveOptions(table, [...sources, reports]), file };
+  const context = { cwd, argv, file };
+  return { options: resolveOptions(table, [...sources, reports]), context, io: codeIo(given, context) };
 }
 
 /** Converts options from code to their command-line texts. */
-function fromCode(table: OptionTable, given: Readonly<Record<string, unknown>>, caller: string): Given {
+function fromCode(table: OptionTable, given: object, caller: string): Given {
   const texts: Record<string, readonly string[]> = {};
   const options = Object.entries(table).filter(([key]) => !commandLineOnly.has(key));
   const byName = new Map(options.map(([key, option]) => [fileKey(key, option), { key, option }]));
@@ -118,7 +117,7 @@ const width = 100;
  * The I/O of a command that is called from code. Progress goes only to `onProgress`. Only the caller's signal
  * interrupts the command, and signals of the process do not.
  */
-export function codeIo({ signal, onProgress }: RunOptions, { cwd, argv }: Pick<CommandIo, "cwd" | "argv">): CommandIo {
+function codeIo({ signal, onProgress }: RunOptions, { cwd, argv }: Pick<CommandIo, "cwd" | "argv">): CommandIo {
   const environment = process.env;
   const progress = createProgress({
     write: (text) => onProgress?.(text.trimEnd()),

@@ -24,7 +24,7 @@ import type { SimulationResult } from "../results/simulation-schema.ts";
 import { resultText } from "../results/store.ts";
 import { appTable, makeAppRequest } from "./app/request.ts";
 import { recordAppRun } from "./app/run.ts";
-import { type CodeSection, codeIo, givenOptions, type RunOptions, resolveCode, whatThisIs } from "./code-options.ts";
+import { type CodeSection, givenOptions, type RunOptions, resolveCall, whatThisIs } from "./code-options.ts";
 import { compareTable, makeCompareRequest, makeTurnsRequest } from "./compare/request.ts";
 import { compareRun, compareStored } from "./compare/run.ts";
 import type { compareOptions, exploreOptions, matrixOptions } from "./config/command-options.ts";
@@ -54,10 +54,8 @@ export interface LockRunOptions extends RunOptions, CodeSection<typeof lockOptio
  * Rejects with a `UsageError` if an option is wrong, and with an `UnavailableError` if something is missing, such as Redis.
  */
 export async function runLock(given: LockRunOptions = {}): Promise<LockResult> {
-  const { cwd } = givenOptions(given, "runLock");
-  const { options, file } = await resolveCode(lockTable, given, { caller: "runLock", section: "lock", cwd });
-  const request = await makeLockRequest(options, { cwd, argv: ["lock"], file });
-  return await runFromCode(recordLockRun, request, codeIo(given, { cwd, argv: request.argv }));
+  const { options, context, io } = await resolveCall("runLock", ["lock"], lockTable, given);
+  return await runFromCode(recordLockRun, await makeLockRequest(options, context), io);
 }
 
 /** The options of `harness converge`. */
@@ -69,10 +67,8 @@ export interface ConvergeRunOptions extends RunOptions, CodeSection<typeof conve
  * `UnavailableError` if something is missing.
  */
 export async function converge(given: ConvergeRunOptions = {}): Promise<ConvergeResult> {
-  const { cwd } = givenOptions(given, "converge");
-  const { options, file } = await resolveCode(convergeTable, given, { caller: "converge", section: "converge", cwd });
-  const request = await makeConvergeRequest(options, { cwd, argv: ["converge"], file });
-  return await runFromCode(recordConvergeRun, request, codeIo(given, { cwd, argv: request.argv }));
+  const { options, context, io } = await resolveCall("converge", ["converge"], convergeTable, given);
+  return await runFromCode(recordConvergeRun, await makeConvergeRequest(options, context), io);
 }
 
 /** The options of `harness explore`. */
@@ -98,23 +94,25 @@ export interface SimulationRunOptions extends RunOptions, Omit<CodeSection<typeo
 export function explore(given: SimulationRunOptions): Promise<SimulationResult>;
 export function explore(given?: ExploreRunOptions): Promise<ExploreResult>;
 export async function explore(given: ExploreRunOptions | SimulationRunOptions = {}): Promise<Result> {
-  const { cwd } = givenOptions(given, "explore");
-  if ("simulation" in given) return await exploreSimulation(given, cwd);
+  givenOptions(given, "explore");
+  if ("simulation" in given) return await exploreSimulation(given);
   const { schedule, defect, ...rest } = given;
-  const { options, file } = await resolveCode(exploreTable, rest, { caller: "explore", section: "explore", cwd });
-  const request = await makeExploreRequest(options, { cwd, argv: ["explore"], file }, { schedule, defect });
-  return await runFromCode(recordExploreRun, request, codeIo(rest, { cwd, argv: request.argv }));
+  const { options, context, io } = await resolveCall("explore", ["explore"], exploreTable, rest);
+  return await runFromCode(recordExploreRun, await makeExploreRequest(options, context, { schedule, defect }), io);
 }
 
-async function exploreSimulation({ simulation, counterexample, ...rest }: SimulationRunOptions, cwd: string) {
+async function exploreSimulation({ simulation, counterexample, ...rest }: SimulationRunOptions) {
   const named = simulation instanceof URL ? fileURLToPath(simulation) + simulation.hash : simulation;
   if (typeof named !== "string")
     throw new UsageError(`explore: simulation is the path of a file; this is ${whatThisIs(named)}.`, {
       code: "BAD_VALUE",
     });
-  const { options, file } = await resolveCode(simulationTable, rest, { caller: "explore", section: "explore", cwd });
-  const request = await makeSimulationRequest(named, options, { cwd, argv: ["explore", named], file }, counterexample);
-  return await runFromCode(recordSimulationRun, request, codeIo(rest, { cwd, argv: request.argv }));
+  const { options, context, io } = await resolveCall("explore", ["explore", named], simulationTable, rest);
+  return await runFromCode(
+    recordSimulationRun,
+    await makeSimulationRequest(named, options, context, counterexample),
+    io,
+  );
 }
 
 /** Records a run, makes its reports, and returns its result. */
@@ -140,10 +138,8 @@ export interface MatrixRunOptions extends RunOptions, CodeSection<typeof matrixO
  * start.
  */
 export async function runMatrix(given: MatrixRunOptions = {}): Promise<MatrixResult> {
-  const { cwd } = givenOptions(given, "runMatrix");
-  const { options, file } = await resolveCode(matrixTable, given, { caller: "runMatrix", section: "matrix", cwd });
-  const request = await makeMatrixRequest(options, { cwd, argv: ["matrix"], file });
-  return await runFromCode(recordMatrixRun, request, codeIo(given, { cwd, argv: request.argv }));
+  const { options, context, io } = await resolveCall("runMatrix", ["matrix"], matrixTable, given);
+  return await runFromCode(recordMatrixRun, await makeMatrixRequest(options, context), io);
 }
 
 /** The options of `harness app`. */
@@ -157,7 +153,7 @@ export interface AppRunOptions extends RunOptions, CodeSection<typeof appOptions
  * Resolves with the result, even if the program failed. Rejects with a `UsageError` if an option is wrong or the program cannot be tested.
  */
 export async function runApp(given: AppRunOptions): Promise<AppResult> {
-  const { cwd } = givenOptions(given, "runApp");
+  givenOptions(given, "runApp");
   const { command, ...rest } = given;
   if (!Array.isArray(command) || command.length === 0 || command.some((word) => typeof word !== "string")) {
     throw new UsageError(
@@ -165,9 +161,8 @@ export async function runApp(given: AppRunOptions): Promise<AppResult> {
       { code: "BAD_VALUE" },
     );
   }
-  const { options, file } = await resolveCode(appTable, rest, { caller: "runApp", section: "app", cwd });
-  const request = await makeAppRequest(options, command, { cwd, argv: ["app", "--", ...command], file });
-  return await runFromCode(recordAppRun, request, codeIo(rest, { cwd, argv: request.argv }));
+  const { options, context, io } = await resolveCall("runApp", ["app", "--", ...command], appTable, rest);
+  return await runFromCode(recordAppRun, await makeAppRequest(options, command, context), io);
 }
 
 /**
@@ -189,9 +184,8 @@ export async function merge(
     );
   }
   const inputs = readMergeInputs(folders, cwd);
-  const { options, file } = await resolveCode(commonOptions, given, { caller: "merge", section: "merge", cwd });
-  const request = await outputRequest(options, { cwd, argv: ["merge", ...folders], file });
-  const io = codeIo(given, { cwd, argv: request.argv });
+  const { options, context, io } = await resolveCall("merge", ["merge", ...folders], commonOptions, given);
+  const request = await outputRequest(options, context);
   return await runFromCode(() => mergeResults(inputs, request, io), request, io);
 }
 
@@ -213,14 +207,12 @@ export async function compare(
   head: ComparedSide,
   given: CompareRunOptions = {},
 ): Promise<CompareResult> {
-  const { cwd } = givenOptions(given, "compare");
+  givenOptions(given, "compare");
   const sides = [base, head].map((side) => (typeof side === "string" ? side : comparedResult(side)));
   const folder = mkdtempSync(join(tmpdir(), "holdfast-compare-"));
   try {
     const positionals = sides.map((side, index) => sideText(side, join(folder, `${index}.json`)));
-    const { options, file } = await resolveCode(compareTable, given, { caller: "compare", section: "compare", cwd });
-    const context = { cwd, argv: ["compare", ...positionals], file };
-    const io = codeIo(given, context);
+    const { options, context, io } = await resolveCall("compare", ["compare", ...positionals], compareTable, given);
     return options.values.run || options.values.calibrate
       ? await runFromCode(compareRun, await makeTurnsRequest(options, positionals, context), io)
       : await runFromCode(compareStored, await makeCompareRequest(options, positionals, context), io);

@@ -3,13 +3,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { resolveCode } from "../../../../harness/api/code-options.ts";
+import { resolveCall } from "../../../../harness/api/code-options.ts";
 import { lockTable } from "../../../../harness/api/lock/request.ts";
 import { compare, converge, type LockRunOptions, replay, runLock, runMatrix } from "../../../../harness/api/runs.ts";
 import { UsageError } from "../../../../harness/core/errors.ts";
 
 const resolveLock = (given: LockRunOptions, cwd = "/") =>
-  resolveCode(lockTable, given, { caller: "runLock", section: "lock", cwd });
+  resolveCall("runLock", ["lock"], lockTable, { ...given, cwd });
 
 test("values are those of the command; a number for a duration is in ms", async () => {
   const { options } = await resolveLock({
