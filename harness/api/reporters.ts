@@ -7,6 +7,7 @@ import { messageOf, UsageError } from "../core/errors.ts";
 import { loadModule } from "../core/load-module.ts";
 import { machineErrorOf } from "../core/storage-error.ts";
 import { unlessAborted } from "../core/waiting.ts";
+import { withFullStop } from "../results/causes.ts";
 import type { Result } from "../results/result-schema.ts";
 import { resultText, writeAtomically } from "../results/store.ts";
 import type { CommandIo } from "./io.ts";
@@ -48,7 +49,7 @@ export function tellBegin(begin: RunBegin, options: ReportOptions): void {
       writeOutput(output, folder, json ? io.stderr : io.stdout);
     };
     tell().catch((error: unknown) =>
-      io.stderr(`The reporter ${name} failed at the begin: ${ended(messageOf(error))}\n`),
+      io.stderr(`The reporter ${name} failed at the begin: ${withFullStop(messageOf(error))}\n`),
     );
   }
 }
@@ -80,7 +81,7 @@ export async function runReporters(result: Result, options: ReportOptions): Prom
     } catch (error) {
       isWhole = false;
       const stored = machineErrorOf(error) ? "" : " The result itself is stored.";
-      io.stderr(`The report ${name} could not be made: ${ended(messageOf(error))}${stored}\n`);
+      io.stderr(`The report ${name} could not be made: ${withFullStop(messageOf(error))}${stored}\n`);
     }
   }
   if (io.signal.aborted && !aborted)
@@ -92,8 +93,6 @@ export async function runReporters(result: Result, options: ReportOptions): Prom
 }
 
 const PAGE = "report.html";
-
-const ended = (text: string): string => text.replace(/\.?$/, ".");
 
 /**
  * If a reporter waits for a promise that never settles, Node would end without a message. Then this rejects. If the

@@ -5,6 +5,7 @@ import { StorageError } from "../core/storage-error.ts";
 import { makeOwnedFolder, type Supervisor, startSupervisor } from "../core/supervisor/parent.ts";
 import { type FindRedisOptions, findRedis } from "../redis/find.ts";
 import type { RedisInstallation } from "../redis/find-system.ts";
+import { withFullStop } from "../results/causes.ts";
 import type { Status } from "../results/common-schema.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import type { Result, ResultOf } from "../results/result-schema.ts";
@@ -269,8 +270,6 @@ export class Run<Kind extends Result["kind"]> {
     await (await this.#supervisor)?.close();
   }
 }
-
-export const withFullStop = (text: string): string => (/[.!?]$/.test(text) ? text : `${text}.`);
 
 /** The machine that a result was measured on. */
 function environmentFacts(redis?: RedisInstallation): LockResult["environment"] {

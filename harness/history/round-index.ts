@@ -1,4 +1,4 @@
-import type { ArmRound, CheckedRun } from "../contracts/check.ts";
+import type { ArmRound } from "../contracts/check.ts";
 import type { HistoryEvent } from "../contracts/history.ts";
 import type { LockCapabilities } from "../contracts/lock-adapter.ts";
 import { oncePerObject } from "../core/collections.ts";
@@ -258,12 +258,6 @@ function noteOperation(operations: readonly RecordedCall[], event: HistoryEvent)
 
 function numberOr(value: unknown, otherwise: number): number {
   return typeof value === "number" ? value : otherwise;
-}
-
-/** The rounds of the arms with a lock. Control arms run without one: what goes wrong there is expected, and no finding. */
-export function lockRounds(run: CheckedRun): ArmRound[] {
-  const controls = new Set(run.plan.arms.filter(({ role }) => role === "control").map(({ name }) => name));
-  return run.armRounds.filter(({ arm }) => !controls.has(arm));
 }
 
 type KnownCapabilities = Pick<LockCapabilities, "renewal" | "nodes"> &

@@ -20,8 +20,6 @@ import {
 } from "./server-process.ts";
 
 interface RestartOptions extends RestartChanges {
-  /** How long the server stays down, ms. */
-  delayMs?: number;
   /** True: the server's data on disk is deleted before the start. */
   emptied?: boolean;
 }
@@ -124,10 +122,9 @@ function serverHandle(
       killed = current;
       if (current.alive) await current.signal("SIGKILL");
     },
-    async restart({ delayMs = 0, emptied = false, ...changes } = {}) {
+    async restart({ emptied = false, ...changes } = {}) {
       await server.kill();
       if (emptied) await removeData(folder);
-      await sleep(delayMs);
       current = await startAgain(options, folder, port, admin, changes);
       watch(current);
       await options.afterRestart?.(admin);

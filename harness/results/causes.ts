@@ -115,10 +115,9 @@ export function uniteFindings<Found extends Counted>(lists: readonly (readonly F
 }
 
 /** Makes a sentence of a text: with a capital letter at the start, unless the first word is a name, and with a full stop. */
-export function sentence(text: string): string {
-  const begun = capital(text);
-  return /[.!?]$/.test(begun) ? begun : `${begun}.`;
-}
+export const sentence = (text: string): string => withFullStop(capital(text));
+
+export const withFullStop = (text: string): string => (/[.!?]$/.test(text) ? text : `${text}.`);
 
 /** Makes the first letter a capital, but only of a normal word: `redis://127.0.0.1`, `set-nx` and `worker:1` do not change. */
 export function capital(text: string): string {

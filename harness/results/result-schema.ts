@@ -42,7 +42,14 @@ export function parseResult(text: string, source: string): Result {
   } catch (error) {
     throw broken(source, messageOf(error));
   }
-  const parsed = resultSchema.safeParse(upgrade(value, source));
+  const version = versionOf(value, source);
+  if (version > RESULT_VERSION) {
+    throw new UsageError(
+      `${source} has version ${version} of the result format. This version of Holdfast reads up to version ${RESULT_VERSION}. Use the version that wrote the result, or a newer one.`,
+      { code: "NEWER_RESULT" },
+    );
+  }
+  const parsed = resultSchema.safeParse(value);
   if (parsed.success) return parsed.data.kind === "converge" ? withGenerator(parsed.data) : parsed.data;
   throw broken(source, `${describeIssues(parsed.error)}. Perhaps a newer version of Holdfast wrote it`);
 }
@@ -53,37 +60,6 @@ function broken(source: string, problem: string): UsageError {
 
 /** The version of the results that this version of Holdfast writes. */
 const RESULT_VERSION = 1;
-
-/** Turns a result of version n into one of version n + 1. */
-type Upgrader = (result: Record<string, unknown>) => Record<string, unknown>;
-
-/** For each old version, the function that upgrades it. Version 1 is the first, so there is none yet. */
-const upgraders: Readonly<Record<number, Upgrader>> = {};
-
-/**
- * Converts a result of an older version to the present version, step by step. Refuses a result of a newer version.
- * @param source the file, for the message
- */
-export function upgrade(
-  value: unknown,
-  source: string,
-  { steps = upgraders, version = RESULT_VERSION }: { steps?: typeof upgraders; version?: number } = {},
-): unknown {
-  let result = value;
-  for (let from = versionOf(result, source); from < version; from += 1) {
-    const step = steps[from];
-    if (!step) throw new UsageError(`${source} is a result of version ${from}, which can no longer be read.`);
-    result = { ...step(result as Record<string, unknown>), schema: `harness.result/${from + 1}` };
-  }
-  const now = versionOf(result, source);
-  if (now > version) {
-    throw new UsageError(
-      `${source} has version ${now} of the result format. This version of Holdfast reads up to version ${version}. Use the version that wrote the result, or a newer one.`,
-      { code: "NEWER_RESULT" },
-    );
-  }
-  return result;
-}
 
 function versionOf(value: unknown, source: string): number {
   const schema = typeof value === "object" && value !== null && "schema" in value ? value.schema : undefined;

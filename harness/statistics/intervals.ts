@@ -107,13 +107,10 @@ interface Cluster {
  * The 95 % interval of the rate over all rounds, by bootstrap of whole rounds (Efron and Tibshirani 1993). One pause hits many jobs of a round at
  * once. So jobs are not independent of each other, but rounds are. The same seed gives the same interval. It needs at least two rounds.
  */
-export function clusterBootstrapInterval(
-  clusters: readonly Cluster[],
-  { seed, draws = 2000 }: { seed: number; draws?: number },
-): Interval {
+export function clusterBootstrapInterval(clusters: readonly Cluster[], { seed }: { seed: number }): Interval {
   const random = xoroshiro128plus(seed);
   const rates = sorted(
-    Array.from({ length: draws }, () => {
+    Array.from({ length: 2000 }, () => {
       let seen = 0;
       let n = 0;
       for (let drawn = 0; drawn < clusters.length; drawn += 1) {

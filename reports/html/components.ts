@@ -5,6 +5,7 @@ import type { Result } from "../../harness/results/result-schema.ts";
 import { type ShownCause, type SpokenVerdict, says } from "../document.ts";
 import { describeEvidence, meaningOf } from "../evidence/describe.ts";
 import { formatMs, formatNumber, plural, unbroken } from "../format.ts";
+import { type PropertyRow, type PropertyTable, stateMarks } from "../summary/properties.ts";
 import { eventTimeline } from "./charts/timeline.ts";
 import { type Fragment, html, type Markup, name, render } from "./markup.ts";
 
@@ -75,7 +76,7 @@ function card(cause: ShownCause, place: string, open: boolean): Markup {
 }
 
 /** A cause in the row of a property: the evidence first, then its explanation. */
-export function causeInRow(cause: ShownCause, alreadySaid: string): Markup {
+function causeInRow(cause: ShownCause, alreadySaid: string): Markup {
   const { why, fix } = cause;
   return html`${causePicture(cause, true, alreadySaid)}${!says(alreadySaid, why) && html`<p class="why">${why}</p>`}${fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${fix}</p>`}`;
 }
@@ -190,4 +191,27 @@ function configuration(config: Readonly<Record<string, unknown>>): Markup {
   const lines = (JSON.stringify(config, null, 2) ?? "").split("\n");
   const left = lines.length - 400;
   return html`<pre class="scroll pad" tabindex="0">${lines.slice(0, 400).map((line) => html`${name(line, 300)}\n`)}${left > 0 && `... ${left} more lines in result.json`}</pre>`;
+}
+
+/** A row for each property, which opens to its evidence. */
+export function propertyRows({ groups, leftOut }: PropertyTable): Markup {
+  const lists = groups.map(
+    ({ arm, rows, tested }) =>
+      html`${arm !== undefined && html`<h4>${arm}</h4>`}<ul aria-label="Properties">${rows.map(renderRow)}</ul>${tested !== "" && html`<p class="small quiet">${tested}</p>`}`,
+  );
+  return html`<div class="properties">${lists}${leftOut !== undefined && html`<p class="small quiet">${leftOut}</p>`}</div>`;
+}
+
+export const limitLines = ({ limits }: PropertyTable): Markup =>
+  html`${limits.map((limit) => html`<p class="limit"><strong>Limit:</strong> ${limit}</p>`)}`;
+
+function renderRow({ name, state, detail, causes, evidence, limits }: PropertyRow): Markup {
+  const { sign, tone } = stateMarks[state];
+  const summary = html`<span class="${tone}" aria-hidden="true">${sign}</span> ${name} <span class="state ${tone}">${state}</span>`;
+  const said = state === "held" ? `It never broke${detail && ` in ${detail}`}.` : capital(detail);
+  const lines =
+    evidence.length > 0 && html`<pre class="scroll pad" tabindex="0">${evidence.map((line) => html`${line}\n`)}</pre>`;
+  const content = html`<p>${said}</p>${lines}${causes.map((cause) => causeInRow(cause, detail))}${limits.map((limit) => html`<p class="small">Limit: ${limit}</p>`)}`;
+  // The reason why a property was not tested is what the reader needs next.
+  return html`<li>${disclosure(summary, content, state === "not tested")}</li>`;
 }

@@ -21,6 +21,8 @@ import {
   causePicture,
   command,
   disclosure,
+  limitLines,
+  propertyRows,
   runFacts,
   scrolling,
   sentences,
@@ -28,7 +30,6 @@ import {
   warnings,
 } from "./components.ts";
 import { type Fragment, html, type Markup, name, render, trusted } from "./markup.ts";
-import { limitLines, propertyRows } from "./properties.ts";
 import { scriptFor } from "./script.ts";
 import { base, components, tokens } from "./style.ts";
 

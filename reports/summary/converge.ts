@@ -185,9 +185,9 @@ function oracleCounts({ failed, failures }: ConvergeCrdt): [string, number][] {
 }
 
 /** "LOST-UPDATE (7,204 schedules), CAUSALITY (311)". */
-export function oraclesOf(crdt: ConvergeCrdt, most = 20): string {
+export function oraclesOf(crdt: ConvergeCrdt): string {
   const known = oracleCounts(crdt);
-  const shown = known.slice(0, most);
+  const shown = known.slice(0, 20);
   const left = known.length - shown.length;
   const list = shown.map(
     ([oracle, count], index) =>

@@ -79,7 +79,7 @@ describe("a server of a run", () => {
     await server.kill();
     expect(server.alive).toBe(false);
     expect(await server.ping(100)).toBe(false);
-    await server.restart({ delayMs: 50 });
+    await server.restart();
     expect(server.pid).not.toBe(before);
     expect(await server.admin.get("key")).toBeNull();
   });

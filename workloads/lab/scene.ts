@@ -181,19 +181,14 @@ export function linkBreaks<State>(say = "The link between the regions breaks."):
   return step(say, undefined, (stage) => ({ ...stage, link: "down" }));
 }
 
-export function linkHeals<State>(say = "The link heals."): SceneStep<State> {
-  return step(say, undefined, (stage) => ({ ...stage, link: "up" }));
+export function linkHeals<State>(): SceneStep<State> {
+  return step("The link heals.", undefined, (stage) => ({ ...stage, link: "up" }));
 }
 
 /** A step in which time passes, or one wall clock steps. */
-export function clockMoves<State>(
-  region: LabRegion | "both",
-  byMs: number,
-  say: string,
-  why?: string,
-): SceneStep<State> {
+export function clockMoves<State>(region: LabRegion | "both", byMs: number, say: string): SceneStep<State> {
   const moved = (stage: RegionStage<State>) => ({ ...stage, wallMs: stage.wallMs + byMs });
-  return step(say, why, (stage) => ({
+  return step(say, undefined, (stage) => ({
     fra: region === "cai" ? stage.fra : moved(stage.fra),
     cai: region === "fra" ? stage.cai : moved(stage.cai),
     link: stage.link,

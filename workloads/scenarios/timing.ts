@@ -38,8 +38,8 @@ export function firstHolderOfTwo(
 }
 
 /** Jobs that all need the same key. */
-export function jobsOfOneKey(times: readonly { atMs: number; forMs: number }[], key = "k1"): ScenarioJob[] {
-  return times.map((time) => ({ key, ...time }));
+export function jobsOfOneKey(times: readonly { atMs: number; forMs: number }[]): ScenarioJob[] {
+  return times.map((time) => ({ key: "k1", ...time }));
 }
 
 /** One job every `everyMs`, each with a key of its own. */

@@ -20,6 +20,7 @@ import { prepareServerEnvironment, type ServerEnvironment } from "../../lock/run
 import { WorkerRefusal } from "../../lock/run/worker-process.ts";
 import type { PlannedParts } from "../../lock/virtual/long-run.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
+import { withFullStop } from "../../results/causes.ts";
 import type { ExploredLock, LockResult } from "../../results/lock-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
 import { isGap } from "../../simulation/redis/gaps.ts";
@@ -28,7 +29,7 @@ import { sum } from "../../statistics/sums.ts";
 import type { CommandIo } from "../io.ts";
 import { sentModules } from "../other-machines.ts";
 import type { ResolvedRequest } from "../request.ts";
-import { NOT_JUDGED, type RecordedRun, type Run, recordRun, withFullStop } from "../run.ts";
+import { NOT_JUDGED, type RecordedRun, type Run, recordRun } from "../run.ts";
 import type { Progress } from "../terminal.ts";
 import { buildName } from "../version.ts";
 import { nameOfTurn, showLockProgress } from "./progress.ts";

@@ -16,8 +16,6 @@ export interface RedisModelOptions {
   schedule: (atMs: number, run: () => void) => () => void;
   /** Called before each command runs, like `MONITOR`, but not for refused commands. Commands of a script have the client `lua`. */
   onCommand?: (line: CommandLine) => void;
-  /** Called within a command, for each key that it really changes. Not called for an expiry. */
-  onKeyChange?: (change: KeyChange) => void;
   /** Called when keys may have gone without a command. */
   onKeysLost?: () => void;
   /** Called for what the model lacks, and the client gets an error. Without it, `receive` throws the gap. */
@@ -87,7 +85,7 @@ export class RedisModel {
   refusal: (command: string, isQueued?: boolean) => string | undefined = () => undefined;
   /** Commands that this model has besides those of the table, or in their place. Replicas and sentinels add some. */
   serverCommands: CommandTable = {};
-  /** For replication. */
+  /** For replication. Called within a command, for each key that it really changes. Not called for an expiry. */
   onChange: ((change: Change) => void) | undefined;
   readonly #past: { atMs: number; db: number; key: string; before: StoredEntry | undefined }[] = [];
   readonly #present = new Map<string, StoredEntry | undefined>();
@@ -292,7 +290,6 @@ export class RedisModel {
       if (isValue && client.watched.size > 0 && client.watched.has(`${db}:${key}`)) client.isDirty = true;
     if (this.#waiting.size > 0) this.#ready.push({ db, key });
     this.onChange?.({ db, key, entry: this.read(db, key) });
-    this.#options.onKeyChange?.({ db, key, entry: this.read(db, key) });
     if (!this.#options.remembers) return;
     const name = `${db}:${key}`;
     this.#past.push({ atMs: this.#nowMs(), db, key, before: this.#present.get(name) });

@@ -4,7 +4,7 @@ import { clearTimeout, setTimeout } from "node:timers";
 import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import { RedisModel, type RedisModelOptions } from "./model.ts";
 
-export interface ServeOptions extends Pick<RedisModelOptions, "onCommand" | "onKeyChange" | "onGap"> {
+export interface ServeOptions extends Pick<RedisModelOptions, "onCommand" | "onGap"> {
   /** Default: a free one. */
   port?: number;
 }
@@ -115,11 +115,6 @@ export class ServedModel {
     this.#held = undefined;
     for (const run of held) run();
     this.#runTimers();
-  }
-
-  /** Makes it a replica, which refuses writes and says so in INFO and ROLE, or a primary again. */
-  setReadOnly(isReadOnly: boolean): void {
-    this.model.follow(isReadOnly ? [this.host, 1] : undefined);
   }
 
   /** Deletes all keys, also while the server is paused or refuses writes. */

@@ -17,7 +17,7 @@ const shareNames = ["0", "50 %", "90 %", "99 %", "99.9 %", "99.99 %", "99.999 %"
 
 /** Latency by percentile on the axis of HdrHistogram, where each step to the right is ten times rarer; arms overlaid. */
 export function percentileSpectrum(
-  { id, title, note, width = 1040 }: Pick<Figure, "id" | "title" | "note" | "width">,
+  { id, title, width = 1040 }: Pick<Figure, "id" | "title" | "width">,
   all: readonly SpectrumSeries[],
 ): Markup {
   const series = all.filter(({ latency }) => latency.count > 0);
@@ -31,7 +31,6 @@ export function percentileSpectrum(
   return figure({
     id,
     title,
-    note,
     width,
     legend: series.map(({ label, series: name }) => ({ label, swatch: lineSwatch(name) })),
     draw: (size) => draw(size, title, series, curves, reach),

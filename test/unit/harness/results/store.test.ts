@@ -14,7 +14,7 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { UsageError } from "../../../../harness/core/errors.ts";
 import { assembleLockResult } from "../../../../harness/lock/judge-run.ts";
 import { readStoredRun, recheck } from "../../../../harness/lock/result/recheck.ts";
-import { parseResult, upgrade } from "../../../../harness/results/result-schema.ts";
+import { parseResult } from "../../../../harness/results/result-schema.ts";
 import { createRunFolder, readResult, resultText, serializePlan, sha256 } from "../../../../harness/results/store.ts";
 import { headline } from "../../../../reports/summary/lock.ts";
 import { execution, milestone, planOf, runOf } from "../lock/checks/hand-written.ts";
@@ -107,18 +107,6 @@ describe("reading results", () => {
     expect(() => parseResult(newer, "r.json")).toThrow(
       /version 2 of the result format. This version of Holdfast reads up to version 1/,
     );
-  });
-
-  test("an older one is upgraded step by step", () => {
-    const steps = {
-      1: (result: Record<string, unknown>) => ({ ...result, colour: "red" }),
-      2: ({ colour, ...rest }: Record<string, unknown>) => ({ ...rest, color: colour }),
-    };
-    expect(upgrade({ schema: "harness.result/1" }, "r", { steps, version: 3 })).toEqual({
-      schema: "harness.result/3",
-      color: "red",
-    });
-    expect(() => upgrade({ schema: "harness.result/1" }, "r", { steps: {}, version: 2 })).toThrow(/no longer be read/);
   });
 });
 

@@ -299,10 +299,11 @@ test.each([
 
 test("the observer learns who sent each command, and which ones changed a key", () => {
   const seen: string[] = [];
-  const { send } = start({
+  const { model, connect } = start({
     onCommand: ({ sender, client, words }) => seen.push(`${sender} ${client} ${words[0]}`),
-    onKeyChange: ({ key, entry }) => seen.push(`${key}=${entry?.value} until ${entry?.expiresAtMs}`),
-  }).connect();
+  });
+  model.onChange = ({ key, entry }) => seen.push(`${key}=${entry?.value} until ${entry?.expiresAtMs}`);
+  const { send } = connect();
   const effect = (command: string) => [send(command), ...seen.splice(0).slice(1)].join(", ");
   expect(effect("SET k a NX PX 50")).toBe("+OK, k=a until 1050");
   expect(effect("SET k b IFEQ b PX 70")).toBe("$-1");

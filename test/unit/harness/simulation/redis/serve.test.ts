@@ -64,11 +64,11 @@ test("a paused server runs a command only when it resumes", async () => {
 test("a demoted server refuses writes, says so, and can still be flushed", async () => {
   const { served, redis } = await start();
   await redis.set("k", "a");
-  served.setReadOnly(true);
+  served.model.follow([served.host, 1]);
   await expect(redis.set("k", "b")).rejects.toThrow("READONLY");
   expect([await redis.get("k"), (await redis.role())[0]]).toEqual(["a", "slave"]);
   served.flush();
-  served.setReadOnly(false);
+  served.model.follow(undefined);
   expect(await redis.set("k", "c", "NX")).toBe("OK");
 });
 
