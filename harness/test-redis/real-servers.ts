@@ -18,7 +18,8 @@ export async function startRealServers(
 ): Promise<Servers | undefined> {
   const find = server === "auto" && name === "single" ? findInstalledRedis : findRedis;
   const key = `${find.name} ${redisBin}`;
-  const finding = installations.get(key) ?? find({ redisBin, optionName: "redisBin", supervisor, onProgress: console.error });
+  const finding =
+    installations.get(key) ?? find({ redisBin, optionName: "redisBin", supervisor, onProgress: console.error });
   installations.set(key, finding);
   const redis = await finding;
   if (!redis) return undefined;

@@ -15,7 +15,7 @@ interface Bug {
   sound?: string;
   /** A scenario of `harness matrix`, or options of `harness lock`. */
   situation: string | Record<string, string>;
-  /** Each must fit a finding (`check: class: message`), or a loss that the lock told its holder (`lost: reason`). */
+  /** Each must fit a finding or a warning (`check: class: message`), or a loss that the lock told its holder (`lost: reason`). */
   shows: readonly RegExp[];
 }
 
@@ -98,7 +98,7 @@ const BUGS: readonly Bug[] = [
     lock: "redis-kit-lock-auto",
     sound: "set-nx-renewing",
     situation: "lost-renewals",
-    shows: [/^exclusion: broken promise: .*had not been told/],
+    shows: [/^exclusion: broken promise: .*did not know/, /^renewal: ran out/],
   },
   {
     what: "renewals outlive a failed release",
@@ -151,7 +151,7 @@ async function playScenario(scenario: string, locks: readonly string[]): Promise
 async function playJobs(options: Record<string, string>, locks: readonly string[]): Promise<string[][]> {
   const flags = Object.entries(options).flatMap(([name, value]) => [`--${name}`, value]);
   const { json, folder } = await simulate(["lock", ...FOUR_JOBS.split(" "), ...flags], locks);
-  const { findings, arms } = lockResultSchema.parse(json);
+  const { findings, suspicions = [], arms } = lockResultSchema.parse(json);
   expect(arms.filter(({ jobs }) => jobs.executed > 0).map(({ name }) => name)).toEqual(locks);
   const losses = readFileSync(join(folder, "history.ndjson"), "utf8")
     .trim()
@@ -159,7 +159,7 @@ async function playJobs(options: Record<string, string>, locks: readonly string[
     .map((line) => JSON.parse(line) as { op?: string; arm?: string; error?: string })
     .filter(({ op }) => op === "lost");
   return locks.map((lock) => [
-    ...findings.filter(({ arm }) => arm === lock).map(lineOf),
+    ...[...findings, ...suspicions].filter(({ arm }) => arm === lock).map(lineOf),
     ...losses.filter(({ arm }) => arm === lock).map(({ error }) => `lost: ${error}`),
   ]);
 }

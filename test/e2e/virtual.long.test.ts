@@ -82,7 +82,7 @@ test("BullMQ runs in virtual time with its own scripts, and gives a stalled job 
   expect((JSON.parse(stdout) as MatrixResult).cells, stderr).toMatchObject([
     {
       verdict: "broke",
-      checks: ["exclusion", "duplicates", "late effects"],
+      checks: ["duplicates", "exclusion", "late effects"],
       replay: expect.stringMatching(/--virtual$/),
     },
   ]);
