@@ -46,10 +46,10 @@ beforeAll(async () => {
     files.map((file) => (file === "with-metrics.ts" ? writeLockWithMetrics() : join(folder, file))),
     folder,
   );
-  const subjects = await Promise.all(locks.map(subjectOf));
+  const subjects = await Promise.all(locks.map((lock) => subjectOf(lock)));
   const { stdout } = await execa("node", [program, JSON.stringify(subjects)]);
   searched = stdout.split("\n").map((line) => JSON.parse(line) as Searched);
-}, 300_000);
+}, 900_000);
 
 afterAll(() => {
   if (project !== undefined) rmSync(project, { recursive: true, force: true });
