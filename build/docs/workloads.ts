@@ -20,7 +20,7 @@ export function locksPage(): string {
       .map(({ name, summary, needsPackage }) => [code(name), summary, needsPackage ? code(needsPackage) : ""]);
   const broken = lockRegistry.filter(({ family }) => family === "broken");
   return page("Locks", "Names for `--lock`. [Choosing a lock](../locks.md) compares their kinds.", [
-    `## Controls\n\n${table(
+    `## Baselines\n\n${table(
       ["name", "what it is"],
       rows("control").map(([name = "", summary = ""]) => [name, summary]),
     )}`,

@@ -40,8 +40,9 @@ function textOf(value: unknown, between: string): string {
   if (typeof value !== "object") return /\p{Cc}/u.test(String(value)) ? JSON.stringify(value) : String(value);
   if ("argument" in value) {
     // A module, as the user named it.
-    const { name: _, path: __, argument, ...rest } = value as Record<string, unknown>;
-    return [textOf(argument, between), textOf(rest, between)].filter(Boolean).join(", ");
+    const { argument, options = {} } = value as { argument: string; options?: object };
+    const isSaid = argument.endsWith(")") || Object.keys(options).length === 0;
+    return textOf(isSaid ? argument : `${argument} ${JSON.stringify(options)}`, between);
   }
   if (!Array.isArray(value))
     return fieldsOf(value)

@@ -7,7 +7,7 @@ const plan = {
   roundMs: 5_000,
   check: null,
   command: ["node", "my worker.js"],
-  crdts: [{ name: "a" }, { name: "b", path: "/b.js", argument: "./b.js" }],
+  crdts: [{ name: "a" }, { name: "b", path: "/b.js", argument: "./b.js", options: { keepsKeys: true } }],
 };
 const json = JSON.stringify(plan);
 
@@ -19,7 +19,13 @@ function printed(wantsJson, isTerminal) {
 
 test("a terminal gets the plan as a table", () => {
   expect(printed(false, true).split("\n").slice(2)).toEqual([
-    ...["  seed     7", "  round    5s", "  command  node 'my worker.js'", "  crdts    name a", "           ./b.js"],
+    ...[
+      "  seed     7",
+      "  round    5s",
+      "  command  node 'my worker.js'",
+      "  crdts    name a",
+      '           ./b.js {"keepsKeys":true}',
+    ],
     "",
   ]);
 });
