@@ -5,7 +5,7 @@ import type { LiveHold } from "./live-state.ts";
 import { lockName } from "./locks.ts";
 import { kindWithReply, type Profile } from "./profile.ts";
 import { countOf, isQuiet } from "./recovery.ts";
-import { kindOf, type Request, wordsOf } from "./redis-commands.ts";
+import { kindOf, onlyReads, type Request, wordsOf } from "./redis-commands.ts";
 import { type Injected, inject, planned, type Stage, slowdown, until } from "./stage.ts";
 
 /**
@@ -49,6 +49,8 @@ const LONG_JOB_MS = 2_000;
 
 /** Whether the commands of the program show when a worker has a job. If not, a fault comes at any command, or without one if none has a key. */
 export const showsJobs = ({ jobLocks, takes }: Profile): boolean => jobLocks.length + takes.size > 0;
+
+const keysOf = ({ commands }: Request): string[] => commands.flatMap(({ keys }) => keys);
 
 /** Holds back the bytes between a worker and Redis in one direction. */
 function gate({ servers: { proxy }, startedAtMonotonicNs }: Stage, worker: number, direction: "requests" | "replies") {
@@ -107,24 +109,30 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
     );
   }
 
-  /** Aborts when other workers have acquired these locks, and have done their jobs. */
+  /** Aborts when other workers have acquired these locks, have done their jobs, and have changed what this one is about to overwrite. */
   function takenOver(holds: readonly LiveHold[], held: readonly Request[]): AbortSignal {
     const taken = new AbortController();
     const [sinceNs, doneBefore] = [journal.now(), new Set(live.done)];
-    const words = held
-      .flatMap(({ texts, commands }) => [...texts, ...commands.flatMap(({ keys }) => keys)])
-      .flatMap(wordsOf);
+    const words = held.flatMap((one) => [...one.texts, ...keysOf(one)]).flatMap(wordsOf);
     const isDone = ({ key }: LiveHold) =>
       live.grantedNs(key) > sinceNs &&
       (leaders.has(lockName(key)) ? live.workedNs() > live.grantedNs(key) : live.releasedNs(key) > sinceNs);
+    const reads = held.filter((one) => profile.lateWrite && kindOf(one) === profile.lastRead);
+    let isStale = reads.length === 0;
+    const stopListening = observation.onRequest((one) => {
+      if (one.value === "error" || onlyReads(one)) return;
+      isStale ||= reads.some(
+        (read) => read.worker !== one.worker && keysOf(read).some((key) => keysOf(one).includes(key)),
+      );
+    });
     const isOver = () =>
       holds.length > 0
-        ? holds.every(isDone)
+        ? isStale && holds.every(isDone)
         : words.some((word) => !/^\d*$/.test(word) && live.done.has(word) && !doneBefore.has(word));
-    until(stage.signal, isOver, Number.POSITIVE_INFINITY).then(
-      () => taken.abort(),
-      () => {},
-    );
+    until(stage.signal, isOver, Number.POSITIVE_INFINITY)
+      .then(() => taken.abort())
+      .catch(() => {})
+      .finally(stopListening);
     return taken.signal;
   }
 
@@ -206,6 +214,9 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
             over,
             until(ending, () => waiting.length === 0, Number.POSITIVE_INFINITY).catch(() => {}),
           ]);
+          // A worker that goes on after a pause acts on what it had read. The next fault must not prevent that.
+          if (aim.at === "last read" && waiting.length > 0)
+            await sleepUnlessAborted(Math.min(2 * profile.jobMs + OUTPUT_MS, LONG_JOB_MS) * slowdown(), ending);
           freeNs = journal.now();
         }
         await pass();

@@ -54,7 +54,8 @@ export function defaultSteps(circumstances: Circumstances): { steps: Step[]; lef
     fault: (worker) => `worker-terminate(grace=${time(graceMs)}, target=worker:${worker})`,
   };
   const kill = (worker: number) => `worker-kill(target=worker:${worker})`;
-  const pauseMs = timeoutsMs + 2 * paceMs + LATE_MS;
+  // The pause ends sooner if it can. Each kill may block a shared key for another lease, before somebody writes it.
+  const pauseMs = timeoutsMs + 2 * paceMs + LATE_MS + (lateWrite ? 2 * (leaseMs ?? 0) : 0);
   const locks = profile.jobLocks.filter(({ ofLeader }) => !ofLeader).slice(0, 3);
   const pause: Aim = {
     at: "last read",
