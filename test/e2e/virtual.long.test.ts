@@ -5,6 +5,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { parseLockPlan } from "../../harness/contracts/lock-plan.ts";
 import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { runLaterParts } from "../../harness/lock/virtual/long-run.ts";
+import { onAllCores } from "../../harness/lock/virtual/process.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { MatrixResult } from "../../harness/results/matrix-schema.ts";
 import { meta } from "../unit/harness/lock/result/meta.ts";
@@ -106,6 +107,19 @@ test("a run in parts ends at the first part that fails, and only this part has i
     ["passed", undefined],
     ["failed", true],
   ]);
+});
+
+test.each([
+  [0, 2],
+  [undefined, 1],
+])("with a bound of %s bytes, two tasks run in %i processes one after the other", async (fullBytes, processes) => {
+  const supervisor = await startSupervisor({ runId: randomUUID() });
+  onTestFinished(async () => void (await supervisor.close()));
+  const tasks = { count: 2, mostProcesses: 1, fullBytes, owner: { supervisor, signal: new AbortController().signal } };
+  const used = new Set();
+  const task = (process) => process.call("residentBytes").then(() => used.add(process));
+  await onAllCores(tasks, task, () => false);
+  expect(used.size).toBe(processes);
 });
 
 test("the first progress of a long run names its parts, and guesses no time", async () => {

@@ -11,12 +11,15 @@ export const startSimulationProcess = (owner: ProcessOwner): SimulationProcess =
 
 /** What a process needs at most, with room to spare. */
 const BYTES_A_PROCESS = 600e6;
+/** Node never frees an ES module, and each worker loads the user's own anew. So a process that has grown to this size is replaced. */
+const FULL_BYTES = 400e6;
 
 interface Tasks {
   count: number;
   /** More processes than this would not pay for their start. */
   mostProcesses?: number;
   owner: ProcessOwner;
+  fullBytes?: number;
 }
 
 /**
@@ -24,7 +27,7 @@ interface Tasks {
  * @param onDone gets the outcomes in the order of their tasks, and returns true if no more are wanted
  */
 export async function onAllCores<Outcome>(
-  { count, mostProcesses = count, owner }: Tasks,
+  { count, mostProcesses = count, owner, fullBytes = FULL_BYTES }: Tasks,
   task: (process: SimulationProcess, index: number) => Promise<Outcome>,
   onDone: (outcome: Outcome, index: number) => boolean | Promise<boolean>,
 ): Promise<void> {
@@ -33,8 +36,16 @@ export async function onAllCores<Outcome>(
     1,
     Math.min(count, mostProcesses, availableParallelism(), Math.floor(bytes / BYTES_A_PROCESS)),
   );
-  const processes = Array.from({ length }, () => startSimulationProcess({ ...owner, isAlone: length === 1 }));
-  const runners = processes.map((started) => (index: number) => task(started, index));
+  const start = () => startSimulationProcess({ ...owner, isAlone: length === 1 });
+  const processes = Array.from({ length }, start);
+  let isOver = false;
+  const runners = processes.map((_, at) => async (index: number) => {
+    if (index >= length && (await processes[at]!.call("residentBytes")) > fullBytes && !isOver) {
+      processes[at]!.end();
+      processes[at] = start();
+    }
+    return await task(processes[at]!, index);
+  });
   let next = 0;
   const campaign: Campaign<number, Outcome> = {
     next: () => (next < count ? next++ : undefined),
@@ -43,6 +54,7 @@ export async function onAllCores<Outcome>(
   try {
     await runInOrder(runners, campaign, 1);
   } finally {
+    isOver = true;
     for (const { end } of processes) end();
   }
 }

@@ -61,7 +61,10 @@ export interface RoundToSimulate {
  */
 export async function streamRound(options: RoundToSimulate, onEvent: OnEvent): Promise<void> {
   const connectProducer = hasModel(options.plan.queue) ? undefined : await loadProducer(options.plan);
-  await runInVirtualTime({ connectProducer, ...options }, onEvent);
+  // A client in a variable of the user's module keeps its world for ever. It must not keep the events, too.
+  let listener: OnEvent | undefined = onEvent;
+  await runInVirtualTime({ connectProducer, ...options }, (event) => listener?.(event));
+  listener = undefined;
 }
 
 interface RoundWithQueue extends RoundToSimulate {

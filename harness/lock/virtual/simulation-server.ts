@@ -77,6 +77,10 @@ export class SimulationServer {
     return outcome;
   }
 
+  residentBytes(): number {
+    return process.memoryUsage.rss();
+  }
+
   private async recordRounds(plan: LockPlan): Promise<ArmRound[]> {
     const armRounds: ArmRound[] = [];
     for (const [index, { arm, round }] of turnsOf(plan).entries()) {
