@@ -145,7 +145,7 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
           )
         : proven(
             `The lock sent no renewal for ${duration(hold.endNs - last.atNs)}.`,
-            "Go on renewing until the release. Give each hold a timer of its own.",
+            "Renew after a third of the TTL, until the release. Give each hold a timer of its own.",
           );
     return caseOf(hold, { ...found, message, diagnosis }, ...notes, [next, "only now comes a renewal"]);
   }
