@@ -135,10 +135,10 @@ function ofLock(json: unknown): Outcome {
   return {
     judgements: arms.filter(({ role }) => role === "lock").length + trials.length,
     found: findings
-      .filter(({ inherent }) => inherent !== true)
+      .filter(({ inherent, kind }) => inherent !== true && kind !== "warning")
       .map(({ arm, check, class: kind, message }) => ({
         lock: arm,
-        scenario: "default run",
+        scenario: message.includes("Found in virtual time") ? "search" : "default run",
         check,
         replay,
         message: `${kind}. ${message}`,

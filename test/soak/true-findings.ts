@@ -71,7 +71,19 @@ const trueFindings: readonly TrueFindings[] = [
     why: "a client without a time limit for commands waits until the server is back",
   },
   {
-    scenarios: ["outage", "late-reply-orphan"],
+    scenarios: ["search", "slow-network"],
+    locks: ["redlock-universal"],
+    checks: ["validity", "exclusion"],
+    why: "it counts the lease from the reply, so it promises more than Redis has",
+  },
+  {
+    scenarios: ["search"],
+    locks: ["redis-semaphore"],
+    checks: ["renewal", "exclusion"],
+    why: "while it waits for the reply to a renewal, the lease can end, and the holder is not told",
+  },
+  {
+    scenarios: ["outage", "late-reply-orphan", "search"],
     locks: ["redlock-universal"],
     checks: ["lost work", "liveness"],
     why: "after five failures the library sends nothing for a minute (test/findings/redlock-universal-circuit-breaker.mjs)",
@@ -95,7 +107,7 @@ const trueFindings: readonly TrueFindings[] = [
     why: "its holder is told of the lost lock only after another worker has it",
   },
   {
-    scenarios: ["lost-renewals"],
+    scenarios: ["lost-renewals", "search"],
     locks: ["redis-semaphore"],
     checks: ["hygiene"],
     why: "a renewal that fails is an unhandled error (test/findings/redis-semaphore-unhandled.mjs)",

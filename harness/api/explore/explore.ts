@@ -209,9 +209,12 @@ function statusOfSearch({ properties, tried }: Explored): Pick<ExploreResult, "s
   return { status, statusReason };
 }
 
+/** Defects with a known cause come first, and limits last. */
 export function gravestDefectsFirst(defects: readonly Defect[]): Defect[] {
   const ranked = gravestFirst(defects.map(({ findings }) => findings[0]!));
-  const rank = ({ inherent, findings }: Defect) => ranked.indexOf(findings[0]!) + (inherent ? ranked.length : 0);
+  const group = ({ inherent, findings }: Defect) =>
+    inherent ? 2 : findings.some(({ diagnosis }) => diagnosis) ? 0 : 1;
+  const rank = (defect: Defect) => ranked.indexOf(defect.findings[0]!) + group(defect) * ranked.length;
   return defects.toSorted((a, b) => rank(a) - rank(b));
 }
 

@@ -375,7 +375,9 @@ function ungranted(round: LockRound, entry: Entry): Case | undefined {
         hold.execution.worker === entry.written.worker && hold.startNs < entry.endNs && hold.endNs > entry.startNs,
     );
   if (!call || !calls.every(isRefused) || call.endNs >= entry.endNs || isHeld) return undefined;
-  const faults = round.faultsDuring({ startNs: call.startNs, endNs: entry.endNs }, call.execution.worker);
+  // After a fault, the client may still send a command of an earlier call.
+  const since = { startNs: call.startNs - round.ttlMs * 1e6, endNs: entry.endNs };
+  const faults = round.faultsDuring(since, call.execution.worker);
   const isQuorum = round.capabilities.nodes > 1;
   const isLate = pending.length === 0;
   // A slow server or network hides no attempt to delete the key.
