@@ -83,19 +83,20 @@ async function idleBullmq(): Promise<Figure> {
 
 /** A run that fails ends early. Without a baseline, a run that finds nothing is unknown. */
 async function passing(...args: string[]) {
-  const run = await harness(".", ...args);
+  const run = await harness(".", args);
   notStrictEqual(run.result.status, "failed");
   return run;
 }
 
-/** Runs a command with seed 1. The processor time and the samples of memory include its child processes. */
-export async function harness(cwd: string, ...[command, ...args]: string[]) {
+/** Runs a command with seed 1. Processor time and memory include its child processes. One that reaches `limitS` has no result. */
+export async function harness(cwd: string, [command, ...args]: string[], limitS = 0) {
   const out = await mkdtemp(join(tmpdir(), "holdfast-bench-"));
   const options = ["--seed", "1", "--json", "--out", out];
   const beforeMs = childrenMs();
   const running = execa(process.execPath, [resolve("dist/harness/cli/bin.js"), command!, ...options, ...args], {
     cwd,
     reject: false,
+    timeout: Math.ceil(limitS * 1e3),
   });
   const memoryMb: number[] = [];
   const seenMs = new Map<number, number>();
@@ -104,16 +105,21 @@ export async function harness(cwd: string, ...[command, ...args]: string[]) {
     memoryMb.push((sum(stats, (stat) => stat[24]!) * 4_096) / 1e6);
     for (const stat of stats) seenMs.set(stat[1]!, (stat[14]! + stat[15]!) * 10);
   }, 1_000);
-  const { stdout, stderr, durationMs } = await running;
+  const { stdout, stderr, durationMs, timedOut } = await running;
   clearInterval(sampling);
   await rm(out, { recursive: true, force: true });
-  if (stdout === "") throw new Error(stderr);
+  if (stdout === "" && !timedOut) throw new Error(stderr);
   // The system does not count a child that the command has killed and not waited for.
   const cpuMs = Math.max(
     childrenMs() - beforeMs,
     sum([...seenMs.values()], (ms) => ms),
   );
-  return { result: JSON.parse(stdout), seconds: durationMs / 1e3, cpuMs, memoryMb };
+  return {
+    result: timedOut ? undefined : JSON.parse(stdout),
+    seconds: timedOut ? limitS : durationMs / 1e3,
+    cpuMs,
+    memoryMb,
+  };
 }
 
 /** The fields of /proc/PID/stat by their numbers in proc(5). None: the process has ended. */

@@ -7,6 +7,7 @@ import { againstBareSchedule, harness, MEASURED, WARM } from "./simulation.ts";
 
 const PROGRAMS = resolve("test/bench/programs/simulations");
 const SEARCHED = 8_000;
+const TIMES_AS_FAST = 25;
 
 /** How fast `harness explore FILE` is. */
 export const simulations: Benchmark = {
@@ -38,7 +39,7 @@ export async function smallSimulation(): Promise<Figure> {
 
 export async function twoCores(): Promise<Figure> {
   const search = (cores: string) =>
-    harness(PROGRAMS, "explore", "small.sim.mjs", "--schedules", String(SEARCHED), "--cores", cores);
+    harness(PROGRAMS, ["explore", "small.sim.mjs", "--schedules", String(SEARCHED), "--cores", cores]);
   const [one, two] = [await search("1"), await search("2")];
   const found = ({ result: { properties, covered } }: typeof one) => JSON.stringify([properties, covered]);
   if (found(one) !== found(two)) throw new Error("One core and two have other findings");
@@ -53,17 +54,18 @@ export async function twoCores(): Promise<Figure> {
 }
 
 export async function firstFinding(): Promise<Figure> {
-  const virtual = await harness(PROGRAMS, "explore", "mail.sim.mjs");
+  const virtual = await harness(PROGRAMS, ["explore", "mail.sim.mjs"]);
   const service = ["--effect", "sent (\\S+)", "--start", "node enqueue.mjs", "--", "node", "worker.mjs"];
-  const real = await harness(PROGRAMS, "app", ...service);
-  if (virtual.result.status !== "failed" || real.result.status !== "failed")
+  // It takes minutes, so it is ended when the goal is met.
+  const real = await harness(PROGRAMS, ["app", ...service], (TIMES_AS_FAST + 1) * virtual.seconds);
+  if (virtual.result.status !== "failed" || (real.result && real.result.status !== "failed"))
     throw new Error("The mail that is sent twice was not found");
   return {
     name: "until a shrunk finding, BullMQ",
     measured: `${virtual.seconds.toFixed(1)} s`,
-    peer: `harness app: ${real.seconds.toFixed(0)} s`,
+    peer: `harness app: ${real.result ? "" : "over "}${real.seconds.toFixed(0)} s`,
     value: real.seconds / virtual.seconds,
     unit: "x",
-    goal: { atLeast: 25 },
+    goal: { atLeast: TIMES_AS_FAST },
   };
 }
