@@ -10,7 +10,7 @@ import { topologyNamed } from "../../redis/topologies/shapes.ts";
 import { lockOptions } from "../options.ts";
 import { lockName } from "../plan/lock-name.ts";
 import { planArrivals, settingsOf } from "../plan/make-lock-plan.ts";
-import type { Cell, MatrixLock, MatrixWorkloads } from "./cells.ts";
+import { type Cell, type MatrixLock, type MatrixWorkloads, whyNotApplicable } from "./cells.ts";
 
 const DEFAULTS = resolveOptions(lockOptions, []).values;
 
@@ -108,7 +108,7 @@ export function planTrials(
   workloads: MatrixWorkloads,
 ): PlannedTrial[] {
   const cells = scenarios.flatMap((scenario) =>
-    locks.filter((lock) => scenario.notApplicable?.(lock) === undefined).map((lock) => ({ scenario, lock })),
+    locks.filter((lock) => whyNotApplicable(lock, scenario) === undefined).map((lock) => ({ scenario, lock })),
   );
   return cells.map(({ scenario, lock }, index) => {
     const plan = planOfCell({ id: `${lock.name}~${scenario.name}`, repeat: 1, lock, scenario, seed }, workloads);

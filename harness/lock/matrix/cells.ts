@@ -41,10 +41,8 @@ export function whyNotApplicable(lock: MatrixLock, scenario: Scenario): string |
 
 function sharedKey(lock: MatrixLock, scenario: Scenario): string | undefined {
   const { load } = scenario.plan(lock);
-  const keys = "jobs" in load ? load.jobs.map(({ key }) => key) : [];
-  return new Set(keys).size < keys.length
-    ? "it refuses a key whose work is done, and here several jobs share a key"
-    : undefined;
+  const isShared = "jobs" in load ? new Set(load.jobs.map(({ key }) => key)).size < load.jobs.length : "keys" in load;
+  return isShared ? "it refuses a key whose work is done, and here several jobs share a key" : undefined;
 }
 
 function cellSeed(seed: number, scenario: string, repeat: number): number {

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { parseLockPlan } from "../../../../../harness/contracts/lock-plan.ts";
-import { planOfCell } from "../../../../../harness/lock/matrix/cell-plan.ts";
+import { planOfCell, planTrials } from "../../../../../harness/lock/matrix/cell-plan.ts";
+import { trialScenarios } from "../../../../../workloads/scenarios/registry.ts";
 import { cellOf, lockOf, scenarioOf, workloads } from "./matrix-under-test.ts";
 
 const fenced = { renewal: "none", fencing: "atomic", nodes: 1, client: "x" } as const;
@@ -61,4 +62,12 @@ describe("the plan of a cell", () => {
       cycles: 34,
     });
   });
+});
+
+test("a lock that refuses a key whose work is done gets no trial in which jobs share a key", () => {
+  const lock = lockOf("a");
+  const locks = [{ ...lock, capabilities: { ...lock.capabilities, oncePerKey: true } }];
+  const scenarios = trialScenarios.filter(({ name }) => name === "contention" || name === "short-lease");
+  expect(scenarios.map((scenario) => scenario.notApplicable?.(locks[0]!))).toEqual([undefined, undefined]);
+  expect(planTrials({ scenarios, locks, seed: 1, rounds: 1 }, workloads)).toEqual([]);
 });
