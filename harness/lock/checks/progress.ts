@@ -18,6 +18,7 @@ import {
   isUnsuccessful,
   type RecordedCall,
 } from "../../history/round-index.ts";
+import { type CommandEvent, isCommand, wordsOf } from "../../history/trace-events.ts";
 import { type Case, type Checker, commandOf, likely, type Note, proven, worker } from "./checker.ts";
 import { effectsByJob } from "./effects.ts";
 import type { Hold } from "./holds.ts";
@@ -271,7 +272,11 @@ function sharedKeys(round: LockRound): Case[] {
     name.length > 60 ? `"${name.slice(0, 20)}…${name.slice(-10)}" (${name.length} characters)` : `"${name}"`;
   for (const { ready } of round.index.incarnations.values()) {
     const same = ready?.detail?.sameKey as { names: [string, string]; key: string } | undefined;
-    if (!same) continue;
+    if (!same || (round.plan.trace && (round.holds.length === 0 || round.trace.length === 0))) continue;
+    // One hash or sorted set may have a member for each name.
+    const hasName = ({ detail }: CommandEvent) =>
+      detail.physicalKey === same.key && wordsOf(detail).some((word) => round.holdsNamed(word).length > 0);
+    if (round.trace.filter(isCommand).some(hasName)) break;
     const message = () =>
       `By its redisKeys, the lock has one Redis key for the names ${same.names.map(quoted).join(" and ")}: ${quoted(same.key)}.`;
     return [{ ...found, executions: [], message, notes: () => [[ready, "the lock was asked for its keys"]] }];

@@ -265,6 +265,11 @@ function extendedNothing(round: LockRound, hold: Hold): Case | undefined {
     entry.written.worker === hold.execution.worker && !round.holderOf(entry) && entry.startNs > hold.startNs;
   const later = round.entriesNamed(hold.key).filter(isOwn);
   if (!invoke || !end || later.some(({ startNs }) => startNs < invoke.atNs)) return undefined;
+  // If Redis has lost the counter of the tokens, the next holder gets the same token.
+  const hasSameToken = (entry: Entry) =>
+    entry !== key && !isOwn(entry) && entry.value === key.value && entry.startNs > key.endNs;
+  if (key.end.how === "lost" && key.type === "string" && round.entriesNamed(hold.key).some(hasSameToken))
+    return undefined;
   const anew = later.find(({ startNs }) => startNs <= end.atNs + round.errorNs);
   const message = () =>
     `The key of ${worker(hold.execution)} for ${hold.key} was ${key.end!.how}. Its next renewal ${anew ? "wrote the key anew, and " : ""}was said to have succeeded.`;

@@ -116,6 +116,8 @@ test("two names that are one Redis key", () => {
       { outcome: "ready", worker, incarnation: 1, detail: { capabilities: {}, ...detail } },
     ]);
   expect(classes([is(1, {}), is(2, {})])).toEqual([]);
+  const member = [...execution({ worker: 1, acquire: [5, 10] }), command(7, `HSETNX ${sameKey.key} k1 t1`)];
+  expect(classes([is(1, { sameKey }), ...member]), "each name has a field of its own").toEqual([]);
   expect(found([is(1, { sameKey }), is(2, { sameKey })])[0]).toMatchObject({
     count: 1,
     message:
