@@ -17,7 +17,7 @@ import {
   worker,
 } from "./checker.ts";
 import type { Hold } from "./holds.ts";
-import type { LockRound } from "./round.ts";
+import { LONG_LEASE_FACTOR, type LockRound } from "./round.ts";
 import { clockBehind } from "./takeover.ts";
 import { askingDuring } from "./trace.ts";
 
@@ -123,8 +123,10 @@ function isTheft(round: LockRound, { hold, entry, change, verb }: Touch): boolea
   if (change.atNs + 1e6 >= round.reliableUntilNs(hold, entry, change.atNs)) return false;
   // The holders of a semaphore share the TTL of their key, and in a string also its value.
   if (round.capabilities.holders > 1 && (verb === "extended" || entry.type === "string")) return false;
+  // A far longer TTL only tidies up, and the lease is kept in the data. Anybody may set it again.
+  const isLease = (change.ttlMs ?? 0) < LONG_LEASE_FACTOR * round.plan.ttlMs || !change.isChecked;
   if (verb === "extended")
-    return entry.type !== "set" && entry === round.entriesOf(hold).find(({ node }) => node === entry.node);
+    return isLease && entry.type !== "set" && entry === round.entriesOf(hold).find(({ node }) => node === entry.node);
   // A hash may have other fields beside the owner. The lock is taken away when none of the holder's is left.
   const siblings = round
     .entriesOf(hold)

@@ -53,6 +53,12 @@ test("a script that compares is not told to compare: the cause is the shared tok
   expect(afterTakeover(release)).toMatchObject([{ class: "deleted", diagnosis: undefined }]);
 });
 
+test("a waiter's script may set a TTL again that only tidies up, but not the lease", () => {
+  const extending = (ttlMs) => afterTakeover(inScript(1, 1_500, "t1", "GET k1", `PEXPIRE k1 ${ttlMs}`));
+  expect(extending(3_600_000)).toEqual([]);
+  expect(extending(1_000)).toMatchObject([{ class: "extended" }]);
+});
+
 test("nothing is said of a key whose state the trace has missed", () => {
   expect(afterTakeover([blind(1_400, 100), by(1, 1_500, "DEL k1")])).toEqual([]);
 });
