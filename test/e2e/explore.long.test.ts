@@ -82,34 +82,36 @@ test("a defect is told while the search goes on, and an interrupted search keeps
   expect(defects[0]?.steps).toEqual(["Worker 1 sent its first DEL, and it reached Redis 1.3 s late."]);
 });
 
-/** Searches a lock of the fixtures, and ends the search when it has printed this text. */
-async function defectsUntil(file: string, told: string) {
-  const lock = resolve("test/fixtures/locks", file);
-  const run = startHarness(["explore", "--lock", lock, "--seed", "1", "--time", "1m", "--json"], folderForTest());
-  run.stderr.on("data", (text: Buffer) => {
-    if (text.includes(told)) run.kill("SIGINT");
-  });
-  return exploreResultSchema.parse(JSON.parse((await run).stdout)).defects;
+async function aimedDefects(file: string) {
+  const { defects, findings } = await exploreFixture(file, "--seed", "1", "--schedules", "1");
+  return defects
+    .filter(({ inherent }) => !inherent)
+    .map((defect) => ({ ...defect, diagnosis: findings[defect.findings[0]].diagnosis }));
 }
 
-test("a renewal that counts a server without the key for its majority is found", async () => {
-  const defects = await defectsUntil("counts-every-reply.ts", "Found: Two workers held");
-  expect(defects.find(({ tag }) => tag === "exclusion: broken promise")?.steps).toEqual([
-    expect.stringContaining("its first SET, and got an error"),
-    expect.stringContaining("did not reach server 2"),
+test("a renewal that counts a server without the key for its majority is found, and no cause is guessed", async () => {
+  expect(await aimedDefects("counts-every-reply.ts")).toMatchObject([
+    {
+      tag: "renewal: ran out",
+      steps: [
+        expect.stringContaining("its first SET, and got an error"),
+        expect.stringContaining("did not reach server 2"),
+      ],
+      diagnosis: undefined,
+    },
   ]);
 });
 
 test("a WATCH that two jobs of one worker share is found by an aimed schedule", async () => {
-  const defects = await defectsUntil("shares-its-watch.mjs", "Found: A worker deleted");
-  expect(defects.find(({ tag }) => tag === "ownership: deleted")?.foundAfter).toBeLessThan(40);
+  expect(await aimedDefects("shares-its-watch.mjs")).toContainEqual(
+    expect.objectContaining({ tag: "ownership: deleted" }),
+  );
 });
 
 test("a timer that outlives a failed release is one defect, and a renewal that races with the expiry needs exact timing", async () => {
-  const defects = await defectsUntil("leaks-its-timer.ts", "Found: The lock went on renewing");
-  expect(defects.filter(({ inherent }) => !inherent)).toMatchObject([
-    { tag: "exclusion: broken promise", needsExactTiming: true },
+  expect(await aimedDefects("leaks-its-timer.ts")).toMatchObject([
     { tag: "orphan lock: renewed after a failed release", needsExactTiming: false },
+    { tag: "exclusion: broken promise", needsExactTiming: true },
   ]);
 });
 

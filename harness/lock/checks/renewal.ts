@@ -166,7 +166,8 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
       "The lock waits for an answer to a renewal, or counts its lease from the reply.",
       "Abort the job by a timer before the lease ends. Count the lease by a monotonic clock from the moment at which the last successful renewal was sent.",
     );
-  return caseOf(hold, { ...found, message, diagnosis }, ...notes);
+  // With several servers, a majority that is counted wrongly leaves the same events.
+  return caseOf(hold, { ...found, message, ...(round.capabilities.nodes === 1 && { diagnosis }) }, ...notes);
 }
 
 /** The server lost the key. A whole lease after its last renewal, the lock has still not told the job. */
