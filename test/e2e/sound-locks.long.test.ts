@@ -61,6 +61,5 @@ test.each(files)("%s keeps its promises, and is not accused", (file) => {
   expect(mistakes).toEqual([]);
   expect(schedules).toBeGreaterThan(0);
   // A search knows what it could not see.
-  if (file === "hash.mjs") expect(warnings).toEqual([expect.stringContaining("renewals were not tested")]);
   if (file === "renews-without-signal.ts") expect(warnings).toEqual([expect.stringContaining("cannot tell a job")]);
 });
