@@ -89,7 +89,7 @@ const trueFindings: readonly TrueFindings[] = [
     why: "after five failures the library sends nothing for a minute (test/findings/redlock-universal-circuit-breaker.mjs)",
   },
   {
-    scenarios: ["hole-1-of-5", "hole-3-of-5"],
+    scenarios: ["hole-1-of-5", "hole-3-of-5", "search"],
     locks: ["redlock-4"],
     checks: ["hang", "liveness"],
     why: "a client without a time limit for commands waits for the silent node",
