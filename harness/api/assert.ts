@@ -26,5 +26,6 @@ export function assertConverges(result: ConvergeResult, name?: string): void {
 
 function assertYes({ verdict, message }: Judgement, caller: (...args: never[]) => void): void {
   if (verdict === "yes") return;
-  throw new AssertionError({ message, actual: verdict, expected: "yes", operator: caller.name, stackStartFn: caller });
+  // Like `assert.fail`: test runners would show `actual` and `expected` as if they were the user's data.
+  throw new AssertionError({ message, operator: "fail", stackStartFn: caller });
 }

@@ -10,6 +10,8 @@ const timelineEntrySchema = z.object({
   kind: z.enum(["command", "reply", "output", "fault", "life", "violation"]),
   text: z.string(),
   reply: z.string().optional(),
+  /** True: the process repeats a command whose reply was lost. */
+  isSentAgain: z.boolean().optional(),
   /** How many entries before this one are left out. */
   skipped: z.int().optional(),
 });

@@ -50,11 +50,17 @@ function foundSentences({ foundAfter, needsExactTiming, test }: SimulationCounte
 function coveredSentence({ covered }: SimulationResult): string | undefined {
   if (!covered || covered.kindsCovered === 0) return undefined;
   const { variants, commands, commandsCovered, kinds, kindsCovered, branches } = covered;
-  const where =
-    commandsCovered === commands
-      ? `each of the ${plural(commands, "command")} of a run without faults`
-      : `${formatNumber(commandsCovered)} of the ${plural(commands, "command")} of a run without faults, which include ${kindsCovered} of its ${plural(kinds, "kind")}`;
-  return `Each of ${plural(variants, "fault")} was tried at ${where}. The schedules reached ${plural(branches, "different pair")} of successive commands.`;
+  const ofKinds =
+    kindsCovered === kinds
+      ? "left out no kind of command"
+      : `did not finish ${plural(kinds - kindsCovered, "kind")} of command`;
+  const some = commandsCovered === 1 ? "one of them" : `each of ${plural(commandsCovered, "command")}`;
+  const all = commands === 1 ? "it" : "each of them";
+  return [
+    `Without faults, the processes send ${plural(commands, "command")} during sim.run.`,
+    `The search tried ${plural(variants, "fault")} at ${commandsCovered === commands ? all : `${some}, and ${ofKinds}`}.`,
+    `It reached ${plural(branches, "different pair")} of successive commands.`,
+  ].join(" ");
 }
 
 const MARKS: Record<TimelineEntry["kind"], { sign: string; tone: Tone }> = {
@@ -66,8 +72,11 @@ const MARKS: Record<TimelineEntry["kind"], { sign: string; tone: Tone }> = {
   violation: { sign: "✗ ", tone: "bad" },
 };
 
-const textOf = ({ kind, text, reply }: TimelineEntry): string =>
-  visible(`${MARKS[kind].sign}${text}${reply === undefined ? "" : ` → ${reply}`}`, 300);
+const textOf = ({ kind, text, reply, isSentAgain }: TimelineEntry): string =>
+  visible(
+    `${MARKS[kind].sign}${text}${reply === undefined ? "" : ` → ${reply}`}${isSentAgain ? " (sent again)" : ""}`,
+    300,
+  );
 
 const timeOf = ({ atMs }: TimelineEntry): string => `${(atMs / 1_000).toFixed(3)} s`;
 

@@ -68,8 +68,7 @@ export function propertyTableOf(
     groups: [...arms].map(([arm, own]) => ({
       arm: arms.size > 1 && arm !== "" ? visible(arm, 60) : undefined,
       rows: own.map(rowOf),
-      // With many units, those of the first property stand for all.
-      tested: testedText(unitsOf(own).size > MAX_UNITS ? own.filter(({ state }) => state === "held").slice(0, 1) : own),
+      tested: testedText(own, unitsOf(own).size > MAX_UNITS ? own.find(({ state }) => state === "held") : undefined),
     })),
     leftOut: leftOut.length === 0 ? undefined : `Left out: ${visible(leftOut.join("; "), 1000)}.`,
     limits: [...new Set(limits.map(lineOf))],
@@ -88,9 +87,11 @@ function unitsOf(properties: readonly Property[]): Map<string, number> {
   return most;
 }
 
-function testedText(properties: readonly Property[]): string {
+/** @param sample with many units, only those of this property are named */
+function testedText(properties: readonly Property[], sample?: Property): string {
+  const named = unitsOf(sample ? [sample] : properties);
   return [...unitsOf(properties)]
-    .filter(([, count]) => count > 0)
+    .filter(([unit]) => named.get(unit))
     .map(([unit, count]) => plural(count, visible(unit.replace(/s\b/, ""), 60), visible(unit, 60)))
     .join(", ");
 }

@@ -3,7 +3,7 @@ import { timelineText } from "../../../reports/documents/simulation.ts";
 import { plural } from "../../../reports/format.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import type { SimulationCounterexample, SimulationResult } from "../../results/simulation-schema.ts";
-import { excerptOf, withReplies } from "../../simulation/explore/excerpt.ts";
+import { excerptOf, withReplies, withResends } from "../../simulation/explore/excerpt.ts";
 import { judgeReplay, runOnce } from "../../simulation/explore/replay.ts";
 import { type Confirmed, type Explored, searchSimulation } from "../../simulation/explore/search.ts";
 import type { ProcessOwner } from "../../simulation/simulation-process.ts";
@@ -88,7 +88,8 @@ export function recordExplored(
       timeline = confirmed?.timeline,
       ...explored
     } = await work({ supervisor: await run.supervisor(), signal: io.signal }, run, soFar);
-    if (timeline) run.storing(() => run.folder.writeFile(TIMELINE_FILE, timelineText(withReplies(timeline.entries))));
+    if (timeline)
+      run.storing(() => run.folder.writeFile(TIMELINE_FILE, timelineText(withResends(withReplies(timeline.entries)))));
     const counterexample = confirmed && store(confirmed, request, run, io.cwd);
     return {
       ...unfinished(reasonOf(explored, mode)),
@@ -133,7 +134,7 @@ function store(
     place: place && relative(cwd, place),
     schedule,
     steps: timeline.steps,
-    timeline: excerptOf(withReplies(timeline.entries)),
+    timeline: excerptOf(withResends(withReplies(timeline.entries))),
     foundAfter,
     needsExactTiming,
     replay: `npx harness replay ${shellQuote(relative(cwd, join(run.folder.path, COUNTEREXAMPLE_FILE)))}`,

@@ -30,3 +30,9 @@ test("so is what is no result of runLock or runMatrix", () => {
     "assertHolds judges a result of runLock, runMatrix or explore; this is a promise: await it.",
   );
 });
+
+test("the error has no values that a test runner would show as the user's data", () => {
+  expect(() => assertConverges(failedConvergeResult())).toThrow(
+    expect.objectContaining({ actual: undefined, expected: undefined, operator: "fail" }),
+  );
+});

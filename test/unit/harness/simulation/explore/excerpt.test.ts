@@ -1,0 +1,89 @@
+import { expect, test } from "vitest";
+import { excerptOf, withReplies, withResends } from "../../../../../harness/simulation/explore/excerpt.ts";
+import { timelineText } from "../../../../../reports/documents/simulation.ts";
+
+const entry = (atMs, process, kind, text) => ({ atMs, process, kind, text });
+const sent = (atMs, text, process = "a-1") => entry(atMs, process, "command", text);
+const answer = (atMs, text, reply, process = "a-1") => ({ ...entry(atMs, process, "reply", text), reply });
+const asked = (atMs, text, reply, process = "a-1") => [sent(atMs, text, process), answer(atMs, text, reply, process)];
+const lost = (atMs, text) => [
+  entry(atMs, "a-1", "fault", `${text}: the command was carried out, but the connection broke before the reply`),
+  sent(atMs, text),
+];
+const linesOf = (entries) =>
+  timelineText(entries)
+    .trimEnd()
+    .split("\n")
+    .map((line) => line.slice(28));
+const shown = (entries) => linesOf(excerptOf(withResends(withReplies(entries))));
+
+const transaction = (atMs, n) => [
+  ...asked(atMs, "MULTI", "OK"),
+  ...asked(atMs, `INCR count:${n}`, "QUEUED"),
+  ...asked(atMs, "EXEC", `[${atMs}]`),
+];
+const lostTransaction = [sent(1, "MULTI"), sent(1, "INCR count:1"), ...lost(1, "EXEC")];
+const reads = (atMs, process = "a-1") =>
+  [..."abcdefghijklmnopqrst"].flatMap((key) => asked(atMs, `GET ${key}`, "nil", process));
+const violation = entry(9_000, "test", "violation", "it counts once");
+
+test("a transaction that is sent again after a lost reply is kept, and marked", () => {
+  const later = [2, 3, 4].flatMap((n) => transaction(200 + n, n));
+  const lines = shown([...lostTransaction, ...transaction(132, 1), ...reads(140), ...later, violation]);
+  expect(lines.slice(3, 8)).toEqual([
+    "EXEC",
+    "MULTI → OK",
+    "INCR count:1 → QUEUED",
+    "EXEC → [132] (sent again)",
+    expect.any(String),
+  ]);
+});
+
+test("writes, and what the faulted process does next, go before other reads", () => {
+  const lines = shown([
+    entry(1, "a-1", "fault", "gets SIGTERM"),
+    ...reads(2, "b-1"),
+    ...asked(3, "GET state", "old"),
+    ...[1, 2, 3].flatMap((n) => asked(4, `SET job:${n} done`, "OK", "b-1")),
+    ...[..."uvwxyz"].flatMap((key) => asked(5, `GET ${key}`, "nil", "b-1")),
+    violation,
+  ]);
+  expect(lines).toEqual(expect.arrayContaining(["GET state → old", ...[1, 2, 3].map((n) => `SET job:${n} done → OK`)]));
+});
+
+test("the reply to a command that is sent again at once does not stand with the lost one", () => {
+  expect(shown([...lost(1, "INCR n"), ...asked(2, "INCR n", "2")]).slice(1)).toEqual([
+    "INCR n",
+    "INCR n → 2 (sent again)",
+  ]);
+});
+
+test.each([
+  ["another transaction", [...lostTransaction, ...transaction(132, 2)]],
+  ["a later turn of a loop", [...lost(1, "INCR n"), ...asked(50, "GET n", "1"), ...asked(50, "INCR n", "2")]],
+  ["the work of a new request", [...lost(1, "INCR n"), sent(50, "GET a-1/", "test"), ...asked(50, "INCR n", "2")]],
+  ["a new process", [...lost(1, "INCR n"), entry(501, "a-1", "life", "starts again"), ...asked(501, "INCR n", "2")]],
+  ...["SET k abc…", "SET k (9 bytes)", 'EVAL "moves a job"', "MSET a 1 b 2 c 3 d", "POST pay.example/charge"].map(
+    (text) => [`${text}, which is not recorded whole,`, [...lost(1, text), ...asked(50, text, "200")]],
+  ),
+])("%s is not marked as sent again", (_, entries) => {
+  expect(shown(entries).join("\n")).not.toContain("sent again");
+});
+
+test.each([
+  ["POST a-1/seat", "409"],
+  ["BLPOP jobs 0", "[jobs 1]"],
+])("the reply to %s stands after what caused it", (text, reply) => {
+  const request = [sent(100, text, "test"), answer(100, text, reply, "test")];
+  expect(shown(request)).toEqual([`${text} → ${reply}`]);
+  expect(shown([request[0], ...asked(100, "RPUSH jobs 1", "1"), request[1]])).toEqual([
+    text,
+    "RPUSH jobs 1 → 1",
+    `← ${text} → ${reply}`,
+  ]);
+});
+
+test("the reply to any other command stands with it", () => {
+  const entries = [sent(1, "GET n"), ...asked(1, "SET n 1", "OK", "b-1"), answer(1, "GET n", "nil")];
+  expect(shown(entries)).toEqual(["GET n → nil", "SET n 1 → OK"]);
+});
