@@ -26,6 +26,13 @@ export function assertConverges(result: ConvergeResult, name?: string): void {
 
 function assertYes({ verdict, message }: Judgement, caller: (...args: never[]) => void): void {
   if (verdict === "yes") return;
-  // Like `assert.fail`: test runners would show `actual` and `expected` as if they were the user's data.
-  throw new AssertionError({ message, operator: "fail", stackStartFn: caller });
+  const error = new AssertionError({
+    message,
+    actual: verdict,
+    expected: "yes",
+    operator: caller.name,
+    stackStartFn: caller,
+  });
+  // Test runners would show `actual` and `expected` as if they were the user's data.
+  throw Object.assign(error, { showDiff: false });
 }

@@ -31,8 +31,8 @@ test("so is what is no result of runLock or runMatrix", () => {
   );
 });
 
-test("the error has no values that a test runner would show as the user's data", () => {
+test("the error keeps its released fields, and asks test runners not to show them as the user's data", () => {
   expect(() => assertConverges(failedConvergeResult())).toThrow(
-    expect.objectContaining({ actual: undefined, expected: undefined, operator: "fail" }),
+    expect.objectContaining({ actual: "no", expected: "yes", operator: "assertConverges", showDiff: false }),
   );
 });
