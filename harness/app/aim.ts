@@ -1,6 +1,7 @@
 import { setMaxListeners } from "node:events";
 import { sleepUnlessAborted } from "../core/waiting.ts";
 import type { FaultWorker } from "../faults/fault.ts";
+import type { EarlyWrite } from "./early-writes.ts";
 import type { LiveHold } from "./live-state.ts";
 import { lockName } from "./locks.ts";
 import { kindWithReply, type Profile } from "./profile.ts";
@@ -19,8 +20,9 @@ export interface Aim {
    * `take`: Redis has just given the worker a job or its lock. `last read`: the worker has read what it is about to act on.
    * `effect`: the job has had its effect, and Redis does not know yet. `in the job`: the worker runs, and has begun a job.
    * `before the TTL`: a key is written, and its TTL would come with the next command.
+   * An early write: Redis has executed it, and the job has not had its effect.
    */
-  at: "take" | "last read" | "effect" | "in the job" | "before the TTL";
+  at: "take" | "last read" | "effect" | "in the job" | "before the TTL" | EarlyWrite;
   /** The pattern of the lock that the job must have. Absent: any. */
   lock?: string;
   /** True: the fault ends as soon as other workers have done the jobs of this one. */
@@ -73,8 +75,8 @@ function gate({ servers: { proxy }, startedAtMonotonicNs }: Stage, worker: numbe
 }
 
 interface Aiming {
-  /** Resolves when each fault has begun, or has found no job to hit. Gives the number of those that hit. */
-  fired: Promise<number>;
+  /** Resolves when each fault has begun, or has found no job to hit. Gives those that found none. */
+  fired: Promise<readonly Aim[]>;
   /** Resolves when all of them are over. */
   over: Promise<void>;
 }
@@ -97,6 +99,14 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
     live.holds().filter((hold) => hold.worker === worker && hold.incarnation === workers.incarnationOf(worker));
 
   function fits({ at, lock }: Aim, held: readonly Request[], holds: readonly LiveHold[], sinceNs: number): boolean {
+    // A worker that does not wait for the reply may have had its effect by now. Then the next job is tried.
+    if (typeof at === "object")
+      return held.some(
+        (one) =>
+          kindOf(one) === at.kind &&
+          one.value !== "null" &&
+          (at.leadMs < 2 * STEP_MS || live.workedNs(one.worker) < one.atNs),
+      );
     if (at === "before the TTL") return held.some((one) => profile.withoutTtl.has(kindWithReply(one)));
     if (profile.jobLocks.length > 0 && holds.length === 0) return false;
     if (at === "last read" && profile.lastRead !== undefined)
@@ -169,7 +179,8 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
         if (profile.jobMs < LONG_JOB_MS) await requests.close();
         await replies.open();
         await sleepUnlessAborted(Math.min(profile.jobMs / 4, 1_000), stage.signal);
-      } else if (isKill) await sleepUnlessAborted(Math.min(2 * profile.jobMs, 500) + 100, stage.signal);
+      } else if (isKill && typeof aim.at === "string")
+        await sleepUnlessAborted(Math.min(2 * profile.jobMs, 500) + 100, stage.signal);
       if (isKill) {
         // What the worker has sent must not reach Redis after its death.
         await target.stop().catch(() => {});
@@ -241,7 +252,7 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
     () => noMore.abort(),
     () => {},
   );
-  const fired = watching.finally(() => noMore.abort()).then(() => injected.length);
+  const fired = watching.finally(() => noMore.abort()).then(() => waiting);
   const over = fired.then(async () => void (await Promise.all(injected)));
   over.catch(() => {});
   return { fired, over };

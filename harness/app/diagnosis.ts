@@ -181,9 +181,11 @@ export function diagnoseLoss(round: JudgedRound, job: string): Diagnosis & { may
     const later = ofWorkers.findLast((one) => one.atNs > command.atNs && processOf(one) !== process);
     const then = later ? `Later, ${who(later)} sent ${textOf(later)}, and had no effect.` : "No other worker got it.";
     const message = `${capital(who(command))} sent ${textOf(command)} for job ${job}. ${capital(howEnded(end))}. ${then}`;
-    const isTake = jobCommandOf(command).gets;
+    const { gets, does } = jobCommandOf(command);
+    // The worker never got the reply, so it cannot have chosen to skip the job afterwards.
+    const isForgotten = gets || (does === "removes" && command.atNs > Number(heldSinceNs));
     return {
-      class: !later && isTake ? "never done" : "no effect",
+      class: !later && isForgotten ? "never done" : "no effect",
       message,
       evidence,
       fault,

@@ -31,7 +31,7 @@ export interface ExperimentOptions
 
 /** How many jobs the calm round has, if the run adds them one by one. */
 const CALM_JOBS = 20;
-/** A step whose faults took no work from a worker is played at most this often. */
+/** A step whose faults missed their jobs is played at most this often. */
 const MAX_TRIES = 3;
 /** Once a property is violated, no step begins that would end later than this after the start, in ms. */
 const USUAL_LIMIT_MS = 240_000;
@@ -108,7 +108,7 @@ export async function runAppExperiment(
       round += 1;
       const played = await playRound({ ...common, round, study: undefined, profile, producerUsesRedis }, next);
       if (played.outcome === "missed" && tries++ < MAX_TRIES)
-        tell("No fault took work from a worker. So they are aimed again.");
+        tell("Faults that must hit a job found none. So they are aimed again.");
       else steps = steps.slice(played.steps);
     }
     if (steps.length > 0 && !signal.aborted)

@@ -100,7 +100,7 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   unexplained: { title: "Jobs were done twice", why: SEE_EVENTS },
   "never done": {
     title: "Jobs were lost with their worker",
-    why: "The queue forgets a job, or sets it aside, once a worker has taken it.",
+    why: "The queue forgets a job, or sets it aside, once a worker has taken or acknowledged it.",
     fix: "Keep a job in Redis until it is done, and give the job of a dead worker to another. If losses are fine: --guarantee at-most-once.",
   },
   "no effect": { title: "Jobs had no effect", why: SEE_EVENTS },

@@ -44,6 +44,11 @@ export function judgeGuarantee(plan: AppPlan, rounds: readonly JudgedRound[]): J
     doubts.push(
       `No fault took a job from a worker, in ${count(aims.length, "try", "tries")}. Give the program more jobs.`,
     );
+  } else {
+    for (const kind of listOf(aims.at(-1)?.detail?.missedWrites))
+      doubts.push(
+        `No kill came between ${kind} and the effect of its job, in ${count(aims.length, "try", "tries")}. Give the program more jobs.`,
+      );
   }
 
   const wrong = each.flatMap((one) => one.wrong);

@@ -77,7 +77,10 @@ export function judgeRecovery(
     ...(all[0] as Found),
     count: all.length,
   }));
-  return { ...judged("recovery", { findings: united, doubts, limits, tested: { faults: tested } }), outcomes };
+  return {
+    ...judged("recovery", { findings: united, doubts, limits, tested: { faults: tested && outcomes.length } }),
+    outcomes,
+  };
 }
 
 const isWork = ({ op, phase, outcome }: HistoryEvent): boolean =>

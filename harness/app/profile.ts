@@ -1,5 +1,6 @@
 import type { HistoryEvent } from "../contracts/history.ts";
 import { groupBy } from "../core/collections.ts";
+import { type EarlyWrite, earlyWritesIn, type Write } from "./early-writes.ts";
 import { type Tally, tallyOf } from "./jobs.ts";
 import {
   commandsByJob,
@@ -35,6 +36,8 @@ export interface Profile {
   asks: ReadonlySet<string>;
   /** The kind of the last read before a worker acts on what it has read. */
   lastRead: string | undefined;
+  /** What a worker writes after it has taken a job and before the effect is seen, in this order. Such a write may end the job too early. */
+  earlyWrites: readonly EarlyWrite[];
   /** The writes, with their replies, after which a worker sends a TTL for the key in a command of its own. */
   withoutTtl: ReadonlySet<string>;
   /** The write that most often follows a read of its key, in the words of the fault language. */
@@ -71,6 +74,7 @@ export function createStudy(): Study {
   const latest = new Map<string, Sent>();
   const readsBeforeEffects: Sent[] = [];
   const changes: { read: Sent; write: Command }[] = [];
+  const writes: Write[] = [];
   const timeouts = new Set<number>();
   const withoutTtl = new Set<string>();
   return {
@@ -86,6 +90,8 @@ export function createStudy(): Study {
       ];
       if (read && write && (value !== "null" || isScript(write.name)) && changes.length < MAX_NOTED)
         changes.push({ read, write });
+      if (write && value !== "null" && writes.length < MAX_NOTED)
+        writes.push({ worker, atNs: request.atNs, kind: kindOf(request), keys: commands.flatMap(({ keys }) => keys) });
       const only = (one: Request | undefined, names: RegExp) =>
         one?.commands.length === 1 && names.test(`${one.commands[0]?.name}`);
       if (before[0] && only(request, /^P?EXPIRE/) && only(before[0], /^(SETNX|H?INCR(BY)?)$/))
@@ -128,6 +134,13 @@ export function createStudy(): Study {
           ofData.map(({ write }) => inFaultLanguage(write)),
           0,
         )?.split(/ (.*)/s) ?? [];
+      // Other kills are aimed at takes and locks.
+      const ofJobs = writes.filter(
+        ({ kind, keys }) =>
+          !takes.has(kind) &&
+          !idleKinds.has(kind) &&
+          !keys.every((one) => jobLocks.some(({ name }) => name === lockName(one))),
+      );
       const working = [
         ...effects,
         ...events.filter(({ op }) => op === "deliver"),
@@ -143,6 +156,7 @@ export function createStudy(): Study {
         jobMs: durationsMs[durationsMs.length >> 1] ?? 0,
         paceMs: largest([...durationsMs.slice(-1), ...gapsMs]),
         takes,
+        earlyWrites: earlyWritesIn(events, ofJobs, taken),
         withoutTtl,
         usesKeys: latest.size > 0,
         asks: new Set([...takes.keys()].filter((kind) => findsItsWork || idleKinds.has(kind))),

@@ -94,10 +94,12 @@ export async function untilRecovered(stage: Stage, healedNs = stage.journal.now(
     show(outcome === "restarted" ? "stuck: trying new workers" : "stuck: letting an hour pass in Redis");
     mark(outcome, detail);
     await workers.restart(RESTART_GRACE_MS, meanwhile);
-    const sinceNs = journal.now();
+    const [sinceNs, lostBefore] = [journal.now(), stage.lostJobs];
     const boundMs = (RESTARTED_MS + 2 * profile.paceMs) * slowdown();
     const still = await awaitWork(stage, sinceNs, { resumeMs: boundMs, boundMs, extraMs: stage.startupMs });
-    const hasHelped = !still || (open.isSilent && !still.isSilent);
+    const hasHelped = still
+      ? open.isSilent && !still.isSilent
+      : stage.lostJobs === lostBefore || live.workedNs() > sinceNs;
     mark("retried", { by: outcome, hasHelped });
     return hasHelped;
   };
@@ -164,7 +166,10 @@ async function awaitWork(stage: Stage, sinceNs: number, bounds: Bounds): Promise
     // A worker may wait for a job without a word. If there is none to give it, its silence proves nothing.
     const workers = isEndless || isWaiting || stage.canAdd() ? idle : [];
     const hasOffered = isEndless || load.calledNs >= sinceNs;
-    const isSilent = workedNs <= sinceNs && (hasOffered || missing + load.pending() > 0);
+    // If each worker asks for work and Redis has none, the missing jobs are not waiting for a worker.
+    const asksInVain =
+      servers.node.owned && depth === 0 && stage.workers.all.every((_, index) => live.activeNs(index + 1) > sinceNs);
+    const isSilent = workedNs <= sinceNs && (hasOffered || load.pending() > 0 || (missing > 0 && !asksInVain));
 
     // Only new work shows whether a program works again. Offers become rarer while they find no taker.
     const needsWork =

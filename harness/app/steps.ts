@@ -33,6 +33,9 @@ const CLOCK_OFFSET_MS = 2_000;
 /** Kubernetes gives a process this long to end, in ms. */
 const GRACE_MS = 30_000;
 
+/** A kill follows so many of the last writes before an effect. If effects are seen late, the very last may really come after the effect. */
+const LAST_WRITES = { requests: 1, output: 2, file: 3, command: 3 };
+
 const time = (ms: number) => formatDurationMs(Math.ceil(ms));
 
 /** The faults of production, one after the other. Those that take a job from its worker share a step, because each waits for the same timeouts. */
@@ -65,6 +68,7 @@ export function defaultSteps(circumstances: Circumstances): { steps: Step[]; lef
   const aims: Aim[] = [
     ...(plan.workers > 1 ? [pause] : []),
     { at: "effect", fault: kill },
+    ...profile.earlyWrites.slice(-LAST_WRITES[plan.effects?.in ?? "requests"]).map((at): Aim => ({ at, fault: kill })),
     // The kill at the take is between these two commands already if they are those of a lock.
     ...(profile.withoutTtl.size > 0 && locks.length === 0 ? [{ at: "before the TTL", fault: kill } as const] : []),
     ...(locks.length > 1 ? locks : [undefined]).map(
@@ -180,6 +184,8 @@ function aimedStep(
   aims: readonly Aim[],
   { lastsMs, afterwards, hasAllJobs = false }: AimedOptions,
 ): Step {
+  /** What the next try of this step has to do. */
+  let open = { aims, afterwards };
   return {
     name,
     lastsMs: lastsMs + RESUME_MS,
@@ -192,12 +198,12 @@ function aimedStep(
         await load.add(shareOf(stage));
         return await untilRecovered(stage);
       }
-      const { fired, over } = await aimFaults(stage, aims);
+      const { fired, over } = await aimFaults(stage, open.aims);
       let hits: number | undefined;
-      const counted = fired.then(async (count) => {
-        hits = count;
-        if (afterwards === undefined) return;
-        const fault = planned(stage, afterwards);
+      const counted = fired.then(async (left) => {
+        hits = open.aims.length - left.length;
+        if (open.afterwards === undefined) return;
+        const fault = planned(stage, open.afterwards);
         const away = inject(stage, fault);
         await away.begun;
         if (plan.work.from !== "command") await load.add(shareOf(stage), fault.forMs);
@@ -212,8 +218,11 @@ function aimedStep(
         await load.add(1);
       }
       await Promise.all([over, counted]);
-      const isMissed = hasAllJobs && aims.length > 0 && hits === 0;
-      if (hasAllJobs && aims.length > 0) mark("aims", { hits, showsJobs: showsJobs(profile) });
+      const left = await fired;
+      const missedWrites = left.flatMap(({ at }) => (typeof at === "object" ? at.kind : []));
+      const isMissed = hasAllJobs && aims.length > 0 && (hits === 0 || missedWrites.length > 0);
+      if (hasAllJobs && aims.length > 0) mark("aims", { hits, missedWrites, showsJobs: showsJobs(profile) });
+      if (hits !== 0) open = { aims: left.filter(({ at }) => typeof at === "object"), afterwards: undefined };
       const outcome = await untilRecovered(stage);
       return outcome === "done" && isMissed ? "missed" : outcome;
     },

@@ -50,6 +50,22 @@ test.concurrent("a kill between SETNX and EXPIRE stops periodic work for ever", 
   expect((await runApp(options, ["node", fixture("two-commands.mjs")])).classes).toEqual(["locked for ever"]);
 });
 
+test.concurrent("a worker that acknowledges before its work loses a job, and passes if it does so afterwards", async ({
+  expect,
+}) => {
+  // The partition outlasts the other jobs. That no work follows it must not make the lost job look stuck.
+  const skipped =
+    "refuse,redis-restart,drop-idle,receiver-hang,managed-failover,worker-clock,worker-terminate,worker-stop,reset,redis-pause";
+  const program = ["node", fixture("acknowledges.mjs")];
+  const options = ["--effect-http", "path", "--start", `${program.join(" ")} add`, "--skip-faults", skipped];
+  const first = await runApp([...options, "--env", "ACK=first"], program);
+  expect(first.classes, first.why).toEqual(["never done"]);
+  expect(first.result?.jobs.lost).toBe(1);
+  expect(first.why).toMatch(/sent XACK orders .* The test killed worker/);
+  const last = await runApp([...options, "--env", "ACK=last"], program);
+  expect(last.exitCode, last.why).toBe(0);
+});
+
 test.concurrent("faults hit a program that only publishes and subscribes", async ({ expect }) => {
   const skipped =
     "refuse,redis-restart,drop-idle,managed-failover,worker-clock,worker-terminate,worker-stop,partition,redis-pause";

@@ -191,6 +191,13 @@ describe("the guarantee", () => {
     expect([0, 1].map((hits) => judge(story(hits)).states["exactly once"])).toEqual(["not tested", "held"]);
   });
 
+  test("a kill must come between an early write and the effect, in one of the tries", () => {
+    const story = (missedAgain: string) => `1 0 adds 7;; 1 0 fault redis-pause node:1 5;; 9 1 does 7
+      10 0 mark aims {"hits":2,"missedWrites":["XACK jobs"]};; 20 0 mark aims {"hits":1,"missedWrites":[${missedAgain}]}`;
+    const states = ['"XACK jobs"', ""].map((missed) => judge(story(missed)).states["exactly once"]);
+    expect(states).toEqual(["not tested", "held"]);
+  });
+
   test("a job without an effect in the calm round may need none", () => {
     expect(judge(undefined, {}, `${calmStory};; 5 0 adds 2`).verdict).toBe("unknown");
   });

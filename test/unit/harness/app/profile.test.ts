@@ -17,7 +17,8 @@ function profileOf(job: string) {
       line
         .trim()
         .replace(/^\d+/, (ms) => `${1000 * n + Number(ms)} ${1 + (n % 2)}`)
-        .replaceAll("J", `j${n}`),
+        .replaceAll("J", `j${n}`)
+        .replaceAll("1-0", `${n}-0`),
     ),
   );
   const study = createStudy();
@@ -50,6 +51,22 @@ test("the idle time of a claim is a timeout, and one that is too long is not wai
 test("the last read is that of the key which the worker then writes, whatever comes between", () => {
   const profile = profileOf("0 GET balance:J -> 5;; 1 SISMEMBER booked other -> :0;; 2 SET balance:J 6;; 3 does J");
   expect(profile).toMatchObject({ lastRead: "GET balance:*", lateWrite: { command: "SET", key: "balance:*" } });
+});
+
+const read = "0 XREADGROUP GROUP g a STREAMS jobs > -> jobs 1-0 id J";
+
+test.for([
+  [`${read};; 1 XACK jobs g 1-0 -> :1;; 81 does J`, [{ kind: "XACK jobs", leadMs: 80 }]],
+  [`${read};; 80 does J;; 81 XACK jobs g 1-0 -> :1`, []],
+  ["0 RPOPLPUSH jobs active -> J;; 1 LREM active 1 J -> :1;; 2 GET rate -> 5;; 9 does J", [{ kind: "LREM active" }]],
+  ["0 RPOPLPUSH jobs mine -> J;; 1 DEL mine -> :1;; 9 does J", [{ kind: "DEL mine" }]],
+  [`${read};; 1 SET done:J 1 NX -> OK;; 2 INCR sent -> :1;; 9 does J`, [{ kind: "SET done:*" }, { kind: "INCR sent" }]],
+  // No command shows the name of the job.
+  ["0 RPOPLPUSH jobs active -> blob;; 1 LREM active 1 blob -> :1;; 9 does J", [{}, { kind: "LREM active" }]],
+  // The kill at the take comes after this write already.
+  [`${read};; 1 locks lock:J 900;; 1 SET lock:J a NX PX 900 -> OK;; 9 does J;; 10 unlocks lock:J`, []],
+])("the writes between the take and the effect are known: %s", ([job, writes]) => {
+  expect(profileOf(job).earlyWrites).toMatchObject(writes);
 });
 
 test("a counter that gets its TTL in a second command is known with the reply after which it does", () => {
