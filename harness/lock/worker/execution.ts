@@ -70,10 +70,11 @@ export async function execute(delivery: Delivery, tools: ExecutionTools): Promis
   }
   // While nobody knows whether the job is acknowledged, it may be delivered again. So the lock is not released, but expires.
   // The worker tries to acknowledge until the lease ends, or for as long as the queue does not deliver the job again.
-  // A hold without a lease never expires. So the worker tries for ever.
-  const hasLease = tools.lock.capabilities.lease !== "connection";
+  // A hold without a lease never expires, nor does one that the lock may renew by itself. Then the worker tries for ever.
+  const { lease, renewal } = tools.lock.capabilities;
+  const expires = lease !== "connection" && lease !== "own" && renewal !== "auto";
   const giveUpAtNs = Math.max(leaseEndsAtNs, journal.now() + assignment.plan.visibilityMs * 1e6);
-  const deadlineNs = hasLease ? giveUpAtNs : Number.POSITIVE_INFINITY;
+  const deadlineNs = expires ? giveUpAtNs : Number.POSITIVE_INFINITY;
   if ((await acknowledgeUntil(deadlineNs, delivery, tools, record)) !== "unknown") {
     await release(hold, delivery, tools, record, { done: true });
   } else endHold(hold, tools);

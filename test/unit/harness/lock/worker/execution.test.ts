@@ -21,6 +21,7 @@ interface Situation {
   look?: boolean;
   jobFails?: Error;
   loseDuringJob?: boolean;
+  capabilities?: object;
 }
 
 /**
@@ -41,7 +42,7 @@ async function steps(situation: Situation, { deliveries = 1, took = [] as unknow
     close() {},
   };
   const lock: Lock = {
-    capabilities: { renewal: "none", fencing: "none", nodes: 1, client: "none" },
+    capabilities: { renewal: "none", fencing: "none", nodes: 1, client: "none", ...situation.capabilities },
     async acquire() {
       log.push("> acquire");
       return situation.grant ?? { outcome: "granted", token: "t1" };
@@ -200,6 +201,15 @@ test("unconfirmed at the end of the lease it is unknown, and the lock is not rel
   expect(log.at(-1)).toBe("ack info unknown");
   expect(log).not.toContain("> release");
 });
+
+test.for([{ renewal: "auto" }, { lease: "own" }])(
+  "a lock with %j may never expire, so it is released in the end",
+  async (capabilities) => {
+    const acks = [new Error("reset"), new Error("reset"), new Error("reset"), new Error("reset"), true];
+    const log = await steps({ acks, capabilities, plan: { ttlMs: 1, visibilityMs: 3 } });
+    expect(log.slice(-releasedDone.length - 1)).toEqual(["ack ok", ...releasedDone]);
+  },
+);
 
 test("a job that outlived its lease is acknowledged anyway", async () => {
   const log = await steps({ plan: { ttlMs: 0 } });
