@@ -160,6 +160,8 @@ export function clockBehind(
   // A script that gets no time of day has asked Redis for it.
   const sent = [written.event, taking].map(({ detail }) => detail.scriptArgs ?? detail.args);
   if (!hasTime([value]) || !sent.some(hasTime)) return undefined;
+  // A worker that names its own value uses it as a token.
+  if (taking.detail.worker === written.worker && wordsOf(taking.detail).includes(value)) return undefined;
   const faults = [written.worker, taking.detail.worker].flatMap((number) => clockFaults(round, number));
   return faults.find(
     (fault) => intersects(fault, written.atNs, round.timeOf(taking)) || (!fault.healed && fault.startNs <= taking.atNs),

@@ -572,6 +572,19 @@ test("a script that gets the time from a worker trusts its clock, and one that a
   expect(classes(history(false))).toEqual(["broken promise"]);
 });
 
+test("a time in a token does not make an early release a matter of clocks", () => {
+  const token = "1767225600005:one";
+  const history = [
+    ...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [500] }),
+    ...execution({ worker: 2, attempt: 2, acquire: [290, 300, { token: "t2" }], release: [400] }),
+    fault(0, "inject", { name: "worker-clock", target: "worker:1", params: { offset: 60_000 } }),
+    command(5, `SET k1 ${token} NX PX 1000`, { worker: 1 }),
+    command(20, `DELEX k1 IFEQ ${token}`, { worker: 1 }),
+    command(295, "SET k1 1767225600295:two NX PX 1000", { worker: 2 }),
+  ];
+  expect(classes(history)).toEqual(["released early"]);
+});
+
 test("the commands that take the key from one worker and give it to another stand in the message", () => {
   const [finding] = found([
     ...execution({ worker: 1, acquire: [0, 10, { token: "token-one" }], release: [500] }),
