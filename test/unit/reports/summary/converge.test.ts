@@ -56,10 +56,10 @@ describe("the words of a convergence result", () => {
     expect(neverMet(zooResult())).toEqual([]);
   });
 
-  it("name the oracles by how often they found something, and count the rest", () => {
+  it("name the oracles by how often they found something", () => {
     const [, crdt] = failedConvergeResult().crdts;
     if (crdt === undefined) throw new Error("the fixture has two data types");
-    expect(oraclesOf(crdt, 1)).toBe("LOST-UPDATE (7,204 schedules), 1 more");
+    expect(oraclesOf(crdt)).toBe("LOST-UPDATE (7,204 schedules), CAUSALITY (311)");
   });
 });
 
