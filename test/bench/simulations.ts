@@ -41,6 +41,7 @@ export async function twoCores(): Promise<Figure> {
   const search = (cores: string) =>
     harness(PROGRAMS, ["explore", "small.sim.mjs", "--schedules", String(SEARCHED), "--cores", cores]);
   const [one, two] = [await search("1"), await search("2")];
+  if (one.result.status === "failed") throw new Error("The search ended early, at a finding");
   const found = ({ result: { properties, covered } }: typeof one) => JSON.stringify([properties, covered]);
   if (found(one) !== found(two)) throw new Error("One core and two have other findings");
   return {
