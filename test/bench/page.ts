@@ -15,7 +15,7 @@ export interface BenchmarkFigures extends Pick<Benchmark, "name" | "method"> {
 
 const head = `# Benchmarks
 
-A figure and its peer are measured in turns, in one run, so their ratio is valid on other machines too. Where a benchmark has rounds, the
+A figure and its peer are measured in turns, in one run. Their ratio depends on the machine and its load less than either figure does. Where a benchmark has rounds, the
 ratio is the median of the rounds' ratios, and can differ from the ratio of the two medians.
 
 In a clone, \`npm run bench -- [NAME] [--write]\` measures them, prints more detail, and writes this page. \`harness bench\` measures single
