@@ -9,5 +9,5 @@ export function requireSignals(): void {
   );
 }
 
-/** The environment of a Node process that opens no TLS connection. Node reads these certificates at its start, which can take four times as long. */
+/** The environment for a Node process that opens no TLS connection. It starts sooner, because Node reads no extra certificates. */
 export const envWithoutTls = (): NodeJS.ProcessEnv => ({ ...process.env, NODE_EXTRA_CA_CERTS: "" });
