@@ -85,7 +85,7 @@ export async function startServers(
   return { servers, proxy, topology: await topologyOf(servers, start("sentinel", sentinels), clientNodes, proxy) };
 }
 
-async function topologyOf(
+export async function topologyOf(
   servers: readonly SimulatedServer[],
   sentinels: readonly SimulatedServer[],
   clientNodes: number,

@@ -1,14 +1,6 @@
 import type { ScenarioLock } from "../../contracts/scenario.ts";
-import {
-  type AimedCommand,
-  at,
-  COMMAND_FAULTS,
-  type Fault,
-  type Moment,
-  nthCommand,
-  type Servers,
-  WAITS_MS,
-} from "./faults.ts";
+import { type AimedCommand, at, type Fault, type Moment, majorityOf, nthCommand, type Servers } from "./faults.ts";
+import { type Holder, SAME_CALL_MS, withFaultsAtCommands } from "./faults-at-commands.ts";
 import {
   IDLE_MS,
   inOrder,
@@ -39,21 +31,13 @@ export function contention({ capabilities: { renewal } }: Lock): Schedule {
   };
 }
 
-/** The worker that gets the key first in a `contention`, and the commands that it sends for this job. */
-export interface Holder {
-  worker: number;
-  commands: readonly { name: string; atMs: number }[];
-  /** The longest expiry that these commands gave to any key, such as a fencing counter. */
-  longestTtlMs: number;
-}
-
 /** Variants of a `contention`. */
 export function* aimedAt(holder: Holder, schedule: Schedule, lock: Lock): Generator<Schedule> {
   const { nodes, renewal, fencing, holders = 1 } = lock.capabilities;
   const { worker } = holder;
   const rival = (worker % schedule.workers) + 1;
   const refusals: Fault = { name: "redis-oom", forMs: 2 * TTL_MS, when: at(0) };
-  yield* withFaultsAtCommands(holder, schedule);
+  yield* withFaultsAtCommands(holder, schedule, nodes);
   const single = [
     ...[clockStep(rival, 60_000, SOON), clockStep(worker, -60_000, SOON), refusals],
     ...serverLosses(worker, nodes),
@@ -90,8 +74,6 @@ export function* aimedAt(holder: Holder, schedule: Schedule, lock: Lock): Genera
 const LONGEST_IDLE_MS = 21 * 24 * 3_600_000;
 /** Right after the grant. */
 const SOON = at(50);
-/** Of commands with the same name, only the first ones and those of the release get a fault of their own. */
-const MAX_SAME_COMMANDS = 3;
 
 const clockStep = (worker: number, stepMs: number, when: Moment): Fault => ({
   name: "worker-clock",
@@ -109,44 +91,13 @@ const cutOff = (worker: number, servers: Servers, when: Moment): Fault => ({
   when,
 });
 
-/** Each command of the holder, with its number among those of its name, and the name of the next one. */
-export const numbered = ({ commands }: Pick<Holder, "commands">) =>
-  commands
-    .map(({ name, atMs }, index) => ({
-      command: name,
-      atMs,
-      nth: commands.slice(0, index + 1).filter((one) => one.name === name).length,
-      next: commands[index + 1]?.name,
-    }))
-    .filter(({ nth, atMs }) => nth <= MAX_SAME_COMMANDS || commands.at(-1)!.atMs - atMs < SAME_CALL_MS);
-
-/** Each command goes wrong in each way. Between two commands, the holder pauses once, and dies once. */
-function* withFaultsAtCommands(holder: Holder, schedule: Schedule): Generator<Schedule> {
-  const { worker, commands } = holder;
-  // The release comes first. A late acquire shows a limit of most locks, and that says less about this lock.
-  for (const { command, nth, next, atMs } of numbered(holder).reverse()) {
-    if (next !== undefined) {
-      const when = { command, nth, next };
-      yield { ...schedule, faults: [{ name: "worker-stop", worker, forMs: PAST_LEASE_MS, when }] };
-      yield { ...schedule, faults: [{ name: "worker-kill", worker, when }] };
-    }
-    // A delay ends with its fault. So the fault of a late command begins shortly before it.
-    const fromMs = atMs + PAST_LEASE_MS < WAITS_MS ? 0 : atMs - SAME_CALL_MS;
-    const missed = commands.filter((one) => one.name === command && one.atMs < fromMs).length;
-    const aimed = { worker, forMs: PAST_LEASE_MS, command: nthCommand(nth - missed, command, fromMs) };
-    const round = fromMs > 0 && { roundMs: fromMs + WAITS_MS };
-    for (const name of COMMAND_FAULTS) yield { ...schedule, ...round, faults: [{ name, ...aimed }] };
-  }
-}
-
 /** The holder loses its connection, and Redis its scripts or keys. */
 function* serverLosses(worker: number, nodes: number): Generator<Fault> {
   yield { name: "reset", worker, forMs: 20, when: SOON };
   yield { name: "redis-script-flush", when: SOON };
-  const servers = nodes > 1 ? { servers: { from: 1, to: Math.floor(nodes / 2) + 1 } } : {};
-  for (const keepsKeys of [true, false]) yield { name: "redis-restart", keepsKeys, when: SOON, ...servers };
-  // The replica has the key in the first case, and not in the second.
-  if (nodes === 1) for (const when of [SOON, at(0)]) yield { name: "redis-failover", lagMs: 30, when };
+  yield { name: "redis-restart", keepsKeys: false, when: SOON, ...(nodes > 1 && { servers: majorityOf(nodes) }) };
+  // The replica has the key.
+  if (nodes === 1) yield { name: "redis-failover", lagMs: 30, when: SOON };
 }
 
 /**
@@ -188,8 +139,6 @@ function* withAllHolders(holders: number, schedule: Schedule): Generator<Schedul
   for (const workers of [1, MAX_WORKERS]) yield { ...schedule, workers, concurrency: jobs.length, jobs };
 }
 
-/** Commands that are closer than this belong to one call of the lock. */
-const SAME_CALL_MS = 20;
 const MAX_MIXED_COMMANDS = 6;
 
 /** About twice as long as a call of a lock may take. */
@@ -197,8 +146,8 @@ const SILENCE_MS = 12_000;
 
 /** A lock has several servers so that it works while some of them do not answer. Without a majority, it must give up in time. */
 function* withFewerServers({ worker }: Holder, schedule: Schedule, nodes: number): Generator<Schedule> {
-  const size = Math.floor(nodes / 2) + 1;
-  const first = { from: 1, to: size };
+  const first = majorityOf(nodes);
+  const size = first.to;
   const last = { from: nodes - size + 1, to: nodes };
   yield { ...schedule, faults: [slowReplies(worker, PAST_LEASE_MS, at(0))] };
   for (const majority of [first, last]) yield { ...schedule, faults: [cutOff(worker, majority, SOON)] };

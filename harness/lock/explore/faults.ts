@@ -3,7 +3,7 @@ export type Moment =
   | { atMs: number }
   | { event: "grant" | "release" | "effect"; nth: number; afterMs: number }
   /** Right after Redis has run the command. `next` is the command that the worker sends then, if it is known. */
-  | { command: string; nth: number; next?: string };
+  | { command: string; nth: number; next?: string | undefined };
 
 /** The nth command of a worker with one of these names, such as `SET|EVAL`, counted from `fromMs`. */
 export interface AimedCommand {
@@ -18,13 +18,10 @@ export interface Servers {
   to: number;
 }
 
-export const COMMAND_FAULTS = [
-  "delay-reply",
-  "delay-request",
-  "error-reply",
-  "lose-reply",
-  "reset-after-apply",
-] as const;
+export const majorityOf = (nodes: number): Servers => ({ from: 1, to: Math.floor(nodes / 2) + 1 });
+
+/** The faults with which the proxy meets one command. */
+export const PROXY_FAULTS = ["delay-reply", "delay-request", "error-reply", "lose-reply", "reset-after-apply"] as const;
 
 /** A fault as text: in the plan language, and as a sentence. Emitted tests have their faults in this form. */
 export interface WrittenFault {
@@ -35,11 +32,11 @@ export interface WrittenFault {
 /** A fault of a schedule. The names are those of the plan language. */
 export type Fault =
   | { name: "worker-stop" | "latency" | "reset"; worker: number; when: Moment; forMs: number }
-  | { name: "worker-kill"; worker: number; when: Moment }
+  | { name: "worker-kill" | "worker-terminate"; worker: number; when: Moment }
   | { name: "worker-clock"; worker: number; when: Moment; stepMs: number }
   | { name: "partition"; worker: number; when: Moment; forMs: number; servers: Servers }
-  | { name: (typeof COMMAND_FAULTS)[number]; worker: number; command: AimedCommand; forMs: number }
-  | { name: "redis-pause" | "redis-oom"; when: Moment; forMs: number; servers?: Servers }
+  | { name: (typeof PROXY_FAULTS)[number]; worker: number; command: AimedCommand; forMs: number }
+  | { name: "redis-pause" | "redis-oom" | "redis-kill"; when: Moment; forMs: number; servers?: Servers }
   | { name: "redis-restart"; when: Moment; keepsKeys: boolean; servers?: Servers }
   | { name: "redis-script-flush"; when: Moment }
   /** The replica misses the writes of the first `lagMs`. Then it takes the place of the primary. */
@@ -83,6 +80,8 @@ function effectOf(fault: Exclude<Fault, { name: "written" }>): [parameters: stri
       return [[`target=worker:${worker}`, lasts], `worker ${worker} paused for ${seconds}`];
     case "worker-kill":
       return [[`target=worker:${worker}`], `worker ${worker} died`];
+    case "worker-terminate":
+      return [[`target=worker:${worker}`], `worker ${worker} got SIGTERM`];
     case "worker-clock": {
       const [sign, way] = fault.stepMs > 0 ? ["+", "forward"] : ["-", "back"];
       const sizeMs = Math.abs(fault.stepMs);
@@ -110,6 +109,8 @@ function effectOf(fault: Exclude<Fault, { name: "written" }>): [parameters: stri
       return [[], "its connection was reset before the reply came"];
     case "redis-pause":
       return [[...onServers, lasts], `${redis} paused for ${seconds}`];
+    case "redis-kill":
+      return [[...onServers, lasts, "emptied=no"], `${redis} went down for ${seconds}`];
     case "redis-oom":
       return [[...onServers, lasts], `${redis} refused to write for ${seconds}`];
     case "redis-restart":

@@ -1,7 +1,7 @@
 import type { LockCapabilities } from "../../contracts/lock-adapter.ts";
 import type { ExploreResult } from "../../results/explore-schema.ts";
-import { type Holder, numbered } from "./aimed-schedules.ts";
 import { at, type Fault, type Moment, nthCommand, secondsOfMs } from "./faults.ts";
+import { type Holder, numbered } from "./faults-at-commands.ts";
 import { jobAt, RENEW_EVERY_MS, type Schedule, TTL_MS } from "./schedule.ts";
 
 /** How much of one fault a lock tolerates while nothing else goes wrong. */

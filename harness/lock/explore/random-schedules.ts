@@ -1,6 +1,6 @@
 import type { ScenarioJob, ScenarioLock } from "../../contracts/scenario.ts";
 import type { RandomStream } from "../../core/random-stream.ts";
-import { at, COMMAND_FAULTS, type Fault, type Moment, nthCommand, type Servers } from "./faults.ts";
+import { at, type Fault, type Moment, nthCommand, PROXY_FAULTS, type Servers } from "./faults.ts";
 import {
   inOrder,
   jobAt,
@@ -108,8 +108,8 @@ type FaultName = Exclude<Fault["name"], "written">;
 
 /** One late reply does not delay a lock that needs only a majority of its servers. Only a single server has a replica. */
 const faultNamesOf = ({ capabilities: { nodes } }: KnownLock): readonly FaultName[] => [
-  ...(["worker-stop", "worker-kill", "worker-clock", "reset", ...COMMAND_FAULTS] as const),
-  ...(["redis-pause", "redis-oom", "redis-script-flush", "redis-restart"] as const),
+  ...(["worker-stop", "worker-kill", "worker-terminate", "worker-clock", "reset", ...PROXY_FAULTS] as const),
+  ...(["redis-pause", "redis-oom", "redis-kill", "redis-script-flush", "redis-restart"] as const),
   ...(nodes > 1 ? (["partition", "latency"] as const) : (["redis-failover"] as const)),
 ];
 
@@ -141,6 +141,7 @@ export function drawFault(random: RandomStream, name: FaultName, workers: number
     case "reset":
       return { name, worker, when, forMs: random.pick([20, forMs]) };
     case "worker-kill":
+    case "worker-terminate":
       return { name, worker, when };
     case "worker-clock":
       return { name, worker, when, stepMs: random.pick([-60_000, -600, 600, 1_500, 60_000]) };
@@ -148,6 +149,7 @@ export function drawFault(random: RandomStream, name: FaultName, workers: number
       return { name, worker, when, forMs, servers: someOf(random, capabilities.nodes) };
     case "redis-pause":
     case "redis-oom":
+    case "redis-kill":
       return { name, when, forMs };
     case "redis-restart": {
       const restart = { name, when, keepsKeys: random.float() < 0.7 };

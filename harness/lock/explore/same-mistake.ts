@@ -96,4 +96,5 @@ const hasFault = ({ schedule }: Seen, ...names: string[]): boolean =>
   schedule.faults.some(({ name }) => names.includes(name));
 
 const hasErrors = (seen: Seen): boolean =>
-  hasFault(seen, "error-reply", "redis-oom", "reset", "redis-restart") || seen.schedule.commandTimeoutMs !== undefined;
+  hasFault(seen, "error-reply", "redis-oom", "reset", "redis-restart", "redis-kill") ||
+  seen.schedule.commandTimeoutMs !== undefined;

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { subjectOf } from "../../../../../harness/api/explore/explore.ts";
 import { findMatrixLocks } from "../../../../../harness/api/workloads.ts";
+import { COMMAND_FAULTS } from "../../../../../harness/contracts/command-fault.ts";
 import { randomStream } from "../../../../../harness/core/random-stream.ts";
 import { aimedAt, contention } from "../../../../../harness/lock/explore/aimed-schedules.ts";
 import { written } from "../../../../../harness/lock/explore/faults.ts";
@@ -15,11 +16,17 @@ test("a step names no command that the lock never sent", () => {
 });
 
 // A schedule without a plan would be skipped silently.
-test.each(["set-nx-renewing", "set-nx-fenced", "redlock"])("each aimed schedule of %s has a plan", async (name) => {
-  const subject = await subjectOf((await findMatrixLocks([name], "."))[0]);
-  const commands = [0, 1, 400, 2_520].map((atMs) => ({ name: atMs === 0 ? "SET" : "EVAL", atMs }));
-  const aimed = [...aimedAt({ worker: 1, commands, longestTtlMs: 0 }, contention(subject.lock), subject.lock)];
-  const planned = aimed.flatMap((schedule) => planOf(schedule, subject).rounds[0].faults.map((fault) => fault.name));
-  expect(planned).toEqual(expect.arrayContaining(["lose-reply", "reset-after-apply", "reset", "redis-restart"]));
-  expect(planned.includes("redis-failover")).toBe(name !== "redlock");
-});
+test.each(["set-nx-renewing", "set-nx-fenced", "redlock"])(
+  "the aimed schedules of %s have plans, and all faults of simulations",
+  async (name) => {
+    const subject = await subjectOf((await findMatrixLocks([name], "."))[0]);
+    const commands = [0, 1, 400, 2_520].map((atMs) => ({ name: atMs === 0 ? "SET" : "EVAL", atMs }));
+    const aimed = [...aimedAt({ worker: 1, commands, longestTtlMs: 0 }, contention(subject.lock), subject.lock)];
+    const planned = aimed.flatMap((schedule) => planOf(schedule, subject).rounds[0].faults.map((fault) => fault.name));
+    expect(planned).toContain("reset-after-apply");
+    // Only a single server has a replica.
+    expect(COMMAND_FAULTS.filter((fault) => !planned.includes(fault))).toEqual(
+      name === "redlock" ? ["redis-failover"] : [],
+    );
+  },
+);

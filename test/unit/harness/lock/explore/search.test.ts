@@ -271,16 +271,9 @@ test("every kind of fault is drawn, alone too", async () => {
   const { played } = await searched(() => [], { budget: { schedules: 400 } });
   const alone = played.flatMap(({ faults }) => (faults.length === 1 ? [faults[0].name] : []));
   expect([...new Set(alone)].sort()).toEqual([
-    ...["delay-reply", "delay-request", "error-reply", "lose-reply", "redis-failover", "redis-oom", "redis-pause"],
-    ...[
-      "redis-restart",
-      "redis-script-flush",
-      "reset",
-      "reset-after-apply",
-      "worker-clock",
-      "worker-kill",
-      "worker-stop",
-    ],
+    ...["delay-reply", "delay-request", "error-reply", "lose-reply", "redis-failover", "redis-kill", "redis-oom"],
+    ...["redis-pause", "redis-restart", "redis-script-flush", "reset", "reset-after-apply", "worker-clock"],
+    ...["worker-kill", "worker-stop", "worker-terminate"],
   ]);
 });
 
@@ -295,4 +288,15 @@ test("before anything is left to chance, each command of a holder goes wrong in 
     (way) => `Between its first SET and the next DEL, worker 2 ${way}`,
   );
   expect(played.slice(1, 13).flatMap(stepsOf)).toEqual([...each("DEL"), ...between, ...each("SET")]);
+  expect(played.slice(15, 24).flatMap(stepsOf)).toEqual([
+    "After 0.28 s, worker 2 did not reach server 1 for 1.3 s.",
+    "After 0.28 s, Redis went down for 1.3 s.",
+    "After 0.32 s, Redis restarted with its keys.",
+    "After 0.28 s, the replica fell behind, and it replaced the primary 0.04 s later.",
+    "After 0.02 s, worker 2 got SIGTERM.",
+    "At the start, worker 2 did not reach server 1 for 1.3 s.",
+    "At the start, Redis went down for 1.3 s.",
+    "After 0.02 s, Redis restarted with its keys.",
+    "At the start, the replica fell behind, and it replaced the primary 0.04 s later.",
+  ]);
 });

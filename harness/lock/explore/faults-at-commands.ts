@@ -1,0 +1,106 @@
+import type { CommandFaultName } from "../../contracts/command-fault.ts";
+import { at, type Fault, majorityOf, nthCommand, type PROXY_FAULTS, WAITS_MS } from "./faults.ts";
+import { PAST_LEASE_MS, type Schedule } from "./schedule.ts";
+
+/** The worker that gets the key first in a `contention`, and the commands that it sends for this job. */
+export interface Holder {
+  worker: number;
+  commands: readonly { name: string; atMs: number }[];
+  /** The longest expiry that these commands gave to any key, such as a fencing counter. */
+  longestTtlMs: number;
+}
+
+/** Commands that are closer than this belong to one call of the lock. */
+export const SAME_CALL_MS = 20;
+/** Of commands with the same name, only the first ones and those of the release get a fault of their own. */
+const MAX_SAME_COMMANDS = 3;
+
+interface Place {
+  command: string;
+  atMs: number;
+  /** Its number among the commands of its name. */
+  nth: number;
+  /** The name of the command after it. */
+  next: string | undefined;
+}
+
+export const numbered = ({ commands }: Pick<Holder, "commands">): Place[] =>
+  commands
+    .map(({ name, atMs }, index) => ({
+      command: name,
+      atMs,
+      nth: commands.slice(0, index + 1).filter((one) => one.name === name).length,
+      next: commands[index + 1]?.name,
+    }))
+    .filter(({ nth, atMs }) => nth <= MAX_SAME_COMMANDS || commands.at(-1)!.atMs - atMs < SAME_CALL_MS);
+
+/** Each fault of a simulation's search strikes at each command of the holder. */
+export function withFaultsAtCommands(holder: Holder, schedule: Schedule, nodes: number): Schedule[] {
+  // The release comes first. A late acquire shows a limit of most locks, and that says less about this lock.
+  const places = numbered(holder).reverse();
+  const faults = [
+    ...places.flatMap((place) => Object.values(faultsAtCommand(place, holder)).flat()),
+    ...places.flatMap((place) => Object.values(faultsAtCall(place, holder, nodes)).flat()),
+  ];
+  const different = [...new Map(faults.map((fault) => [JSON.stringify(fault), fault])).values()];
+  return different.map((fault) => {
+    const fromMs = "command" in fault ? fault.command.fromMs : 0;
+    return { ...schedule, ...(fromMs > 0 && { roundMs: fromMs + WAITS_MS }), faults: [fault] };
+  });
+}
+
+// The faults are in the plan language, in which a schedule also runs on real processes and stands in an emitted test.
+
+type AtCommand =
+  | "worker-stop"
+  | "worker-kill"
+  | "worker-clock"
+  | "delay-reply"
+  | "delay-request"
+  | "reset"
+  | "lose-reply";
+
+const forMs = PAST_LEASE_MS;
+
+function faultsAtCommand(
+  { command, nth, next, atMs }: Place,
+  { worker, commands }: Holder,
+): Record<AtCommand, Fault[]> {
+  // A delay ends with its fault. So the fault of a late command begins shortly before it.
+  const fromMs = atMs + forMs < WAITS_MS ? 0 : atMs - SAME_CALL_MS;
+  const missed = commands.filter((one) => one.name === command && one.atMs < fromMs).length;
+  const inProxy = (...names: (typeof PROXY_FAULTS)[number][]): Fault[] =>
+    names.map((name) => ({ name, worker, forMs, command: nthCommand(nth - missed, command, fromMs) }));
+  const when = { command, nth, next };
+  const beforeNext = (...faults: Fault[]) => (next === undefined ? [] : faults);
+  const clockStep = (stepMs: number): Fault => ({ name: "worker-clock", worker, stepMs, when });
+  return {
+    "worker-stop": beforeNext({ name: "worker-stop", worker, forMs, when }),
+    "worker-kill": beforeNext({ name: "worker-kill", worker, when }),
+    "delay-reply": inProxy("delay-reply"),
+    "delay-request": inProxy("delay-request"),
+    // Both keep the command from Redis. A client sends it again after a reset, but must handle an error.
+    reset: inProxy("error-reply"),
+    "lose-reply": inProxy("lose-reply", "reset-after-apply"),
+    "worker-clock": beforeNext(clockStep(forMs), clockStep(-forMs)),
+  };
+}
+
+/** These come just before or after a call of the lock. If they waited for a command, those of the rivals would count, too. */
+function faultsAtCall(
+  { atMs, next }: Place,
+  { worker, commands }: Holder,
+  nodes: number,
+): Record<Exclude<CommandFaultName, AtCommand>, Fault[]> {
+  const callMs = commands.find((one) => atMs - one.atMs < SAME_CALL_MS)!.atMs;
+  const [before, after] = [at(Math.max(0, callMs - SAME_CALL_MS)), at(callMs + SAME_CALL_MS)];
+  const servers = majorityOf(nodes);
+  const ofRedis = nodes > 1 && { servers };
+  return {
+    "worker-terminate": next === undefined ? [] : [{ name: "worker-terminate", worker, when: after }],
+    partition: [{ name: "partition", worker, servers, forMs, when: before }],
+    "redis-kill": [{ name: "redis-kill", forMs, when: before, ...ofRedis }],
+    "redis-restart": [{ name: "redis-restart", keepsKeys: true, when: after, ...ofRedis }],
+    "redis-failover": nodes > 1 ? [] : [{ name: "redis-failover", lagMs: 2 * SAME_CALL_MS, when: before }],
+  };
+}
