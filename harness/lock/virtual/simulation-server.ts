@@ -1,5 +1,7 @@
 import { appendFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 import type { ArmRound } from "../../contracts/check.ts";
 import type { HistoryEvent, HistoryHeader } from "../../contracts/history.ts";
 import type { LockPlan, PlannedArm } from "../../contracts/lock-plan.ts";
@@ -48,6 +50,8 @@ export class SimulationServer {
 
   /** Carries out a plan without trials, and judges it. */
   async judge(plan: LockPlan, meta: LockRunMeta): Promise<JudgedPart> {
+    // The part before is garbage now, and cheap to collect. V8 would wait until the heap is several times as large.
+    collectGarbage();
     const armRounds = await this.recordRounds(plan);
     const { resultOfRun } = await import("../judge-run.ts");
     const result = resultOfRun({ plan, armRounds }, meta, { scenarios: [], checks: await loadChecks(plan) });
@@ -113,6 +117,11 @@ export class SimulationServer {
     if (missing > 0) loaded.push(...(await loadCopies({ ...paths, workers: missing })));
     return startProcess;
   }
+}
+
+function collectGarbage(): void {
+  setFlagsFromString("--expose-gc");
+  runInNewContext("gc()");
 }
 
 const lineOf = (entry: HistoryEvent | HistoryHeader): string => `${JSON.stringify(entry)}\n`;
