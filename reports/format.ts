@@ -9,8 +9,12 @@ export const interruptedHeadline = "The run was interrupted. The report shows wh
 /** 1234567 -> "1,234,567"; at most `digits` decimals. */
 export function formatNumber(value: number | null | undefined, digits = 0): string {
   if (value === null || value === undefined || !Number.isFinite(value)) return nothing;
-  return value.toLocaleString("en-US", { maximumFractionDigits: digits });
+  formats[digits] ??= new Intl.NumberFormat("en-US", { maximumFractionDigits: digits });
+  return formats[digits].format(value);
 }
+
+/** By their digits. A search formats its count after each schedule, and a new format takes far longer than its use. */
+const formats: Intl.NumberFormat[] = [];
 
 /** With its unit, to three significant digits: "0.125 ms", "21,000 ops/s". */
 export function formatFigure(value: number | null, unit: string): string {
