@@ -120,7 +120,7 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   },
   "stuck data": {
     title: "Work did not resume, even with new workers",
-    why: "What the faults left in Redis keeps the work from going on. If the program has a timeout that its commands do not show, set --recover-within.",
+    why: "The likely cause is in the data that the faults left. If the program has a timeout that its commands do not show, set --recover-within.",
   },
   "slow recovery": { title: "Work resumed too late", why: "It took longer than --recover-within allows." },
   "check failed": {

@@ -12,7 +12,7 @@ import { repeatedJobs } from "./locks.ts";
 import type { Moments } from "./moments.ts";
 import type { AppPlan } from "./plan.ts";
 import type { Profile, Study } from "./profile.ts";
-import { isBlocking, kindOf, onlyReads, type Request, readCommands } from "./redis-commands.ts";
+import { type Command, isBlocking, kindOf, onlyReads, type Request, readCommands } from "./redis-commands.ts";
 import type { AppServers } from "./servers.ts";
 import { quotable, type Shell } from "./shell.ts";
 import { watchTraffic } from "./traffic.ts";
@@ -28,7 +28,7 @@ const FOLLOWED = 50;
 const MAX_LINES = 1_000;
 const SAMPLE_NS = 500e6;
 /** A line that reports an error. Indented lines are the rest of one. */
-const ERROR = /^(?!\s).{0,400}?([Ee]rror|ERROR|Exception|ECONN|READONLY|NOSCRIPT)/;
+const ERROR = /^(?!\s).{0,400}?([Ee]rror|ERROR|Exception|ECONN|[Tt]imed out|READONLY|NOSCRIPT)/;
 /** A client that has asked for another topology gets this long to do something else, in ms. */
 const OTHER_TOPOLOGY_MS = 3_000;
 
@@ -57,6 +57,8 @@ export interface Observation {
   onRequest(listener: (request: Request) => void): () => void;
   /** Waits until all commands that Redis has executed so far are read. */
   caughtUp(): Promise<void>;
+  /** A worker that still waits in a blocking command asks for work now, although it sends nothing. */
+  noteBlocked(): Promise<void>;
   /** The jobs that were seen in Redis, and had no effect. */
   undone(): string[];
   /** Records the commands of the jobs that were done twice, and of these missing ones. */
@@ -91,6 +93,8 @@ export async function observeRound(observed: Observed): Promise<Observation> {
   const seen: HistoryEvent[] = [];
   const idleKinds = new Set<string>();
   const foreign: (Request & { client: string })[] = [];
+  /** The last blocking command of each client. */
+  const blocking = new Map<string, readonly Command[]>();
   const recordedNs = new Map<string, number>();
   let forbiddenLines = 0;
   let isAdding = plan.work.from === "program";
@@ -217,8 +221,10 @@ export async function observeRound(observed: Observed): Promise<Observation> {
       // The proxy reports a command with its reply. A blocking command may never get one.
       if (worker > 0 && !/^(b|xread)/i.test(words[0] ?? "")) return;
       const commands = readCommands([words], worker);
-      if (commands.some(isBlocking)) noteAccepted({ worker, commands });
-      else if (worker === 0 && !onlyReads({ commands })) {
+      if (commands.some(isBlocking)) {
+        blocking.set(client, commands);
+        noteAccepted({ worker, commands });
+      } else if (worker === 0 && !onlyReads({ commands })) {
         if (foreign.length === MAX_FOREIGN_COMMANDS) foreign.pop();
         foreign.push({ client, atNs, worker, incarnation: 1, commands, texts: [] });
       }
@@ -287,6 +293,12 @@ export async function observeRound(observed: Observed): Promise<Observation> {
       return () => listeners.delete(listener);
     },
     caughtUp: traffic.caughtUp,
+    async noteBlocked() {
+      for (const client of blocking.size === 0 ? [] : await servers.stored.blockedClients().catch(() => [])) {
+        const commands = blocking.get(client);
+        if (commands) noteAccepted({ worker: servers.workerAt(client), commands });
+      }
+    },
     undone() {
       noteProducer();
       return seen.length === 0 ? [] : trail.undone(seen);

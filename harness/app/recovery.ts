@@ -160,10 +160,11 @@ async function awaitWork(stage: Stage, sinceNs: number, bounds: Bounds): Promise
     const count = countOf(stage);
     const missing = Math.max(0, (count?.missing ?? 0) - stage.lostJobs);
     const stored = isEndless ? new Map<string, number>() : await openWork(stage, missing > 0);
+    await observation.noteBlocked();
     const [depth, workedNs] = [sum(stored.values()), live.workedNs()];
     const { workers: idle, keys, leftBehind } = lagging(stage, sinceNs);
     const isWaiting = missing + depth + load.pending() > 0;
-    // A worker may wait for a job without a word. If there is none to give it, its silence proves nothing.
+    // If there is no job to give a worker, its silence proves nothing.
     const workers = isEndless || isWaiting || stage.canAdd() ? idle : [];
     const hasOffered = isEndless || load.calledNs >= sinceNs;
     // If each worker asks for work and Redis has none, the missing jobs are not waiting for a worker.

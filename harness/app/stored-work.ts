@@ -9,6 +9,8 @@ export interface StoredWork {
    * are missing, all other sets count too, because an unknown queue may use them.
    */
   open(options: { areJobsMissing: boolean }): Promise<ReadonlyMap<string, number>>;
+  /** The addresses of the clients that wait in a blocking command. */
+  blockedClients(): Promise<string[]>;
   /** All work is done now. So keys like those that still have entries hold something else than jobs. */
   noteAllDone(): Promise<void>;
   /** The keys where queues put jobs that they have given up. */
@@ -31,6 +33,10 @@ export function storedWork(primaries: () => Promise<readonly Redis[]>): StoredWo
       const found = await onEach((admin) => workIn(admin, areJobsMissing && usual !== undefined));
       return new Map(found.filter(([key]) => !usual?.has(lockName(key))));
     },
+    blockedClients: () =>
+      onEach(async (admin) =>
+        [...String(await admin.client("LIST")).matchAll(/ addr=(\S+) .* flags=\w*b/g)].map(([, address]) => address!),
+      ),
     async noteAllDone() {
       usual = new Set((await onEach((admin) => workIn(admin, true))).map(([key]) => lockName(key)));
     },

@@ -82,6 +82,13 @@ test.concurrent("a worker that waits in BRPOP is not stuck if no job comes after
   expect(states.recovery, why).toBe("not tested");
 });
 
+test.concurrent("workers that wait in BRPOP are not stuck because a killed one has lost a job", async ({ expect }) => {
+  const options = [...sent, "--start", enqueue, "--guarantee", "at-most-once"];
+  const faults = given("worker-kill(on=command(BRPOP), nth=3, target=worker:1)");
+  const { result, classes, why } = await runApp([...options, ...faults], ["node", fixture("pops.mjs")]);
+  expect([classes, result?.jobs.lost, result?.status], why).toEqual([[], 1, "passed"]);
+});
+
 test.concurrent("a write that the demoted server refuses is the cause, also outside a script", async ({ expect }) => {
   const options = ["--never", "impossible", "--workers", "1", "--recover-within", "4s"];
   const program = `const redis = new (require("${resolve("node_modules/ioredis")}"))(process.env.REDIS_URL);
