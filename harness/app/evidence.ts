@@ -147,8 +147,11 @@ const MAX_EVENTS = 48;
 export function storyOf(round: JudgedRound, own: readonly Evidence[], holds: readonly SeenHold[]): Evidence[] {
   const events = [...own, ...holds.flatMap(eventsOfHold)].sort((a, b) => a.atNs - b.atNs);
   const ofWorkers = events.filter(({ worker, op }) => worker > 0 || op === "effect");
-  const fromNs = (ofWorkers[0] ?? events[0])?.atNs ?? 0;
-  const toNs = ofWorkers.some(({ op }) => op === "effect") ? (events.at(-1)?.atNs ?? 0) : fromNs + 60e9;
+  const firstNs = (ofWorkers[0] ?? events[0])?.atNs ?? 0;
+  // A fault can lose a job before a worker gets it: Redis may answer a command that its sender has given up.
+  const [fromNs, toNs] = ofWorkers.some(({ op }) => op === "effect")
+    ? [firstNs, events.at(-1)?.atNs ?? 0]
+    : [events[0]?.atNs ?? 0, firstNs + 60e9];
   const processes = new Set(ofWorkers.map(processOf));
   const workers = new Set(ofWorkers.map(({ worker }) => worker));
   const faults = round.faults.filter(

@@ -166,7 +166,7 @@ function stuckFinding(round: JudgedRound, mark: HistoryEvent, stuck: Stuck, help
         ]
       : endless
         ? ["locked for ever", `${capital(who(endless))} ended with the lock ${endless.key}, which has no TTL.`]
-        : ["stuck data", "New workers did not go on either, so the cause is in the data."];
+        : ["stuck data", "New workers did not go on either."];
   const byTime = new Map(evidence.map((event) => [`${event.atNs} ${event.op} ${event.worker}`, event]));
   return {
     check: name === "locked for ever" ? "lost work" : "recovery",
@@ -209,8 +209,14 @@ function outcomeOf(plan: AppPlan, round: JudgedRound, fault: AppFault): FaultOut
     ? undefined
     : events.find(({ op, phase, outcome }) => (op === "arrive" && phase === "ok") || outcome === "load-end")?.atNs;
   const sentNs = ({ atNs, detail }: HistoryEvent) => atNs - Number(detail?.tookMs) * 1e6;
+  // Faults of different workers overlap. A request counts for the fault of the worker that got it.
+  const isOfOtherFault = (answer: HistoryEvent) =>
+    !reachesWorker(fault, answer.worker) &&
+    round.faults.some(
+      (other) => other.workers.includes(answer.worker) && intersects(other, sentNs(answer), answer.atNs),
+    );
   const answers = events.filter(
-    (event) => event.op === "deliver" && sentNs(event) >= startNs && sentNs(event) <= overNs,
+    (event) => event.op === "deliver" && sentNs(event) >= startNs && sentNs(event) <= overNs && !isOfOtherFault(event),
   );
   const hasWaited =
     fault.workers.length !== 1 &&

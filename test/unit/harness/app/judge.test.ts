@@ -219,6 +219,18 @@ describe("recovery", () => {
     ]);
   });
 
+  test("a slow answer counts for the fault of its worker, and not for another one at the same time", () => {
+    const faults = "100 0 fault worker-stop worker:2 6000;; 200 0 fault partition client:1 6000";
+    const answers = "1000 3 answers 200 4;; 5300 2 answers 0 5000;; 7000 1 answers 200 4";
+    expect(judge(`${faults};; ${answers}`).outcomes.map(({ requests }) => requests.p99Ms)).toEqual([5000, 4]);
+  });
+
+  test("the story of a lost job has the fault during which it waited", () => {
+    const story = `1 0 adds 7;; 2 1 does 7;; 50 0 adds 8;; 50 0 LPUSH waiting 8;; 100 0 fault refuse node:1 5000
+      6000 2 BRPOP waiting 1 -> waiting 8`;
+    expect(judge(story).first.evidence.map(({ op }) => op)).toContain("fault");
+  });
+
   test("new workers tell stuck processes from stuck data", () => {
     const silent = stuck({ isSilent: true, jobs: 1, names: ["8"], left: ["waiting"] });
     expect(judge(`${outage};; ${silent};; 55000 1.2 does 8;; ${helped("restarted")}`)).toMatchObject({
