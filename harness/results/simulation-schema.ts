@@ -51,6 +51,7 @@ export const simulationResultSchema = z.object({
   /** What the search covered. The commands are those of the run without faults. */
   covered: z
     .object({
+      faults: z.array(z.string()).optional(),
       /** The kinds of faults, each with all its lengths. */
       variants: z.int(),
       commands: z.int(),

@@ -49,7 +49,7 @@ function foundSentences({ foundAfter, needsExactTiming, test }: SimulationCounte
 /** Says how much was tried. Without this, "nothing found" has no meaning. */
 function coveredSentence({ covered }: SimulationResult): string | undefined {
   if (!covered || covered.kindsCovered === 0) return undefined;
-  const { variants, commands, commandsCovered, kinds, kindsCovered, branches } = covered;
+  const { faults, variants, commands, commandsCovered, kinds, kindsCovered, branches } = covered;
   const ofKinds =
     kindsCovered === kinds
       ? "left out no kind of command"
@@ -60,6 +60,7 @@ function coveredSentence({ covered }: SimulationResult): string | undefined {
     `Without faults, the processes send ${plural(commands, "command")} during sim.run.`,
     `The search tried ${plural(variants, "fault")} at ${commandsCovered === commands ? all : `${some}, and ${ofKinds}`}.`,
     `It reached ${plural(branches, "different pair")} of successive commands.`,
+    ...(faults ? [`The kinds of faults: ${faults.map((name) => visible(name, 40)).join(", ")}.`] : []),
   ].join(" ");
 }
 

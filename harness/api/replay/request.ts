@@ -64,7 +64,7 @@ export async function makeReplay(
   const defect = defectOf(path);
   if (values.real && !defect) {
     throw impossible(
-      `--real needs a defect of harness explore in the folder of its run, such as harness-results/latest/defect-1.json. ${path} is not one. Without --real, a plan runs on real processes, too.`,
+      `--real needs a defect of harness explore in the folder of its run, such as harness-results/latest/defect-1.json, or counterexample.json for a simulation. ${named ?? path} is not one. Without --real, a plan runs on real processes, too.`,
     );
   }
   if (counterexample !== undefined) return counterexampleReplay(counterexample, converge, cwd);

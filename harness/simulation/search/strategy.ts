@@ -82,6 +82,7 @@ interface Target {
 
 /** How much of the run without faults has had each fault. */
 export interface Covered {
+  faults: CommandFaultName[];
   variants: number;
   commands: number;
   commandsCovered: number;
@@ -145,6 +146,7 @@ export class Strategy {
   get covered(): Covered {
     const { commandsCovered, kinds } = this;
     return {
+      faults: [...new Set(this.variants.map(({ name }) => name))],
       variants: this.variants.length,
       commands: this.commands.length,
       commandsCovered,
