@@ -83,10 +83,11 @@ test.concurrent("a worker that waits in BRPOP is not stuck if no job comes after
 });
 
 test.concurrent("workers that wait in BRPOP are not stuck because a killed one has lost a job", async ({ expect }) => {
-  const options = [...sent, "--start", enqueue, "--guarantee", "at-most-once"];
-  const faults = given("worker-kill(on=command(BRPOP), nth=3, target=worker:1)");
-  const { result, classes, why } = await runApp([...options, ...faults], ["node", fixture("pops.mjs")]);
-  expect([classes, result?.jobs.lost, result?.status], why).toEqual([[], 1, "passed"]);
+  const options = [...sent, "--start", enqueue, "--guarantee", "at-most-once", "--env", "SLOW={worker}"];
+  // The others have done all other jobs by then.
+  const faults = given("worker-kill(at=6s, target=worker:1)");
+  const { states, classes, why } = await runApp([...options, ...faults], ["node", fixture("pops.mjs")]);
+  expect([classes, states["at most once"]], why).toEqual([[], "held"]);
 });
 
 test.concurrent("a write that the demoted server refuses is the cause, also outside a script", async ({ expect }) => {
