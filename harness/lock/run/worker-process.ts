@@ -428,13 +428,16 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
   }
 
   /** Ends the process of a worker for a fault, and starts the next incarnation when the process is gone. */
-  async function endAndReplace(worker: number, end: (process: WorkerProcess) => void): Promise<bigint> {
+  async function endAndReplace(worker: number, graceMs?: number): Promise<bigint> {
     const process = processOf(worker);
+    // Another fault may come while the process shuts down.
+    const isFirst = !endedByFault.has(process);
     endedByFault.add(process);
     const atNs = nowNs();
-    end(process);
+    if (graceMs === undefined) process.kill();
+    else if (isFirst) process.terminate(graceMs);
     await process.exited;
-    if (!ending) await replace(process);
+    if (isFirst && !ending) await replace(process);
     return atNs;
   }
 
@@ -453,8 +456,8 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
       setClock: (change) => processOf(worker).setClock(change),
       setCpuLoad: (threads) => processOf(worker).setCpuLoad(threads),
       block: (durationMs) => processOf(worker).block(durationMs),
-      kill: () => endAndReplace(worker, (process) => process.kill()),
-      terminate: (graceMs) => endAndReplace(worker, (process) => process.terminate(graceMs)),
+      kill: () => endAndReplace(worker),
+      terminate: (graceMs) => endAndReplace(worker, graceMs),
     })),
     load() {
       if (processes.length === 0) processes = assignments.map(start);

@@ -47,3 +47,23 @@ test("a worker that is still starting when its round ends does no work in a late
   await setImmediate();
   expect(replacement.calls).toEqual(["load", "connect", "finish", "back in the pool"]);
 });
+
+test("a worker that several faults end gets one SIGTERM, and one successor", async () => {
+  const calls: string[] = [];
+  const workers = createRoundWorkers({
+    count: 1,
+    assign: (worker, incarnation) => ({ worker, incarnation }),
+    startProcess({ assignment }) {
+      calls.push(`start ${assignment.incarnation}`);
+      let kill = () => {};
+      const exited = new Promise((resolve) => {
+        kill = () => resolve({ signal: "SIGKILL", stderr: "" });
+      });
+      return { assignment, exited, kill, terminate: () => calls.push("SIGTERM"), connect() {}, takeJobs() {} };
+    },
+  });
+  await workers.load();
+  const [worker] = workers.targets;
+  await Promise.all([worker.terminate(5_000), worker.terminate(5_000), worker.kill()]);
+  expect(calls).toEqual(["start 1", "SIGTERM", "start 2"]);
+});
