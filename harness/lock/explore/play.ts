@@ -45,8 +45,11 @@ export function planOf(schedule: Schedule, subject: Subject): LockPlan {
 
 function planIfPossible(schedule: Schedule, subject: Subject): LockPlan | undefined {
   // A failover ends the primary for good. Another fault of this server would wait for it for ever.
-  const ofRedis = schedule.faults.map(({ name }) => name).filter((name) => name.startsWith("redis-"));
+  const names = schedule.faults.map(({ name }) => name);
+  const ofRedis = names.filter((name) => name.startsWith("redis-"));
   if (ofRedis.length > 1 && ofRedis.includes("redis-failover")) return undefined;
+  // A client waits longer after each try to connect. After an outage and a further fault, a correct call would seem to hang.
+  if (names.includes("redis-kill") && (ofRedis.length > 1 || names.includes("reset"))) return undefined;
   try {
     return planOf(schedule, subject);
   } catch (error) {

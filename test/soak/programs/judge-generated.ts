@@ -10,6 +10,7 @@ await prepareThread();
 const { aimedAt, contention } = await import("../../../harness/lock/explore/aimed-schedules.ts");
 const { holderIn } = await import("../../../harness/lock/explore/observe.ts");
 const { createPlayer } = await import("../../../harness/lock/explore/play.ts");
+const { stepsOf } = await import("../../../harness/lock/explore/schedule.ts");
 const { drawSchedule } = await import("../../../harness/lock/explore/random-schedules.ts");
 
 const [json = "", seed, count] = process.argv.slice(2);
@@ -53,7 +54,9 @@ async function judgeGenerated(number: number): Promise<Answer> {
     const judged = await play(schedule);
     if (judged?.checkError) throw new Error(judged.checkError);
     schedules += 1;
-    violations.push(...(judged?.findings ?? []).filter(({ kind }) => kind === "violation"));
+    for (const finding of judged?.findings ?? [])
+      if (finding.kind === "violation")
+        violations.push({ ...finding, message: [finding.message, ...stepsOf(schedule)].join(" ") });
     return judged;
   };
   const holder = holderIn((await judge(calm))!.round)!;
