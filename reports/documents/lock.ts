@@ -27,6 +27,7 @@ export function lockDocument(result: LockResult): ReportDocument {
   // The table of properties says in a line what these sections say in full.
   const notInTerminal = result.properties !== undefined;
   const causes = causesOf(findings).map((cause) => ({ ...cause, faults: faultsNear(result, cause.findings[0]) }));
+  const harm = status === "failed" ? "This alone does not fail the run." : "It did no harm in this run.";
   const { worst, others } = causeBlocks(status, causes);
   const bars: Block = {
     picture: () => duplicateBars(timedArms(result).filter(({ arm }) => mainArms(result).includes(arm))),
@@ -38,7 +39,7 @@ export function lockDocument(result: LockResult): ReportDocument {
     setting: `${plural(plan.rounds * (parts?.done ?? 1), "round")} of ${formatDuration(plan.roundMs)}${trials}, ${faults}, seed ${seed}, ${formatLength(durationMs)}.${partsText(parts)}`,
     figures: firstFigures(result),
     causes,
-    warnings: causesOf(suspicions).map(({ arm, title }) => `${arm}: ${title}. It did no harm in this run.`),
+    warnings: causesOf(suspicions).map(({ arm, title }) => `${arm}: ${title}. ${harm}`),
     evidence: worst.length > 0 ? worst : [bars],
     sections: [
       { ...others, notInTerminal },

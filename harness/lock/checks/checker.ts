@@ -101,7 +101,8 @@ export function holdsWithKeys(round: LockRound): number | string {
   return round.holds.filter((hold) => round.entriesOf(hold).some(({ end }) => end?.how !== "unknown")).length;
 }
 
-export function whyNoKeys({ holds, trace }: LockRound): string {
+export function whyNoKeys(round: LockRound): string {
+  const { holds, trace } = round;
   if (holds.length === 0) return NEVER_GRANTED;
   if (!trace.some(isRequest))
     return "No command of the lock was recorded. The lock must use the servers in `context.nodes`. Behind TLS or Toxiproxy, commands cannot be read: use `--trace on`, which uses MONITOR.";
@@ -109,6 +110,8 @@ export function whyNoKeys({ holds, trace }: LockRound): string {
     (event) =>
       event.detail.kind === "command" && event.key && ["unknown", "count"].includes(keyChangeOf(event.detail).kind),
   );
+  if (!unread && holds.some((hold) => round.entriesOf(hold).length > 0))
+    return "The command trace was interrupted while the keys were held. Use shorter jobs, or a longer run.";
   const example = unread ? ` The lock sends ${(unread as CommandEvent).detail.command}.` : "";
   return `It is not known which key stands for a hold. Holdfast follows strings, hashes, sets and sorted sets that a call of acquire writes.${example}`;
 }
