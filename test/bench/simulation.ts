@@ -18,18 +18,21 @@ const BULLMQ_HOURS = 72;
 export const simulation: Benchmark = {
   name: "virtual time",
   method:
-    "Processor time of `set-nx`. Peers have only ioredis, engine and model. A bare job is SET NX and its release; a bare schedule has 3 new clients and 6 jobs",
+    "Processor time of `set-nx`. Peers have only ioredis, engine and model. A bare job is SET NX and its release; a bare schedule has 3 new clients and 6 jobs. The peer of the search runs beside it, and that of a job after it",
   run: async () => [await lockSearch(), ...(await longRun()), await idleBullmq()],
 };
 
 /** The processor time of one unit of a workload of `programs/virtual-time.ts`, with the flags of a process that simulates. */
 export async function bareMs(workload: string, ...counts: number[]): Promise<number> {
-  const program = await bundleProgram("test/bench/programs/virtual-time.ts");
-  return Number((await execa(process.execPath, [...FOR_SHORT_RUNS, program, workload, ...counts.map(String)])).stdout);
+  return Number((await execa(process.execPath, await bareArguments(workload, counts))).stdout);
 }
 
-export async function againstBareSchedule(name: string, ms: number, atMost: number): Promise<Figure> {
-  const peerMs = await bareMs("schedules", MEASURED, WARM);
+async function bareArguments(workload: string, counts: number[]): Promise<string[]> {
+  const program = await bundleProgram("test/bench/programs/virtual-time.ts");
+  return [...FOR_SHORT_RUNS, program, workload, ...counts.map(String)];
+}
+
+export function againstBareSchedule(name: string, ms: number, peerMs: number, atMost: number): Figure {
   const [measured, peer] = [`${ms.toFixed(2)} ms`, `bare schedule: ${peerMs.toFixed(2)} ms`];
   return { name, measured, peer, value: ms / peerMs, unit: "x", goal: { atMost } };
 }
@@ -37,8 +40,13 @@ export async function againstBareSchedule(name: string, ms: number, atMost: numb
 export async function lockSearch(): Promise<Figure> {
   const cpuMsOf = async (schedules: number) =>
     (await passing("explore", "--lock", "set-nx", "--cores", "1", "--schedules", String(schedules))).cpuMs;
-  const ms = ((await cpuMsOf(WARM + MEASURED)) - (await cpuMsOf(WARM))) / MEASURED;
-  return await againstBareSchedule("lock search, warm", ms, 5);
+  // The speed of a shared machine changes within a minute, so the peer runs all the while. In a shell, its time is not counted as ours.
+  const bare = [process.execPath, ...(await bareArguments("schedules", [MEASURED, WARM]))];
+  const peer = execa("sh", ["-c", 'while "$@"; do :; done', "sh", ...bare], { reject: false, lines: true });
+  const measure = async () => ((await cpuMsOf(WARM + MEASURED)) - (await cpuMsOf(WARM))) / MEASURED;
+  const ms = await measure().finally(() => peer.kill());
+  const { stdout } = await peer;
+  return againstBareSchedule("lock search, warm", ms, sum(stdout, Number) / stdout.length, 5);
 }
 
 export async function longRun(): Promise<Figure[]> {

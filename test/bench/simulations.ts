@@ -3,7 +3,7 @@ import { join, resolve } from "node:path";
 import { Channel, childProcessPort } from "../../harness/core/channel.ts";
 import { FOR_SHORT_RUNS } from "../../harness/simulation/simulation-process.ts";
 import type { Benchmark, Figure } from "./figure.ts";
-import { againstBareSchedule, harness, MEASURED, WARM } from "./simulation.ts";
+import { againstBareSchedule, bareMs, harness, MEASURED, WARM } from "./simulation.ts";
 
 const PROGRAMS = resolve("test/bench/programs/simulations");
 const SEARCHED = 8_000;
@@ -34,7 +34,7 @@ export async function smallSimulation(): Promise<Figure> {
   } finally {
     child.kill("SIGKILL");
   }
-  return await againstBareSchedule("small simulation, warm", ms, 2);
+  return againstBareSchedule("small simulation, warm", ms, await bareMs("schedules", MEASURED, WARM), 2);
 }
 
 export async function twoCores(): Promise<Figure> {
