@@ -1,6 +1,6 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { oncePerObject } from "../../core/collections.ts";
-import { count, duration } from "../../core/words.ts";
+import { count, duration, withArticle } from "../../core/words.ts";
 import {
   type BrokenAssumption,
   brokenAssumptionsBetween,
@@ -311,7 +311,7 @@ function lostKey(round: LockRound, { earlier, later }: Overlap): Explanation | u
   if (isKnown && taken.filter((node) => !hitting(node)).length >= round.quorum) return undefined;
   const fault = isKnown ? [...taken, ...keys.map(({ node }) => node)].map(hitting).find(Boolean) : broken[0];
   if (!fault) return undefined;
-  const reason = `the fault ${fault.name} came in between`;
+  const reason = `${withArticle(fault.name)} had happened in between`;
   return { tag: "exclusion: broken assumption", limit: "lost writes", reason, notes: [[fault.event, fault.name]] };
 }
 
