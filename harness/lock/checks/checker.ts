@@ -111,7 +111,7 @@ export function whyNoKeys(round: LockRound): string {
       event.detail.kind === "command" && event.key && ["unknown", "count"].includes(keyChangeOf(event.detail).kind),
   );
   if (!unread && holds.some((hold) => round.entriesOf(hold).length > 0))
-    return "The command trace was interrupted while the keys were held. Use shorter jobs, or a longer run.";
+    return "It was not seen how the keys ended. Likely, the command trace was interrupted while they were held.";
   const example = unread ? ` The lock sends ${(unread as CommandEvent).detail.command}.` : "";
   return `It is not known which key stands for a hold. Holdfast follows strings, hashes, sets and sorted sets that a call of acquire writes.${example}`;
 }
