@@ -18,12 +18,12 @@ const BULLMQ_HOURS = 72;
 export const simulation: Benchmark = {
   name: "virtual time",
   method:
-    "Processor time of `set-nx`. Peers have only ioredis, engine and model. A bare job is SET NX and its release; a bare schedule has 3 new clients and 6 jobs. The peer of the search runs beside it, and that of a job after it",
+    "Processor time of `set-nx`. Peers have only ioredis, engine and model. A bare job is SET NX and its release; a bare schedule has 3 new clients and 6 jobs. Each peer runs beside its figure",
   run: async () => [await lockSearch(), ...(await longRun()), await idleBullmq()],
 };
 
 /** The processor time of one unit of a workload of `programs/virtual-time.ts`, with the flags of a process that simulates. */
-export async function bareMs(workload: string, ...counts: number[]): Promise<number> {
+async function bareMs(workload: string, ...counts: number[]): Promise<number> {
   return Number((await execa(process.execPath, await bareArguments(workload, counts))).stdout);
 }
 
@@ -32,7 +32,26 @@ async function bareArguments(workload: string, counts: number[]): Promise<string
   return [...FOR_SHORT_RUNS, program, workload, ...counts.map(String)];
 }
 
-export function againstBareSchedule(name: string, ms: number, peerMs: number, atMost: number): Figure {
+/** The speed of a shared machine changes twofold within a minute. So the peer runs again and again for as long as `measure` does. */
+async function besidePeer<Value>(
+  measure: () => Promise<Value>,
+  workload: string,
+  ...counts: number[]
+): Promise<[Value, number]> {
+  const bare = [process.execPath, ...(await bareArguments(workload, counts))];
+  // In a shell, its time is not counted as ours.
+  const peer = execa("sh", ["-c", 'while "$@"; do :; done', "sh", ...bare], { reject: false, lines: true });
+  const value = await measure().finally(() => peer.kill());
+  const { stdout } = await peer;
+  return [value, sum(stdout, Number) / stdout.length];
+}
+
+export async function againstBareSchedule(
+  name: string,
+  measure: () => Promise<number>,
+  atMost: number,
+): Promise<Figure> {
+  const [ms, peerMs] = await besidePeer(measure, "schedules", MEASURED, WARM);
   const [measured, peer] = [`${ms.toFixed(2)} ms`, `bare schedule: ${peerMs.toFixed(2)} ms`];
   return { name, measured, peer, value: ms / peerMs, unit: "x", goal: { atMost } };
 }
@@ -40,19 +59,17 @@ export function againstBareSchedule(name: string, ms: number, peerMs: number, at
 export async function lockSearch(): Promise<Figure> {
   const cpuMsOf = async (schedules: number) =>
     (await passing("explore", "--lock", "set-nx", "--cores", "1", "--schedules", String(schedules))).cpuMs;
-  // The speed of a shared machine changes within a minute, so the peer runs all the while. In a shell, its time is not counted as ours.
-  const bare = [process.execPath, ...(await bareArguments("schedules", [MEASURED, WARM]))];
-  const peer = execa("sh", ["-c", 'while "$@"; do :; done', "sh", ...bare], { reject: false, lines: true });
   const measure = async () => ((await cpuMsOf(WARM + MEASURED)) - (await cpuMsOf(WARM))) / MEASURED;
-  const ms = await measure().finally(() => peer.kill());
-  const { stdout } = await peer;
-  return againstBareSchedule("lock search, warm", ms, sum(stdout, Number) / stdout.length, 5);
+  return againstBareSchedule("lock search, warm", measure, 5);
 }
 
 export async function longRun(): Promise<Figure[]> {
   const load = ["--rate", "1200", "--duration", `${JOBS / 20}s`];
-  const { cpuMs, seconds, memoryMb } = await passing("lock", "--virtual", "--lock", "set-nx", "--no-control", ...load);
-  const [jobMs, peerMs, cores] = [cpuMs / JOBS, await bareMs("jobs", JOBS / 2), cpuMs / 1e3 / seconds];
+  const run = () => passing("lock", "--virtual", "--lock", "set-nx", "--no-control", ...load);
+  // The peer takes a core, so only a run without it shows how many are used.
+  const { cpuMs, seconds, memoryMb } = await run();
+  const [beside, peerMs] = await besidePeer(run, "jobs", JOBS / 2);
+  const [jobMs, cores] = [beside.cpuMs / JOBS, cpuMs / 1e3 / seconds];
   const half = memoryMb.length >> 1;
   const [earlyMb, lateMb] = [Math.max(...memoryMb.slice(0, half)), Math.max(...memoryMb.slice(half))];
   return [

@@ -3,7 +3,7 @@ import { join, resolve } from "node:path";
 import { Channel, childProcessPort } from "../../harness/core/channel.ts";
 import { FOR_SHORT_RUNS } from "../../harness/simulation/simulation-process.ts";
 import type { Benchmark, Figure } from "./figure.ts";
-import { againstBareSchedule, bareMs, harness, MEASURED, WARM } from "./simulation.ts";
+import { againstBareSchedule, harness, MEASURED, WARM } from "./simulation.ts";
 
 const PROGRAMS = resolve("test/bench/programs/simulations");
 const SEARCHED = 8_000;
@@ -13,11 +13,16 @@ const TIMES_AS_FAST = 25;
 export const simulations: Benchmark = {
   name: "simulations",
   method:
-    "The small simulation is a bare schedule in 3 processes, with an invariant. The other rows are by the clock, with the start. The BullMQ worker sends a mail twice",
+    "The small simulation is a bare schedule in 3 processes, with an invariant, and its peer runs beside it. The other rows are by the clock, with the start. The BullMQ worker sends a mail twice",
   run: async () => [await smallSimulation(), await twoCores(), await firstFinding()],
 };
 
-export async function smallSimulation(): Promise<Figure> {
+export const smallSimulation = (): Promise<Figure> => againstBareSchedule("small simulation, warm", smallScheduleMs, 2);
+
+/** Enough schedules for the peer to end several times meanwhile. */
+const SMALL_SCHEDULES = 5 * MEASURED;
+
+async function smallScheduleMs(): Promise<number> {
   const child = fork(resolve("dist/harness/simulation/virtual/entry.js"), {
     serialization: "advanced",
     execArgv: FOR_SHORT_RUNS,
@@ -26,15 +31,15 @@ export async function smallSimulation(): Promise<Figure> {
   const simulation = { file: join(PROGRAMS, "small.sim.mjs"), member: "default" };
   let ms = 0;
   try {
-    for (let seed = 0; seed < WARM + MEASURED; seed++) {
+    for (let seed = 0; seed < WARM + SMALL_SCHEDULES; seed++) {
       const { cpuMs, violation, gap } = await channel.call("run", simulation, { schedule: { seed, faults: [] } });
       if (violation || gap) throw new Error(violation?.message ?? gap);
-      if (seed >= WARM) ms += cpuMs / MEASURED;
+      if (seed >= WARM) ms += cpuMs / SMALL_SCHEDULES;
     }
   } finally {
     child.kill("SIGKILL");
   }
-  return againstBareSchedule("small simulation, warm", ms, await bareMs("schedules", MEASURED, WARM), 2);
+  return ms;
 }
 
 export async function twoCores(): Promise<Figure> {
