@@ -21,12 +21,12 @@ import {
   TTL_MS,
   writtenSchedule,
 } from "../../lock/explore/schedule.ts";
-import type { Budget } from "../../lock/explore/search.ts";
 import { limitLines } from "../../lock/judge.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { findChecks } from "../../lock/own-checks.ts";
 import type { ExploredDefect, ExploreResult } from "../../results/explore-schema.ts";
 import { defectFile, serializePlan } from "../../results/store.ts";
+import type { Budget } from "../../simulation/search/progress.ts";
 import type { Limit } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
 import { exploreOptions } from "../config/command-options.ts";
@@ -35,6 +35,7 @@ import { baseFolder } from "../config/config-file.ts";
 import type { CommandIo } from "../io.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
+import { searchLine } from "../search-progress.ts";
 import { findMatrixLocks, matrixWorkloads } from "../workloads.ts";
 
 export const exploreTable = { ...exploreOptions, ...commonOptions } as const;
@@ -142,6 +143,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     warnings: [],
   });
   run.begin(unfinished);
+  const startedMs = performance.now();
   const explored = await explore(subject, {
     seed,
     budget,
@@ -159,12 +161,9 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
         `Found: ${causeInSchedule(defect.findings).title}. ${stepsOf(defect.schedule).join(" ")}`.trim(),
       );
     },
-    onProgress: ({ schedules, cpuMs }) =>
+    onProgress: (progress) =>
       run.showAndSave({
-        phase: "searching",
-        done: plural(schedules, "schedule"),
-        elapsedMs: cpuMs,
-        totalMs: "timeMs" in budget ? Math.max(cpuMs, budget.timeMs) : undefined,
+        ...searchLine(progress, performance.now() - startedMs),
         violations: defects.filter(({ inherent }) => !inherent).length,
       }),
   });

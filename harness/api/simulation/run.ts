@@ -11,6 +11,7 @@ import { verdictOf } from "../../verdict/verdict.ts";
 import type { CommandIo } from "../io.ts";
 import type { ResolvedRequest } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
+import { searchLine } from "../search-progress.ts";
 import { COUNTEREXAMPLE_FILE, counterexampleText, regressionTest, TIMELINE_FILE } from "./counterexample.ts";
 import type { NamedSimulation } from "./find.ts";
 import type { SimulationRequest } from "./request.ts";
@@ -24,6 +25,7 @@ export function recordSimulationRun(request: SimulationRequest, io: CommandIo): 
       const observed = await runOnce(simulation, schedule, owner);
       if (observed.violation) return judgeReplay(schedule, observed, known.property);
     }
+    const startedMs = performance.now();
     return await searchSimulation(simulation, {
       ...search,
       ...owner,
@@ -31,16 +33,9 @@ export function recordSimulationRun(request: SimulationRequest, io: CommandIo): 
         soFar.found = property;
         io.progress.announce(`Found: "${property}" is violated. Shrinking the schedule.`);
       },
-      onProgress({ schedules, cpuMs }) {
-        soFar.schedules = schedules;
-        const totalMs = search.schedules === undefined ? Math.max(search.timeMs, cpuMs) : undefined;
-        run.showAndSave({
-          phase: "searching",
-          done: plural(schedules, "schedule"),
-          elapsedMs: cpuMs,
-          totalMs,
-          violations: 0,
-        });
+      onProgress(progress) {
+        soFar.schedules = progress.schedules;
+        run.showAndSave({ ...searchLine(progress, performance.now() - startedMs), violations: 0 });
       },
     });
   });

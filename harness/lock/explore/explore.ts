@@ -1,5 +1,6 @@
 import { availableParallelism } from "node:os";
 import { isGap } from "../../simulation/redis/gaps.ts";
+import type { Budget } from "../../simulation/search/progress.ts";
 import { type ProcessOwner, startWatchedProcess, type WatchedProcess } from "../../simulation/simulation-process.ts";
 import type { Defect } from "./defects.ts";
 import { findMargins, longLease, type Margin } from "./margins.ts";
@@ -7,7 +8,7 @@ import { withRenewal } from "./observe.ts";
 import type { Subject } from "./play.ts";
 import type { ScheduleRunner } from "./runner.ts";
 import type { KnownDefect, Schedule } from "./schedule.ts";
-import { type Budget, type Searched, type SearchOptions, search, searchAgain } from "./search.ts";
+import { type Searched, type SearchOptions, search, searchAgain } from "./search.ts";
 import { unfinishedTable, withDoubt } from "./table.ts";
 
 export interface ExploreOptions
@@ -96,6 +97,7 @@ async function searchAndMeasure(subject: Subject, options: ExploreOptions): Prom
     const breaks = async (schedule: Schedule) => {
       const { outcome, cpuMs } = await (await runners[turn++ % runners.length]!)(schedule);
       usedMs += cpuMs;
+      options.onProgress?.({ phase: "measuring margins", schedules: searched.tried.schedules, cpuMs: usedMs, budget });
       return outcome?.broke ?? false;
     };
     const isTimeOver = () => (isCutShort = "timeMs" in budget && usedMs > MARGINS_SHARE * budget.timeMs);

@@ -2,6 +2,7 @@ import type { Finding } from "../../contracts/check.ts";
 import type { ScenarioLock } from "../../contracts/scenario.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { type Runner, runInOrder } from "../../simulation/search/pool.ts";
+import type { Budget, SearchProgress } from "../../simulation/search/progress.ts";
 import type { Property } from "../../verdict/property.ts";
 import { aimedAt, contention } from "./aimed-schedules.ts";
 import { type Defect, Defects, type DefectsOptions, type Example } from "./defects.ts";
@@ -11,9 +12,6 @@ import { drawSchedule, varySchedule } from "./random-schedules.ts";
 import type { Ran } from "./runner.ts";
 import { type KnownDefect, type Schedule, withOwnKeys } from "./schedule.ts";
 import { SearchTable } from "./table.ts";
-
-/** When a search ends: after this much processor time, or after so many schedules. The aimed schedules run in full in any case. */
-export type Budget = { timeMs: number } | { schedules: number };
 
 export interface Tried {
   schedules: number;
@@ -30,8 +28,7 @@ export interface SearchOptions extends Pick<DefectsOptions, "confirm" | "onDefec
   seed: number;
   budget: Budget;
   runners: readonly (Runner<Schedule, Ran> | Promise<Runner<Schedule, Ran>>)[];
-  /** Called after each schedule that counts as tried. Those that only shrink a defect do not count. */
-  onProgress?(progress: { schedules: number; cpuMs: number }): void;
+  onProgress?(progress: SearchProgress): void;
 }
 
 export interface Searched {
@@ -129,6 +126,7 @@ class Search {
     const play = async (schedule: Schedule) => {
       const { outcome, cpuMs } = await (await options.runners[0]!)(schedule);
       this.cpuMs += cpuMs;
+      this.showProgress();
       return outcome;
     };
     this.defects = new Defects({ ...options, ...rules, play, cpuMs: () => this.cpuMs });
@@ -161,11 +159,16 @@ class Search {
     });
   }
 
+  private showProgress(): void {
+    const { onProgress, budget } = this.options;
+    onProgress?.({ phase: "searching", schedules: this.tried.schedules, cpuMs: this.cpuMs, budget });
+  }
+
   private async learn({ schedule, role }: Planned, outcome: Outcome): Promise<void> {
     const { tried, orders, kept, defects } = this;
     const { order } = outcome;
     tried.schedules += 1;
-    this.options.onProgress?.({ schedules: tried.schedules, cpuMs: this.cpuMs });
+    this.showProgress();
     this.checkError ??= outcome.checkError;
     this.table.add(schedule, outcome, this.accepts);
     for (const command of outcome.commands) this.commands.add(command);

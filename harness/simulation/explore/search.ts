@@ -5,6 +5,7 @@ import type { SimulationRef } from "../scene/definition.ts";
 import type { Observed, RecordedTimeline } from "../scene/observed.ts";
 import type { Violation } from "../scene/properties.ts";
 import { AHEAD, runInOrder } from "../search/pool.ts";
+import type { SearchProgress } from "../search/progress.ts";
 import { onceEach, shrink, smallerFaults } from "../search/shrink.ts";
 import { type Covered, type FaultSchedule, lengthsOf, Strategy, variantsOf } from "../search/strategy.ts";
 import type { ProcessOwner } from "../simulation-process.ts";
@@ -22,7 +23,7 @@ export interface SearchOptions extends ProcessOwner {
   schedules?: number | undefined;
   faults?: readonly CommandFaultName[] | undefined;
   cores?: number | undefined;
-  onProgress?(progress: { schedules: number; cpuMs: number }): void;
+  onProgress?(progress: SearchProgress): void;
   /** Called for a violation before it is shrunk. */
   onFound?(violation: Violation): void;
 }
@@ -130,6 +131,7 @@ class Search {
         ? cpuMs >= timeMs
         : schedules === undefined && cpuMs >= (isFirstPassOver() ? timeMs : LONGEST_FIRST_PASS_MS);
     const { runners, addCores } = this.runners({ seed, faults: [] });
+    const budget = schedules === undefined ? { timeMs } : { schedules };
     let [drawn, cpuMs] = [1, 0];
     let found: Found | undefined;
     await runInOrder<FaultSchedule, VirtualRun>(runners, {
@@ -138,7 +140,7 @@ class Search {
         tally.add(run);
         cpuMs += run.cpuMs;
         if (cpuMs >= MORE_CORES_AFTER_MS) addCores();
-        options.onProgress?.({ schedules: tally.schedules, cpuMs });
+        options.onProgress?.({ phase: "searching", schedules: tally.schedules, cpuMs, budget });
         const struck = { seed: schedule.seed, faults: run.struck };
         const isLimit = chosen === undefined && losesWrites(struck);
         const isSound = !run.violation && !isLimit && run.struck.length === schedule.faults.length;

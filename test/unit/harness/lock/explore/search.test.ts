@@ -101,10 +101,11 @@ test("shrinking keeps a job without which the defect would need exact timing", a
   expect(defects).toMatchObject([{ needsExactTiming: false, schedule: { jobs: { length: 2 } } }]);
 });
 
-test("the progress ends at the count of the result, which leaves out the shrinking", async () => {
+test("the progress goes on during the shrinking, and ends at the count of the result, which leaves it out", async () => {
   const { tried, counts, played } = await searched(() => [finding("exclusion", "broken promise")]);
   expect(counts.at(-1)).toBe(tried.schedules);
   expect(played.length).toBeGreaterThan(tried.schedules);
+  expect(counts.length).toBeGreaterThan(tried.schedules);
 });
 
 /** The defects that the test of a stolen key reports. Its fault waits for DEL. */
