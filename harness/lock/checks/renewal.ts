@@ -132,8 +132,10 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
   const mayWait = round
     .faultsDuring({ startNs: last.atNs - ttlNs, endNs: last.atNs })
     .some(({ effects }) => effects.link);
+  // A lock that dates its entry when it is called has begun the lease before Redis ran the command.
+  const begunNs = Math.min(last.atNs, key.endNs - ttlNs);
   if (
-    isCalm(next || mayWait ? undefined : last.atNs + 5e6) &&
+    isCalm(next || mayWait ? undefined : begunNs + 5e6) &&
     lateNs > (round.capabilities.isSimulated ? 0 : ttlNs / 2)
   ) {
     const message = () => `${expired} while ${who} held it, although the server answered all the time.`;

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from "node:util";
 import type { ArmRound } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { type LockPlan, otherTimesMs } from "../../contracts/lock-plan.ts";
@@ -198,12 +199,13 @@ export class LockRound {
     if (promise.from !== hold.acquire.invoke) return promise;
     // A lock may wait for its turn. Its lease begins after the wait.
     const asking = { startNs: promise.from.atNs, endNs: hold.startNs };
-    const isUndisturbed =
-      this.capabilities.isSimulated &&
-      !faultWindows(this.index).some((fault) => intersects(fault, asking.startNs, asking.endNs));
+    const isDisturbed = faultWindows(this.index).some((fault) => intersects(fault, asking.startNs, asking.endNs));
+    const isUndisturbed = this.capabilities.isSimulated && !isDisturbed;
     const first = Math.min(...this.keysOf(hold).map(({ startNs }) => startNs));
     const begunNs = key ? first - 2 * this.errorNs : isUndisturbed ? asking.endNs - SAME_CALL_NS : asking.startNs;
-    return { ...promise, endNs: promise.endNs + Math.max(0, begunNs - asking.startNs) };
+    // A fault may have held the call up, in place of a wait. Then a lock that counts from the call keeps its promise.
+    const keptNs = isDisturbed && key?.end?.how === "expired" ? key.endNs - promise.endNs : Number.POSITIVE_INFINITY;
+    return { ...promise, endNs: promise.endNs + Math.max(0, Math.min(begunNs - asking.startNs, keptNs)) };
   }
 
   /** Until when the holder could rely on an entry at this moment, ns: the lease from its own last command, and never past its promise. */
@@ -256,22 +258,21 @@ export class LockRound {
       askingDuring(this.index)({ startNs: calledNs, endNs: startNs }).some(
         (call) => call.execution !== execution && call.execution.worker === execution.worker && call.name === key,
       );
+    const isTakenBack = ({ end, endNs }: Entry) => end?.by?.worker === execution.worker && endNs <= startNs;
     const own = [...groupBy(written, ({ node }) => String(node)).values()].flatMap((onNode) => {
       // A key that the lock only notes something in is written without a check.
       const taken = preferring(
         preferring(onNode, (entry) => entry.written.isChecked),
         (entry) => entry.startNs <= startNs + errorNs,
       );
-      const kept = preferring(
-        taken,
-        (entry) => !(entry.end?.by?.worker === execution.worker && entry.endNs <= startNs),
-      );
+      const kept = preferring(taken, (entry) => !isTakenBack(entry));
       const named = kept.filter(hasToken);
       const last = kept.at(-1)!;
       const ofLastTry = (entries: Entry[]) => entries.filter((entry) => entry.endNs >= entries.at(-1)!.startNs);
       if (named.length > 0) return ofLastTry(named);
-      // Two jobs of the worker asked at once, and both may have written.
-      return kept.some((entry) => last.startNs - entry.startNs > ONE_SCRIPT_NS) && isShared() ? [] : ofLastTry(kept);
+      // If two jobs of the worker asked at once, the other one may have written an entry, and released it.
+      const mayBeOfOther = kept.some((entry) => !isOfOneRequest(entry, last) || isTakenBack(entry));
+      return mayBeOfOther && isShared() ? [] : ofLastTry(kept);
     });
     this.entriesByHold.set(hold, own);
     for (const entry of own) this.holders.set(entry, hold);
@@ -294,6 +295,11 @@ export class LockRound {
 const SAME_CALL_NS = 20e6;
 /** The commands of one script are this close, ns. */
 const ONE_SCRIPT_NS = 20e3;
+
+/** After a pause, Redis runs the requests that have waited at one instant. Their arguments tell them apart. */
+const isOfOneRequest = (first: Entry, last: Entry): boolean =>
+  last.startNs - first.startNs <= ONE_SCRIPT_NS &&
+  isDeepStrictEqual(first.written.event.detail.scriptArgs, last.written.event.detail.scriptArgs);
 
 export const nameOf = ({ written }: Entry): string => written.event.key ?? "";
 

@@ -676,3 +676,37 @@ test("a member of a sorted set has expired when its score is older than the TTL 
       ?.how;
   expect([endAt(1_100, 1_100), endAt(950, 60_000)]).toEqual(["expired", "deleted"]);
 });
+
+describe("a lock that dates its entry when it is called", () => {
+  const start = 1_767_225_600_000;
+  const enter = (worker: number, atMs: number, calledMs: number) =>
+    [
+      `ZREMRANGEBYSCORE k1 -inf ${start + calledMs - 1_000}`,
+      `ZADD k1 ${start + calledMs} m${calledMs}`,
+      "PEXPIRE k1 1000",
+    ].map((text) => command(atMs, text, { by: "lua", worker, serverMs: start + atMs, scriptArgs: [`m${calledMs}`] }));
+  const paused = (untilMs: number) =>
+    [0, untilMs].map((atMs) => fault(atMs, atMs ? "heal" : "inject", { name: "redis-pause", target: "node:1" }));
+  const kinds = (events: HistoryEvent[]) => found(events, { excusesLimits: true }).map(({ kind }) => kind);
+
+  test("keeps its promise if a fault held the call up, and breaks it if the lock waited by itself", () => {
+    const events = [
+      ...execution({ worker: 1, acquire: [1, 910], release: [1_300, 1_301] }),
+      ...execution({ worker: 2, job: "j2", acquire: [1_100, 1_110], release: [1_400, 1_401] }),
+      ...[...enter(1, 905, 1), ...enter(2, 1_105, 1_100)],
+    ];
+    expect(kinds([...paused(900), ...events])).toEqual(["limit"]);
+    expect(kinds(events)).toEqual(["violation"]);
+  });
+
+  test("does not give the entry of one job to another job of the worker, when Redis runs their scripts at one instant", () => {
+    const events = [
+      ready(0, 1, { holders: 2 }),
+      ...execution({ worker: 1, acquire: [1, 2_010], release: [2_300, 2_301] }),
+      ...execution({ worker: 1, job: "j2", acquire: [1_900, 2_010], release: [2_300, 2_301] }),
+      ...execution({ worker: 2, job: "j3", acquire: [2_050, 2_060], release: [2_300, 2_301] }),
+      ...[...paused(2_000), ...enter(1, 2_005, 1), ...enter(1, 2_005.001, 1_900), ...enter(2, 2_055, 2_050)],
+    ];
+    expect(kinds(events)).toEqual(["limit"]);
+  });
+});

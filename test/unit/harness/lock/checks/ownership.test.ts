@@ -96,3 +96,16 @@ test.for([
   const { findings } = judgeLock({ plan: planOf({ ttlMs: 15_000 }), armRounds });
   expect(findings.filter(({ check }) => check === "ownership").map((one) => one.class)).toEqual(expected);
 });
+
+test("a job does not get the entry that another job of its worker wrote and released while both were asking", () => {
+  const events = [
+    ...execution({ worker: 1, acquire: [0, 510], release: [520, 900] }),
+    ...execution({ worker: 1, job: "j2", acquire: [300, 899], release: [950, 960] }),
+    ...execution({ worker: 1, job: "j3", acquire: [400, 900], release: [950, 960] }),
+    ...inScript(1, 505, "a", "ZADD k1 1 a", "PEXPIRE k1 1000"),
+    ...inScript(1, 505.001, "b", "ZADD k1 1 b", "PEXPIRE k1 1000"),
+    ...inScript(1, 525, "a", "ZREM k1 a"),
+  ];
+  const { findings } = judgeLock(runOf(events));
+  expect(findings.filter(({ kind, property }) => kind === "violation" && property === "ownership")).toEqual([]);
+});

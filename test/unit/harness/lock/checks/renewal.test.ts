@@ -135,3 +135,24 @@ test("a lock that stops renewing although nothing went wrong, and then aborts th
   const stop = { name: "redis-pause", target: "node:1" };
   expect(classes([...aborted(1_200), fault(from + 400, "inject", stop), fault(from + 990, "heal", stop)])).toEqual([]);
 });
+
+test("a lease that began with the call, and ran out because Redis paused, is not blamed on the renewals", () => {
+  const start = 1_767_225_600_000;
+  const sent = (atMs: number, text: string, worker = 1) => command(atMs, text, { worker, serverMs: start + atMs });
+  const events = [
+    ...execution({ worker: 1, acquire: [from, from + 910], release: [from + 1_200, from + 1_205] }),
+    ...[sent(from + 905, `ZADD k1 ${start + from} a`), sent(from + 905, "PEXPIRE k1 1000")],
+    sent(from + 1_100, `ZREMRANGEBYSCORE k1 -inf ${start + from + 100}`, 2),
+    event([
+      1,
+      "worker",
+      "info",
+      { worker: 1, outcome: "ready", detail: { simulated: true, capabilities: { renewal: "auto", tellsLoss: false } } },
+    ]),
+  ];
+  const pause = { name: "redis-pause", target: "node:1" };
+  const judged = (more: HistoryEvent[]) =>
+    renewal.check(runOf([...awake, ...events, ...more], { ttlMs: 1_000 })).map((finding) => finding.class);
+  expect(judged([])).toEqual(["ran out"]);
+  expect(judged([fault(from, "inject", pause), fault(from + 900, "heal", pause)])).toEqual([]);
+});
