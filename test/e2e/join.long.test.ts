@@ -4,11 +4,13 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { describe, expect, onTestFinished, test } from "vitest";
 import type { HistoryEvent } from "../../harness/contracts/history.ts";
-import { exclusion } from "../../harness/lock/checks/exclusion.ts";
 import { readStoredRun, type StoredRun } from "../../harness/lock/result/recheck.ts";
 import { freePort } from "../../harness/redis/server.ts";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
+import { checkNamed } from "../unit/harness/lock/checks/hand-written.ts";
 import { bin, folderForTest, latestRun, startHarness, until } from "./run-harness.ts";
+
+const exclusion = checkNamed("exclusion");
 
 /** The other host's CLOCK_MONOTONIC is so much ahead, s. */
 const AHEAD_S = 100_000;

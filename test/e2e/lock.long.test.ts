@@ -181,7 +181,7 @@ describe("a user's lock", () => {
         check: "hygiene",
         arm: "never-closed",
         count: 2,
-        message: expect.stringMatching(/^close\(\) of the lock of worker [12] had not come back after 5 s/),
+        message: expect.stringMatching(/^close\(\) of the lock of worker [12] had not returned after 5 s/),
       }),
     );
     expect(exitCode).toBe(1);
