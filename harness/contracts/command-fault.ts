@@ -16,6 +16,14 @@ export const COMMAND_FAULTS = [
   "worker-clock",
 ] as const;
 
+/** The search of a lock has these, too. */
+export const LOCK_SEARCH_FAULTS = [
+  ...COMMAND_FAULTS,
+  ...(["error-reply", "reset-after-apply", "latency", "redis-pause", "redis-oom", "redis-script-flush"] as const),
+] as const;
+
+export type LockSearchFaultName = (typeof LOCK_SEARCH_FAULTS)[number];
+
 export type CommandFaultName = (typeof COMMAND_FAULTS)[number];
 
 /** One command of a run: the nth of its kind that a process sent. */

@@ -115,6 +115,13 @@ test("a timer that outlives a failed release is one defect, and a renewal that r
   ]);
 });
 
+test("a semaphore that trusts the clocks fails, and passes if the user leaves their faults out", async () => {
+  expect(await aimedDefects("trusts-its-clock.mjs")).toMatchObject([{ tag: "exclusion: worker's clock" }]);
+  const options = ["--seed", "1", "--schedules", "300", "--skip-faults", "worker-clock"];
+  const { status, leftOut } = await exploreFixture("trusts-its-clock.mjs", ...options);
+  expect([status, leftOut[0]]).toEqual(["passed", "worker-clock (--skip-faults)"]);
+});
+
 test("only a defect of a search can be compared with a real run", async () => {
   const cwd = folderForTest();
   writeFileSync(join(cwd, "plan.json"), "{}");

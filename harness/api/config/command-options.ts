@@ -1,4 +1,4 @@
-import { COMMAND_FAULTS } from "../../contracts/command-fault.ts";
+import { COMMAND_FAULTS, LOCK_SEARCH_FAULTS } from "../../contracts/command-fault.ts";
 import {
   duration,
   flag,
@@ -135,6 +135,12 @@ export const exploreOptions = {
     type: { ...oneOf("none", ...COMMAND_FAULTS), argument: "NAME" },
     whenAbsent: "those that the simulation names, or all",
     summary: "For a simulation: the faults to aim at its commands",
+  }),
+  skipFaults: listOption({
+    group: "Search",
+    type: { ...oneOf(...LOCK_SEARCH_FAULTS), argument: "NAME" },
+    examples: ["worker-clock"],
+    summary: "For a lock: faults that it need not survive. The verdict names them",
   }),
 } as const;
 

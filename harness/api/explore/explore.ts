@@ -5,6 +5,7 @@ import { causeInSchedule } from "../../../reports/documents/explore.ts";
 import { plural } from "../../../reports/format.ts";
 import { namesIn } from "../../../reports/summary/properties.ts";
 import type { Finding } from "../../contracts/check.ts";
+import type { LockSearchFaultName } from "../../contracts/command-fault.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { isGiven, type Resolved, shellQuote } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
@@ -44,6 +45,7 @@ interface ExploreRequest extends ResolvedRequest {
   subject: Subject;
   seed: number;
   budget: Budget;
+  skipFaults: readonly LockSearchFaultName[];
   cores: number | undefined;
   /** If this is set, this schedule is played in place of a search. */
   schedule: Schedule | undefined;
@@ -78,7 +80,7 @@ export async function makeExploreRequest(
     throw impossible("The options schedule and defect need each other. `harness explore` writes a test that has both.");
   if (schedule) planOf(schedule, subject);
   if (origins.faults?.kind === "flag" || origins.faults?.kind === "code")
-    throw impossible("--faults is for a simulation. The search of a lock always tries all its faults.");
+    throw impossible("--faults is for a simulation. For a lock, name the faults to leave out with --skip-faults.");
   if (values.schedules !== undefined && isGiven(origins.time))
     throw impossible("--schedules and --time both say when the search ends: give one of the two.");
   const seed = values.seed ?? randomInt(2 ** 32);
@@ -87,6 +89,7 @@ export async function makeExploreRequest(
     subject,
     seed,
     budget: values.schedules === undefined ? { timeMs: values.time } : { schedules: values.schedules },
+    skipFaults: values.skipFaults,
     cores: values.cores,
     schedule,
     defect,
@@ -122,7 +125,7 @@ export async function recordExploreRun(request: ExploreRequest, io: CommandIo): 
 }
 
 async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io: CommandIo): Promise<ExploreResult> {
-  const { subject, seed, budget, cores, schedule, defect: named } = request;
+  const { subject, seed, budget, skipFaults, cores, schedule, defect: named } = request;
   let defects: readonly Defect[] = [];
   let stored = storeDefects(defects, request, run, io.cwd);
   const unfinished = (statusReason: string): ExploreResult => ({
@@ -147,6 +150,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
   const explored = await explore(subject, {
     seed,
     budget,
+    skipFaults,
     cores,
     known: schedule && named && { schedule, defect: named },
     signal: io.signal,
@@ -244,7 +248,7 @@ function store(
   {
     number,
     findings: all,
-    request: { subject, seed, defect: known, lockInTests, testRunner },
+    request: { subject, seed, skipFaults, defect: known, lockInTests, testRunner },
     run,
     cwd,
   }: {
@@ -265,6 +269,7 @@ function store(
     runner: testRunner,
     lock: lockInTests,
     check: subject.checks?.map((path) => relative(cwd, path).replaceAll(sep, "/")),
+    skipFaults,
     title,
     schedule,
     defect: found,
@@ -291,10 +296,10 @@ type TestRunner = "vitest" | "node:test";
 
 interface RegressionTest {
   runner: TestRunner;
-  /** The option `lock` of `explore`, such as `./my-lock.ts`. */
+  /** These three are options of `explore`. */
   lock: string;
-  /** The option `check` of `explore`. */
   check?: readonly string[] | undefined;
+  skipFaults?: readonly string[] | undefined;
   /** The name of the test. It describes the defect. */
   title: string;
   schedule: Schedule;
@@ -302,11 +307,14 @@ interface RegressionTest {
 }
 
 /** A test file that fails while the lock has a defect. The same defect gives the same bytes. */
-export function regressionTest({ runner, lock, check, title, schedule, defect }: RegressionTest): string {
+export function regressionTest({ runner, lock, check, skipFaults, title, schedule, defect }: RegressionTest): string {
   const { jobs, faults, ...settings } = writtenSchedule(schedule);
   const given = Object.entries(settings).filter(([, value]) => value !== undefined);
   const [begin, judge] = runner === "vitest" ? VITEST : NODE_TEST;
-  const call = `await explore({ lock: ${JSON.stringify(lock)}, ${check ? `check: ${JSON.stringify(check)}, ` : ""}schedule, defect })`;
+  const options = Object.entries({ lock, check, skipFaults }).flatMap(([name, value]) =>
+    value?.length ? `${name}: ${JSON.stringify(value)}, ` : [],
+  );
+  const call = `await explore({ ${options.join("")}schedule, defect })`;
   return `${begin}
 // This plays one schedule. If the lock passes it, a short search looks for the same defect, because the lock may send other commands now.
 test(${JSON.stringify(title)}, { timeout: 120_000 }, async () => {

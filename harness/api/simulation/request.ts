@@ -28,6 +28,8 @@ export async function makeSimulationRequest(
   const { values, origins } = options;
   if (Reflect.get(origins, "lock")?.kind === "flag")
     throw impossible(`Give either the simulation ${named} or --lock, not both.`);
+  if (origins.skipFaults?.kind === "flag" || origins.skipFaults?.kind === "code")
+    throw impossible("--skip-faults is for a lock. For a simulation, name the faults to try with --faults.");
   const simulation = findSimulation(named, context.cwd);
   const known = counterexample === undefined ? undefined : parseKnown(counterexample);
   const seed = values.seed ?? known?.seed ?? randomInt(2 ** 32);

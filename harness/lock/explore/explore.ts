@@ -13,7 +13,7 @@ import { unfinishedTable, withDoubt } from "./table.ts";
 
 export interface ExploreOptions
   extends ProcessOwner,
-    Pick<SearchOptions, "seed" | "budget" | "isBrief" | "onProgress" | "onDefects"> {
+    Pick<SearchOptions, "seed" | "budget" | "skipFaults" | "isBrief" | "onProgress" | "onDefects"> {
   /** How many processes run schedules. Default: one for each core, if the search is long enough to pay for their start. */
   cores?: number | undefined;
   /** What an emitted test gives: a defect, and the schedule that once showed it. */

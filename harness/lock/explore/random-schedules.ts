@@ -1,3 +1,4 @@
+import type { LockSearchFaultName } from "../../contracts/command-fault.ts";
 import type { ScenarioJob, ScenarioLock } from "../../contracts/scenario.ts";
 import type { RandomStream } from "../../core/random-stream.ts";
 import { at, type Fault, type Moment, nthCommand, PROXY_FAULTS, type Servers } from "./faults.ts";
@@ -104,10 +105,8 @@ const drawJob = (random: RandomStream): ScenarioJob =>
 const drawRenewedJob = (random: RandomStream): ScenarioJob =>
   random.float() < 0.25 ? { ...drawJob(random), forMs: random.pick([1_500, 3_000]) } : drawJob(random);
 
-type FaultName = Exclude<Fault["name"], "written">;
-
 /** One late reply does not delay a lock that needs only a majority of its servers. Only a single server has a replica. */
-const faultNamesOf = ({ capabilities: { nodes } }: KnownLock): readonly FaultName[] => [
+const faultNamesOf = ({ capabilities: { nodes } }: KnownLock): readonly LockSearchFaultName[] => [
   ...(["worker-stop", "worker-kill", "worker-terminate", "worker-clock", "reset", ...PROXY_FAULTS] as const),
   ...(["redis-pause", "redis-oom", "redis-kill", "redis-script-flush", "redis-restart"] as const),
   ...(nodes > 1 ? (["partition", "latency"] as const) : (["redis-failover"] as const)),
@@ -123,7 +122,7 @@ const onlySent = (names: string, sent: readonly string[]): string =>
     .filter((name) => sent.includes(name))
     .join("|") || names;
 
-export function drawFault(random: RandomStream, name: FaultName, workers: number, lock: KnownLock): Fault {
+export function drawFault(random: RandomStream, name: LockSearchFaultName, workers: number, lock: KnownLock): Fault {
   const { commands, capabilities } = lock;
   const nth = random.whole(1, 4);
   // Jobs come at multiples of 100 ms. If a fault began at the same moment, chance would decide on real processes which comes first.

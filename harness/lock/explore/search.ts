@@ -1,4 +1,5 @@
 import type { Finding } from "../../contracts/check.ts";
+import type { LockSearchFaultName } from "../../contracts/command-fault.ts";
 import type { ScenarioLock } from "../../contracts/scenario.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { type Runner, runInOrder } from "../../simulation/search/pool.ts";
@@ -6,6 +7,7 @@ import type { Budget, SearchProgress } from "../../simulation/search/progress.ts
 import type { Property } from "../../verdict/property.ts";
 import { aimedAt, contention } from "./aimed-schedules.ts";
 import { type Defect, Defects, type DefectsOptions, type Example } from "./defects.ts";
+import type { Fault } from "./faults.ts";
 import type { Holder } from "./faults-at-commands.ts";
 import type { Outcome } from "./observe.ts";
 import { drawSchedule, varySchedule } from "./random-schedules.ts";
@@ -27,6 +29,8 @@ export interface SearchOptions extends Pick<DefectsOptions, "confirm" | "onDefec
   holder: Holder | undefined;
   seed: number;
   budget: Budget;
+  /** No schedule has these faults. */
+  skipFaults?: readonly LockSearchFaultName[] | undefined;
   runners: readonly (Runner<Schedule, Ran> | Promise<Runner<Schedule, Ran>>)[];
   onProgress?(progress: SearchProgress): void;
 }
@@ -58,7 +62,9 @@ export async function search(options: SearchOptions, accepts?: DefectsOptions["a
   const run = new Search(options, { accepts });
   const { tried, defects, kept, commands } = run;
   const calm = contention(lock);
-  const aimed = holder ? [calm, ...aimedAt(holder, calm, lock)] : [calm];
+  const aimed = [calm, ...(holder ? aimedAt(holder, calm, lock) : [])].filter(({ faults }) =>
+    faults.every(run.isWanted),
+  );
   await run.all(() => (aimed.length > 0 ? { schedule: aimed.shift()!, role: "aimed" } : run.provocation("warnings")));
   await defects.reportWaiting();
 
@@ -132,6 +138,8 @@ class Search {
     this.defects = new Defects({ ...options, ...rules, play, cpuMs: () => this.cpuMs });
   }
 
+  readonly isWanted = ({ name }: Fault): boolean => name === "written" || !this.options.skipFaults?.includes(name);
+
   provocation(of: keyof Defects["provocations"]): Planned | undefined {
     const schedule = this.defects.provocations[of].pop();
     return schedule && { schedule, role: "provocation" };
@@ -145,11 +153,11 @@ class Search {
       return ({ schedule }: Planned) => run(schedule);
     });
     await runInOrder(ofPlanned, {
-      next() {
+      next: () => {
         const planned = next();
-        return planned && lock.capabilities.oncePerKey
-          ? { ...planned, schedule: withOwnKeys(planned.schedule) }
-          : planned;
+        if (!planned) return undefined;
+        const schedule = { ...planned.schedule, faults: planned.schedule.faults.filter(this.isWanted) };
+        return { ...planned, schedule: lock.capabilities.oncePerKey ? withOwnKeys(schedule) : schedule };
       },
       consume: async (planned, { outcome, cpuMs }) => {
         this.cpuMs += cpuMs;
@@ -189,10 +197,13 @@ class Search {
     const { tried, defects, table } = this;
     const suspicions = await defects.suspicions();
     const doubt = defects.doubt() ?? this.checkError;
+    const { leftOut, ...judged } = table.result(defects.all);
+    const { skipFaults = [] } = this.options;
     return {
       tried,
       defects: defects.all,
-      ...table.result(defects.all),
+      ...judged,
+      leftOut: skipFaults.length > 0 ? [`${skipFaults.join(", ")} (--skip-faults)`, ...leftOut] : leftOut,
       limits: [...table.limits.values()],
       suspicions,
       doubt,

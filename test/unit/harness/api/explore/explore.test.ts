@@ -34,3 +34,14 @@ test("what is no schedule is refused with the place of the mistake", () => {
 test("a schedule without its defect is refused, because a lock with other commands would pass it untried", async () => {
   await expect(explore({ lock: "broken-get-then-del", schedule })).rejects.toThrow("schedule and defect");
 });
+
+test("a test keeps the faults that its search left out, so that they cannot keep it red", () => {
+  const given = {
+    title: "",
+    schedule: parseSchedule(schedule),
+    defect: { tag: "ownership: deleted", seed: 3, foundAfter: 12 },
+  };
+  expect(regressionTest({ ...given, runner: "vitest", lock: "./my-lock.ts", skipFaults: ["worker-clock"] })).toContain(
+    'explore({ lock: "./my-lock.ts", skipFaults: ["worker-clock"], schedule, defect })',
+  );
+});

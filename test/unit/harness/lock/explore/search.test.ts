@@ -77,6 +77,17 @@ test("a defect is told once, with nothing in its schedule that it does not need"
   expect(schedule?.commandTimeoutMs).toBeUndefined();
 });
 
+test("a skipped fault is in no schedule, aimed or random, and the result names it", async () => {
+  const trustsClocks = (schedule: Schedule) =>
+    has("worker-clock")(schedule) ? [finding("exclusion", "broken promise")] : [];
+  const options = { holder, budget: { schedules: 300 } };
+  expect((await searched(trustsClocks, options)).defects).toHaveLength(1);
+  const { defects, played, leftOut } = await searched(trustsClocks, { ...options, skipFaults: ["worker-clock"] });
+  expect(defects).toEqual([]);
+  expect(played.some(has("worker-stop"))).toBe(true);
+  expect(leftOut).toEqual(["worker-clock (--skip-faults)"]);
+});
+
 const isOnTime = ({ jobs }: Schedule) => jobs.every(({ atMs }) => atMs % 100 === 0);
 
 test("a defect that other timing does not show is marked", async () => {
