@@ -114,7 +114,7 @@ describe("the client for looking after a server", () => {
   });
 
   it("finds a server again after a restart", async () => {
-    await server.restart({ delayMs: 300 });
+    await server.restart();
     expect(await answers(server.admin, 5_000)).toBe(true);
   });
 });

@@ -35,7 +35,7 @@ console.log(
   JSON.stringify({
     events,
     findings: outcome.findings.length,
-    notJudged: outcome.notJudged,
+    checkErrors: outcome.checkErrors,
     status: result.status,
     read: between(started, read),
     check: between(read, checked),
