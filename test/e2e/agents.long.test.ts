@@ -1,6 +1,6 @@
 import { randomBytes } from "node:crypto";
-import { copyFileSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
-import { join, resolve } from "node:path";
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { dirname, join, resolve } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test } from "vitest";
 import { makeOwnedFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
@@ -180,8 +180,11 @@ test("Ctrl-C keeps what was answered and takes the rest out of the queue", async
 test("without bullmq: what to install", async () => {
   const cwd = folderForTest();
   // The package as a user has it, where bullmq is not beside it.
-  copyTree(resolve("dist"), join(cwd, "holdfast", "dist"));
-  copyFileSync("package.json", join(cwd, "holdfast", "package.json"));
+  for (const name of ["dist", "package.json"]) cpSync(name, join(cwd, "holdfast", name), { recursive: true });
+  for (const name of Object.keys(JSON.parse(readFileSync("package.json", "utf8")).dependencies)) {
+    mkdirSync(dirname(join(cwd, "node_modules", name)), { recursive: true });
+    symlinkSync(resolve("node_modules", name), join(cwd, "node_modules", name));
+  }
   const { stderr, exitCode } = await execa(
     process.execPath,
     [join(cwd, "holdfast", "dist", "harness", "cli", "bin.js"), "agent", "--redis", redis],
@@ -190,15 +193,6 @@ test("without bullmq: what to install", async () => {
   expect(stderr).toContain("npm install bullmq@");
   expect(exitCode).toBe(69);
 });
-
-function copyTree(from: string, to: string): void {
-  mkdirSync(to, { recursive: true });
-  for (const entry of readdirSync(from, { withFileTypes: true })) {
-    if (entry.name === "types") continue;
-    if (entry.isDirectory()) copyTree(join(from, entry.name), join(to, entry.name));
-    else copyFileSync(join(from, entry.name), join(to, entry.name));
-  }
-}
 
 test.each([
   [

@@ -14,7 +14,7 @@ beforeAll(() => {
 });
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-const holdfast = (entry: string) => resolve(`dist/harness/cli/${entry}.js`);
+const holdfast = (entry: string) => resolve(`dist/harness/api/${entry}.js`);
 const lease = `ttl: "200ms", jobTime: "constant(1s)", visibility: 400, duration: 2_000, rounds: 1, rate: 120,
     faults: "worker-stop(at=1s, for=0.5s)", seed: 3`;
 

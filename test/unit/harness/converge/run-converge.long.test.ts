@@ -1,6 +1,5 @@
 import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
-import type { ConvergeProgress } from "../../../../harness/converge/crdt-run.ts";
 import { type ConvergeOptions, runConverge } from "../../../../harness/converge/run-converge.ts";
 import { convergeCrdtSchema } from "../../../../harness/results/converge-schema.ts";
 import type { Mistake } from "../../../fixtures/converge/document.ts";
@@ -20,12 +19,10 @@ describe("an exhaustive search that is too large", () => {
   const large = { crdts: [ref()], exhaustive: { depth: 12 } };
 
   test("ends at its limit of time, and says how far it came", async () => {
-    const progress: ConvergeProgress[] = [];
-    const { status, statusReason, crdts } = await run({
-      ...large,
-      timeMs: 400,
-      onProgress: (one) => void progress.push(one),
-    });
+    let result = await run({ ...large, timeMs: 400 });
+    // On a busy machine, the time may be over before the first schedule.
+    for (let timeMs = 800; result.crdts[0]!.schedules === 0; timeMs *= 2) result = await run({ ...large, timeMs });
+    const { status, statusReason, crdts } = result;
     expect(status).toBe("unknown");
     expect(statusReason).toMatch(
       /^The search of correct to depth 12 did not come to its end: [\d,]+ schedules of about \d\.\de\+1\d \(less than 0\.1 %\) ran, and the others are not covered\. Nothing failed\.$/,
@@ -34,20 +31,20 @@ describe("an exhaustive search that is too large", () => {
     expect(exhaustive).toMatchObject({ exhausted: false, schedules, estimatedSchedules: expect.any(Number) });
     expect(exhaustive!.notes[0]).toMatch(/^0 of 48 parts/);
     expect(convergeCrdtSchema.parse(crdts[0])).toEqual(crdts[0]);
-    // No part came to its end, and yet there was progress.
-    expect(new Set(progress.map(({ schedules }) => schedules)).size).toBeGreaterThan(1);
   });
 
-  test("ends when the signal comes", async () => {
+  test("shows progress before any part has ended, and ends when the signal comes", async () => {
     const controller = new AbortController();
-    const { status, statusReason } = await run({
+    const counts = new Set<number>();
+    const { status, statusReason, crdts } = await run({
       ...large,
       timeMs: 3_600_000,
       signal: controller.signal,
-      onProgress: () => controller.abort(),
+      onProgress: ({ schedules }) => void (counts.add(schedules).size > 1 && controller.abort()),
     });
+    expect(crdts[0]!.exhaustive!.notes[0]).toMatch(/^0 of 48 parts/);
     expect(status).toBe("interrupted");
-    expect(statusReason).toMatch(/^Interrupted after \d+ schedules, none of which failed\. The search of correct/);
+    expect(statusReason).toMatch(/^Interrupted after [\d,]+ schedules, none of which failed\. The search of correct/);
   });
 
   test("tells what failed until then", async () => {
