@@ -27,7 +27,7 @@ beforeAll(async () => {
     },
   );
   warnings = installed.stderr;
-}, 240_000);
+}, 900_000);
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 const inFolder = (...args: [command: string, ...rest: string[]]) => {
