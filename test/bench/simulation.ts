@@ -43,15 +43,18 @@ async function besidePeer<Value>(
   const peer = execa("sh", ["-c", 'while "$@"; do :; done', "sh", ...bare], { reject: false, lines: true });
   const value = await measure().finally(() => peer.kill());
   const { stdout } = await peer;
+  notStrictEqual(stdout.length, 0, "The peer took longer than the figure");
   return [value, sum(stdout, Number) / stdout.length];
 }
 
+/** @param schedules how many `measure` counts. V8 still gains after `WARM`, so the peer counts as many */
 export async function againstBareSchedule(
   name: string,
   measure: () => Promise<number>,
   atMost: number,
+  schedules = MEASURED,
 ): Promise<Figure> {
-  const [ms, peerMs] = await besidePeer(measure, "schedules", MEASURED, WARM);
+  const [ms, peerMs] = await besidePeer(measure, "schedules", schedules, WARM);
   const [measured, peer] = [`${ms.toFixed(2)} ms`, `bare schedule: ${peerMs.toFixed(2)} ms`];
   return { name, measured, peer, value: ms / peerMs, unit: "x", goal: { atMost } };
 }

@@ -3,10 +3,11 @@ import { join, resolve } from "node:path";
 import { Channel, childProcessPort } from "../../harness/core/channel.ts";
 import { FOR_SHORT_RUNS } from "../../harness/simulation/simulation-process.ts";
 import type { Benchmark, Figure } from "./figure.ts";
-import { againstBareSchedule, harness, MEASURED, WARM } from "./simulation.ts";
+import { againstBareSchedule, harness, WARM } from "./simulation.ts";
 
 const PROGRAMS = resolve("test/bench/programs/simulations");
 const SEARCHED = 8_000;
+const SMALL_SCHEDULES = 6_000;
 const TIMES_AS_FAST = 25;
 
 /** How fast `harness explore FILE` is. */
@@ -17,10 +18,8 @@ export const simulations: Benchmark = {
   run: async () => [await smallSimulation(), await twoCores(), await firstFinding()],
 };
 
-export const smallSimulation = (): Promise<Figure> => againstBareSchedule("small simulation, warm", smallScheduleMs, 2);
-
-/** Enough schedules for the peer to end several times meanwhile. */
-const SMALL_SCHEDULES = 5 * MEASURED;
+export const smallSimulation = (): Promise<Figure> =>
+  againstBareSchedule("small simulation, warm", smallScheduleMs, 2, SMALL_SCHEDULES);
 
 async function smallScheduleMs(): Promise<number> {
   const child = fork(resolve("dist/harness/simulation/virtual/entry.js"), {
