@@ -1,6 +1,6 @@
 import { availableParallelism } from "node:os";
 import { isGap } from "../../simulation/redis/gaps.ts";
-import type { Budget } from "../../simulation/search/progress.ts";
+import type { Budget } from "../../simulation/search/pool.ts";
 import { type ProcessOwner, startWatchedProcess, type WatchedProcess } from "../../simulation/simulation-process.ts";
 import type { Defect } from "./defects.ts";
 import { findMargins, longLease, type Margin } from "./margins.ts";

@@ -9,6 +9,17 @@ export async function withCpuMs<Outcome>(run: () => Promise<Outcome>): Promise<O
   return { cpuMs: (user + system) / 1e3, ...outcome };
 }
 
+/** When a search ends: after this much processor time, or after so many schedules. Its first, systematic part may run longer. */
+export type Budget = { timeMs: number } | { schedules: number };
+
+export interface SearchProgress {
+  phase: "searching" | "measuring margins";
+  /** Schedules that only shrink a defect or measure a margin do not count. */
+  schedules: number;
+  cpuMs: number;
+  budget: Budget;
+}
+
 export interface Campaign<Schedule, Outcome> {
   /** The next schedule. Undefined: there is none, unless a later outcome gives rise to one. */
   next(): Schedule | undefined;
