@@ -16,7 +16,7 @@ export const COMMAND_FAULTS = [
   "worker-clock",
 ] as const;
 
-/** The search of a lock has these, too. */
+/** All faults of the search of a lock. `--skip-faults` takes these names. */
 export const LOCK_SEARCH_FAULTS = [
   ...COMMAND_FAULTS,
   ...(["error-reply", "reset-after-apply", "latency", "redis-pause", "redis-oom", "redis-script-flush"] as const),

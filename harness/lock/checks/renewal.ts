@@ -132,7 +132,7 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
   const mayWait = round
     .faultsDuring({ startNs: last.atNs - ttlNs, endNs: last.atNs })
     .some(({ effects }) => effects.link);
-  // A lock that dates its entry when it is called has begun the lease before Redis ran the command.
+  // If the lock sends the time of the call, its lease begins before Redis runs the command.
   const begunNs = Math.min(last.atNs, key.endNs - ttlNs);
   if (
     isCalm(next || mayWait ? undefined : begunNs + 5e6) &&

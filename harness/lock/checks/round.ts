@@ -199,13 +199,13 @@ export class LockRound {
     if (promise.from !== hold.acquire.invoke) return promise;
     // A lock may wait for its turn. Its lease begins after the wait.
     const asking = { startNs: promise.from.atNs, endNs: hold.startNs };
-    const isDisturbed = faultWindows(this.index).some((fault) => intersects(fault, asking.startNs, asking.endNs));
-    const isUndisturbed = this.capabilities.isSimulated && !isDisturbed;
+    const hadFault = faultWindows(this.index).some((fault) => intersects(fault, asking.startNs, asking.endNs));
+    const isUndisturbed = this.capabilities.isSimulated && !hadFault;
     const first = Math.min(...this.keysOf(hold).map(({ startNs }) => startNs));
     const begunNs = key ? first - 2 * this.errorNs : isUndisturbed ? asking.endNs - SAME_CALL_NS : asking.startNs;
-    // A fault may have held the call up, in place of a wait. Then a lock that counts from the call keeps its promise.
-    const keptNs = isDisturbed && key?.end?.how === "expired" ? key.endNs - promise.endNs : Number.POSITIVE_INFINITY;
-    return { ...promise, endNs: promise.endNs + Math.max(0, Math.min(begunNs - asking.startNs, keptNs)) };
+    // If a fault delayed the call, the lock may not have waited at all. Then the lease is only moved up to the expiry of its key.
+    const mostNs = hadFault && key?.end?.how === "expired" ? key.endNs - promise.endNs : Number.POSITIVE_INFINITY;
+    return { ...promise, endNs: promise.endNs + Math.max(0, Math.min(begunNs - asking.startNs, mostNs)) };
   }
 
   /** Until when the holder could rely on an entry at this moment, ns: the lease from its own last command, and never past its promise. */
@@ -296,7 +296,7 @@ const SAME_CALL_NS = 20e6;
 /** The commands of one script are this close, ns. */
 const ONE_SCRIPT_NS = 20e3;
 
-/** After a pause, Redis runs the requests that have waited at one instant. Their arguments tell them apart. */
+/** After a pause, Redis runs all waiting requests at one instant. Only their arguments differ. */
 const isOfOneRequest = (first: Entry, last: Entry): boolean =>
   last.startNs - first.startNs <= ONE_SCRIPT_NS &&
   isDeepStrictEqual(first.written.event.detail.scriptArgs, last.written.event.detail.scriptArgs);

@@ -35,7 +35,7 @@ test("a schedule without its defect is refused, because a lock with other comman
   await expect(explore({ lock: "broken-get-then-del", schedule })).rejects.toThrow("schedule and defect");
 });
 
-test("a test keeps the faults that its search left out, so that they cannot keep it red", () => {
+test("an emitted test skips the same faults as the search that wrote it", () => {
   const given = {
     title: "",
     schedule: parseSchedule(schedule),
