@@ -663,14 +663,16 @@ test("a late grant is no broken promise, also if the lock renews itself", () => 
   expect(found(events, { excusesLimits: true })).toMatchObject([{ class: "expired hold", kind: "limit" }]);
 });
 
+const EPOCH_MS = 1_767_225_600_000;
+/** A script that removes old members of a sorted set, and adds one with the time of the call. */
+const enter = (worker: number, atMs: number, calledMs: number) =>
+  [
+    `ZREMRANGEBYSCORE k1 -inf ${EPOCH_MS + calledMs - 1_000}`,
+    `ZADD k1 ${EPOCH_MS + calledMs} m${calledMs}`,
+    "PEXPIRE k1 1000",
+  ].map((text) => command(atMs, text, { by: "lua", worker, serverMs: EPOCH_MS + atMs, scriptArgs: [`m${calledMs}`] }));
+
 test("a member of a sorted set has expired when its score is older than the TTL of the key", () => {
-  const start = 1_767_225_600_000;
-  const enter = (worker: number, atMs: number, clockMs: number) =>
-    [
-      `ZREMRANGEBYSCORE k1 -inf ${start + clockMs - 1_000}`,
-      `ZADD k1 ${start + clockMs} t${worker}`,
-      "PEXPIRE k1 1000",
-    ].map((text) => command(atMs, text, { by: "lua", worker, serverMs: start + atMs }));
   const endAt = (atMs: number, clockMs: number) =>
     replayKeys([...enter(1, 0, 0), ...enter(2, 900, 900), ...enter(3, atMs, clockMs)] as TraceEvent[]).entries[0]?.end
       ?.how;
@@ -678,13 +680,6 @@ test("a member of a sorted set has expired when its score is older than the TTL 
 });
 
 describe("a lock that dates its entry when it is called", () => {
-  const start = 1_767_225_600_000;
-  const enter = (worker: number, atMs: number, calledMs: number) =>
-    [
-      `ZREMRANGEBYSCORE k1 -inf ${start + calledMs - 1_000}`,
-      `ZADD k1 ${start + calledMs} m${calledMs}`,
-      "PEXPIRE k1 1000",
-    ].map((text) => command(atMs, text, { by: "lua", worker, serverMs: start + atMs, scriptArgs: [`m${calledMs}`] }));
   const paused = (untilMs: number) =>
     [0, untilMs].map((atMs) => fault(atMs, atMs ? "heal" : "inject", { name: "redis-pause", target: "node:1" }));
   const kinds = (events: HistoryEvent[]) => found(events, { excusesLimits: true }).map(({ kind }) => kind);
