@@ -295,7 +295,10 @@ test("a program that does jobs of another Redis is ended", async () => {
 test("a program that does not end after SIGTERM is killed, and told as such", async () => {
   const options = ["--effect", "sent invoice (\\S+)", "--start", enqueue, "--faults", "none", "--env", "STUBBORN=1"];
   const { result, exitCode } = await runApp(options, ["node", fixture("worker.mjs")]);
-  expect(result?.warnings).toContainEqual(expect.stringMatching(/did not end within 10 s after SIGTERM/));
+  expect(result?.warnings).toEqual([
+    expect.stringMatching(/CROSSSLOT/),
+    expect.stringMatching(/did not end within 10 s after SIGTERM/),
+  ]);
   expect(exitCode).toBe(0);
 });
 
