@@ -1,0 +1,37 @@
+export interface Area {
+  /** Files and folders of code that decides a verdict. */
+  sources: string[];
+  /** The tests that must notice a mutant of it, as globs. They run in this order, so the quickest come first. */
+  tests: string[];
+}
+
+const unit = "test/unit/harness";
+
+export const areas: Area[] = [
+  { sources: ["harness/verdict"], tests: [`${unit}/verdict/*.test.ts`] },
+  {
+    sources: ["harness/lock/judge.ts", "harness/lock/judge-run.ts", "harness/lock/checks"],
+    tests: [
+      `${unit}/lock/checks/**/*.test.ts`,
+      `${unit}/lock/judge*.test.ts`,
+      `${unit}/lock/own-checks.test.ts`,
+      `${unit}/lock/result/*.test.ts`,
+    ],
+  },
+  {
+    sources: [
+      "harness/lock/explore",
+      "harness/simulation/search",
+      "harness/simulation/explore/search.ts",
+      "harness/simulation/explore/tally.ts",
+      "harness/simulation/scene/properties.ts",
+    ],
+    tests: [
+      `${unit}/simulation/search/*.test.ts`,
+      `${unit}/simulation/explore/*.test.ts`,
+      `${unit}/simulation/scene/properties.test.ts`,
+      `${unit}/lock/explore/*.test.ts`,
+    ],
+  },
+  { sources: ["harness/faults/driver.ts"], tests: [`${unit}/faults/driver*.test.ts`] },
+];

@@ -1,0 +1,109 @@
+// npm run mutants -- [PATH ...] [--sample N] [--seed N] [--at-once N]
+import { randomInt } from "node:crypto";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join, relative, resolve } from "node:path";
+import { parseArgs } from "node:util";
+import { Stryker } from "@stryker-mutator/core";
+import { z } from "zod";
+import { type Area, areas } from "./areas.ts";
+import { identify, NOT_DRAWN } from "./only-sample.mjs";
+import { drawSample, emptiesSentence, listFiles, listMutants, type Mutant } from "./sample.ts";
+
+const LEAST_SHARE = 0.9;
+const CAUGHT = ["Killed", "Timeout"];
+const MISSED: Record<string, string> = { Survived: "survived", NoCoverage: "no test runs it" };
+
+function refuse(message: string): never {
+  console.error(`${message}\nUsage: npm run mutants -- [PATH ...] [--sample N] [--seed N] [--at-once N]`);
+  process.exit(64);
+}
+
+function readArguments() {
+  const text = { type: "string" } as const;
+  const count = z.coerce.number().int().positive();
+  const schema = z.object({
+    sample: count.default(200),
+    seed: z.coerce.number().int().default(randomInt(1e6)),
+    "at-once": count.default(1),
+  });
+  try {
+    const parsed = parseArgs({ allowPositionals: true, options: { sample: text, seed: text, "at-once": text } });
+    return { ...schema.parse(parsed.values), paths: parsed.positionals };
+  } catch (error) {
+    return refuse(error instanceof z.ZodError ? z.prettifyError(error) : String(error));
+  }
+}
+
+/** Stryker changes only its copy of the checkout, in a temporary folder. Returns its status for each mutant. */
+async function testMutants({ tests }: Area, mutants: Mutant[], concurrency: number): Promise<Map<string, string>> {
+  const tempDirName = mkdtempSync(join(tmpdir(), "holdfast-mutants-"));
+  process.once("exit", () => rmSync(tempDirName, { recursive: true, force: true }));
+  process.env.HOLDFAST_MUTANT_TESTS = JSON.stringify(tests);
+  const results = await new Stryker({
+    mutate: mutants.map(
+      ({ fileName, location: { start, end } }) =>
+        `${relative(".", fileName)}:${start.line + 1}:${start.column}-${end.line + 1}:${end.column}`,
+    ),
+    plugins: ["@stryker-mutator/vitest-runner", resolve("test/mutants/only-sample.mjs")],
+    checkers: ["only-sample"],
+    sample: mutants.map(identify),
+    testRunner: "vitest",
+    vitest: { configFile: "test/mutants/vitest.config.ts", related: false },
+    ignorePatterns: ["/dist*", "/docs", "/harness-results", "/test/compatibility"],
+    disableTypeChecks: false,
+    // Generous, because a run that is only slow would count as caught.
+    timeoutMS: 20_000,
+    reporters: process.stdout.isTTY ? ["progress"] : [],
+    logLevel: "error" as never,
+    tempDirName,
+    concurrency,
+  }).runMutationTest();
+  const fromZero = ({ line, column }: Mutant["location"]["start"]) => ({ line: line - 1, column: column - 1 });
+  return new Map(
+    results
+      .filter(({ statusReason }) => statusReason !== NOT_DRAWN)
+      .map(({ location: { start, end }, ...result }) => [
+        identify({ ...result, location: { start: fromZero(start), end: fromZero(end) } }),
+        result.status,
+      ]),
+  );
+}
+
+function describeMiss({ fileName, location, original, replacement }: Mutant, status: string): string {
+  const oneLine = (code: string) => code.replace(/\s+/g, " ").replace(/^(.{110}).+/, "$1…");
+  const place = `${relative(".", fileName)}:${location.start.line + 1}:${location.start.column + 1}`;
+  return `${place} ${MISSED[status] ?? `could not be tested (${status})`}\n  - ${oneLine(original)}\n  + ${oneLine(replacement)}`;
+}
+
+const { paths, sample: size, seed, "at-once": atOnce } = readArguments();
+const deciding = areas.flatMap(({ sources }) => sources.flatMap(listFiles)).sort();
+const isIn = (file: string, path: string) => `${file}/`.startsWith(`${resolve(path)}/`);
+for (const path of paths)
+  if (!deciding.some((file) => isIn(file, path))) refuse(`${path} has no file that test/mutants/areas.ts lists.`);
+
+const all = await listMutants(deciding.filter((file) => paths.length === 0 || paths.some((path) => isIn(file, path))));
+const candidates = all.filter((mutant) => !emptiesSentence(mutant));
+const sample = drawSample(candidates, size, seed);
+console.log(`Testing ${sample.length} of ${candidates.length} mutants, with --seed ${seed}.`);
+console.log(`Left out: ${all.length - candidates.length} more that empty a string of four or more words.\n`);
+
+const statuses: string[] = [];
+for (const area of areas) {
+  const mutants = sample.filter(({ fileName }) => area.sources.some((path) => isIn(fileName, path)));
+  if (mutants.length === 0) continue;
+  const results = await testMutants(area, mutants, atOnce);
+  for (const mutant of mutants) {
+    const status = results.get(identify(mutant)) ?? "no result";
+    statuses.push(status);
+    if (!CAUGHT.includes(status)) console.log(describeMiss(mutant, status));
+  }
+}
+
+const caught = statuses.filter((status) => CAUGHT.includes(status)).length;
+const endless = statuses.filter((status) => status === "Timeout").length;
+const share = caught / sample.length;
+console.log(
+  `\nCaught ${caught} of ${sample.length} (${(100 * share).toFixed(1)} %), ${endless} of them because the tests did not end.`,
+);
+process.exitCode = share >= LEAST_SHARE ? 0 : 1;

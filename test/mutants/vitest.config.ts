@@ -1,0 +1,23 @@
+import { configDefaults, defineConfig } from "vitest/config";
+import { BaseSequencer, type TestSpecification } from "vitest/node";
+
+/** The tests of one area. `run.ts` sets the variable. */
+const include: string[] = JSON.parse(process.env.HOLDFAST_MUTANT_TESTS ?? "[]");
+
+class AsListed extends BaseSequencer {
+  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
+    const rank = ({ moduleId }: TestSpecification) =>
+      include.findIndex((glob) => moduleId.includes(glob.split("*")[0]!));
+    return files.toSorted((a, b) => rank(a) - rank(b));
+  }
+}
+
+export default defineConfig({
+  test: {
+    include,
+    exclude: [...configDefaults.exclude, "**/*.long.test.ts"],
+    isolate: false,
+    testTimeout: 10_000,
+    sequence: { sequencer: AsListed },
+  },
+});
