@@ -1,5 +1,10 @@
 import { availableParallelism } from "node:os";
-import { COMMAND_FAULTS, type CommandFaultName, describeFault } from "../../contracts/command-fault.ts";
+import {
+  COMMAND_FAULTS,
+  type CommandFault,
+  type CommandFaultName,
+  describeFault,
+} from "../../contracts/command-fault.ts";
 import type { Limit, Property } from "../../verdict/property.ts";
 import type { SimulationRef } from "../scene/definition.ts";
 import type { Observed, RecordedTimeline } from "../scene/observed.ts";
@@ -56,9 +61,13 @@ const DETERMINISTIC = "the same schedule gives the same run";
 const FIRST_PASS = "each fault at each kind of command";
 
 /** Searches for a schedule that violates a property of a simulation, shrinks it, and runs it again in a fresh process. */
-export async function searchSimulation(simulation: SimulationRef, options: SearchOptions): Promise<Explored> {
+export async function searchSimulation(
+  simulation: SimulationRef,
+  options: SearchOptions,
+  startProcess = startSimulationProcess,
+): Promise<Explored> {
   const started: SimulationProcess[] = [];
-  const start = () => started[started.push(startSimulationProcess(simulation, options)) - 1]!;
+  const start = () => started[started.push(startProcess(simulation, options)) - 1]!;
   try {
     const quick = new Search(start, options, false);
     const explored = await quick.run();
@@ -183,6 +192,13 @@ class Search {
 
   /** No code can keep a write that Redis has acknowledged and lost. The first violation that needs such a loss is noted as a limit. */
   private async unlessLimit(found: Found): Promise<Found | undefined> {
+    const { seed, faults } = found.schedule;
+    const others = faults.filter((fault) => !losesWrite(fault));
+    // The other faults may be enough, also if the loss alone breaks the same property.
+    if (others.length > 0) {
+      const { violation, struck } = await this.first.run({ schedule: { seed, faults: others }, isFresh: this.isFresh });
+      if (violation) return { schedule: { seed, faults: struck }, violation };
+    }
     const { property } = found.violation;
     if (this.limits.some((limit) => limit.property === property)) return undefined;
     const small = await this.shrunk(found);
@@ -255,7 +271,8 @@ const NO_COMMANDS =
 const KEEPS_STATE =
   "The code keeps state from one schedule to the next, such as in a module of Node or a built-in object.";
 
-const losesWrites = ({ faults }: FaultSchedule): boolean => faults.some(({ name }) => name === "redis-failover");
+const losesWrite = ({ name }: CommandFault): boolean => name === "redis-failover";
+const losesWrites = ({ faults }: FaultSchedule): boolean => faults.some(losesWrite);
 
 /** Names the first entry in which two runs of one schedule differ. */
 function firstDifference(one: RecordedTimeline, other: RecordedTimeline): string | undefined {

@@ -1,0 +1,291 @@
+import { describe, expect, test } from "vitest";
+import { searchSimulation } from "../../../../../harness/simulation/explore/search.ts";
+import { verdictOf } from "../../../../../harness/verdict/verdict.ts";
+import { commandsNamed, observed } from "../search/fake-runs.ts";
+
+const commands = commandsNamed("SET", "GET", "DEL");
+const FIRST_PASS = "each fault at each kind of command";
+const DETERMINISTIC = "the same schedule gives the same run";
+const broken = (property = "paid once") => ({ violation: { property, message: "Twice.", atMs: 1 } });
+const timeline = (...texts) => ({
+  entries: texts.map((text, atMs) => ({ process: "a", atMs, text })),
+  hashes: texts,
+  order: ["as recorded"],
+});
+const has = ({ faults }, name, command) =>
+  faults.some((fault) => fault.name === name && (!command || fault.at.command === command));
+
+/** Searches a simulation whose runs take 1 ms each. `behave` gets each order, and the number of its process. */
+async function searched(behave = () => {}, options = {}) {
+  const [orders, processes] = [[], []];
+  const start = () => {
+    const number = processes.push("running");
+    return {
+      async run(order) {
+        orders.push({ ...order, process: number });
+        const { schedule, keeps } = order;
+        return observed({
+          struck: schedule.faults,
+          commands: schedule.faults.length === 0 ? commands : [],
+          times: keeps && { ttlsMs: [1_000], timeoutsMs: [], windowMs: 5_000 },
+          timeline: keeps === "timeline" ? timeline("SET") : undefined,
+          cpuMs: 1,
+          ...behave(schedule, order, number),
+        });
+      },
+      end: () => processes.splice(number - 1, 1, "ended"),
+    };
+  };
+  const all = { seed: 1, timeMs: 200, isTimeGiven: true, cores: 1, ...options };
+  const result = await searchSimulation({ file: "a.sim.ts" }, all, start);
+  expect(processes).not.toContain("running");
+  const doubts = result.properties.filter(({ state }) => state === "not tested");
+  return {
+    ...result,
+    orders,
+    verdict: verdictOf(result.properties),
+    doubts: Object.fromEntries(doubts.map(({ name, message }) => [name, message])),
+  };
+}
+
+describe("the first pass, here of six schedules", () => {
+  const faults = ["reset", "lose-reply"];
+
+  test("passes if the time ends with its last schedule", async () => {
+    expect(await searched(undefined, { faults, timeMs: 6 })).toMatchObject({
+      verdict: "passed",
+      schedules: 7,
+      leftOut: [],
+      limits: [],
+      covered: { kinds: 3, kindsCovered: 3 },
+    });
+  });
+
+  test("is unknown if the time ends one schedule earlier", async () => {
+    const { verdict, doubts, leftOut } = await searched(undefined, { faults, timeMs: 5 });
+    expect([verdict, leftOut]).toEqual(["unknown", []]);
+    expect(doubts).toEqual({ [FIRST_PASS]: expect.stringContaining("1 of 3 kinds") });
+  });
+
+  test("is unknown if the time ends before a number of schedules does", async () => {
+    expect(await searched(undefined, { faults, timeMs: 4, schedules: 6 })).toMatchObject({ verdict: "unknown" });
+  });
+
+  test("may be cut short by a number of schedules, and the result says so", async () => {
+    const { verdict, leftOut } = await searched(undefined, { faults, schedules: 6 });
+    expect([verdict, leftOut]).toEqual(["passed", [expect.stringMatching(/6 schedules, 1 of 3 kinds/)]]);
+  });
+
+  test("outlasts a default time, but not two minutes", async () => {
+    const options = { faults, timeMs: 1, isTimeGiven: false };
+    expect(await searched(() => ({ cpuMs: 23_999 }), options)).toMatchObject({ verdict: "passed", schedules: 7 });
+    expect(await searched(() => ({ cpuMs: 24_000 }), options)).toMatchObject({ verdict: "unknown", schedules: 6 });
+    expect(await searched(undefined, { ...options, timeMs: 20 })).toMatchObject({ schedules: 21 });
+    expect(await searched(undefined, { ...options, schedules: 30 })).toMatchObject({ schedules: 30 });
+  });
+});
+
+test("the options of the simulation count, unless the search overrides them", async () => {
+  const own = () => ({ options: { schedules: 9, faults: ["reset"] } });
+  expect(await searched(own)).toMatchObject({ schedules: 9, covered: { faults: ["reset"] } });
+  expect(await searched(own, { schedules: 5, faults: ["lose-reply"] })).toMatchObject({
+    schedules: 5,
+    covered: { faults: ["lose-reply"] },
+  });
+});
+
+test("a simulation without commands is unknown, unless it asks for no faults", async () => {
+  const silent = await searched(() => ({ commands: [] }));
+  expect([silent.verdict, Object.keys(silent.doubts)]).toEqual(["unknown", [FIRST_PASS]]);
+  for (const sent of [[], commands]) {
+    const calm = await searched(() => ({ commands: sent, options: { faults: "none" } }), { timeMs: 5 });
+    expect(calm).toMatchObject({
+      verdict: "passed",
+      leftOut: ["faults at commands"],
+      schedules: 6,
+      covered: undefined,
+    });
+    expect(calm.orders.flatMap(({ schedule }) => schedule.faults)).toEqual([]);
+  }
+});
+
+test("one schedule is one run, and says that it had no faults", async () => {
+  const once = await searched(undefined, { schedules: 1 });
+  expect(once).toMatchObject({ verdict: "passed", leftOut: ["faults at commands"], orders: { length: 1 } });
+});
+
+test("what is not simulated makes the verdict unknown, with or without a fault", async () => {
+  expect(await searched(() => ({ gap: "No UDP." }))).toMatchObject({ verdict: "unknown", schedules: 1 });
+  const late = await searched((schedule) => has(schedule, "reset") && { gap: "No UDP." });
+  expect([late.verdict, Object.values(late.doubts)]).toEqual(["unknown", ["No UDP."]]);
+});
+
+test("a violation without faults fails at once, and nothing counts as left out", async () => {
+  const told = [];
+  const result = await searched(() => broken(), { onFound: (violation) => told.push(violation) });
+  expect(result).toMatchObject({ verdict: "failed", schedules: 1, leftOut: [] });
+  expect(result.confirmed).toMatchObject({ schedule: { seed: 1, faults: [] }, foundAfter: 1, needsExactTiming: false });
+  expect(result.orders.filter(({ follows }) => follows)).toEqual([]);
+  expect(told).toEqual([broken().violation]);
+});
+
+test("a pause past the TTL is tried, and is shrunk only while it breaks the same property", async () => {
+  const { verdict, confirmed, doubts } = await searched(({ faults }) => {
+    const pause = faults.find(({ name }) => name === "worker-stop");
+    if (pause?.ms < 1_000 && pause.ms > 30) return broken("another");
+    return pause?.ms > 1_000 && broken();
+  });
+  expect([verdict, doubts]).toEqual(["failed", {}]);
+  expect(confirmed).toMatchObject({ ...broken(), schedule: { faults: [{ ms: 1_100 }] }, needsExactTiming: false });
+});
+
+test("a violation that the delays of real packets hide is marked", async () => {
+  const { confirmed } = await searched((schedule, { follows }) => has(schedule, "reset") && !follows && broken());
+  expect(confirmed.needsExactTiming).toBe(true);
+});
+
+describe("a command that only a fault reveals", () => {
+  const recovers =
+    (first, more = {}) =>
+    (schedule) => {
+      if (!has(schedule, first)) return {};
+      return has(schedule, "reset", "UNDO") ? broken() : { commands: commandsNamed("UNDO"), ...more };
+    };
+  const options = { timeMs: 600 };
+
+  test("gets a second fault", async () => {
+    const { confirmed } = await searched(recovers("worker-terminate"), options);
+    expect(confirmed.schedule.faults.map(({ name }) => name)).toEqual(["worker-terminate", "reset"]);
+  });
+
+  test.each([
+    ["Redis has lost a write", recovers("redis-failover")],
+    ["the first fault never struck", recovers("worker-terminate", { struck: [] })],
+  ])("gets none if %s", async (_, behave) => {
+    expect(await searched(behave, options)).toMatchObject({ verdict: "passed", covered: { branches: 3 } });
+  });
+});
+
+describe("a failover that loses a write", () => {
+  const needsLoss = (schedule) => has(schedule, "redis-failover") && broken();
+
+  test("is one limit for each property that it breaks", async () => {
+    const { verdict, limits } = await searched((schedule) =>
+      has(schedule, "redis-failover", "DEL") ? broken("released") : needsLoss(schedule),
+    );
+    expect([verdict, limits.map(({ property }) => property)]).toEqual(["passed", ["paid once", "released"]]);
+    expect(limits[0].message).toContain("a sent SET, and Redis answered, and failed over");
+  });
+
+  test("is a violation if the user asks for this fault", async () => {
+    expect(await searched(needsLoss, { faults: ["redis-failover"] })).toMatchObject({ verdict: "failed", limits: [] });
+  });
+
+  test("does not excuse a bug that other faults show when they are shorter", async () => {
+    const isShortPause = ({ name, ms }) => name === "worker-stop" && ms === 500;
+    const { verdict, limits } = await searched(
+      ({ faults }) => {
+        if (faults.some(isShortPause)) return broken();
+        return (
+          has({ faults }, "redis-failover") &&
+          faults.some(({ name, ms }) => name === "worker-stop" && ms > 1_000) &&
+          broken()
+        );
+      },
+      { timeMs: 3_000 },
+    );
+    expect([verdict, limits]).toEqual(["failed", []]);
+  });
+
+  /** The bug needs two faults that the search first draws together with a failover. */
+  async function bugBesideFailover(isAlsoLimit) {
+    const { orders } = await searched(undefined, { timeMs: 1_000 });
+    const isFailover = ({ name }) => name === "redis-failover";
+    const mixed = orders
+      .map(({ schedule }) => schedule)
+      .find(({ faults }) => faults.length === 3 && faults.filter(isFailover).length === 1);
+    const needed = mixed.faults.filter((fault) => !isFailover(fault)).map((fault) => JSON.stringify(fault));
+    const isBug = ({ faults }) => needed.every((fault) => JSON.stringify(faults).includes(fault));
+    return searched((schedule) => (isBug(schedule) ? broken() : isAlsoLimit && needsLoss(schedule)), { timeMs: 1_000 });
+  }
+
+  test.each([
+    ["", false],
+    [", although it breaks the same property by itself", true],
+  ])("does not excuse a bug beside it%s", async (_, isAlsoLimit) => {
+    const { verdict, confirmed, limits } = await bugBesideFailover(isAlsoLimit);
+    expect([verdict, limits.length]).toEqual(["failed", Number(isAlsoLimit)]);
+    expect(confirmed.schedule.faults).toHaveLength(2);
+    expect(has(confirmed.schedule, "redis-failover")).toBe(false);
+  });
+});
+
+describe("a violation that a fresh process does not show", () => {
+  const unlessRecorded =
+    (recorded) =>
+    (schedule, { keeps }, process) =>
+      keeps === "timeline" ? recorded(process) : has(schedule, "reset") && broken();
+
+  test.each([
+    ["keeps state", () => ({})],
+    ["No UDP", () => ({ gap: "No UDP." })],
+    ["not deterministic", (process) => ({ timeline: timeline(`SET ${process}`) })],
+  ])("is neither failed nor passed: %s", async (reason, recorded) => {
+    const { verdict, doubts, confirmed } = await searched(unlessRecorded(recorded));
+    expect([verdict, confirmed]).toEqual(["unknown", undefined]);
+    expect(doubts).toEqual({ "paid once": expect.stringContaining(reason) });
+  });
+
+  test("does not count if shared packages caused it, and the search begins again without them", async () => {
+    const result = await searched((schedule, { isFresh }) => !isFresh && has(schedule, "reset") && broken());
+    expect(result).toMatchObject({ verdict: "passed", schedules: 201 });
+  });
+});
+
+describe("a search without a violation", () => {
+  const recording =
+    (recorded) =>
+    (_, { keeps }, process) =>
+      keeps === "timeline" && recorded(process);
+  const differs = (first, other) => (process) => ({ timeline: process === 1 ? first : other });
+
+  test.each([
+    [
+      /was a at 1.0 ms: GET b\. .* it was a at 1.0 ms: GET a\./,
+      differs(timeline("SET", "GET a"), timeline("SET", "GET b")),
+    ],
+    [/was nothing more\. .* it was a at 1.0 ms: GET/, differs(timeline("SET", "GET"), timeline("SET"))],
+    [/was a at 1.0 ms: GET\. .* it was nothing more/, differs(timeline("SET"), timeline("SET", "GET"))],
+    [/other bytes/, differs(timeline("SET"), { ...timeline("SET"), hashes: ["other"] })],
+    [/No UDP/, () => ({ gap: "No UDP." })],
+    [/keeps state/, () => ({ shape: 2 })],
+    [/keeps state/, () => broken()],
+  ])("is unknown if its run cannot be repeated: %s", async (reason, recorded) => {
+    const { doubts } = await searched(recording(recorded));
+    expect(doubts).toEqual({ [DETERMINISTIC]: expect.stringMatching(reason) });
+  });
+
+  test("finds a bug that shared packages have hidden", async () => {
+    const { verdict } = await searched(
+      (schedule, { isFresh }) => isFresh && { shape: 2, ...(has(schedule, "reset") && broken()) },
+    );
+    expect(verdict).toBe("failed");
+  });
+});
+
+test("further cores join a long search only, and change no result", async () => {
+  const used = ({ orders }) => new Set(orders.filter(({ keeps }) => !keeps).map(({ process }) => process)).size;
+  expect(used(await searched(undefined, { cores: 3, timeMs: 299 }))).toBe(1);
+  const [one, three] = [
+    await searched(undefined, { timeMs: 600 }),
+    await searched(undefined, { cores: 3, timeMs: 600 }),
+  ];
+  expect([used(one), used(three)]).toEqual([1, 3]);
+  expect({ ...three, orders: [] }).toEqual({ ...one, orders: [] });
+});
+
+test.each([{ timeMs: 3 }, { schedules: 4 }])("the progress is told against the budget %j", async (budget) => {
+  const told = [];
+  await searched(undefined, { ...budget, onProgress: (progress) => told.push(progress) });
+  expect(told.at(-1)).toEqual({ phase: "searching", schedules: 4, cpuMs: 3, budget });
+});
