@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { numbered, type PlannedFault } from "../../../../harness/contracts/fault.ts";
 import { driveFaults } from "../../../../harness/faults/driver.ts";
 import type { CommandWatch, FaultDefinition, FaultNetwork } from "../../../../harness/faults/fault.ts";
@@ -37,12 +37,16 @@ function driver(
     isControl?: boolean;
     network?: FaultNetwork;
     group?: FaultDefinition["group"];
+    definition?: Partial<FaultDefinition>;
+    topology?: Partial<RunningTopology>;
+    fulfilled?: () => AbortSignal;
+    now?: () => number;
   } = {},
 ) {
   const log: string[] = [];
   const events: JournalEntry[] = [];
   const journal: Journal = {
-    now: nowNs,
+    now: more.now ?? nowNs,
     record(entry) {
       events.push(entry);
       log.push(`${entry.outcome} ${(entry.detail as { id: string }).id}${entry.error ? `: ${entry.error}` : ""}`);
@@ -79,9 +83,15 @@ function driver(
     startNs,
     roundMs: 60,
     signal: abort.signal,
-    definitionOf: () => definition,
-    system: { nodes: named("node"), topology, workers: named("worker"), network: more.network },
-    isControl: more.isControl ?? false,
+    definitionOf: () => ({ ...definition, ...more.definition }),
+    fulfilled: more.fulfilled,
+    system: {
+      nodes: named("node"),
+      topology: { ...topology, ...more.topology },
+      workers: named("worker"),
+      network: more.network,
+    },
+    isControl: more.isControl,
   });
   return { driven, log, events, abort };
 }
@@ -216,6 +226,123 @@ test("an abort heals what is in force and starts nothing more", async () => {
   expect(log).toEqual(["inject f1", "heal f1"]);
 });
 
+const atStart = { kind: "at", atMs: 0 } as const;
+const onGrant = { kind: "on", event: "grant", nth: 1, afterMs: 0 } as const;
+
+test("healAll heals every fault, the last one first, also if some fail; then no event counts", async () => {
+  const faults = ["f1", "f2", "f3"].map((id) => planned({ id, trigger: atStart }));
+  for (const healFails of [undefined, new Error("no")]) {
+    const { driven, log } = driver([...faults, planned({ id: "f4", trigger: onGrant })], { healFails });
+    await driven.injectInitial();
+    await driven.healAll();
+    expect(log.slice(3)).toEqual(["f3", "f2", "f1"].map((id) => `heal ${id}${healFails ? ": no" : ""}`));
+    expect(driven.active()).toEqual([]);
+    expect(driven.triggered({ faultId: "f4" })).toBe(false);
+  }
+});
+
+test.each([
+  [{ worker: "killed" }, 0, true],
+  [{ worker: "killed" }, 1, false],
+  [{ worker: "told to end" }, 0, false],
+])("a worker that is to be %j after %i ms stops at the event: %s", (effects, afterMs, stopHere) => {
+  const faults = [planned({ trigger: { ...onGrant, afterMs } }), planned({ id: "f2", trigger: atStart })];
+  const { driven } = driver(faults, { definition: { effects: () => effects } });
+  expect(driven.triggersFor(1)).toMatchObject([{ stopHere }]);
+});
+
+test("a fault at a worker and a node is counted for all workers together", () => {
+  const { driven } = driver([planned({ trigger: onGrant, targets: ["worker:1", "node:1"] })]);
+  expect(driven.triggersFor(2)).toMatchObject([{ nth: 0 }]);
+});
+
+describe("on a clock that the test moves", () => {
+  beforeEach(() => void vi.useFakeTimers({ now: 1_000, toFake: ["setTimeout", "clearTimeout", "Date"] }));
+  afterEach(() => void vi.useRealTimers());
+  const now = () => Date.now() * 1e6;
+  const inject = async () => ({ heal: async () => {} });
+
+  /** Runs a round of 60 ms. Each fault gets its event at the time that `eventsMs` has for it. */
+  async function round(faults, { eventsMs = {}, abortMs = 500, definition = {}, ...more } = {}) {
+    const { driven, events, abort } = driver(faults, { now, definition: { inject, ...definition }, ...more });
+    const beganNs = now();
+    await driven.injectInitial();
+    driven.start(beganNs);
+    for (const [faultId, ms] of Object.entries(eventsMs)) setTimeout(() => driven.triggered({ faultId }), ms);
+    setTimeout(() => abort.abort(), abortMs);
+    await vi.runAllTimersAsync();
+    await driven.allOver();
+    const told = events.map(
+      ({ outcome, detail, atNs, error }) => `${error ? "no " : ""}${outcome} ${detail.id} ${(atNs - beganNs) / 1e6}`,
+    );
+    return { told, events, beganNs };
+  }
+  const at20 = planned({ trigger: { kind: "at", atMs: 20 } });
+  const late = planned({ trigger: { ...onGrant, afterMs: 10 }, forMs: 5 });
+
+  test("a fault without a duration ends with the load, unless it has served its purpose before", async () => {
+    expect((await round([at20])).told).toEqual(["inject f1 20", "heal f1 60"]);
+    const served = new AbortController();
+    setTimeout(() => served.abort(), 30);
+    expect((await round([at20], { fulfilled: () => served.signal })).told).toEqual(["inject f1 20", "heal f1 30"]);
+  });
+
+  test("an event counts until the end of the load", async () => {
+    expect((await round([late], { eventsMs: { f1: 59 } })).told).toEqual(["inject f1 69", "heal f1 74"]);
+    expect((await round([late], { eventsMs: { f1: 61 } })).told).toEqual(["no inject f1 60"]);
+  });
+
+  test("a missing event is excused by an abort, but not by an arm without a lock", async () => {
+    expect((await round([late], { abortMs: 30 })).told).toEqual([]);
+    expect((await round([late], { abortMs: 30, eventsMs: { f1: 25 } })).told).toEqual([]);
+    expect((await round([late], { isControl: true })).told).toEqual(["no inject f1 60"]);
+  });
+
+  test("the events of all workers fire a fault at the nth, and not before", async () => {
+    const second = planned({ targets: ["node:1"], trigger: { ...onGrant, nth: 2 } });
+    expect((await round([second], { eventsMs: { f1: 5 } })).told).toEqual(["no inject f1 60"]);
+  });
+
+  test("a lasting fault counts from the end of its injection, and a momentary one from its beginning", async () => {
+    const slowly = (injection) => () => new Promise((resolve) => setTimeout(resolve, 3, injection));
+    const lasting = await round([at20], { definition: { inject: slowly(await inject()) } });
+    expect([lasting.told[0], lasting.events[0].detail.doneAtNs]).toEqual(["inject f1 23", undefined]);
+    const { told, events, beganNs } = await round([at20], { definition: { lasts: false, inject: slowly({}) } });
+    expect([told, events[0].detail.doneAtNs - beganNs]).toEqual([["inject f1 20"], 23e6]);
+  });
+
+  test("a fault that knows its own times is recorded with them, and with its plan", async () => {
+    const definition = { inject: async () => ({ injectedAtNs: startNs + 7n, heal: async () => startNs + 9n }) };
+    const { events } = await round([{ ...at20, targets: ["node:1", "node:2"] }], { definition });
+    const detail = { name: "test-fault", target: "node:1 node:2", plannedAtMs: 20 };
+    expect(events).toMatchObject([7, 9].map((atNs) => ({ op: "fault", phase: "info", atNs, detail })));
+    expect(events[0].detail.inCluster).toBeUndefined();
+    const inCluster = await round([late], { topology: { cluster: {} } });
+    expect(inCluster.events[0].detail).toMatchObject({ inCluster: true, plannedAtMs: null });
+  });
+
+  test.each([
+    ["the same fault, on a server of both", true, {}],
+    ["the first has ended", false, { first: { forMs: 5 } }],
+    ["another fault", false, { second: { name: "other" } }],
+    ["another server", false, { second: { targets: ["node:3"] } }],
+    ["both are planned at times", false, { second: { trigger: { kind: "at", atMs: 30 } } }],
+    [
+      "only the first waits for an event",
+      true,
+      { first: { trigger: onGrant }, second: { trigger: { kind: "at", atMs: 30 } } },
+    ],
+    ["a fault of workers", false, { group: "worker" }],
+  ])("%s: a second fault is refused: %s", async (_, isRefused, { first, second, group = "redis" }) => {
+    const faults = [
+      { ...at20, targets: ["node:1", "node:2"], ...first },
+      planned({ id: "f2", targets: ["node:2"], trigger: onGrant, ...second }),
+    ];
+    const { told } = await round(faults, { group, eventsMs: { f1: 20, f2: 30 } });
+    expect(told).toContain(`${isRefused ? "no " : ""}inject f2 30`);
+  });
+});
+
 describe("a fault that waits for a command", () => {
   /** A network on which a command comes when told. */
   function watchedNetwork() {
@@ -270,8 +397,46 @@ describe("a fault that waits for a command", () => {
     ]);
   });
 
+  test.each([
+    [{}, { worker: "stopped" }, { holdsReplies: true, extension: false }],
+    [{ event: "extend", command: "EVAL" }, {}, { extension: true }],
+    [{ afterMs: 1 }, { worker: "stopped" }, { holdsReplies: false }],
+    [{}, { worker: "told to end" }, { holdsReplies: false }],
+  ])("with %j and %j watches with %j, and no worker counts for it", async (trigger, effects, watch) => {
+    const { watches, network } = watchedNetwork();
+    const fault = planned({ trigger: { ...onSet, ...trigger }, targets: ["node:1"] });
+    const { driven } = driver([fault], { network, definition: { effects: () => effects } });
+    await driven.injectInitial();
+    expect([watches, driven.triggersFor(1)]).toMatchObject([[watch], []]);
+  });
+
+  test("does not watch the links of a sentinel", async () => {
+    const { watches, network } = watchedNetwork();
+    const fault = planned({ trigger: onSet, targets: ["sentinel:1-node:1", "client:1-sentinel:1"] });
+    const topology = { sentinelGroup: { sentinels: named("sentinel") } };
+    await driver([fault], { network, topology }).driven.injectInitial();
+    expect(watches[0].targets).toEqual(["client:1-sentinel:1"]);
+  });
+
+  test("is refused without a proxy that can watch", async () => {
+    for (const network of [undefined, {}])
+      await expect(driver([planned({ trigger: onSet })], { network }).driven.injectInitial()).rejects.toThrow(
+        "built-in proxy",
+      );
+  });
+
+  test("has its watches ended by healAll, once, and an error of that is written down", async () => {
+    const faults = ["f1", "f2"].map((id) => planned({ id, trigger: onSet }));
+    const network = { onCommand: async () => () => Promise.reject(new Error("gone")) };
+    const { driven, log } = driver(faults, { network });
+    await driven.injectInitial();
+    await driven.healAll();
+    await driven.healAll();
+    expect(log).toEqual(["heal f1: gone", "heal f2: gone"]);
+  });
+
   test("that never comes is a failure, but not where nothing is locked; its watch ends", async () => {
-    for (const isControl of [false, true]) {
+    for (const isControl of [undefined, false, true]) {
       const { log: ends, network } = watchedNetwork();
       const { driven, log } = driver([planned({ trigger: onSet })], { network, isControl });
       await driven.injectInitial();

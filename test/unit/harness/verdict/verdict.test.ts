@@ -1,4 +1,6 @@
 import { expect, test } from "vitest";
+import { z } from "zod";
+import { verdictShape } from "../../../../harness/verdict/property.ts";
 import { mergeProperties, verdictOf } from "../../../../harness/verdict/verdict.ts";
 
 const held = (name, tested = { rounds: 1 }) => ({ name, state: "held", tested });
@@ -30,4 +32,23 @@ test("the properties of two locks stay apart", () => {
     { ...notTested("a"), arm: "two" },
   ];
   expect(mergeProperties(table)).toEqual(table);
+});
+
+test("of equal attempts the first one speaks, and a violation without findings gets none", () => {
+  const [own, untested] = [{ name: "a", state: "violated", message: "First." }, notTested("b")];
+  const again = [own, untested].map((row) => ({ ...row, message: "Second." }));
+  expect(mergeProperties([own, untested, ...again])).toEqual([own, untested]);
+  expect(mergeProperties([own, violated("a", "x: 1")])).toEqual([{ ...own, findings: ["x: 1"] }]);
+});
+
+test("a stored table is read whole, and a property without its proof is refused", () => {
+  const schema = z.object(verdictShape);
+  const stored = {
+    properties: [{ ...held("a"), arm: "one" }, { ...violated("b", "x: 1"), evidence: ["2 > 1"] }, notTested("c")],
+    leftOut: ["fencing"],
+    limits: [{ arm: "one", property: "a", message: "A long pause." }],
+  };
+  expect(schema.parse(stored)).toEqual(stored);
+  for (const state of ["held", "violated", "not tested", "fine"])
+    expect(schema.safeParse({ properties: [{ name: "a", state }] }).success).toBe(false);
 });

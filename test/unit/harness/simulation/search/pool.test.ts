@@ -1,6 +1,6 @@
-import { expect, test } from "vitest";
-import { runInOrder } from "../../../../../harness/simulation/search/pool.ts";
-import { shrink, smallerFaults } from "../../../../../harness/simulation/search/shrink.ts";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { AHEAD, runInOrder, withCpuMs } from "../../../../../harness/simulation/search/pool.ts";
+import { onceEach, shrink, smallerFaults } from "../../../../../harness/simulation/search/shrink.ts";
 
 const after = async (turns) => {
   for (let turn = 0; turn < turns; turn++) await null;
@@ -49,4 +49,52 @@ test("shrinking drops the faults that are not needed, and shortens the others to
   const fails = (faults) => faults.some(({ id, ms }) => id === "b" && ms > 1_300);
   const small = await shrink({ schedule }, smallerFaults, async (one) => (fails(one) ? { schedule: one } : undefined));
   expect(small.schedule).toEqual([{ id: "b", ms: 2_000 }]);
+});
+
+test("a schedule that throws ends the campaign with its error, unless the campaign has ended before it", async () => {
+  const runUntil = (last) => {
+    let drawn = 0;
+    const runner = async (schedule) => (schedule === 3 ? Promise.reject(new Error("third")) : schedule);
+    return runInOrder([runner], { next: () => ++drawn, consume: (schedule) => schedule === last });
+  };
+  await expect(runUntil(2)).resolves.toBeUndefined();
+  await expect(runUntil(3)).rejects.toThrow("third");
+});
+
+test("a second runner that does not start is an error too, although the first could do all the work", async () => {
+  let consumed = 0;
+  const campaign = { next: () => 1, consume: () => ++consumed === 200 };
+  const failing = after(20).then(() => Promise.reject(new Error("no start")));
+  await expect(runInOrder([async () => 1, failing], campaign)).rejects.toThrow("no start");
+});
+
+test("what was drawn ahead does not run after the end", async () => {
+  let [drawn, ran] = [0, 0];
+  await runInOrder([() => after(10).then(() => ++ran)], { next: () => ++drawn, consume: () => true });
+  await after(1_000);
+  expect(drawn).toBe(AHEAD);
+  expect(ran).toBeLessThan(6);
+});
+
+test("an outcome gets the processor time of its run, in ms", async () => {
+  const usage = vi.spyOn(process, "cpuUsage").mockReturnValue({ user: 3_000, system: 1_000 });
+  onTestFinished(() => usage.mockRestore());
+  expect(await withCpuMs(async () => ({ shape: 1 }))).toEqual({ shape: 1, cpuMs: 4 });
+});
+
+test("shrinking goes round again, because one change can make another possible", async () => {
+  const fails = (faults) => ["abc", "ac", "c"].includes(faults.join(""));
+  const small = await shrink({ schedule: [..."abc"] }, smallerFaults, async (one) => fails(one) && { schedule: one });
+  expect(small.schedule).toEqual(["c"]);
+});
+
+test("a step of a clock keeps its direction when it shrinks", () => {
+  expect([...smallerFaults([{ ms: -1_000 }])]).toEqual([[], [{ ms: -100 }], [{ ms: -500 }]]);
+  expect([...smallerFaults([{ ms: 10 }])]).toEqual([[]]);
+});
+
+test("equal schedules run once", async () => {
+  let runs = 0;
+  const run = onceEach(async () => ++runs);
+  expect([await run({ seed: 1 }), await run({ seed: 2 }), await run({ seed: 1 })]).toEqual([1, 2, 1]);
 });
