@@ -3,6 +3,7 @@ import { didYouMean } from "../core/config/nearest.ts";
 import { fileKey, type Given, type OptionTable, type Resolved, resolveOptions } from "../core/config/option.ts";
 import { formatDurationMs } from "../core/config/units.ts";
 import { UsageError } from "../core/errors.ts";
+import { blankSecrets } from "../core/secrets.ts";
 import type { commonOptions } from "./config/common-options.ts";
 import { readConfigFile, type Section } from "./config/config-file.ts";
 import type { CommandIo } from "./io.ts";
@@ -120,7 +121,7 @@ const width = 100;
 function codeIo({ signal, onProgress }: RunOptions, { cwd, argv }: Pick<CommandIo, "cwd" | "argv">): CommandIo {
   const environment = process.env;
   const progress = createProgress({
-    write: (text) => onProgress?.(text.trimEnd()),
+    write: (text) => onProgress?.(blankSecrets(text.trimEnd())),
     inPlace: false,
     quiet: onProgress === undefined,
     width,
@@ -128,7 +129,7 @@ function codeIo({ signal, onProgress }: RunOptions, { cwd, argv }: Pick<CommandI
   });
   return {
     stdout: (text) => void process.stdout.write(text),
-    stderr: (text) => void process.stderr.write(text),
+    stderr: (text) => void process.stderr.write(blankSecrets(text)),
     progress,
     environment,
     cwd,

@@ -2,7 +2,7 @@ import { accessSync, constants, existsSync, statSync } from "node:fs";
 import { dirname } from "node:path";
 import { flagName, type OptionTable, type OptionValues, type Resolved, shellQuote } from "../core/config/option.ts";
 import { UsageError } from "../core/errors.ts";
-import { redactArgv, redactValues } from "../core/redis-url.ts";
+import { blankSecretsIn } from "../core/secrets.ts";
 import type { commonOptions } from "./config/common-options.ts";
 import { baseFolder, type ConfigFile, pathOf } from "./config/config-file.ts";
 import { loadReporters } from "./reporters.ts";
@@ -18,7 +18,7 @@ export interface RequestContext {
 
 /** The part of a checked request that all commands share. */
 export interface ResolvedRequest extends RunRequest {
-  /** Every option as it was resolved, for the result; passwords are redacted. */
+  /** Every option as it was resolved, for the result. */
   config: Readonly<Record<string, string | readonly string[]>>;
   /** The command that does the same again. */
   replay: string;
@@ -41,8 +41,7 @@ export async function resolveRequest<Table extends OptionTable>(
   for (const [key, { repeatable }] of Object.entries(table)) {
     const texts = options.texts[key];
     if (texts === undefined || key === "printConfig" || key === "dryRun") continue;
-    const shown = redactValues(key, texts);
-    config[key] = repeatable ? shown : (shown[0] ?? "");
+    config[key] = repeatable ? texts : (texts[0] ?? "");
   }
   for (const [key, value] of Object.entries(decided)) config[key] = String(value);
   return {
@@ -61,7 +60,7 @@ export async function outputRequest(
   const outFolder = pathOf(out, origins.out, context);
   refuseUnwritable(outFolder);
   return {
-    argv: redactArgv(context.argv),
+    argv: blankSecretsIn(context.argv),
     outFolder,
     reporters: await loadReporters(reporter, baseFolder(origins.reporter, context)),
     json,
@@ -126,7 +125,7 @@ export function replayCommand<Table extends OptionTable>(
     // --preset gives these values again.
     const kind = origins[key]?.kind ?? "default";
     if (aboutOutput.has(key) || key in decided || kind === "default" || kind === "preset") continue;
-    for (const text of redactValues(key, texts[key] ?? [])) {
+    for (const text of texts[key] ?? []) {
       if (option.boolean) words.push(values[key] === false ? `--no-${flagName(key)}` : `--${flagName(key)}`);
       else words.push(`--${flagName(key)}`, shellQuote(text));
     }

@@ -1,6 +1,7 @@
 import { existsSync, readdirSync } from "node:fs";
 import os from "node:os";
 import { HarnessError, messageOf } from "../core/errors.ts";
+import { blankSecretsIn } from "../core/secrets.ts";
 import { StorageError } from "../core/storage-error.ts";
 import { makeOwnedFolder, type Supervisor, startSupervisor } from "../core/supervisor/parent.ts";
 import { type FindRedisOptions, findRedis } from "../redis/find.ts";
@@ -66,7 +67,7 @@ export async function recordRun<Kind extends Result["kind"]>(
   try {
     const result = await work(run).catch((error: unknown) => run.resultAfter(error));
     run.store(result);
-    return { result, folder: run.folder, error: run.error };
+    return { result: blankSecretsIn(result), folder: run.folder, error: run.error };
   } finally {
     options.io.progress.end();
     await run.close();

@@ -13,7 +13,7 @@ import {
   variableName,
 } from "../core/config/option.ts";
 import { UsageError } from "../core/errors.ts";
-import { redactValues } from "../core/redis-url.ts";
+import { blankSecretsIn, learnSecrets } from "../core/secrets.ts";
 import type { Command, CommandInput } from "./command.ts";
 import { commandIndex } from "./commands/index.ts";
 import { signalExitCodes, watchSignals } from "./signals.ts";
@@ -41,6 +41,7 @@ export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr
     void report(error).then((code) => process.exit(code));
   });
   try {
+    learnSecrets(argv);
     const information = await informationFor(argv, width);
     if (information !== undefined) {
       streams.stdout(information);
@@ -336,6 +337,6 @@ function originText(origin: Origin | undefined): string {
 
 function shown(key: string, given: readonly string[] | undefined, repeatable: boolean): string | string[] | undefined {
   if (given === undefined) return undefined;
-  const redacted = redactValues(key, given);
+  const redacted = blankSecretsIn({ [key]: [...given] })[key]!;
   return repeatable ? redacted : redacted[0];
 }

@@ -97,7 +97,7 @@ function login(username: string, password: string, refuse: Refuse): Pick<NodeAdd
   if (username === "" && password === "") return {};
   if (password === "") throw refuse("it names a user without a password; a password alone is written :password@");
   const decoded = { password: decode(password, refuse) };
-  keepSecret(decoded.password);
+  keepSecret(decoded.password, "redis password");
   return username === "" ? decoded : { username: decode(username, refuse), ...decoded };
 }
 
@@ -137,23 +137,4 @@ function decode(text: string, refuse: Refuse): string {
   } catch {
     throw refuse("a % that is not part of a percent-encoding must be written as %25");
   }
-}
-
-/** Options whose values may hold a password. */
-const secretKeys: ReadonlySet<string> = new Set(["redis", "agents"]);
-
-/** The values of an option without secrets, for output and results. */
-export const redactValues = (key: string, texts: readonly string[]): string[] =>
-  texts.map((text) => (key === "joinToken" ? "***" : secretKeys.has(key) ? redactRedisUrl(text) : text));
-
-/** A command line without the join token, and without passwords in URLs. */
-export function redactArgv(argv: readonly string[]): string[] {
-  return argv.map((word, index) => {
-    if (argv[index - 1] === "--join-token") return "***";
-    if (word.startsWith("--join-token=")) return "--join-token=***";
-    const [, flag = "", value = word] = /^(--(?:redis|agents)=)(.*)$/s.exec(word) ?? [];
-    const isUrl =
-      flag !== "" || ["--redis", "--agents"].includes(argv[index - 1] ?? "") || /^[a-z+]+:\/\/[^/]*@/i.test(word);
-    return isUrl ? flag + redactRedisUrl(value) : word;
-  });
 }

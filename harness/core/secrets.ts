@@ -1,36 +1,158 @@
-/** The passwords and tokens that this process knows, as patterns that also find their escaped forms. */
-const secrets = new Map<string, RegExp>();
+// Secrets are learned where options come in, and hidden where text leaves: as `***` for a reader, and as `{secret:NAME}` in a file that
+// runs again.
+import { findSecrets, findSecretsInOption, isSecretName, isSecretValue } from "./secret-shapes.ts";
 
-/** From now on `blankSecrets` blanks this text. */
-export function keepSecret(secret: string | undefined): void {
-  if (secret === undefined || secret === "") return;
-  const pattern = [...secret].map(spellings).join("");
-  secrets.set(secret, new RegExp(ORDINARY.test(secret) ? asCredential(pattern) : pattern, "gu"));
+interface Secret {
+  /** The environment variable that stands for it. */
+  variable: string;
+  /** The words after which it was given. */
+  labels: Set<string>;
+  /** Also finds its escaped forms. */
+  pattern: RegExp;
+}
+
+/** By value, the longest first, because one may be a part of another. */
+let secrets: Map<string, Secret> | undefined;
+/** A simulation replaces `process.env`. */
+const inherited = process.env;
+/** A shorter value of the environment is too likely to be a setting. */
+const SHORTEST_INHERITED = 8;
+
+/** A user's program inherits the environment and may print it, so its secrets are known from the start. */
+function knownSecrets(): Map<string, Secret> {
+  if (secrets) return secrets;
+  secrets = new Map();
+  for (const [name, value = ""] of Object.entries(inherited)) {
+    if (value.length >= SHORTEST_INHERITED && !value.startsWith("/") && isSecretValue(name, value))
+      keepSecret(value, name);
+  }
+  return secrets;
+}
+
+/** From now on this text is hidden. @param label the word after which it was given */
+export function keepSecret(value: string | undefined, name = "password", label = name): void {
+  if (value === undefined || value === "") return;
+  const known = knownSecrets();
+  const { variable, labels } = known.get(value) ?? { variable: freeVariable(name, value), labels: new Set<string>() };
+  if (labels.has(label)) return;
+  labels.add(label);
+  const spelled = [...value].map(spellings).join("");
+  const pattern = new RegExp(ORDINARY.test(value) ? asCredential(spelled, labels) : spelled, "gu");
+  secrets = new Map([...known.set(value, { variable, labels, pattern })].sort(([a], [b]) => b.length - a.length));
+}
+
+/** A variable that has another value here would give a repeated run the wrong secret, perhaps that of production. */
+function freeVariable(name: string, value: string): string {
+  const wanted = name
+    .replace(/(?<=[a-z])(?=[A-Z])|\W+/g, "_")
+    .replace(/^[_\d]+/, "")
+    .toUpperCase();
+  const taken = new Set([...knownSecrets().values()].map(({ variable }) => variable));
+  for (let number = 1; ; number += 1) {
+    const variable = number === 1 ? wanted : `${wanted}_${number}`;
+    if (!taken.has(variable) && (inherited[variable] ?? value) === value) return variable;
+  }
+}
+
+/**
+ * Finds the secrets in the words of a command, or in the values of an option, and hides them from now on.
+ * @param option the option that has these values
+ */
+export function learnSecrets(words: readonly string[], option?: string): void {
+  words.forEach((word, index) => {
+    const flag = option ?? flagBefore(words, index) ?? "";
+    // The value of a variable or flag may have any character.
+    const [, name = flag, value = word] = (flag === "env" ? /^(\w+)=(.*)$/s : /^--([\w-]+)=(.*)$/s).exec(word) ?? [];
+    if (isSecretValue(name, value)) keepSecret(value, name);
+    else
+      for (const { start, end, name, label } of findSecretsInOption(word))
+        keepSecret(word.slice(start, end), name, label);
+  });
+}
+
+/** The flag whose value this word is. */
+function flagBefore(words: readonly unknown[], index: number): string | undefined {
+  const [before, word] = [words[index - 1], words[index]];
+  if (typeof before !== "string" || typeof word !== "string" || word.startsWith("-")) return undefined;
+  return /^--([\w-]+)$/.exec(before)?.[1];
 }
 
 /** A password such as `redis` or `1` is also part of other text. Blanks there would spoil the text, and give the password away. */
 const ORDINARY = /^(?:[A-Za-z][a-z]{0,9}|\d{1,5}|.{1,3})$/su;
 
-/** Finds a word only where a credential stands: in a URL, or shortly after a word such as "password" or "AUTH". */
-function asCredential(word: string): string {
-  const label = "(?:[Pp]ass(?:word)?|PASS(?:WORD)?|[Tt]oken|TOKEN|[Ss]ecret|SECRET)";
-  const afterLabel = `(?<=${label}(?: is)?[^\\w\\n]{1,6}|\\b(?:auth|AUTH)(?:[^\\w\\n]{1,8}\\w+){0,2}[^\\w\\n]{1,8})`;
+/** Finds a word only where a credential stands: in a URL, or shortly after its label or a word such as "password" or "AUTH". */
+function asCredential(word: string, labels: ReadonlySet<string>): string {
+  const label = ["[Pp]ass(?:word)?|PASS(?:WORD)?|[Tt]oken|TOKEN|[Ss]ecret|SECRET", ...[...labels].map(escaped)].join(
+    "|",
+  );
+  const afterLabel = `(?<=(?:${label})(?: is)?[^\\w\\n]{1,6}|\\b(?:auth|AUTH)(?:[^\\w\\n]{1,8}\\w+){0,2}[^\\w\\n]{1,8})`;
   return `(?<=:|%3[Aa])${word}(?=@|%40)|${afterLabel}(?<!-)${word}(?![\\w-]|:\\/\\/)`;
 }
 
-/** Removes all known secrets from a text, such as the error of a lock. */
-export function blankSecrets(text: string): string {
-  let blanked = text;
-  for (const pattern of secrets.values()) blanked = blanked.replace(pattern, "***");
-  return blanked;
+type Replace = (secret: Secret) => string;
+const BLANK = "***";
+const blank: Replace = () => BLANK;
+const mark: Replace = ({ variable }) => `{secret:${variable}}`;
+/** The place of a secret in a stored file. The group is its variable. */
+export const SECRET_MARK = /\{secret:(\w+)\}/g;
+
+/** @param label the name of the field or flag whose value the text is */
+function replaceKnown(text: string, replace: Replace, label?: string): string {
+  const known = knownSecrets();
+  const whole = label !== undefined && known.get(text);
+  if (whole && isSecretName(label)) return replace(whole);
+  let hidden = text;
+  for (const secret of known.values()) hidden = hidden.replace(secret.pattern, () => replace(secret));
+  return hidden;
 }
+
+/** Blanks what looks like a secret, known or not. The result depends on the text alone. */
+export function blankSecretShapes(text: string): string {
+  return findSecrets(text).reduceRight((rest, { start, end }) => rest.slice(0, start) + BLANK + rest.slice(end), text);
+}
+
+/** Removes all secrets from a text for a reader, such as the error of a lock. */
+export const blankSecrets = (text: string): string => blankSecretShapes(replaceKnown(text, blank));
+
+/** Like `blankSecrets`, for every text in a JSON value. */
+export const blankSecretsIn = <Value>(value: Value): Value =>
+  mapTexts(value, (text, label) => blankSecretShapes(replaceKnown(text, blank, label)));
+
+/** For data that is judged later. Two names that only look like secrets must stay different. */
+export const blankKnownSecretsIn = <Value>(value: Value): Value =>
+  mapTexts(value, (text, label) => replaceKnown(text, blank, label));
+
+export const hasKnownSecret = (text: string): boolean => replaceKnown(text, blank) !== text;
+
+/** Puts `{secret:NAME}` in place of each known secret in a JSON value. */
+export const markSecretsIn = <Value>(value: Value): Value =>
+  mapTexts(value, (text, label) => replaceKnown(text, mark, label));
+
+/** The same in the text of a file. A secret of digits alone is left, because it may be a part of any number. */
+export function markSecretsInFile(text: string): string {
+  let marked = text;
+  for (const [value, secret] of knownSecrets())
+    if (/\D/.test(value)) marked = marked.replace(secret.pattern, () => mark(secret));
+  return marked;
+}
+
+/** Changes every text in a JSON value. `change` also gets the name of its field, or of the flag before it. */
+export function mapTexts<Value>(value: Value, change: (text: string, label?: string) => string, label?: string): Value {
+  if (typeof value === "string") return change(value, label) as Value;
+  if (Array.isArray(value))
+    return value.map((item, index) => mapTexts(item, change, flagBefore(value, index) ?? label)) as Value;
+  if (typeof value !== "object" || value === null || Object.getPrototypeOf(value) !== Object.prototype) return value;
+  return Object.fromEntries(Object.entries(value).map(([key, field]) => [key, mapTexts(field, change, key)])) as Value;
+}
+
+const escaped = (text: string): string => text.replace(/[\\^$.*+?()[\]{}|/]/gu, "\\$&");
 
 /**
  * A pattern for one character: as it is, escaped as in JSON, or encoded as in a URL. An error may quote another error,
  * so the character may be escaped or encoded twice.
  */
 function spellings(character: string): string {
-  const plain = character.replace(/[\\^$.*+?()[\]{}|/]/u, "\\$&");
+  const plain = escaped(character);
   const bytes = [...new TextEncoder().encode(character)].map((byte) => byte.toString(16).padStart(2, "0"));
   const anyCase = (hex: string) => hex.replace(/[a-f]/g, (digit) => `[${digit}${digit.toUpperCase()}]`);
   const patterns = [`\\\\{0,3}${plain}`, bytes.map((hex) => `%(?:25)?${anyCase(hex)}`).join("")];

@@ -3,7 +3,7 @@ import { type FileHandle, open, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import TinyQueue from "tinyqueue";
 import type { HistoryEvent, HistoryHeader } from "../contracts/history.ts";
-import { blankSecrets } from "../core/secrets.ts";
+import { blankKnownSecretsIn, blankSecrets, hasKnownSecret } from "../core/secrets.ts";
 import { storageErrorOf, writing } from "../core/storage-error.ts";
 import { readTextFile, utf16Of } from "../core/text-file.ts";
 
@@ -84,6 +84,10 @@ export function openJournal({ file, startedAtMonotonicNs, writeAfterMs, onFailur
       onFailure(failure);
     }
   };
+  const add = (line: string) => {
+    pending += `${hasKnownSecret(line) ? JSON.stringify(blankKnownSecretsIn(JSON.parse(line))) : line}\n`;
+    scheduled ??= schedule(flush, writeAfterMs);
+  };
 
   return {
     now,
@@ -93,16 +97,15 @@ export function openJournal({ file, startedAtMonotonicNs, writeAfterMs, onFailur
       // Much of this text comes from the user's lock.
       if (rest.error !== undefined) rest.error = blankSecrets(rest.error);
       // The time comes first, so that the merging of journals finds it without parsing the line.
-      pending +=
+      add(
         rest.worker === undefined
-          ? `{"atNs":${atNs},${fixed},${JSON.stringify(rest).slice(1)}\n`
-          : `${JSON.stringify({ atNs, ...who, ...rest })}\n`;
-      scheduled ??= schedule(flush, writeAfterMs);
+          ? `{"atNs":${atNs},${fixed},${JSON.stringify(rest).slice(1)}`
+          : JSON.stringify({ atNs, ...who, ...rest }),
+      );
     },
     recordJson(fields) {
       if (closed) return;
-      pending += `{"atNs":${now()},${fixed},${fields}}\n`;
-      scheduled ??= schedule(flush, writeAfterMs);
+      add(`{"atNs":${now()},${fixed},${fields}}`);
     },
     flush,
     close() {

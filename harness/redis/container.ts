@@ -1,6 +1,6 @@
 import { chmodSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { shellQuote } from "../core/config/option.ts";
+import { shellLiteral } from "../core/config/option.ts";
 import {
   type FindSystem,
   onPath,
@@ -93,7 +93,7 @@ function writeWrappers(system: FindSystem, container: RedisContainer, cache: str
   const write = (program: string) => {
     const path = join(folder, program);
     const words = [container.engine, ...containerArguments({ container, user: userOf(system), program: [program] })];
-    writeFileSync(path, `#!/bin/sh\nexec ${words.map(shellQuote).join(" ")} "$@"\n`);
+    writeFileSync(path, `#!/bin/sh\nexec ${words.map(shellLiteral).join(" ")} "$@"\n`);
     chmodSync(path, 0o755);
     return path;
   };

@@ -2,6 +2,7 @@ import { createHash, randomBytes } from "node:crypto";
 import { closeSync, fsyncSync, openSync, readlinkSync, renameSync, rmSync, symlinkSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { messageOf, UsageError } from "../core/errors.ts";
+import { blankSecretsIn, markSecretsIn, markSecretsInFile } from "../core/secrets.ts";
 import { machineErrorOf, makeFolders, storageErrorOf, writeWhole } from "../core/storage-error.ts";
 import { readTextFile } from "../core/text-file.ts";
 import { parseResult, type Result, resultSchema } from "./result-schema.ts";
@@ -80,7 +81,7 @@ function runFolder(path: string, id: string, latest: LatestLink): RunFolder {
       writeAtomically(join(path, RESULT_FILE), resultText(result));
       latest.point();
     },
-    writeFile: (name, text) => writeAtomically(join(path, name), text),
+    writeFile: (name, text) => writeAtomically(join(path, name), markSecretsInFile(text)),
     discard() {
       latest.pointBack();
       rmSync(path, { recursive: true, force: true });
@@ -90,7 +91,7 @@ function runFolder(path: string, id: string, latest: LatestLink): RunFolder {
 
 /** The text of a result, for result.json and for `--json`. @throws ZodError if the result does not fit the schema, for example because of NaN */
 export function resultText(result: Result): string {
-  return `${JSON.stringify(resultSchema.parse(result), null, 1)}\n`;
+  return `${JSON.stringify(resultSchema.parse(blankSecretsIn(result)), null, 1)}\n`;
 }
 
 /** Reads result.json of a run folder, or a result file. */
@@ -182,7 +183,8 @@ interface Round {
  * The text of a plan, for plan.json and for `--dry-run --json`. The same plan always gives the same text. The plan of a lock run is long, so
  * each arrival and each trial has only one line.
  */
-export function serializePlan(plan: object): string {
+export function serializePlan(withSecrets: object): string {
+  const plan = markSecretsIn(withSecrets);
   const { rounds, trials } = plan as { rounds?: unknown; trials?: readonly unknown[] };
   if (!isRounds(rounds)) return `${JSON.stringify(plan, null, 1)}\n`;
   const shell = JSON.stringify({ ...plan, rounds: undefined, trials: undefined }, null, 1).replace(/\n\}$/, ",");

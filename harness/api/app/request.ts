@@ -2,9 +2,10 @@ import { randomInt } from "node:crypto";
 import { appOptions } from "../../app/options.ts";
 import type { AppPlan, EffectSource, RequestIdentity, Work } from "../../app/plan.ts";
 import { faultContext } from "../../app/stage.ts";
-import { type Resolved, shellQuote } from "../../core/config/option.ts";
+import { type Resolved, shellCommand } from "../../core/config/option.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
+import { learnSecrets } from "../../core/secrets.ts";
 import { expandFaults } from "../../faults/plan-language/fault-plan.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
@@ -26,6 +27,7 @@ export async function makeAppRequest(
   context: RequestContext,
 ): Promise<AppRequest> {
   const { values, origins } = options;
+  learnSecrets(command);
   const seed = values.seed ?? randomInt(2 ** 32);
   const plan: AppPlan = {
     schema: "harness.plan/1",
@@ -59,7 +61,7 @@ export async function makeAppRequest(
     ...request,
     plan,
     config: { ...request.config, program: [...command] },
-    replay: `${request.replay} -- ${command.map(shellQuote).join(" ")}`,
+    replay: `${request.replay} -- ${shellCommand(command)}`,
     given: faults
       ? {
           faults: expandFaults(faults, planContext, (entry) => randomStream(seed, "faults", 1, entry)),

@@ -19,6 +19,7 @@ import { findingsOf } from "../../converge/verdict.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import { builtFile } from "../../core/folders.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
+import { markSecretsInFile } from "../../core/secrets.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
 import { startMarking } from "../../core/supervisor/process-identity.ts";
 import type { Status } from "../../results/common-schema.ts";
@@ -220,7 +221,7 @@ function writeTests(path: string, { crdts, files }: ConvergeRun, refs: readonly 
     path,
     () => {
       makeFolders(dirname(path));
-      writeAtomically(path, emitTests(tests));
+      writeAtomically(path, markSecretsInFile(emitTests(tests)));
     },
     ELSEWHERE,
   );

@@ -7,6 +7,7 @@ import { scenarioRegistry } from "../../../workloads/scenarios/registry.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { flagName, isGiven, type Resolved, shellQuote } from "../../core/config/option.ts";
+import { fillSecretsIn } from "../../core/config/secret-variables.ts";
 import { UsageError } from "../../core/errors.ts";
 import { formatFaults } from "../../faults/plan-language/parse.ts";
 import { faultRegistry } from "../../faults/registry.ts";
@@ -197,7 +198,7 @@ function isExpected(expectations: readonly Expectation[], { lock, scenario }: Ce
 }
 
 export function readMatrixPlan(folder: string): MatrixPlan {
-  return readStoredPlan(join(folder, PLAN_FILE), "matrix", (value) => planSchema.parse(value));
+  return readStoredPlan(join(folder, PLAN_FILE), "matrix", (value) => planSchema.parse(fillSecretsIn(value)));
 }
 
 /** The command that runs one cell of a matrix again. */

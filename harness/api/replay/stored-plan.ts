@@ -6,6 +6,7 @@ import type { ModuleRef } from "../../contracts/module-ref.ts";
 import { GENERATOR, refuseOtherGenerator } from "../../converge/generator.ts";
 import { type ConvergePlan, parseConvergePlan } from "../../converge/plan.ts";
 import type { OptionValues } from "../../core/config/option.ts";
+import { fillSecretsIn } from "../../core/config/secret-variables.ts";
 import { impossible, UsageError } from "../../core/errors.ts";
 import { peekJson } from "../../core/text-file.ts";
 import { networkFaults } from "../../faults/proxy/network/registry.ts";
@@ -21,7 +22,7 @@ import { findWorkload, loadJob, loadLock, type WorkloadKind } from "../workloads
 
 /** Reads the stored plan of a lock run. @throws UsageError or UnavailableError if something that it needs is missing */
 export async function readLockPlan(path: string, servers: ServerValues): Promise<LockPlan> {
-  const plan = rebind(readStoredPlan(path, "lock", parseLockPlan));
+  const plan = rebind(fillSecretsIn(readStoredPlan(path, "lock", parseLockPlan)));
   refuseWrongFaults(plan);
   refuseUnfitServers(plan, servers);
   if (servers.virtual) refuseNotSimulated(plan);
@@ -109,7 +110,7 @@ function refuseWrongFaults(plan: LockPlan): void {
 export const isConvergePlan = (path: string): boolean => kindOfPlan(peekJson(path)) === "converge";
 
 export function readConvergePlan(path: string): ConvergePlan {
-  const stored = readStoredPlan(path, "converge", parseConvergePlan);
+  const stored = fillSecretsIn(readStoredPlan(path, "converge", parseConvergePlan));
   // Older plans do not name their generator, but the result beside them shows it.
   const result = existsSync(join(dirname(path), RESULT_FILE)) ? readResult(dirname(path)) : undefined;
   const generator = stored.generator ?? (result?.kind === "converge" ? result.generator : undefined) ?? GENERATOR;

@@ -2,6 +2,7 @@ import { join, relative } from "node:path";
 import { timelineText } from "../../../reports/documents/simulation.ts";
 import { plural } from "../../../reports/format.ts";
 import { shellQuote } from "../../core/config/option.ts";
+import { blankSecretsIn } from "../../core/secrets.ts";
 import type { SimulationCounterexample, SimulationResult } from "../../results/simulation-schema.ts";
 import { excerptOf, withReplies, withResends } from "../../simulation/explore/excerpt.ts";
 import { judgeReplay, runOnce } from "../../simulation/explore/replay.ts";
@@ -83,8 +84,10 @@ export function recordExplored(
       timeline = confirmed?.timeline,
       ...explored
     } = await work({ supervisor: await run.supervisor(), signal: io.signal }, run, soFar);
-    if (timeline)
-      run.storing(() => run.folder.writeFile(TIMELINE_FILE, timelineText(withResends(withReplies(timeline.entries)))));
+    if (timeline) {
+      const entries = blankSecretsIn(withResends(withReplies(timeline.entries)));
+      run.storing(() => run.folder.writeFile(TIMELINE_FILE, timelineText(entries)));
+    }
     const counterexample = confirmed && store(confirmed, request, run, io.cwd);
     return {
       ...unfinished(reasonOf(explored, mode)),

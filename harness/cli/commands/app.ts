@@ -1,4 +1,5 @@
 import { appTable, makeAppRequest } from "../../api/app/request.ts";
+import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
 import { printPlan } from "../dry-run.ts";
 
@@ -31,7 +32,7 @@ export const command = defineCommand({
   async run({ options, file, positionals }, io) {
     const request = await makeAppRequest(options, positionals, { cwd: io.cwd, argv: io.argv, file });
     if (options.values.dryRun) {
-      printPlan(`${JSON.stringify({ ...request.plan, faults: request.given?.faults }, null, 2)}\n`, request.json, io);
+      printPlan(serializePlan({ ...request.plan, faults: request.given?.faults }), request.json, io);
       return 0;
     }
     const { recordAppRun } = await import("../../api/app/run.ts");

@@ -1,7 +1,8 @@
 import { messageOf, UsageError } from "../errors.ts";
 import { type NodeAddress, parseRedisUrl } from "../redis-url.ts";
-import { keepSecret } from "../secrets.ts";
+import { keepSecret, learnSecrets, markSecretsIn, SECRET_MARK } from "../secrets.ts";
 import { didYouMean } from "./nearest.ts";
+import { fillSecretsIn } from "./secret-variables.ts";
 import { formatDurationMs, parseDurationMs, parseInteger, parseRate, type Rate, UnitError } from "./units.ts";
 
 /** How a value is written and read. `parse` throws `UnitError`. */
@@ -146,8 +147,23 @@ export function splitList(text: string): string[] {
 }
 
 /** Quotes for POSIX shells, and only where it is needed. */
-export const shellQuote = (text: string): string =>
+export const shellLiteral = (text: string): string =>
   /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
+
+/** A word of a command that is printed or stored. A variable stands in place of each secret. */
+export const shellQuote = (text: string): string => shellCommand([text]);
+
+/** Like `shellQuote`, for all words of a command. */
+export const shellCommand = (words: readonly string[]): string => markSecretsIn(words).map(withVariables).join(" ");
+
+function withVariables(word: string): string {
+  const parts = word.split(SECRET_MARK);
+  if (parts.length === 1) return shellLiteral(word);
+  // An interactive shell expands ! also in double quotes.
+  const literal = (text: string) => text.replace(/["$`\\]/g, "\\$&").replaceAll("!", `"'!'"`);
+  const variable = (name: string, next = "") => (/^\w/.test(next) ? `\${${name}}` : `$${name}`);
+  return `"${parts.map((part, index) => (index % 2 === 0 ? literal(part) : variable(part, parts[index + 1]))).join("")}"`;
+}
 
 /** A duration in ms, greater than 0. */
 export function duration(): ValueType<number> {
@@ -213,7 +229,7 @@ export const secretWord: ValueType<string> = {
   ...word,
   parse(written) {
     const secret = word.parse(written);
-    keepSecret(secret);
+    keepSecret(secret, "token");
     return secret;
   },
 };
@@ -320,8 +336,9 @@ export function resolveOptions<Table extends OptionTable>(
   for (const [key, option] of inOrder) {
     if (key in origins) continue;
     const source = withPreset.find((candidate) => candidate.texts[key] !== undefined);
-    const given = source?.texts[key];
+    const given = fillSecretsIn(source?.texts[key]);
     if (source && given) refuseTooLong(source.nameOf(key), given);
+    learnSecrets(given ?? [], key);
     texts[key] = given ?? defaultTexts(option);
     origins[key] = source ? { kind: source.kind, detail: source.nameOf(key) } : defaultOrigin(option);
     values[key] = readOrExplain(source?.nameOf(key) ?? flagText(key, option), given, () => option.read(given));

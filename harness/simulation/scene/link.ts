@@ -1,4 +1,5 @@
 import type { CommandFault } from "../../contracts/command-fault.ts";
+import { blankSecretShapes } from "../../core/secrets.ts";
 import { ReplyFramer } from "../../faults/proxy/resp/framers.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import { RequestParser } from "../redis/resp.ts";
@@ -146,7 +147,7 @@ export class Link implements Wire {
 
   private httpRequestIn(bytes: Buffer): Request {
     const [, method, path = ""] = HTTP_REQUEST.exec(bytes.toString("latin1", 0, 2_000)) ?? [];
-    return { bytes, kind: method && `${method} ${this.host}${withoutIds(path)}` };
+    return { bytes, kind: method && `${method} ${this.host}${blankSecretShapes(withoutIds(path))}` };
   }
 
   private shownRequest(bytes: Buffer): string {

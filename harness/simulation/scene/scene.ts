@@ -2,6 +2,7 @@ import { inspect } from "node:util";
 import { describeFault } from "../../contracts/command-fault.ts";
 import type { OutputLine, ProcessExit, ProcessMessage } from "../../contracts/simulation.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
+import { blankSecretsIn } from "../../core/secrets.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import type { Actor, ActorEvents } from "./actor.ts";
 import { AimedFaults } from "./aimed-faults.ts";
@@ -122,7 +123,7 @@ export class Scene {
     if (this.isOver) return;
     this.note(process, "violation", violation.property);
     this.checked.add(violation.property);
-    this.violation = violation;
+    this.violation = blankSecretsIn(violation);
     this.isOver = true;
   }
 

@@ -6,6 +6,7 @@ import { inspect } from "node:util";
 import type { ProcessGroup, Sim, SimDuration, SimulationDefinition, SpawnOptions } from "../../contracts/simulation.ts";
 import { parseDurationMs } from "../../core/config/units.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
+import { learnSecrets } from "../../core/secrets.ts";
 import { Actor } from "./actor.ts";
 import { answerWith } from "./http.ts";
 import { resolveFile } from "./loader.ts";
@@ -142,6 +143,7 @@ function spawn(scene: Scene, file: string, options: SpawnOptions): ProcessGroup 
   const { count = 1, env, args = [], restart = true } = options;
   if (!Number.isInteger(count) || count < 1 || count > MOST_PROCESSES)
     throw mistake(`sim.spawn: count is a whole number from 1 to ${MOST_PROCESSES}, not ${inspect(count)}.`);
+  learnSecrets([...Object.entries(env ?? {}).flatMap((pair) => ["--env", pair.join("=")]), ...args]);
   const group = (options.name ?? basename(file).replace(/\..*/, "")).toLowerCase().replace(/[^a-z\d]+/g, "-");
   const { actors } = scene.switchboard;
   const started = Array.from({ length: count }, () => {

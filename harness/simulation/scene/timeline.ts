@@ -1,4 +1,5 @@
 import { createHash } from "node:crypto";
+import { blankSecrets } from "../../core/secrets.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import { remembered } from "../remembered.ts";
 
@@ -68,7 +69,11 @@ function shownValue(bytes: string): string {
   return /^[\da-f-]{24,}$/.test(text) ? `${text.slice(0, 6)}…` : cut(text, 32);
 }
 
-export const cut = (text: string, most: number): string => (text.length > most ? `${text.slice(0, most - 1)}…` : text);
+/** Secrets go first, because a part of one could not be recognised later. */
+export function cut(whole: string, most: number): string {
+  const text = blankSecrets(whole);
+  return text.length > most ? `${text.slice(0, most - 1)}…` : text;
+}
 
 /** What happened in a run, for a reader and for the comparison of two runs. */
 export class Timeline {

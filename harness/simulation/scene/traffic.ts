@@ -1,4 +1,5 @@
 import { type CommandFault, type CommandPlace, effectOf } from "../../contracts/command-fault.ts";
+import { blankSecretShapes } from "../../core/secrets.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import type { SeenCommand } from "../search/strategy.ts";
 import type { Actor } from "./actor.ts";
@@ -76,7 +77,7 @@ export class Traffic implements LinkWatcher {
     this.lastOf.set(actor, sent).set(link, sent);
     if (this.sent.length < MOST_COMMANDS) this.sent.push(sent);
     const fault = faults.find(
-      (one) => one.at.nth === nth && one.at.process === at.process && one.at.command === command,
+      (one) => one.at.nth === nth && one.at.process === at.process && isCommand(one.at.command, command),
     );
     if (fault) this.strike(fault, link, actor);
     return fault;
@@ -117,6 +118,9 @@ export class Traffic implements LinkWatcher {
     return seen;
   }
 }
+
+/** A counterexample of 0.2.0 may have a secret in the URL of its request. */
+const isCommand = (aimedAt: string, sent: string): boolean => aimedAt === sent || blankSecretShapes(aimedAt) === sent;
 
 /** The lifetime that a command gives to a key, ms. 0 or NaN: none. */
 function ttlOf(name: string, words: readonly string[]): number {

@@ -14,9 +14,11 @@ test("has what differs from the defaults, wherever it came from, and the seed", 
     out: ["elsewhere"],
   });
   const sources = [flags, fromEnvironment(lockTable, { HARNESS_WORKERS: "6" })];
-  expect(replayCommand("lock", lockTable, resolveOptions(lockTable, sources), { seed: 7 })).toBe(
+  const again = replayCommand("lock", lockTable, resolveOptions(lockTable, sources), { seed: 7 });
+  // Other tests of this process may have taken the name of the variable.
+  expect(again.replace(/\$\w+/, "$VARIABLE")).toBe(
     "npx harness lock --workers 6 --job-time 'constant(3s)' --lock set-nx --lock './my lock.ts' --preset incident " +
-      "--allow-faults-on-external --redis 'redis://user:***@host:6379/0' --seed 7",
+      '--allow-faults-on-external --redis "redis://user:$VARIABLE@host:6379/0" --seed 7',
   );
 });
 

@@ -1,13 +1,7 @@
 import fc from "fast-check";
-import { describe, expect, it, test } from "vitest";
+import { describe, expect, it } from "vitest";
 import { UsageError } from "../../../../harness/core/errors.ts";
-import {
-  parseRedisUrl,
-  printableAddress,
-  redactArgv,
-  redactRedisUrl,
-  redactValues,
-} from "../../../../harness/core/redis-url.ts";
+import { parseRedisUrl, printableAddress, redactRedisUrl } from "../../../../harness/core/redis-url.ts";
 
 describe("parseRedisUrl", () => {
   it.each([
@@ -103,43 +97,4 @@ it("shows an address so that it reads the same, the password excepted", () => {
   expect(printableAddress({ host: "localhost", port: 0, path: "/s", db: 1, password: "x" })).toBe(
     "unix://:***@/s?db=1",
   );
-});
-
-test("passwords of servers are redacted, other values stay", () => {
-  expect(redactValues("redis", ["redis://user:secret@host:1/0"])).toEqual(["redis://user:***@host:1/0"]);
-  expect(redactValues("agents", ["redis://:secret@host:1/0"])).toEqual(["redis://:***@host:1/0"]);
-  expect(redactValues("lock", ["./a@b.ts"])).toEqual(["./a@b.ts"]);
-});
-
-test("a command line keeps no password, however it was given", () => {
-  const secret = "redis://user:secret@host:1/0";
-  const argv = [
-    "lock",
-    "--redis",
-    secret,
-    `--redis=${secret}`,
-    "--workers",
-    "4",
-    secret,
-    "--agents",
-    secret,
-    "--out",
-    "a@b",
-  ];
-  const shown = redactArgv(argv);
-  expect(shown.join(" ")).not.toContain("secret");
-  expect(shown.filter((word) => !word.includes("***"))).toEqual([
-    "lock",
-    "--redis",
-    "--workers",
-    "4",
-    "--agents",
-    "--out",
-    "a@b",
-  ]);
-});
-
-test("the token of a run is nobody's to read", () => {
-  expect(redactValues("joinToken", ["secret"])).toEqual(["***"]);
-  expect(redactArgv(["lock", "--join-token", "secret", "--join-token=secret"]).join(" ")).not.toContain("secret");
 });

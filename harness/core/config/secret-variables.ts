@@ -1,0 +1,19 @@
+import { UsageError } from "../errors.ts";
+import { keepSecret, mapTexts, SECRET_MARK } from "../secrets.ts";
+
+/**
+ * Puts the secrets back into what was stored without them, from the environment.
+ * @throws UsageError if a variable is not set
+ */
+export function fillSecretsIn<Value>(value: Value): Value {
+  return mapTexts(value, (text) =>
+    text.replace(SECRET_MARK, (_, variable: string) => {
+      const secret = process.env[variable];
+      keepSecret(secret, variable);
+      if (secret) return secret;
+      throw new UsageError(`${text} needs a secret, which is never stored. Set the variable ${variable} to it.`, {
+        code: "BAD_VALUE",
+      });
+    }),
+  );
+}

@@ -1,0 +1,68 @@
+import { readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { latestRun, startHarness } from "./run-harness.ts";
+import { project, simulationOf } from "./simulations/project.ts";
+
+/** All that a run printed and stored. */
+function everything(cwd, { stdout, stderr }) {
+  const files = readdirSync(latestRun(cwd), { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
+  return [stdout, stderr, ...files.map(({ parentPath, name }) => readFileSync(join(parentPath, name), "utf8"))].join(
+    "\n",
+  );
+}
+
+const reporters = ["--reporter", "terminal,html,markdown,junit"];
+
+test("a run of `app` prints and stores no secret, also if the program prints them", async () => {
+  const cwd = project({
+    "server.mjs": `import { createServer } from "node:http";
+import { Redis } from "ioredis";
+const redis = new Redis(process.env.REDIS_URL);
+createServer(async ({ url, headers }, response) => {
+  await redis.set("last", process.env.STRIPE_KEY);
+  console.log(\`did \${url}\`, headers.authorization, process.env.DATABASE_URL, process.env.STRIPE_KEY);
+  if (url.startsWith("/2")) console.log(\`did \${url}\`);
+  response.end();
+}).listen(process.env.PORT);`,
+  });
+  const run = await startHarness(
+    [
+      ...["app", "--listen", "0", "--workers", "1", "--jobs", "3", "--faults", "none", "--show-output", ...reporters],
+      ...[
+        "--request",
+        "POST /{id}?api_key=SEKRET0",
+        "--effect",
+        "did (\\S+)",
+        "--header",
+        "Authorization: Bearer SEKRET1",
+      ],
+      ...["--env", "STRIPE_KEY=SEKRET2", "--env", "DATABASE_URL=postgres://u:SEKRET3@localhost/x"],
+      ...["--", "node", "server.mjs", "--password", "SEKRET4"],
+    ],
+    cwd,
+  );
+  expect(run.exitCode).toBe(1);
+  expect(run.stdout).toContain('"STRIPE_KEY=$STRIPE_KEY"');
+  expect(everything(cwd, run)).not.toContain("SEKRET");
+});
+
+test("a simulation prints and stores no secret, and its counterexample runs again", async () => {
+  const cwd = project({
+    "pay.mjs": `console.log(process.env.STRIPE_KEY);
+const pay = () => fetch("http://pay.example/charge?api_key=SEKRET");
+await pay().catch(pay);`,
+    "pay.sim.mjs": simulationOf(
+      `let charges = 0;
+sim.service("pay.example", () => Response.json(++charges));
+sim.spawn("./pay.mjs", { env: { STRIPE_KEY: "SEKRET2" } });
+await sim.run("1s");
+assert.ok(charges <= 1);`,
+      { faults: ["lose-reply"] },
+    ),
+  });
+  const run = await startHarness(["explore", "pay.sim.mjs", "--seed", "1", "--cores", "1", ...reporters], cwd);
+  expect(run.stdout).toContain("pay.example/charge?api_key=***");
+  expect(everything(cwd, run)).not.toContain("SEKRET");
+  expect((await startHarness(["replay", join(latestRun(cwd), "counterexample.json")], cwd)).exitCode).toBe(1);
+});

@@ -1,0 +1,95 @@
+import { execFileSync } from "node:child_process";
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+
+// What is learned stays in the module, so each test has its own.
+let secrets: typeof import("../../../../harness/core/secrets.ts");
+let option: typeof import("../../../../harness/core/config/option.ts");
+let variables: typeof import("../../../../harness/core/config/secret-variables.ts");
+beforeEach(async () => {
+  vi.resetModules();
+  secrets = await import("../../../../harness/core/secrets.ts");
+  option = await import("../../../../harness/core/config/option.ts");
+  variables = await import("../../../../harness/core/config/secret-variables.ts");
+});
+afterEach(() => vi.unstubAllEnvs());
+
+test.each([
+  [["--header", "Authorization: Bearer s3kret"], '--header "Authorization: Bearer $AUTHORIZATION"'],
+  [["--header", "Authorization: Bearer test"], '--header "Authorization: Bearer $AUTHORIZATION"'],
+  [["--header", "X-Api-Key: s3kret"], '--header "X-Api-Key: $X_API_KEY"'],
+  [["--header", "Cookie: a=s3kret; b=2"], '--header "Cookie: $COOKIE"'],
+  [["--env", "STRIPE_KEY=s3kret"], '--env "STRIPE_KEY=$STRIPE_KEY"'],
+  [["--env", "SECRET_KEY_BASE=(s3 k,ret"], '--env "SECRET_KEY_BASE=$SECRET_KEY_BASE"'],
+  [["--env", "PGPASSWORD=postgres"], '--env "PGPASSWORD=$PGPASSWORD"'],
+  [["--env", "DB=postgres://u:postgres@db/postgres"], '--env "DB=postgres://u:$POSTGRES_PASSWORD@db/postgres"'],
+  [["--redis=redis://:s3%40kret@host"], '"--redis=redis://:$REDIS_PASSWORD@host"'],
+  [["--join-token", "secret"], '--join-token "$JOIN_TOKEN"'],
+  [["--join-token=secret"], '"--join-token=$JOIN_TOKEN"'],
+  [["--request", "GET /a?api_key=s3kret&n={id}"], '--request "GET /a?api_key=$API_KEY&n={id}"'],
+  [["--data", '{"password":"s3kret"}'], '--data "{\\"password\\":\\"$PASSWORD\\"}"'],
+  [["--start", "PGPASSWORD=s3kret psql"], '--start "PGPASSWORD=$PGPASSWORD psql"'],
+  [["--start", "curl -H 'X-Auth-Token: s3kret' x"], `--start "curl -H 'X-Auth-Token: $X_AUTH_TOKEN' x"`],
+  [["--check", "check --password s3kret -v"], '--check "check --password $PASSWORD -v"'],
+  [["--lock", "./a.ts(apiKey=s3kret, n=2)"], '--lock "./a.ts(apiKey=$API_KEY, n=2)"'],
+])("a command names a variable in place of its secret: %j", (words, again) => {
+  secrets.learnSecrets(words);
+  expect(option.shellCommand(words)).toBe(again);
+  expect(secrets.blankSecretsIn(words).join(" ")).toContain("***");
+});
+
+test.each([
+  [["--header", "Idempotency-Key: order-7"]],
+  [["--header", "X-Api-Key: customer-{id}"]],
+  [["--env", "CACHE_KEY=orders:v1"]],
+  [["--env", "KEY_PREFIX=orders1"]],
+  [["--env", "PASSWORD_FILE=/run/p1"]],
+  [["--env", "REQUIRE_AUTH=true"]],
+  [["--effect", "password=(\\S+)"]],
+  [["--faults", "delay-reply(key=orders:1, by=1s)"]],
+  [["--lock", "./a@b.ts(token=host)"]],
+  [["--request", "GET /get?key=user1"]],
+  [["--start", "PGPASSWORD=$MINE psql"]],
+])("what is no secret stays: %j", (words) => {
+  secrets.learnSecrets(words);
+  expect(secrets.blankSecretsIn(words)).toEqual(words);
+});
+
+test.each([
+  ["GET pay.example/a?n=1&api_key=abc&x=2", "GET pay.example/a?n=1&api_key=***&x=2"],
+  ["at mongodb+srv://ann:p@ss@db/x", "at mongodb+srv://ann:***@db/x"],
+  ["{ authorization: 'Basic YTpi' }", "{ authorization: 'Basic ***' }"],
+  ['{"clientSecret":"abc","n":1}', '{"clientSecret":"***","n":1}'],
+  ["SET lock token=abc, fencing token: 5; the first pass: done", undefined],
+  ["http://host:3000/a@b", undefined],
+])("a secret that nobody named is known by its shape: %s", (text, blanked) => {
+  expect(secrets.blankSecrets(text)).toBe(blanked ?? text);
+});
+
+test("two jobs whose names only look like secrets stay two jobs", () => {
+  const jobs = ["/pay?token=a1", "/pay?token=b2"];
+  expect(secrets.blankKnownSecretsIn(jobs)).toEqual(jobs);
+});
+
+test("a secret of the environment is known, and its variable is not used for another value", () => {
+  vi.stubEnv("STRIPE_KEY", "sk_live_1234");
+  secrets.learnSecrets(["STRIPE_KEY=sk_test_1234"], "env");
+  expect(secrets.blankSecrets("got sk_live_1234")).toBe("got ***");
+  expect(option.shellCommand(["sk_live_1234", "sk_test_1234x"])).toBe(`"$STRIPE_KEY" "\${STRIPE_KEY_2}x"`);
+});
+
+test("the shell makes the same word of a command with a variable", () => {
+  const word = "a $b `c` \\ \"d\" 'e'! s3kret_f";
+  secrets.keepSecret("s3kret", "MINE");
+  const env = { MINE: "s3kret" };
+  expect(execFileSync("/bin/sh", ["-c", `printf %s ${option.shellQuote(word)}`], { env, encoding: "utf8" })).toBe(word);
+});
+
+test("a plan gets its secrets back from the environment, or says which variable it needs", () => {
+  secrets.learnSecrets(["PGPASSWORD=postgres"], "env");
+  const plan = { env: { PGPASSWORD: "postgres", PGUSER: "postgres" } };
+  const stored = secrets.markSecretsIn(plan);
+  expect(stored).toEqual({ env: { PGPASSWORD: "{secret:PGPASSWORD}", PGUSER: "postgres" } });
+  expect(() => variables.fillSecretsIn(stored)).toThrow("Set the variable PGPASSWORD");
+  vi.stubEnv("PGPASSWORD", "postgres");
+  expect(variables.fillSecretsIn(stored)).toEqual(plan);
+});
