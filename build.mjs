@@ -20,6 +20,7 @@ import { createRequire } from "node:module";
 import { basename, dirname, join, relative } from "node:path";
 import { fileURLToPath } from "node:url";
 import { bundleForJest, writeCommonJs } from "./build/commonjs.mjs";
+import { refuseDynamicCommonJs } from "./build/dynamic-imports.mjs";
 import { pruneTypes } from "./build/prune-types.mjs";
 import { sourceCommit } from "./build/source-commit.mjs";
 import { thirdPartyLicences } from "./build/third-party-licences.mjs";
@@ -111,6 +112,7 @@ async function bundle(esbuild, outdir) {
     },
     plugins: [onlyListedPackages, englishOnly],
   });
+  refuseDynamicCommonJs(metafile);
   chmodSync(join(outdir, "harness/cli/bin.js"), 0o755);
   writeFileSync(join(outdir, "THIRD-PARTY-LICENCES.txt"), thirdPartyLicences(metafile, root));
   copyLua(outdir);

@@ -7,7 +7,7 @@ import { didYouMean } from "../../core/config/nearest.ts";
 import { fileKey, flagName, type Given, type Option, type OptionTable, type Origin } from "../../core/config/option.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
 import { loadModule, reasonNotLoaded } from "../../core/load-module.ts";
-import { parseJson, peekJson, readTextFile, withPlainSpaces } from "../../core/text-file.ts";
+import { parseJson, peekJson, readTextFile } from "../../core/text-file.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { whyNotLoadable } from "../module-probe.ts";
 import { benchOptions, compareOptions, exploreOptions, matrixOptions } from "./command-options.ts";
@@ -117,7 +117,7 @@ async function load(path: string, shown: string): Promise<unknown> {
       const value = parseJson(readTextFile(path));
       return path.endsWith("package.json") ? Object(value).harness : value;
     }
-    if (/\.ya?ml$/i.test(path)) return await parseYaml(withPlainSpaces(readTextFile(path)));
+    if (/\.ya?ml$/i.test(path)) return (await import("./yaml-config.ts")).parseYamlConfig(readTextFile(path));
     const reason = await whyNotLoadable(path);
     if (reason !== undefined) throw new UsageError(reason, { code: "BAD_CONFIG" });
     const module = await loadModule(path);
@@ -129,12 +129,6 @@ async function load(path: string, shown: string): Promise<unknown> {
       cause: error,
     });
   }
-}
-
-/** Values stay texts, as on the command line: to YAML, `1.200` and `010` are other numbers. A key without a value is left out. */
-async function parseYaml(text: string): Promise<unknown> {
-  const { parse } = await import("yaml");
-  return parse(text, (_, value) => (value === "" ? undefined : value), { schema: "failsafe", merge: true }) ?? {};
 }
 
 function validate(contents: unknown, shown: string): Contents {

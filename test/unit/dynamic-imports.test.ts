@@ -1,0 +1,13 @@
+import { build } from "esbuild";
+import { expect, test } from "vitest";
+import { refuseDynamicCommonJs } from "../../build/dynamic-imports.mjs";
+
+async function check(contents) {
+  const options = { bundle: true, platform: "node", format: "esm", write: false, metafile: true };
+  refuseDynamicCommonJs((await build({ stdin: { contents, resolveDir: "." }, ...options })).metafile);
+}
+
+test("the build refuses import() of a bundled CommonJS package, and no other import", async () => {
+  await expect(check('await import("picocolors")')).rejects.toThrow('import("picocolors"), which is CommonJS');
+  await check('import pc from "picocolors"; pc.red(); await import("tinyqueue"); await import("node:fs")');
+});
