@@ -1,8 +1,9 @@
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join, resolve } from "node:path";
 import { z } from "zod";
 import { messageOf, UsageError } from "../../core/errors.ts";
+import { parseJson, readTextFile } from "../../core/text-file.ts";
 import { faultScheduleSchema } from "../../results/simulation-schema.ts";
 import { findSimulation, type NamedSimulation } from "./find.ts";
 
@@ -28,13 +29,32 @@ export function parseKnown(given: unknown): KnownCounterexample {
   });
 }
 
-/** Whether a file is the counterexample of a simulation, of whichever version. */
+/** Whether a file is the counterexample of a simulation, of whichever version, and also if it is damaged. */
 export function isOfSimulation(path: string): boolean {
   try {
-    return /"schema":\s*"harness\.simulation-counterexample\//.test(readFileSync(path, "utf8"));
+    return /\bschema["']?\s*:\s*["']harness\.simulation-counterexample\\?\//.test(readTextFile(path));
   } catch {
     return false;
   }
+}
+
+function readStored(path: string): z.infer<typeof storedSchema> {
+  const refused = (problem: string, next = "Restore the file, or search again with harness explore") =>
+    new UsageError(`${path} cannot be read as a counterexample: ${problem}. ${next}.`, { code: "BAD_SCHEDULE" });
+  let value: unknown;
+  try {
+    value = parseJson(readTextFile(path));
+  } catch (error) {
+    throw refused(messageOf(error));
+  }
+  const parsed = storedSchema.safeParse(value);
+  if (parsed.success) return parsed.data;
+  const { schema } = Object(value);
+  if (schema === SCHEMA) throw refused(messageOf(parsed.error));
+  throw refused(
+    `its schema is ${JSON.stringify(schema)}, not "${SCHEMA}"`,
+    "Perhaps a newer version of Holdfast wrote it",
+  );
 }
 
 /** @throws UsageError if the file is damaged, or its simulation is gone */
@@ -42,18 +62,7 @@ export function readCounterexample(
   path: string,
   cwd: string,
 ): { simulation: NamedSimulation; known: KnownCounterexample } {
-  let stored: z.infer<typeof storedSchema>;
-  try {
-    stored = storedSchema.parse(JSON.parse(readFileSync(path, "utf8")));
-  } catch (error) {
-    throw new UsageError(
-      `${path} cannot be read as a counterexample: ${messageOf(error)}. Perhaps a newer version of Holdfast wrote it.`,
-      {
-        code: "BAD_SCHEDULE",
-      },
-    );
-  }
-  const { schema: _, simulation, ...known } = stored;
+  const { schema: _, simulation, ...known } = readStored(path);
   // The path begins in the folder of the search. That is this one, or one above the file.
   const has = (folder: string) => existsSync(resolve(folder, simulation.replace(/#[\w$]+$/, "")));
   let base = has(cwd) ? cwd : dirname(path);

@@ -4,6 +4,7 @@ import { describe, expect, test } from "vitest";
 import { readConfigFile, unreadConfigFiles } from "../../../../harness/api/config/config-file.ts";
 import { runLock } from "../../../../harness/api/library.ts";
 import { lockTable, makeLockRequest } from "../../../../harness/api/lock/request.ts";
+import { isOfSimulation, readCounterexample } from "../../../../harness/api/simulation/counterexample.ts";
 import { parseWorkloadText } from "../../../../harness/api/workloads.ts";
 import { fromFlags, resolveOptions } from "../../../../harness/core/config/option.ts";
 import { parseRate } from "../../../../harness/core/config/units.ts";
@@ -25,6 +26,24 @@ async function planOf(flags, cwd = ".") {
   return (await makeLockRequest(options, { cwd, argv: [], file: undefined })).plan;
 }
 
+const known = { property: "zwölf", seed: 1, faults: [] };
+const counterexample = { schema: "harness.simulation-counterexample/1", simulation: "./a.sim.mjs", ...known };
+
+function readSavedCounterexample(content) {
+  const { folder, path } = saved("counterexample.json", content);
+  writeFileSync(join(folder, "a.sim.mjs"), "");
+  expect(isOfSimulation(path)).toBe(true);
+  return readCounterexample(path, folder).known;
+}
+
+test("a simulation's counterexample may have comments, and only another schema is blamed on a newer version", () => {
+  const text = JSON.stringify(counterexample);
+  expect(readSavedCounterexample(`// a bug\n${text.replace('"schema":', "schema :")}`)).toEqual(known);
+  expect(() => readSavedCounterexample(text.slice(0, -1))).toThrow("its end is missing. Restore the file");
+  expect(() => readSavedCounterexample(text.replace('"seed":1', '"seed":"x"'))).toThrow(/seed.*Restore the file/s);
+  expect(() => readSavedCounterexample(text.replace("/1", "/2"))).toThrow("a newer version");
+});
+
 const utf16 = (text) => Buffer.from(text, "utf16le");
 
 describe.each([
@@ -45,6 +64,10 @@ describe.each([
     const { path } = saved("plan (copy 2).yaml", save("# one fault\n- redis-pause(at=1s, for=2s)\n"));
     const [round] = (await planOf({ faults: [path] })).rounds;
     expect(round.faults).toMatchObject([{ name: "redis-pause", trigger: { atMs: 1_000 }, forMs: 2_000 }]);
+  });
+
+  test("a simulation's counterexample has its schedule", () => {
+    expect(readSavedCounterexample(save(JSON.stringify(counterexample, null, 2)))).toEqual(known);
   });
 
   test("a configuration has its values", async () => {
