@@ -1,5 +1,5 @@
-import { cpSync, existsSync, lstatSync, readdirSync, realpathSync, statSync } from "node:fs";
-import { join, relative, resolve } from "node:path";
+import { cpSync, existsSync, readdirSync, statSync } from "node:fs";
+import { basename, join, relative, resolve } from "node:path";
 import type { ConvergeRun } from "../../converge/crdt-run.ts";
 import { campaignOf, mergeRuns, type ShardRun } from "../../converge/merge-shards.ts";
 import { type ConvergePlan, parseConvergePlan } from "../../converge/plan.ts";
@@ -53,9 +53,9 @@ export function readMergeInputs(named: readonly string[], cwd: string): MergeInp
       code: "NO_RUN",
     });
   });
-  const inputs = eachOnce(folders).map((folder): MergeInput => {
-    return { source: relative(cwd, folder) || folder, folder, result: readResult(folder) };
-  });
+  const inputs = eachOnce(
+    folders.map((folder) => ({ source: relative(cwd, folder) || folder, folder, result: readResult(folder) })),
+  );
   const [first] = inputs;
   const other = inputs.find(({ result }) => result.kind !== first?.result.kind);
   if (first && other) {
@@ -67,14 +67,17 @@ export function readMergeInputs(named: readonly string[], cwd: string): MergeInp
   return inputs;
 }
 
-/** Removes links to runs that are also named directly. For example, `shards/*` also contains the link `latest`. */
-function eachOnce(folders: readonly string[]): string[] {
-  const byPlace = new Map<string, string>();
-  for (const folder of folders) {
-    const place = realpathSync(folder);
-    if (!byPlace.has(place) || lstatSync(byPlace.get(place) as string).isSymbolicLink()) byPlace.set(place, folder);
+/**
+ * Keeps one folder of each run. `latest` is a link to a run, and an upload to a CI makes it a copy. The whole result tells runs
+ * apart, because two machines can give their runs the same id.
+ */
+function eachOnce(inputs: readonly MergeInput[]): MergeInput[] {
+  const byResult = new Map<string, MergeInput>();
+  for (const input of inputs) {
+    const key = JSON.stringify(input.result);
+    if (!byResult.has(key) || basename(input.folder) === input.result.id) byResult.set(key, input);
   }
-  return [...byPlace.values()];
+  return [...byResult.values()];
 }
 
 /** Finds run folders. It does not follow links, because `latest` is a link to another run folder. */
