@@ -13,6 +13,8 @@ export class Client {
   readonly closed: () => void;
   readonly #reply: (bytes: Buffer) => void;
   #out = "";
+  /** Undefined: the client has not logged in. */
+  user: string | undefined;
   db = 0;
   protocol: 2 | 3 = 2;
   wait: Wait | undefined;

@@ -1,7 +1,14 @@
 import { Client } from "./client.ts";
 import { commandHasFlag, OUT_OF_MEMORY, READ_ONLY, Wait } from "./commands/command.ts";
 import { publish } from "./commands/pubsub.ts";
-import { DATABASES, type ScriptRun, type Server, type ServerCommand, Statistics } from "./commands/server.ts";
+import {
+  DATABASES,
+  type Login,
+  type ScriptRun,
+  type Server,
+  type ServerCommand,
+  Statistics,
+} from "./commands/server.ts";
 import { parseRead } from "./commands/streams.ts";
 import { COMMANDS, type CommandTable, findCommand, rowName } from "./commands/table.ts";
 import { NotSimulatedError, refuseLackingOption } from "./gaps.ts";
@@ -22,6 +29,8 @@ export interface RedisModelOptions {
   onGap?: (gap: NotSimulatedError) => void;
   /** True: `start` can restore the keys of an earlier moment. For this, the server copies each value that changes. */
   remembers?: boolean;
+  /** With it, clients must log in. */
+  login?: Login | undefined;
 }
 
 export interface CommandLine {
@@ -101,6 +110,7 @@ export class RedisModel {
     this.#server = {
       databases: this.#databases,
       clients: this.#clients,
+      login: options.login,
       scripts: new Map(),
       libraries: new Map(),
       statistics: new Statistics(),
@@ -154,6 +164,11 @@ export class RedisModel {
     this.#server.scripts.clear();
     this.#server.primary = undefined;
     this.#pauseClients(0, false);
+    this.resetSettings();
+  }
+
+  /** Undoes every CONFIG SET. */
+  resetSettings(): void {
     this.#configure("notify-keyspace-events", "");
     this.#settings.clear();
   }
@@ -387,9 +402,7 @@ export class RedisModel {
       const refusal =
         command instanceof ErrorReply
           ? command.text
-          : client.protocol === 2 && client.isSubscribed && !/^([ps]?(un)?subscribe|ping|quit|reset)$/.test(name)
-            ? `ERR Can't execute '${name.replace(" ", "|")}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`
-            : this.#refusalOf(name, isQueued);
+          : (this.#refusalFor(client, name) ?? this.#refusalOf(name, isQueued));
       if (refusal !== undefined) {
         client.isAborted = true;
         return this.#reject(name, refusal);
@@ -470,6 +483,15 @@ export class RedisModel {
     return new ErrorReply(gap.reply);
   }
 
+  /** The error for a command that this client may not send in its state. */
+  #refusalFor(client: Client, name: string): string | undefined {
+    if (this.#server.login && client.user === undefined && !BEFORE_LOGIN.has(name))
+      return "NOAUTH Authentication required.";
+    if (client.protocol === 2 && client.isSubscribed && !/^([ps]?(un)?subscribe|ping|quit|reset)$/.test(name))
+      return `ERR Can't execute '${name.replace(" ", "|")}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`;
+    return undefined;
+  }
+
   #refusalOf(name: string, isQueued: boolean): string | undefined {
     const { primary } = this.#server;
     const refusal = this.refusal(name, isQueued);
@@ -532,6 +554,7 @@ export class RedisModel {
 
 const DEMOTED = "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)";
 const QUEUED = new Status("QUEUED");
+const BEFORE_LOGIN = new Set(["auth", "hello", "quit", "reset"]);
 const OF_TRANSACTIONS = new Set(["multi", "exec", "discard", "watch", "quit", "reset"]);
 const BLOCKING = new Set(["blpop", "brpop", "brpoplpush", "blmove", "bzpopmin", "bzpopmax"]);
 const ESCAPES: Readonly<Record<string, string>> = {

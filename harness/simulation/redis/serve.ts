@@ -4,7 +4,7 @@ import { clearTimeout, setTimeout } from "node:timers";
 import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import { RedisModel, type RedisModelOptions } from "./model.ts";
 
-export interface ServeOptions extends Pick<RedisModelOptions, "onCommand" | "onGap"> {
+export interface ServeOptions extends Pick<RedisModelOptions, "onCommand" | "onGap" | "login"> {
   /** Default: a free one. */
   port?: number;
 }
@@ -41,10 +41,10 @@ export class ServedModel {
   /** What has happened during a pause. Undefined: the server is not paused. */
   #held: (() => void)[] | undefined;
 
-  constructor({ port = 0, onGap, ...observers }: ServeOptions) {
+  constructor({ port = 0, onGap, ...options }: ServeOptions) {
     this.port = port;
     this.model = new RedisModel({
-      ...observers,
+      ...options,
       nowMs: () => this.nowMs(),
       schedule: (atMs, run) => {
         const timer = { atMs, run };

@@ -55,7 +55,7 @@ function ping({ args, client }: ServerCall): Reply {
 function reset({ client }: ServerCall): Reply {
   endTransaction(client);
   for (const heard of [client.channels, client.patterns, client.shardChannels]) heard.clear();
-  Object.assign(client, { db: 0, protocol: 2, givenName: "", isMonitor: false, silentFor: 0 });
+  Object.assign(client, { user: undefined, db: 0, protocol: 2, givenName: "", isMonitor: false, silentFor: 0 });
   return new Status("RESET");
 }
 
@@ -64,16 +64,27 @@ function setName(client: Client, name: string): void {
   client.givenName = name;
 }
 
-/** The only user is `default`, which takes any password. */
-function authenticate({ args }: Pick<ServerCall, "args">): Reply {
+/** The model keeps each byte as one character. */
+const asBytes = (text: string): string => Buffer.from(text).toString("latin1");
+
+/** There is one user. Without a login it is `default`, which takes any password. */
+function authenticate({ args, client, server: { login } }: Pick<ServerCall, "args" | "client" | "server">): Reply {
   if (args.length > 3) failSyntax();
-  if (args.length === 2)
+  if (args.length === 2 && !login)
     fail(
       "AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?",
     );
-  if (args[1] !== "default") throw new ErrorReply("WRONGPASS invalid username-password pair or user is disabled.");
+  const user = args.length === 2 ? "default" : args[1];
+  const isRight = login
+    ? user === asBytes(login.username) && args.at(-1) === asBytes(login.password)
+    : user === "default";
+  if (!isRight) throw new ErrorReply("WRONGPASS invalid username-password pair or user is disabled.");
+  client.user = user;
   return OK;
 }
+
+const HELLO_WITHOUT_LOGIN =
+  "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time";
 
 function greet({ args, client, server }: ServerCall): Reply {
   const proto = parseInteger(args[1] ?? String(client.protocol), "Protocol version is not an integer or out of range");
@@ -81,7 +92,8 @@ function greet({ args, client, server }: ServerCall): Reply {
   const { AUTH, SETNAME } = parseOptions(args, 2, { AUTH: 2, SETNAME: 1 }, (option) =>
     fail(`Syntax error in HELLO option '${option}'`),
   );
-  if (AUTH) authenticate({ args: ["auth", ...AUTH] });
+  if (AUTH) authenticate({ args: ["auth", ...AUTH], client, server });
+  if (server.login && client.user === undefined) return new ErrorReply(HELLO_WITHOUT_LOGIN);
   if (SETNAME) setName(client, SETNAME[0]!);
   client.protocol = proto;
   const role = server.primary ? "replica" : "master";
@@ -102,7 +114,7 @@ function describe(client: Client): string {
   return (
     `id=${id} addr=${name} name=${givenName} flags=${flags.filter(Boolean).join("") || "N"} db=${db} sub=${channels.size} ` +
     `psub=${patterns.size} ssub=${shardChannels.size} multi=${transaction?.length ?? -1} cmd=${lastCommand.replace(" ", "|")} ` +
-    `user=default resp=${protocol}\n`
+    `user=${client.user ?? "default"} resp=${protocol}\n`
   );
 }
 

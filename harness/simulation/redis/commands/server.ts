@@ -26,10 +26,18 @@ export class Statistics {
   readonly commands = new Map<string, { calls: number; rejected: number; failed: number }>();
 }
 
+/** The only user of a server that asks for a password. */
+export interface Login {
+  username: string;
+  password: string;
+}
+
 /** What a `ServerCommand` can use of the model. */
 export interface Server extends Readonly<Call["server"]> {
   readonly databases: readonly Keyspace[];
   readonly clients: ReadonlySet<Client>;
+  /** Undefined: clients need not log in. */
+  readonly login: Login | undefined;
   /** By their SHA-1. */
   readonly scripts: Map<string, string>;
   /** By their names. Only `setLibraries` changes it. */
