@@ -39,3 +39,11 @@ export async function roleOf(admin: Redis): Promise<"master" | "slave" | string>
 export function field(info: string, name: string): string | undefined {
   return new RegExp(`^${name}:(.*?)\\r?$`, "m").exec(info)?.[1];
 }
+
+/** A flat reply of names and values, or the map that it is under RESP3. */
+export function pairs(reply: readonly string[] | Record<string, string>): Record<string, string> {
+  if (!Array.isArray(reply)) return reply as Record<string, string>;
+  const found: Record<string, string> = {};
+  for (let index = 0; index + 1 < reply.length; index += 2) found[reply[index] as string] = reply[index + 1] as string;
+  return found;
+}

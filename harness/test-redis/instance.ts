@@ -5,16 +5,26 @@ import { crossSlotWarning } from "../redis/cluster-slots.ts";
 import type { NodeNetwork } from "../redis/node-handle.ts";
 import { CommandLog } from "./command-log.ts";
 import type { Faults } from "./faults.ts";
-import { type Options, readDurationMs } from "./options.ts";
+import { type Options, readDurationMs, requiredLogin } from "./options.ts";
 import { refusal } from "./refusal.ts";
 import type { Servers } from "./servers.ts";
+import type { TlsTermination } from "./tls.ts";
+import type { TestRedisAddress } from "./types.ts";
 
-export type InstanceInfo = Pick<Servers, "kind" | "version" | "sentinel"> & { nodes: readonly ListenAddress[] };
+/** What a client needs beside the address. */
+export type Access = Pick<TestRedisAddress, "username" | "password" | "tls">;
+
+export type InstanceInfo = Pick<Servers, "kind" | "version" | "sentinel"> & {
+  nodes: readonly ListenAddress[];
+  access: Access;
+};
 
 /** All proxies of the process share one timer. */
 const timing = realTiming();
 
 const gapWarning = (what: string) => `The simulated Redis lacks ${what}. Use testRedis({ server: "real" }).`;
+
+const isClient = (source: string): boolean => source.startsWith("client:");
 
 /** Prints the first warning of each topic. */
 export type Warn = (topic: "gap" | "cluster", text: string) => void;
@@ -28,6 +38,7 @@ export class Instance {
   readonly #proxied: NodeOptions[] = [];
   readonly #watches = new Map<string, () => void>();
   #servers!: Servers;
+  #tls: TlsTermination | undefined;
   #clients = 1;
   #tellsServersApart = false;
   #faults: Promise<Faults> | undefined;
@@ -42,7 +53,7 @@ export class Instance {
     const events = { watchedCommand: (id: string) => this.#watches.get(id)?.(), connected() {}, replied() {} };
     this.#proxy = new ProxyCore(options.seed, events, () => {}, timing);
     this.#proxy.observe("log", ({ source, node }) =>
-      source.startsWith("client:") ? this.log.recorderFor(source, node) : undefined,
+      isClient(source) ? this.log.recorderFor(source, node) : undefined,
     );
   }
 
@@ -59,7 +70,13 @@ export class Instance {
 
   get info(): InstanceInfo {
     const { kind, version, addresses, sentinel } = this.#servers;
-    return { kind, version, sentinel, nodes: addresses };
+    const { username, password } = this.#options;
+    const access = {
+      ...(username && { username }),
+      ...(password && { password }),
+      ...(this.#tls && { tls: { ca: this.#tls.ca } }),
+    };
+    return { kind, version, sentinel, nodes: addresses, access };
   }
 
   async addClient(): Promise<ListenAddress & { name: string }> {
@@ -117,7 +134,11 @@ export class Instance {
     await this.heal();
     for (const { name } of this.#proxied) this.#proxy.redirect(name, name);
     const topology = await this.#servers.topology();
+    // A setting can keep a server from being flushed. And a server that was down starts with those in its file.
+    await this.#servers.restoreSettings();
+    const wasDown = topology.nodes.some(({ server }) => server?.alive === false);
     await topology.reset();
+    if (wasDown) await this.#servers.restoreSettings();
     // Replicas refuse this, and Redis 6.2 has no functions.
     await Promise.allSettled(topology.nodes.map(({ admin }) => admin.call("FUNCTION", "FLUSH")));
     this.log.clear();
@@ -133,19 +154,29 @@ export class Instance {
 
   async #startServers(supervisor: Supervisor): Promise<Servers> {
     const options = this.#options;
+    const tls = options.tls ? (await import("./tls.ts")).terminateTls() : undefined;
+    this.#tls = tls;
+    // Replicas and sentinels pass the proxy, too, and use no TLS.
+    const unwrap: NodeOptions["unwrap"] =
+      tls && ((socket, source) => (isClient(source) ? tls.decrypt(socket) : socket));
     const network: NodeNetwork = {
       addNode: (node) => {
-        this.#proxied.push(node);
-        return this.#proxy.addNode({ ...node, defaultSource: "client:1" });
+        this.#proxied.push({ ...node, unwrap });
+        return this.#proxy.addNode({ ...node, unwrap, defaultSource: "client:1" });
       },
     };
     this.#tellsServersApart = options.topology !== "single" && (await canComeFrom([sourceAddress("node:1")]));
     if (this.#tellsServersApart) network.sourceAddress = sourceAddress;
+    else if (tls && options.topology !== "single") {
+      throw refusal(
+        `tls with the topology ${options.topology} needs several loopback addresses, and this system has only 127.0.0.1.`,
+      );
+    }
     if (options.server !== "simulated") {
       const real = await (await import("./real-servers.ts")).startRealServers(options, supervisor, network);
       if (real) return real;
     }
-    return (await import("./simulated-server.ts")).startSimulatedServer(network, (what) =>
+    return (await import("./simulated-server.ts")).startSimulatedServer(network, requiredLogin(options), (what) =>
       this.#warn("gap", gapWarning(what)),
     );
   }

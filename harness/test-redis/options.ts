@@ -1,20 +1,24 @@
 import { didYouMean } from "../core/config/nearest.ts";
 import { parseDurationMs } from "../core/config/units.ts";
 import { messageOf } from "../core/errors.ts";
+import type { Login } from "../simulation/redis/commands/server.ts";
 import { refusal } from "./refusal.ts";
 import type { TestRedisOptions } from "./types.ts";
 
+type WithoutDefault = "redisBin" | "username" | "password";
+
 export type Options = {
-  [Name in Exclude<keyof TestRedisOptions, "redisBin">]-?: NonNullable<TestRedisOptions[Name]>;
-} & {
-  redisBin?: string | undefined;
-};
+  [Name in Exclude<keyof TestRedisOptions, WithoutDefault>]-?: NonNullable<TestRedisOptions[Name]>;
+} & Pick<TestRedisOptions, WithoutDefault>;
 
 /** The values of each option, or their type. A schema library would take longer to load than the server takes to start. */
 const ALLOWED: Readonly<Record<keyof TestRedisOptions, readonly string[] | "string" | "number" | "boolean">> = {
   server: ["auto", "real", "simulated"],
   topology: ["single", "replicated", "sentinel", "cluster"],
   redisBin: "string",
+  username: "string",
+  password: "string",
+  tls: "boolean",
   seed: "number",
   clusterWarning: "boolean",
 };
@@ -32,11 +36,14 @@ export function readOptions(given: unknown): Options {
     const allowed = ALLOWED[name as keyof TestRedisOptions];
     if (typeof allowed === "string" ? typeof value === allowed : allowed.includes(value)) continue;
     const wanted = typeof allowed === "string" ? `a ${allowed}` : `one of ${allowed.join(", ")}`;
-    throw refusal(`${name} must be ${wanted}, not ${JSON.stringify(value)}.`);
+    // A password, or the options of TLS with their key, must not be printed.
+    const found = name === "password" || name === "tls" ? `of the type ${typeof value}` : JSON.stringify(value);
+    throw refusal(`${name} must be ${wanted}, not ${found}.`);
   }
   const options: Options = {
     server: "auto",
     topology: "single",
+    tls: false,
     seed: 1,
     clusterWarning: true,
     ...Object.fromEntries(entries),
@@ -44,8 +51,26 @@ export function readOptions(given: unknown): Options {
   if (options.server === "simulated" && options.topology !== "single") {
     throw refusal(`the topology ${options.topology} needs real servers. Leave out server: "simulated".`);
   }
+  checkLogin(options);
   return options;
 }
+
+function checkLogin({ username, password }: Options): void {
+  if (password !== undefined && !/^\P{Cc}+$/u.test(password)) {
+    throw refusal(
+      "the password is empty, or has a control character such as a line break. Give another, or leave it out.",
+    );
+  }
+  if (username === undefined) return;
+  if (!/^[^\s\p{Cc}"'\\]+$/u.test(username)) {
+    throw refusal(`username must be one word without quotes or backslashes, not ${JSON.stringify(username)}.`);
+  }
+  if (password === undefined) throw refusal(`the user ${username} needs a password. Add the option password.`);
+}
+
+/** Undefined: clients need not log in. */
+export const requiredLogin = ({ username = "default", password }: Options): Login | undefined =>
+  password === undefined ? undefined : { username, password };
 
 /** @throws UsageError */
 export function readDurationMs(duration: unknown): number {

@@ -1,10 +1,14 @@
+import { randomUUID } from "node:crypto";
 import { rm } from "node:fs/promises";
 import { makeOwnedFolder, type Supervisor } from "../core/supervisor/parent.ts";
 import { findInstalledRedis, findRedis } from "../redis/find.ts";
 import type { RedisInstallation } from "../redis/find-system.ts";
 import type { NodeNetwork } from "../redis/node-handle.ts";
+import { quoted } from "../redis/server-process.ts";
 import { startTopology } from "../redis/topologies/registry.ts";
-import type { Options } from "./options.ts";
+import { serversOf, type TopologyContext } from "../redis/topologies/topology.ts";
+import { type Options, requiredLogin } from "./options.ts";
+import { rememberSettings } from "./server-settings.ts";
 import type { Servers } from "./servers.ts";
 
 /** Asking a binary for its version takes as long as starting it. */
@@ -12,10 +16,11 @@ const installations = new Map<string, Promise<RedisInstallation | undefined>>();
 
 /** Undefined: this machine has no Redis, and the model will do. */
 export async function startRealServers(
-  { server, topology: name, redisBin }: Options,
+  options: Options,
   supervisor: Supervisor,
   network: NodeNetwork,
 ): Promise<Servers | undefined> {
+  const { server, topology: name, redisBin } = options;
   const find = server === "auto" && name === "single" ? findInstalledRedis : findRedis;
   const key = `${find.name} ${redisBin}`;
   const finding =
@@ -29,11 +34,20 @@ export async function startRealServers(
     await rm(folder, { recursive: true, force: true, maxRetries: 3 });
     supervisor.disownFolder(folder);
   };
-  const topology = await startTopology[name]({ redis, supervisor, folder, network }).catch(async (error: unknown) => {
+  const context = { redis, supervisor, folder, network, ...configureLogin(options) };
+  const topology = await startTopology[name](context).catch(async (error: unknown) => {
     await removeFolder();
     throw error;
   });
+  const close = async () => {
+    await topology.stop();
+    await removeFolder();
+  };
   const { nodes, sentinelGroup } = topology;
+  const restorers = await Promise.all(serversOf(nodes).map(rememberSettings)).catch(async (error: unknown) => {
+    await close();
+    throw error;
+  });
   return {
     kind: "real",
     version: redis.version,
@@ -45,9 +59,18 @@ export async function startRealServers(
     topology: async () => topology,
     definitionOf: (fault) => fault,
     gaps: [],
-    async close() {
-      await topology.stop();
-      await removeFolder();
+    async restoreSettings() {
+      await Promise.all(restorers.map((restore) => restore()));
     },
+    close,
   };
+}
+
+/** Holdfast, replicas and sentinels log in as `default`. Beside a named user, that one gets a password that no test knows. */
+function configureLogin(options: Options): Pick<TopologyContext, "password" | "config"> {
+  const login = requiredLogin(options);
+  if (!login) return {};
+  const { username, password } = login;
+  if (username === "default") return { password };
+  return { password: randomUUID(), config: { user: `${username} on ${quoted(`>${password}`)} ~* &* +@all` } };
 }

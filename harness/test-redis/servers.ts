@@ -14,5 +14,7 @@ export interface Servers {
   definitionOf(fault: FaultDefinition): FaultDefinition | undefined;
   /** The commands that clients have sent, and that these servers lack. */
   gaps: string[];
+  /** Undoes what clients have changed with CONFIG SET and ACL. */
+  restoreSettings(): Promise<void>;
   close(): Promise<void>;
 }

@@ -3,6 +3,7 @@ import type { FaultDefinition, Injection } from "../faults/fault.ts";
 import type { ServerFaultName } from "../faults/registry.ts";
 import type { NodeNetwork } from "../redis/node-handle.ts";
 import type { RunningTopology } from "../redis/topologies/topology.ts";
+import type { Login } from "../simulation/redis/commands/server.ts";
 import { type ServedModel, serveModel } from "../simulation/redis/serve.ts";
 import type { Servers } from "./servers.ts";
 
@@ -34,21 +35,26 @@ const injections: Partial<
 };
 
 /** The model of Redis on a port of this process, with the real clock. */
-export async function startSimulatedServer(network: NodeNetwork, onGap: (what: string) => void): Promise<Servers> {
-  const served = await serveModel({ onGap: ({ what }) => onGap(what) });
+export async function startSimulatedServer(
+  network: NodeNetwork,
+  login: Login | undefined,
+  onGap: (what: string) => void,
+): Promise<Servers> {
+  const served = await serveModel({ login, onGap: ({ what }) => onGap(what) });
   const address = await network.addNode({ name: NAME, upstream: { host: served.host, port: served.port } });
   let topology: Promise<RunningTopology> | undefined;
   return {
     kind: "simulated",
     version: VERSION,
     addresses: [address],
-    topology: () => (topology ??= topologyOf(served, address)),
+    topology: () => (topology ??= topologyOf(served, address, login)),
     definitionOf(fault): FaultDefinition | undefined {
       const inject = fault.group === "redis" ? injections[fault.name as ServerFaultName] : "as on a real server";
       if (typeof inject === "function") return { ...fault, inject: (_, planned) => inject(served, planned) };
       return inject && fault;
     },
     gaps: served.gaps,
+    restoreSettings: async () => served.model.resetSettings(),
     async close() {
       await (await topology)?.stop();
       await served.close();
@@ -56,10 +62,14 @@ export async function startSimulatedServer(network: NodeNetwork, onGap: (what: s
   };
 }
 
-async function topologyOf(served: ServedModel, address: { host: string; port: number }): Promise<RunningTopology> {
+async function topologyOf(
+  served: ServedModel,
+  address: { host: string; port: number },
+  login: Login | undefined,
+): Promise<RunningTopology> {
   const { adminClient } = await import("../redis/admin-client.ts");
   const direct = { host: served.host, port: served.port, db: 0 };
-  const admin = adminClient({ ...direct, lazyConnect: true });
+  const admin = adminClient({ ...direct, ...login, lazyConnect: true });
   const node = {
     name: NAME,
     owned: true,

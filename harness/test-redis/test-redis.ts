@@ -1,5 +1,6 @@
 import { resolve } from "node:path";
 import { type HostProcess, hostProcess } from "./host-process.ts";
+import type { Access } from "./instance.ts";
 import { refusal } from "./refusal.ts";
 import type { TestFault, TestRedis, TestRedisAddress, TestRedisOptions } from "./types.ts";
 
@@ -8,7 +9,7 @@ export async function testRedis(options: TestRedisOptions = {}): Promise<TestRed
   const host = hostProcess();
   const named = options?.redisBin ?? process.env.HARNESS_REDIS_BIN;
   const redisBin = typeof named === "string" && named !== "" ? resolve(named) : options?.redisBin;
-  const { id, kind, version, nodes, sentinel } = await host.call("start", options, redisBin);
+  const { id, kind, version, nodes, sentinel, access } = await host.call("start", options, redisBin);
   let closed: Promise<void> | undefined;
   const call: HostProcess["call"] = (name, ...args) =>
     closed
@@ -40,16 +41,16 @@ export async function testRedis(options: TestRedisOptions = {}): Promise<TestRed
     return closed;
   };
   const redis: TestRedis = {
-    ...addressOf(nodes[0]!),
+    ...addressOf(nodes[0]!, access),
     kind,
     version,
-    nodes: nodes.map(addressOf),
+    nodes: nodes.map((node) => addressOf(node, access)),
     sentinel,
     fault: (...given) => fault(given),
     heal,
     async client() {
       const { name, ...address } = await call("addClient", id);
-      return { ...addressOf(address), name, fault: (...given) => fault(given, name) };
+      return { ...addressOf(address, access), name, fault: (...given) => fault(given, name) };
     },
     commands: () => call("commands", id).then(inThisRealm),
     warnings: () => call("warnings", id).then(inThisRealm),
@@ -60,11 +61,11 @@ export async function testRedis(options: TestRedisOptions = {}): Promise<TestRed
   return redis;
 }
 
-const addressOf = ({ host, port }: { host: string; port: number }): TestRedisAddress => ({
-  url: `redis://${host}:${port}`,
-  host,
-  port,
-});
+function addressOf({ host, port }: { host: string; port: number }, access: Access): TestRedisAddress {
+  const { username = "", password, tls } = access;
+  const login = password === undefined ? "" : `${encodeURIComponent(username)}:${encodeURIComponent(password)}@`;
+  return { url: `${tls ? "rediss" : "redis"}://${login}${host}:${port}`, host, port, ...inThisRealm(access) };
+}
 
 /** In jest, a test has other classes `Array` and `Object` than Node itself, and `toStrictEqual` tells them apart. */
 const inThisRealm = <Value>(value: Value): Value => JSON.parse(JSON.stringify(value));

@@ -8,6 +8,12 @@ export interface TestRedisOptions {
   topology?: "single" | "replicated" | "sentinel" | "cluster" | undefined;
   /** A `redis-server`, or its folder. Default: HARNESS_REDIS_BIN, or the one on PATH. */
   redisBin?: string | undefined;
+  /** The user that clients must log in as. It needs a `password`. Default: `default`. */
+  username?: string | undefined;
+  /** The password that clients must give. */
+  password?: string | undefined;
+  /** True: clients must connect with TLS, and trust the certificate in `tls.ca` of the result. */
+  tls?: boolean | undefined;
   /** Decides the random parts of faults, such as `probability` and `jitter`. Default: 1. */
   seed?: number | undefined;
   /** False: print no warning about a command that Redis Cluster would refuse. */
@@ -15,10 +21,15 @@ export interface TestRedisOptions {
 }
 
 export interface TestRedisAddress {
-  /** `redis://127.0.0.1:40123`. */
+  /** `redis://127.0.0.1:40123`. With a login and TLS: `rediss://app:secret@127.0.0.1:40123`. */
   readonly url: string;
   readonly host: string;
   readonly port: number;
+  /** As in the options. */
+  readonly username?: string;
+  readonly password?: string;
+  /** With the option `tls`: the options of `tls.connect` that trust the server's certificate. `ca` is PEM. */
+  readonly tls?: { ca: string };
 }
 
 /** A Redis behind the fault proxy. */
@@ -43,9 +54,9 @@ export interface TestRedis extends TestRedisAddress {
   commands(): Promise<SentCommand[]>;
   /** One sentence for each kind of command that Redis Cluster would refuse, or that the simulated server lacks. */
   warnings(): Promise<string[]>;
-  /** Lets time pass for the keys: each TTL becomes this much shorter. A number is in ms, and a text has a unit: `"10m"`. */
+  /** Lets time pass for the keys: each TTL, also of a hash field, becomes this much shorter. A number is in ms, and a text has a unit: `"10m"`. */
   advanceClock(duration: number | string): Promise<void>;
-  /** Heals every fault, and forgets keys, scripts, commands and warnings. Addresses stay. */
+  /** Heals every fault, forgets keys, scripts, commands and warnings, and undoes CONFIG SET and changes of ACL users. Addresses stay. */
   reset(): Promise<void>;
   /** Ends the servers and removes their files. It may be called again. */
   close(): Promise<void>;

@@ -32,6 +32,8 @@ export interface NodeOptions {
   sharedIn?: string;
   /** Whether `replied` is called for each command that comes through this listener. */
   reportsCommands?: boolean;
+  /** Gives the socket that the proxy reads and writes in place of an accepted one, such as the plain text of TLS. */
+  unwrap?: ((client: Socket, source: string) => Socket) | undefined;
 }
 
 export interface ListenAddress {
@@ -69,6 +71,7 @@ interface ProxiedNode {
   defaultSource: string | undefined;
   sharedIn: string | undefined;
   reportsCommands: boolean | undefined;
+  unwrap: NodeOptions["unwrap"];
   listener: NodeListener;
 }
 
@@ -119,7 +122,7 @@ export class ProxyCore {
 
   /** Listens for a node. Resolves with the address that clients connect to. */
   async addNode(options: NodeOptions): Promise<ListenAddress> {
-    const { name, upstream, listen, source, defaultSource, sharedIn, reportsCommands } = options;
+    const { name, upstream, listen, source, defaultSource, sharedIn, reportsCommands, unwrap } = options;
     const key = source === undefined ? name : `${name} for ${source}`;
     if (this.nodes.has(key)) throw new Error(`The proxy has a node named ${key} already`);
     const node: ProxiedNode = {
@@ -130,6 +133,7 @@ export class ProxyCore {
       defaultSource,
       sharedIn,
       reportsCommands,
+      unwrap,
       listener: new NodeListener(listen ?? { host: "127.0.0.1", port: 0 }, (client) => this.accept(node, client)),
     };
     this.nodes.set(key, node);
@@ -270,7 +274,7 @@ export class ProxyCore {
     const index = this.connectionCounts.get(countKey) ?? 0;
     this.connectionCounts.set(countKey, index + 1);
     const connection = new Connection(
-      client,
+      node.unwrap?.(client, source) ?? client,
       node.target,
       { index, reportsCommands: node.reportsCommands, ...link },
       this.shared,

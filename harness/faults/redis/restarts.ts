@@ -195,10 +195,11 @@ async function removeFiller(server: RedisServer, keys: number): Promise<void> {
 }
 
 /** Waits until the server answers -LOADING. Gives a client that can talk to it meanwhile. */
-async function untilLoading({ name, host, port }: RedisServer): Promise<Redis> {
+async function untilLoading({ name, host, port, admin }: RedisServer): Promise<Redis> {
   const client = new Redis({
     host,
     port,
+    password: admin.options.password,
     enableReadyCheck: false,
     retryStrategy: () => 20,
     maxRetriesPerRequest: null,

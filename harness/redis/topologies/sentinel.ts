@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { numbered } from "../../contracts/fault.ts";
-import { roleOf } from "../admin-client.ts";
+import { pairs, roleOf } from "../admin-client.ts";
 import { arrangeReplication, type RedisNodeHandle, untilInStep } from "../node-handle.ts";
 import { type RedisServer, startRedisServer } from "../server.ts";
 import {
@@ -112,8 +112,9 @@ async function startSentinels(context: TopologyContext): Promise<Sentinel[]> {
   );
 }
 
-async function watchPrimary(sentinels: readonly Sentinel[], { address }: RedisNodeHandle): Promise<void> {
-  const settings = Object.entries(SETTINGS).flat();
+async function watchPrimary(sentinels: readonly Sentinel[], { address, admin }: RedisNodeHandle): Promise<void> {
+  const { password } = admin.options;
+  const settings = Object.entries({ ...(password && { "auth-pass": password }), ...SETTINGS }).flat();
   for (const { server, primaryName } of sentinels) {
     await server.admin.call("SENTINEL", "MONITOR", primaryName, address.host, String(address.port), String(QUORUM));
     await server.admin.call("SENTINEL", "SET", primaryName, ...settings);
@@ -219,12 +220,4 @@ async function hasInitialRoles(nodes: readonly RedisNodeHandle[], sentinels: rea
 
 function hasAddressOf({ ip, port }: Record<string, string>, { address }: RedisNodeHandle): boolean {
   return ip === address.host && port === String(address.port);
-}
-
-/** A flat reply of names and values, or the map that it is under RESP3. */
-function pairs(reply: readonly string[] | Record<string, string>): Record<string, string> {
-  if (!Array.isArray(reply)) return reply as Record<string, string>;
-  const found: Record<string, string> = {};
-  for (let index = 0; index + 1 < reply.length; index += 2) found[reply[index] as string] = reply[index + 1] as string;
-  return found;
 }

@@ -17,6 +17,8 @@ export interface TopologyContext {
   nodes?: number;
   /** The name by which sentinels know the primary. Default: `holdfast`. */
   primaryName?: string;
+  /** The password of the user `default` on every node. Sentinels ask for none. */
+  password?: string;
   /** Further directives for every node. */
   config?: Directives;
   /** Further environment for every node, such as LD_PRELOAD for a faked clock. */

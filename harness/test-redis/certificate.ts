@@ -1,0 +1,49 @@
+import { generateKeyPairSync, randomBytes, sign, X509Certificate } from "node:crypto";
+
+// Node reads certificates but makes none, and a machine may have no openssl. The structure is that of RFC 5280, section 4.1.
+
+/** A DER value of less than 64 KB. */
+function der(tag: number, ...parts: Buffer[]): Buffer {
+  const content = Buffer.concat(parts);
+  const { length } = content;
+  const size = length < 0x80 ? [length] : length < 0x100 ? [0x81, length] : [0x82, length >> 8, length & 0xff];
+  return Buffer.concat([Buffer.from([tag, ...size]), content]);
+}
+
+const sequence = (...parts: Buffer[]): Buffer => der(0x30, ...parts);
+const objectId = (hex: string): Buffer => der(0x06, Buffer.from(hex, "hex"));
+const utcTime = (text: string): Buffer => der(0x17, Buffer.from(text));
+
+const VERSION_3 = der(0xa0, der(0x02, Buffer.from([2])));
+const ECDSA_WITH_SHA256 = sequence(objectId("2a8648ce3d040302"));
+const COMMON_NAME = objectId("550403");
+const SUBJECT_ALT_NAME = objectId("551d11");
+/** From 1970 to 2049, so that it also holds for a client with a faked clock. */
+const VALIDITY = sequence(utcTime("700101000000Z"), utcTime("491231235959Z"));
+const LOOPBACK_NAMES = sequence(der(0x82, Buffer.from("localhost")), der(0x87, Buffer.from([127, 0, 0, 1])));
+
+/** A new key, and a self-signed certificate for `localhost` and `127.0.0.1`. Both are PEM. */
+export function makeCertificate(): { key: string; cert: string } {
+  const { publicKey, privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
+  // The first byte keeps the number positive.
+  const serial = Buffer.concat([Buffer.from([1]), randomBytes(8)]);
+  // A client that trusts several of these finds the right one by its name.
+  const name = sequence(
+    der(0x31, sequence(COMMON_NAME, der(0x0c, Buffer.from(`testRedis ${serial.toString("hex")}`)))),
+  );
+  const body = sequence(
+    VERSION_3,
+    der(0x02, serial),
+    ECDSA_WITH_SHA256,
+    name,
+    VALIDITY,
+    name,
+    publicKey.export({ type: "spki", format: "der" }),
+    der(0xa3, sequence(sequence(SUBJECT_ALT_NAME, der(0x04, LOOPBACK_NAMES)))),
+  );
+  const signature = der(0x03, Buffer.from([0]), sign("sha256", body, privateKey));
+  return {
+    key: String(privateKey.export({ type: "pkcs8", format: "pem" })),
+    cert: new X509Certificate(sequence(body, ECDSA_WITH_SHA256, signature)).toString(),
+  };
+}

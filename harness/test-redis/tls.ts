@@ -1,0 +1,30 @@
+import type { Socket } from "node:net";
+import { createSecureContext, TLSSocket } from "node:tls";
+import { makeCertificate } from "./certificate.ts";
+
+/** TLS ends at the proxy, so that faults and the log can read commands, and the server needs no TLS of its own. */
+export interface TlsTermination {
+  /** The certificate that clients must trust, as PEM. */
+  ca: string;
+  /** Takes a client's connection, and gives its plain text. */
+  decrypt(socket: Socket): Socket;
+}
+
+export function terminateTls(): TlsTermination {
+  const { key, cert } = makeCertificate();
+  const secureContext = createSecureContext({ key, cert });
+  return {
+    ca: cert,
+    decrypt(socket) {
+      const secure = new TLSSocket(socket, { isServer: true, secureContext });
+      // Only the TCP socket can send a reset.
+      secure.resetAndDestroy = () => {
+        if (!socket.destroyed) socket.resetAndDestroy();
+        return secure;
+      };
+      // Outside of a tls.Server, a failed handshake leaves the connection open.
+      secure.on("_tlsError", () => secure.destroy(new Error("TLS has failed")));
+      return secure;
+    },
+  };
+}
