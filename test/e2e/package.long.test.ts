@@ -1,4 +1,16 @@
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import {
+  cpSync,
+  existsSync,
+  lstatSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { execa } from "execa";
@@ -86,7 +98,7 @@ describe("what is packed", () => {
     // Vitest is for ES modules only, and so is its helper.
     const attw = ["--no-install", "attw", tarball, "--format", "ascii", "--no-color"];
     for (const [profile, ...entries] of [
-      ["node16", "--exclude-entrypoints", "./vitest"],
+      ["strict", "--exclude-entrypoints", "./vitest"],
       ["esm-only", "--entrypoints", "./vitest"],
     ] as const) {
       const found = await execa("npx", [...attw, "--profile", profile, ...entries], { reject: false });
@@ -176,8 +188,125 @@ import("holdfast").then(async (imported) => {
   });
 });
 
+/** Writes files into a new folder of the user's project, and returns a function that runs Node there. */
+function nodeBeside(files: Record<string, string | Buffer>) {
+  const cwd = mkdtempSync(join(folder, "user", "case-"));
+  for (const [name, content] of Object.entries(files)) writeFileSync(join(cwd, name), content);
+  const node = (...args: string[]) => execa(process.execPath, args, { cwd, reject: false, stdin: "ignore" });
+  return { cwd, node, harness: (...args: string[]) => node("../node_modules/holdfast/bin/harness.js", ...args) };
+}
+
+describe("installed, it reads", () => {
+  const json = '{ "lock": { "workers": 9 } }';
+  test.each([
+    ...["ts", "mts", "mjs"].map((ending) => [`harness.config.${ending}`, `export default ${json};`]),
+    ...["js", "cjs", "cts"].map((ending) => [`harness.config.${ending}`, `module.exports = ${json};`]),
+    ...["yaml", "yml"].map((ending) => [`harness.config.${ending}`, "lock:\n  workers: 9\n"]),
+    ["harness.config.json", json],
+    ["harness.config.jsonc", `// nine\n${json}`],
+    ["harness.config.json5", "{ lock: { workers: 9, } }"],
+    ["package.json", `{ "harness": ${json} }`],
+  ])("the configuration in %s", async (name, text) => {
+    const { stdout, stderr } = await nodeBeside({ [name]: text }).harness("lock", "--print-config");
+    expect(stdout, stderr).toMatch(/workers\W+9\b/);
+  });
+
+  const faults = '[{ "name": "redis-pause", "at": "1s", "for": "1234ms" }]';
+  test.each([
+    ["faults.yaml", "faults:\n  - name: redis-pause\n    at: 1s\n    for: 1234ms\n"],
+    ["faults.yml", "- redis-pause(at=1s, for=1234ms)\n"],
+    ["faults.json", faults],
+    ["faults.jsonc", `// one\n${faults}`],
+    ["faults.json5", "[{ name: 'redis-pause', at: '1s', for: '1234ms', },]"],
+  ])("the faults in %s", async (name, text) => {
+    const { stdout, stderr } = await nodeBeside({ [name]: text }).harness(
+      "lock",
+      "--faults",
+      name,
+      "--dry-run",
+      "--json",
+    );
+    expect(stderr).toBe("");
+    expect(JSON.parse(stdout).rounds[0].faults).toMatchObject([{ name: "redis-pause", forMs: 1_234 }]);
+  });
+
+  test("shards whose link `latest` has become a copy", async () => {
+    const { cwd, harness } = nodeBeside({});
+    for (const part of [1, 2]) {
+      await harness(
+        "converge",
+        "--crdt",
+        "or-set",
+        "--schedules",
+        "40",
+        "--seed",
+        "7",
+        "--shard",
+        `${part}/2`,
+        "--out",
+        `s${part}`,
+      );
+      const uploaded = join(cwd, "parts", `part-${part}`);
+      for (const name of readdirSync(join(cwd, `s${part}`))) {
+        cpSync(realpathSync(join(cwd, `s${part}`, name)), join(uploaded, name), { recursive: true });
+      }
+      expect(lstatSync(join(uploaded, "latest")).isDirectory()).toBe(true);
+    }
+    const { stdout, stderr, exitCode } = await harness("merge", "parts", "--json");
+    expect(exitCode, stderr).toBe(0);
+    expect(JSON.parse(stdout)).toMatchObject({
+      crdts: [{ schedules: 40 }],
+      shards: [{ shard: "1/2" }, { shard: "2/2" }],
+    });
+  });
+
+  test("a simulation's counterexample that PowerShell has saved", async () => {
+    const stored = {
+      schema: "harness.simulation-counterexample/1",
+      simulation: "./a.sim.mjs",
+      property: "a",
+      seed: 1,
+      faults: [],
+    };
+    const { harness } = nodeBeside({
+      "a.sim.mjs": `import assert from "node:assert";
+import { defineSimulation } from "holdfast";
+export default defineSimulation(async () => assert.equal(1, 2, "one is not two"));`,
+      "saved.json": Buffer.from(`\ufeff${JSON.stringify(stored)}\r\n`, "utf16le"),
+    });
+    const { stdout, stderr, exitCode } = await harness("replay", "saved.json");
+    expect(stdout, stderr).toContain("one is not two");
+    expect(exitCode).toBe(1);
+  });
+});
+
+test("TypeScript that is compiled to CommonJS with the resolution node10, as by ts-jest, finds the package and runs", async () => {
+  const { node } = nodeBeside({
+    "use.ts": `import { testRedis, type TestRedis } from "holdfast";
+import { assertHolds } from "holdfast/assert";
+import type { redisFixture } from "holdfast/vitest";
+import { Redis } from "ioredis";
+export type Fixture = typeof redisFixture;
+// @ts-expect-error: the types are not \`any\`
+export const wrong = () => testRedis({ tls: "yes" });
+testRedis({ server: "simulated", username: "app", password: "secret", tls: true }).then(async (redis: TestRedis) => {
+  const client = new Redis(redis.url, { tls: redis.tls });
+  console.log(await client.ping(), typeof assertHolds);
+  client.disconnect();
+  await redis.close();
+});`,
+  });
+  const flags =
+    "--module commonjs --moduleResolution node10 --ignoreDeprecations 6.0 --target es2021 --strict --skipLibCheck";
+  const types = ["--typeRoots", resolve("node_modules/@types"), "--types", "node", "--ignoreConfig"];
+  expect((await node(resolve("node_modules/typescript/bin/tsc"), ...flags.split(" "), ...types, "use.ts")).stdout).toBe(
+    "",
+  );
+  expect(await node("use.js")).toMatchObject({ stdout: "PONG function", stderr: "" });
+});
+
 test("every path that package.json exports is there", () => {
-  const { exports, bin } = JSON.parse(readFileSync("package.json", "utf8"));
-  const paths = JSON.stringify({ exports, bin }).match(/dist\/[^"]+/g) ?? [];
+  const { exports, bin, main, types, typesVersions } = JSON.parse(readFileSync("package.json", "utf8"));
+  const paths = JSON.stringify({ exports, bin, main, types, typesVersions }).match(/dist\/[^"]+/g) ?? [];
   expect(paths.filter((path) => !existsSync(resolve(path)))).toEqual([]);
 });
