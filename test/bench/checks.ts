@@ -52,32 +52,26 @@ export const checks: Benchmark = {
 };
 
 function figuresOf(runs: readonly Measured[]): Figure[] {
-  const of = (name: string, times: (run: Measured) => Times, atMost: number): Figure => {
+  const of = (name: string, times: (run: Measured) => Times): Figure => {
     const cpuMs = median(runs.map((run) => times(run).cpuMs));
     const measured = `${(cpuMs / 1000).toFixed(2)} s`;
-    return { name, measured, value: cpuMs / 1000, unit: "s", goal: { atMost } };
+    return { name, measured };
   };
   const bytes = Math.max(...runs.map(({ reportBytes }) => reportBytes));
   const peak = Math.max(...runs.map(({ peakMegabytes }) => peakMegabytes));
   return [
-    of("read and validated", ({ read }) => read, 5),
-    of("every check", ({ check }) => check, 3),
-    { ...of("figures and result", ({ assemble }) => assemble, 3), detail: true },
-    { ...of("report written", ({ report }) => report, 2), detail: true },
+    of("read and validated", ({ read }) => read),
+    of("every check", ({ check }) => check),
+    { ...of("figures and result", ({ assemble }) => assemble), detail: true },
+    { ...of("report written", ({ report }) => report), detail: true },
     {
       name: "size of the report",
       measured: `${(bytes / 1e6).toFixed(2)} MB`,
-      value: bytes / 1e6,
-      unit: "MB",
-      goal: { atMost: 2 },
       detail: true,
     },
     {
       name: "peak memory",
       measured: `${peak.toFixed(0)} MB`,
-      value: peak,
-      unit: "MB",
-      goal: { atMost: 1024 },
     },
   ];
 }
@@ -101,9 +95,6 @@ async function openingOf(file: string): Promise<Figure[]> {
       {
         name: "report opened in Chromium",
         measured: `${(ms / 1000).toFixed(2)} s`,
-        value: ms / 1000,
-        unit: "s",
-        goal: { atMost: 1 },
       },
     ];
   } finally {

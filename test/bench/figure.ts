@@ -6,14 +6,11 @@ export interface Figure {
   measured: string;
   /** The name of the peer, and its value. */
   peer?: string;
-  /** measured / peer, or the measured value itself if the goal is absolute. */
-  value: number;
-  goal: { atMost: number } | { atLeast: number };
-  /** Unit of `value`: `x` for a ratio, `ms`, ... */
-  unit: string;
-  /** measured / peer, if the goal is absolute and there is a peer. */
+  /** measured / peer. */
   ratio?: number;
-  /** True: the figure is printed, but stands in docs/benchmarks.md only when it misses its goal. */
+  /** Of the ratio. An absolute goal would say more about the machine than about the code. */
+  goal?: { atMost: number } | { atLeast: number };
+  /** True: the figure is printed, but does not stand in docs/benchmarks.md. */
   detail?: boolean;
 }
 
@@ -24,8 +21,12 @@ export interface Benchmark {
   run(): Promise<Figure[]>;
 }
 
-export function isMet({ value, goal }: Figure): boolean {
-  return "atMost" in goal ? value <= goal.atMost : value >= goal.atLeast;
+/** The goal of a figure, and whether it is missed. */
+export function describeGoal({ ratio = Number.NaN, goal }: Figure): string {
+  if (!goal) return "";
+  const [bound, isMet] =
+    "atMost" in goal ? [`≤ ${goal.atMost}`, ratio <= goal.atMost] : [`≥ ${goal.atLeast}`, ratio >= goal.atLeast];
+  return isMet ? bound : `${bound}, **missed**`;
 }
 
 /** The middle value. If the number of values is even, the mean of the two middle values. */

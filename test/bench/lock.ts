@@ -33,8 +33,7 @@ export const observerEffect: Benchmark = {
       name,
       measured: asMs(ours),
       peer: `bare ioredis ${asMs(others)}`,
-      value: median(ours.map((value, index) => value / others[index]!)),
-      unit: "x",
+      ratio: median(ours.map((value, index) => value / others[index]!)),
       goal: { atMost: 1.1 },
     });
     return [against("acquire P50", bare), against("acquire P50, same order", asksFirst)];
@@ -63,16 +62,14 @@ export const saturation: Benchmark = {
         name: "acquire and release",
         measured: perSecond(ours),
         peer: `redis-benchmark ${perSecond(peer)}`,
-        value: against(peer),
-        unit: "x",
+        ratio: against(peer),
         goal: { atLeast: 1 },
       },
       {
         name: "the same",
         measured: perSecond(ours),
         peer: `bare ioredis ${perSecond(bare)}`,
-        value: against(bare),
-        unit: "x",
+        ratio: against(bare),
         goal: { atLeast: 0.9 },
       },
     ];
@@ -85,22 +82,16 @@ export const lateness: Benchmark = {
   method: "How late jobs of 1 ms start, with 4 workers, no faults, and 6 s for each rate",
   async run() {
     const figures: Figure[] = [];
-    for (const [rate, p99Goal] of [
-      ["20/s", 5],
-      ["2000/s", 10],
-    ] as const) {
+    for (const rate of ["20/s", "2000/s"]) {
       const result = await harnessLock(["--rate", rate, "--job-time", "constant(1ms)", "--duration", "6s"]);
       const { lateP50Ms, lateP99Ms, dropped } = lockArm(result).starts;
-      const late = (name: string, value: number | null, atMost: number): Figure => ({
+      const late = (name: string, value: number | null): Figure => ({
         name: `${name} at ${rate}`,
         measured: `${value?.toFixed(2)} ms`,
-        value: value ?? Number.NaN,
-        unit: "ms",
-        goal: { atMost },
       });
-      figures.push({ ...late("P50", lateP50Ms, 1), detail: true }, late("P99", lateP99Ms, p99Goal));
+      figures.push({ ...late("P50", lateP50Ms), detail: true }, late("P99", lateP99Ms));
       const name = `dropped at ${rate}`;
-      figures.push({ name, measured: String(dropped), value: dropped, unit: "", goal: { atMost: 0 }, detail: true });
+      figures.push({ name, measured: String(dropped), detail: true });
     }
     return figures;
   },

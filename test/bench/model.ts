@@ -28,8 +28,7 @@ export const modelScripts: Benchmark = {
           name: "a Lua call",
           measured: `${median(rounds.map(([modelUs]) => modelUs)).toFixed(0)} µs`,
           peer: `ioredis-mock ${median(rounds.map(([, mockUs]) => mockUs)).toFixed(0)} µs`,
-          value: median(rounds.map(([modelUs, mockUs]) => mockUs / modelUs)),
-          unit: "x",
+          ratio: median(rounds.map(([modelUs, mockUs]) => mockUs / modelUs)),
           goal: { atLeast: 5 },
         },
       ];

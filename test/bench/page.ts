@@ -1,4 +1,4 @@
-import { type Benchmark, type Figure, isMet } from "./figure.ts";
+import type { Benchmark, Figure } from "./figure.ts";
 
 /** What the page says of one benchmark. */
 interface Entry {
@@ -18,7 +18,7 @@ const head = `# Benchmarks
 A figure and its peer are measured in turns, in one run. Their ratio depends on the machine and its load less than either figure does. Where a benchmark has rounds, the
 ratio is the median of the rounds' ratios, and can differ from the ratio of the two medians.
 
-In a clone, \`npm run bench -- [NAME] [--write]\` measures them, prints more detail, and writes this page. \`harness bench\` measures single
+In a clone, \`npm run bench -- [NAME] [--write]\` measures them, prints more detail and the goals, and writes this page. \`harness bench\` measures single
 operations, and needs no clone:
 
 <!-- test: replace "clock measure" with "clock --time 20ms --rounds 2" -->
@@ -27,12 +27,12 @@ operations, and needs no clone:
 npx harness bench clock measure
 \`\`\``;
 
-export const tableHead = "| benchmark | figure | peer | ratio | goal |\n| --- | --- | --- | --- | --- |";
+const tableHead = "| benchmark | figure | peer | ratio |\n| --- | --- | --- | --- |";
 
 /** The page with the new figures of one benchmark. The others stay as they are. `names` has all benchmarks, in their order. */
 export function pageText(old: string, result: BenchmarkFigures, names: readonly string[]): string {
   const known = entriesOf(old);
-  const shown = result.figures.filter((figure) => !figure.detail || !isMet(figure));
+  const shown = result.figures.filter(({ detail }) => !detail);
   known.set(result.name, { ...result, rows: rowsOf(result.name, shown) });
   const entries = names.flatMap((name) => (known.has(name) ? [{ ...known.get(name)!, name }] : []));
   const countOf = (measuredOn: string) => entries.filter((entry) => entry.measuredOn === measuredOn).length;
@@ -60,17 +60,8 @@ function entriesOf(page: string): Map<string, Entry> {
 
 /** Only the first row names the benchmark. */
 export function rowsOf(benchmark: string, figures: readonly Figure[]): string[] {
-  return figures.map((figure, index) => {
-    const { name, measured, peer, value, unit, goal } = figure;
-    const bound = "atMost" in goal ? `≤ ${goal.atMost}` : `≥ ${goal.atLeast}`;
-    const ratio = figure.ratio ?? (unit === "x" ? value : undefined);
-    const cells = [
-      index === 0 ? benchmark : "",
-      `${name}: ${measured}`,
-      peer,
-      ratio?.toFixed(ratio < 10 ? 2 : 0),
-      `${bound}${unit === "x" || unit === "" ? "" : ` ${unit}`}${isMet(figure) ? "" : ", **missed**"}`,
-    ];
+  return figures.map(({ name, measured, peer, ratio }, index) => {
+    const cells = [index === 0 ? benchmark : "", `${name}: ${measured}`, peer, ratio?.toFixed(ratio < 10 ? 2 : 0)];
     return `|${cells.map((cell) => (cell ? ` ${cell} ` : " ")).join("|")}|`;
   });
 }

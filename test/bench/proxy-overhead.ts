@@ -52,16 +52,14 @@ async function compare(ports: ReadonlyMap<string, number>, servers: BenchServers
       name: "added P50",
       measured: `${median(added("fault proxy")).toFixed(0)} µs`,
       peer: `${peer} ${median(added(peer)).toFixed(0)} µs`,
-      value: ratio(added("fault proxy"), added(peer)),
-      unit: "x",
+      ratio: ratio(added("fault proxy"), added(peer)),
       goal: { atMost: peer === "Toxiproxy" ? 0.45 : 1.3 },
     },
     {
       name: "throughput",
       measured: `${median(rates.get("fault proxy") ?? []).toFixed(0)}/s`,
       peer: `${peer} ${median(rates.get(peer) ?? []).toFixed(0)}/s`,
-      value: ratio(rates.get("fault proxy") ?? [], rates.get(peer) ?? []),
-      unit: "x",
+      ratio: ratio(rates.get("fault proxy") ?? [], rates.get(peer) ?? []),
       goal: { atLeast: peer === "Toxiproxy" ? 1 : 0.8 },
     },
   ]);

@@ -3,7 +3,8 @@
 // --write writes the figures to docs/benchmarks.md after each benchmark. So no figure is lost if a later benchmark fails.
 import { readFileSync, writeFileSync } from "node:fs";
 import os from "node:os";
-import { pageText, rowsOf, tableHead } from "./page.ts";
+import { describeGoal } from "./figure.ts";
+import { pageText, rowsOf } from "./page.ts";
 import { benchmarks } from "./registry.ts";
 
 const PAGE = "docs/benchmarks.md";
@@ -18,10 +19,11 @@ if (chosen.length === 0) {
 }
 
 const measuredOn = `${new Date().toISOString().slice(0, 10)}: ${machine()}`;
-console.log(`${measuredOn}\n\n${tableHead}`);
+console.log(`${measuredOn}\n\n| benchmark | figure | peer | ratio | goal |\n| --- | --- | --- | --- | --- |`);
 for (const benchmark of chosen) {
   const figures = await benchmark.run();
-  console.log(rowsOf(benchmark.name, figures).join("\n"));
+  for (const [index, row] of rowsOf(benchmark.name, figures).entries())
+    console.log(`${row} ${describeGoal(figures[index]!)} |`);
   if (words.includes("--write"))
     writeFileSync(PAGE, pageText(readFileSync(PAGE, "utf8"), { ...benchmark, figures, measuredOn }, names));
 }

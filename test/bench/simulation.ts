@@ -56,7 +56,7 @@ export async function againstBareSchedule(
 ): Promise<Figure> {
   const [ms, peerMs] = await besidePeer(measure, "schedules", schedules, WARM);
   const [measured, peer] = [`${ms.toFixed(2)} ms`, `bare schedule: ${peerMs.toFixed(2)} ms`];
-  return { name, measured, peer, value: ms / peerMs, unit: "x", goal: { atMost } };
+  return { name, measured, peer, ratio: ms / peerMs, goal: { atMost } };
 }
 
 export async function lockSearch(): Promise<Figure> {
@@ -80,23 +80,20 @@ export async function longRun(): Promise<Figure[]> {
       name: `one of ${JOBS.toLocaleString("en")} jobs`,
       measured: `${(jobMs * 1e3).toFixed(0)} µs`,
       peer: `bare job: ${(peerMs * 1e3).toFixed(0)} µs`,
-      value: jobMs / peerMs,
-      unit: "x",
+      ratio: jobMs / peerMs,
       goal: { atMost: 10 },
     },
     {
       name: "peak memory, second half",
       measured: `${lateMb.toFixed(0)} MB`,
       peer: `first half: ${earlyMb.toFixed(0)} MB`,
-      value: lateMb / earlyMb,
-      unit: "x",
+      ratio: lateMb / earlyMb,
       goal: { atMost: 1.2 },
     },
     {
       name: `busy cores, of ${availableParallelism()}`,
       measured: cores.toFixed(2),
-      value: cores,
-      unit: "x",
+      ratio: cores,
       goal: { atLeast: Math.min(1.7, 0.85 * availableParallelism()) },
     },
   ];
@@ -106,7 +103,7 @@ export async function longRun(): Promise<Figure[]> {
 async function idleBullmq(): Promise<Figure> {
   const value = (BULLMQ_HOURS * (await bareMs("bullmq", BULLMQ_HOURS))) / 1e3;
   const measured = `${value.toFixed(1)} s`;
-  return { name: `${BULLMQ_HOURS} hours of BullMQ`, measured, value, unit: "s", goal: { atMost: 10 } };
+  return { name: `${BULLMQ_HOURS} hours of BullMQ`, measured };
 }
 
 /** A run that fails ends early. Without a baseline, a run that finds nothing is unknown. */

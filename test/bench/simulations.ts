@@ -52,8 +52,7 @@ export async function twoCores(): Promise<Figure> {
     name: `${SEARCHED.toLocaleString("en")} schedules, two cores`,
     measured: `${two.seconds.toFixed(1)} s`,
     peer: `one core: ${one.seconds.toFixed(1)} s`,
-    value: one.seconds / two.seconds,
-    unit: "x",
+    ratio: one.seconds / two.seconds,
     goal: { atLeast: 1.7 },
   };
 }
@@ -69,8 +68,7 @@ export async function firstFinding(): Promise<Figure> {
     name: "until a shrunk finding, BullMQ",
     measured: `${virtual.seconds.toFixed(1)} s`,
     peer: `harness app: ${real.result ? "" : "over "}${real.seconds.toFixed(0)} s`,
-    value: real.seconds / virtual.seconds,
-    unit: "x",
+    ratio: real.seconds / virtual.seconds,
     goal: { atLeast: TIMES_AS_FAST },
   };
 }

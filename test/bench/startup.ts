@@ -17,18 +17,7 @@ export const startup: Benchmark = {
     const [bareMs, helpMs] = [median(bare), median(help)];
     const measured = `${helpMs.toFixed(0)} ms`;
     const peer = `bare Node ${bareMs.toFixed(0)} ms`;
-    return [
-      { name: "harness --help", measured, peer, value: helpMs / bareMs, unit: "x", goal: { atMost: 2 } },
-      {
-        name: "harness --help, absolute",
-        measured,
-        peer,
-        value: helpMs,
-        unit: "ms",
-        goal: { atMost: 250 },
-        detail: true,
-      },
-    ];
+    return [{ name: "harness --help", measured, peer, ratio: helpMs / bareMs, goal: { atMost: 2 } }];
   },
 };
 

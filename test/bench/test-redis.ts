@@ -39,8 +39,7 @@ export const testRedisReady: Benchmark = {
           name: `${server}, ${call} call`,
           measured: `${ms.toFixed(1)} ms`,
           peer: `redis-server ${bare.toFixed(1)} ms`,
-          value: ms / bare,
-          unit: "x",
+          ratio: ms / bare,
           goal: { atMost },
         });
       }

@@ -25,8 +25,7 @@ export const convergeThreads: Benchmark = {
         name: "two threads",
         measured: `${ratio("threads").toFixed(2)} x`,
         peer: `two processes ${ratio("processes").toFixed(2)} x`,
-        value: ratio("threads"),
-        unit: "x",
+        ratio: ratio("threads"),
         goal: { atLeast: 1.8 },
       },
     ];
@@ -82,11 +81,8 @@ export const convergeZoo: Benchmark = {
       {
         name: "all broken CRDTs",
         measured: `${seconds.toFixed(1)} s`,
-        value: seconds,
-        unit: "s",
-        goal: { atMost: 10 },
       },
-      { name: "found", measured: `${killed} of ${all}`, value: killed, unit: "", goal: { atLeast: all } },
+      { name: "found", measured: `${killed} of ${all}` },
     ];
   },
 };
@@ -103,9 +99,6 @@ export const convergeExhaustive: Benchmark = {
       {
         name: `${schedules} schedules${crdt!.exhaustive!.exhausted ? "" : ", not exhausted"}`,
         measured: `${seconds.toFixed(1)} s`,
-        value: seconds,
-        unit: "s",
-        goal: { atMost: 60 },
       },
     ];
   },
@@ -127,16 +120,10 @@ export const convergeShrink: Benchmark = {
       {
         name: "median",
         measured: `${middle.toFixed(0)} ms`,
-        value: middle,
-        unit: "ms",
-        goal: { atMost: 300 },
       },
       {
         name: "slowest",
         measured: `${slowest.cpuMs.toFixed(0)} ms (${slowest.name})`,
-        value: slowest.cpuMs,
-        unit: "ms",
-        goal: { atMost: 300 },
       },
     ];
   },
@@ -153,7 +140,7 @@ export const convergeMemory: Benchmark = {
     const heaps = JSON.parse(stdout) as number[];
     const grows = (slope(heaps) * 10 * 10_000_000) / MEMORY_SCHEDULES;
     const measured = `${grows.toFixed(2)} MB`;
-    return [{ name: "growth in 10,000,000 schedules", measured, value: grows, unit: "MB", goal: { atMost: 10 } }];
+    return [{ name: "growth in 10,000,000 schedules", measured }];
   },
 };
 

@@ -11,16 +11,13 @@ export const convergeRunner: Benchmark = {
     const contestants = ["bare loop", "step tier", "default tiers"] as const;
     const places = await race({ module: "types/document", contestants, events: EVENTS, durationMs: 20_000 });
     const bare = places["bare loop"].perSecond;
-    const of = (name: "step tier" | "default tiers", atLeast: number): Figure => ({
-      name: name,
+    const of = (name: "step tier" | "default tiers"): Figure => ({
+      name,
       measured: `${thousands(places[name].perSecond)}/s`,
       peer: `bare loop ${thousands(bare)}/s`,
       ratio: places[name].ratio,
-      value: places[name].perSecond,
-      unit: "a second",
-      goal: { atLeast },
     });
-    return [of("step tier", 50_000), of("default tiers", 35_000)];
+    return [of("step tier"), of("default tiers")];
   },
 };
 
@@ -45,8 +42,7 @@ async function library(of: Pick<Race, "module" | "durationMs">, atLeast: number)
     name: of.module.replace("libraries/", ""),
     measured: `${thousands(perSecond)}/s`,
     peer: `bare loop ${thousands(places["bare loop"].perSecond)}/s`,
-    value: ratio,
-    unit: "x",
+    ratio,
     goal: { atLeast },
   };
 }
