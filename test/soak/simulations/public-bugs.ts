@@ -9,7 +9,7 @@ const SOURCES = "test/soak/simulations/public-bugs";
 /** The bugs that docs/defects.md lists for simulations. */
 const BUGS = [
   { name: "rate-limit-redis", affected: "3.0.2", fixed: "3.1.0", beside: ["ioredis@4"] },
-  { name: "ioredis", affected: "4.28.3", fixed: "5.0.0", beside: [] },
+  { name: "ioredis", affected: "4.28.3", fixed: "4.28.5", beside: [] },
   { name: "redis", affected: "4.0.0", fixed: "4.0.1", beside: [] },
   { name: "bullmq", affected: "5.7.8", fixed: "5.7.15", beside: [] },
   { name: "bullmq", affected: "6.1.2", fixed: "6.9.0", beside: ["ioredis@5"] },
