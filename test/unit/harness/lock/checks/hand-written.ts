@@ -221,3 +221,67 @@ export const checkNamed = (name: string, property = name) => ({
   doubts: (run: CheckedRun) =>
     judgeLock(run).doubts.flatMap((doubt) => (doubt.property === property ? doubt.message : [])),
 });
+
+/** A fault from its injection to its healing. Without `toMs` it lasts one instant. */
+export function during(name: string, target: string, fromMs: number, toMs?: number, more = {}): HistoryEvent[] {
+  const of = { id: `${name}@${fromMs}`, name, target, ...more };
+  return toMs === undefined
+    ? [fault(fromMs, "inject", { ...of, lasts: false })]
+    : [fault(fromMs, "inject", of), fault(toMs, "heal", of)];
+}
+
+/** A worker reports on itself. A number is the longest delay of its event loop, ms. */
+export function sample(atMs: number, number: number, what: number | Record<string, unknown>): HistoryEvent {
+  const detail = typeof what === "number" ? { loopDelayMaxMs: what } : what;
+  return event([atMs, "sample", "info", { worker: number, incarnation: 1, detail }]);
+}
+
+/** A command of a worker, on its own connection, with an exact time. */
+export function sent(number: number, atMs: number, text: string, more: Parameters<typeof command>[2] = {}) {
+  const one = command(atMs, text, { worker: number, by: `127.0.0.1:${number}`, ...more });
+  return { ...one, detail: { ...one.detail, timeErrorNs: 0 } };
+}
+
+/** A script of a worker for k1, and the commands that it calls. */
+export function script(number: number, atMs: number, argument: string, ...texts: string[]): HistoryEvent[] {
+  return [
+    sent(number, atMs, `EVALSHA sha 1 k1 ${argument}`),
+    ...texts.map((text) => sent(number, atMs, text, { by: "lua", scriptArgs: [argument] })),
+  ];
+}
+
+/** The events, with another answer to each call of this kind. */
+export function answered(events: readonly HistoryEvent[], op: Operation, answer: Partial<HistoryEvent>) {
+  return events.map((one) => (one.op === op && one.phase !== "invoke" ? { ...one, ...answer } : one));
+}
+
+export interface HoldScript extends Partial<ExecutionScript> {
+  /** When acquire is called. Default: at the grant. */
+  asked?: number;
+  /** When the servers write the key. Default: at the call. */
+  written?: number;
+  ttlMs?: number;
+  value?: string;
+  /** The servers that get the key. */
+  nodes?: number[];
+  /** True: the release sends no command. */
+  keeps?: boolean;
+  grant?: Partial<HistoryEvent>;
+}
+
+/** Worker N does job jN under a sound lock with the value tN, from the grant to the release. Calls take no time. */
+export function hold(number: number, fromMs: number, toMs?: number, more: HoldScript = {}): HistoryEvent[] {
+  const { asked = fromMs, written = asked, ttlMs = 1_000, value = `t${number}`, nodes = [1], key = "k1" } = more;
+  const onNodes = (atMs: number, text: string) => nodes.map((node) => sent(number, atMs, text, { node, key }));
+  return [
+    ...execution({
+      worker: number,
+      job: `j${number}`,
+      acquire: [asked, fromMs, more.grant ?? {}],
+      ...(toMs !== undefined && { release: [toMs, toMs] }),
+      ...more,
+    }),
+    ...onNodes(written, `SET ${key} ${value} NX PX ${ttlMs}`),
+    ...(toMs === undefined || more.keeps ? [] : onNodes(toMs, `DELEX ${key} IFEQ ${value}`)),
+  ];
+}

@@ -1,0 +1,577 @@
+import { describe, expect, test } from "vitest";
+import {
+  attempt,
+  blind,
+  during,
+  event,
+  hold,
+  keyspace,
+  sample,
+  script,
+  sent,
+  witnessed,
+  worker,
+} from "../hand-written.ts";
+import { about, has, judge, row, rule } from "./rule.ts";
+
+const excusing = { plan: { excusesLimits: true } };
+const { said, found, story, cause } = about(/^exclusion/, excusing);
+const [BROKEN, EXPIRED, LOST] = ["broken promise", "outlived lease: expired hold", "lost writes: broken assumption"];
+const untraced = { nodes: [] };
+const auto = { lock: { renewal: "auto" } };
+const remote = (number, boundMs) => worker(0, "clock", { worker: number, detail: { boundNs: boundMs * 1e6 } });
+const message = (events, setting?) => found(events, setting)[0]?.message;
+
+describe("who counts as a holder", () => {
+  const expired = hold(1, 100, 5_000);
+  rule(
+    "an expired holder hides no two valid ones",
+    (atMs) => said([expired, hold(2, 2_000, 2_500), hold(3, atMs, 2_900)]),
+    [2_499, `${BROKEN}, ${EXPIRED}`],
+    [2_500, EXPIRED],
+  );
+  test("and it is not named among them", () =>
+    expect(message([expired, hold(2, 2_000, 2_500), hold(3, 2_400, 2_900)])).toMatch(
+      /^worker 2 and worker 3 both held k1 for 100 ms/,
+    ));
+  const semaphore = (starts) => starts.map((atMs, at) => hold(at + 1, atMs, 2_900, untraced));
+  rule(
+    "a semaphore is broken by one valid holder too many",
+    (starts) => said(semaphore(starts), { lock: { holders: 2 } }),
+    [[2_000, 2_100], ""],
+    [[2_000, 2_100, 2_200], BROKEN],
+    [[100, 2_100, 2_200], EXPIRED],
+    [[100, 2_100, 2_200, 2_300], `${BROKEN}, ${EXPIRED}`],
+  );
+  test("the holder whose lease has ended explains the overlap, also if it is not the first", () => {
+    const events = [
+      hold(1, 100, 2_900, { ...untraced, extend: [[1_900, 1_900]] }),
+      hold(2, 200, 2_900, untraced),
+      hold(3, 2_000, 2_900, untraced),
+    ];
+    expect(found(events, { lock: { holders: 2 } })).toMatchObject([
+      {
+        title: has("Too many workers"),
+        message:
+          "worker 1, worker 2 and worker 3 all held k1 for 900 ms: the lease of worker 2 had expired 800 ms earlier.",
+      },
+    ]);
+  });
+  rule(
+    "a hold of no length overlaps nothing",
+    (toMs) => said([hold(1, 100, 600), hold(2, 200, toMs)]),
+    [200, ""],
+    [201, BROKEN],
+  );
+  rule(
+    "a lock has 25 ms to tell of a loss",
+    (lost) => said([hold(1, 100, 900, { lost }), hold(2, 200, 700)]),
+    [225, ""],
+    [226, BROKEN],
+  );
+  rule(
+    "a clock's error shortens a hold at both ends",
+    (boundMs) => said([hold(1, 100, 600, untraced), hold(2, 550, 900, untraced), remote(1, boundMs)]),
+    [50, ""],
+    [49, BROKEN],
+  );
+  rule(
+    "a hold that is shorter than its clock's error keeps nobody out",
+    (boundMs) => said([hold(1, 100, 200, untraced), hold(2, 50, 900, untraced), remote(1, boundMs)]),
+    [50, ""],
+    [49, BROKEN],
+  );
+  rule(
+    "a lease ends 1 ms early, and earlier by the error of its clock",
+    ([atMs, boundMs]) => said([hold(1, 100, 1_500, untraced), hold(2, atMs, 1_700, untraced), remote(1, boundMs)]),
+    [[1_099, 0], EXPIRED],
+    [[1_098.9, 0], BROKEN],
+    [[1_079, 20], EXPIRED],
+    [[1_078.9, 20], BROKEN],
+  );
+  test("the longest overlap is shown", () =>
+    expect(message([hold(1, 100, 900), hold(2, 200, 210), hold(3, 300, 400), hold(4, 800, 850)])).toMatch(
+      /worker 3 both held k1 for 100 ms.* 3 cases/,
+    ));
+});
+
+describe("the end of a hold", () => {
+  const overlap = (...first) => message([first, hold(2, 200, 900, untraced)])?.match(/for (\d+) ms/)?.[1];
+  const of = { worker: 1, incarnation: 1, job: "j1", key: "k1", execution: "j1/1@1.1" };
+  const open = hold(1, 100, undefined, untraced);
+  const killed = (atMs) => [during("worker-kill", "worker:1", atMs), worker(atMs + 50, "killed", { worker: 1 })];
+  rule(
+    "is the first of release, loss and kill",
+    ([release, lost, kill]) => overlap(hold(1, 100, release, { ...untraced, lost }), kill && killed(kill)),
+    [[500], "300"],
+    [[500, 400], "200"],
+    [[400, 500], "200"],
+    [[500, 50], "300"],
+    [[500, undefined, 480], "280"],
+    [[500, undefined, 520], "300"],
+    [[undefined, undefined, 300], "100"],
+  );
+  rule(
+    "a job that is skipped after its grant has given up",
+    (atMs) => overlap(open, event([atMs, "skip", "info", of])),
+    [300, "100"],
+    [50, "700"],
+  );
+  rule(
+    "only a kill of this process counts, and else its last event",
+    (fault) =>
+      overlap(
+        open,
+        worker(60, "started", { worker: 1 }),
+        sample(250, 1, 1),
+        fault,
+        worker(600, "killed", { worker: 1 }),
+      ),
+    [during("worker-kill", "worker:1", 400), "200"],
+    [during("worker-kill", "worker:3", 400), "50"],
+    [during("worker-slow", "worker:1", 400), "50"],
+    [during("worker-kill", "worker:1", 50), "50"],
+    [during("worker-kill", "worker:1", 700), "50"],
+  );
+  rule(
+    "a second grant to one job has a release of its own",
+    (atMs) => said([hold(1, 100, 200, untraced), hold(1, 400, 500, untraced), hold(2, atMs, atMs + 50, untraced)]),
+    [300, ""],
+    [420, BROKEN],
+  );
+});
+
+describe("the lease of a lock that does not renew itself", () => {
+  const at = (first, setting?) => (atMs) => said([first, hold(2, atMs, 4_000, untraced)], setting);
+  const waited = { asked: 100, written: 600, keeps: true };
+  rule(
+    "begins when its key is written, after the wait",
+    at(hold(1, 700, 3_000, waited)),
+    [1_598, BROKEN],
+    [1_599, EXPIRED],
+  );
+  rule(
+    "on real servers, twice the error of the trace earlier",
+    at(hold(1, 700, 3_000, waited), { real: true }),
+    [1_498, BROKEN],
+    [1_499, EXPIRED],
+  );
+  rule(
+    "without a trace, 20 ms before the grant in virtual time",
+    at(hold(1, 700, 3_000, { ...waited, ...untraced })),
+    [1_678, BROKEN],
+    [1_679, EXPIRED],
+  );
+  rule(
+    "and at the call on real servers",
+    at(hold(1, 700, 3_000, { ...waited, ...untraced }), { real: true }),
+    [1_098, BROKEN],
+    [1_099, EXPIRED],
+  );
+  rule(
+    "or if a fault met the call",
+    (fromMs) => at([hold(1, 700, 3_000, { ...waited, ...untraced }), during("latency", "node:1", fromMs, 800)])(1_200),
+    [699, EXPIRED],
+    [700, BROKEN],
+  );
+  rule(
+    "after a fault it lasts no longer than its key",
+    at([hold(1, 700, 3_000, { ...waited, ttlMs: 800 }), during("latency", "node:1", 200, 300)]),
+    [1_398, BROKEN],
+    [1_399, EXPIRED],
+  );
+  rule(
+    "is the shorter of the chosen and the asked TTL, unless the lock keeps the asked one",
+    ([lock, ttlMs, atMs]) => at(hold(1, 100, 3_000, { ttlMs }), { lock })(atMs),
+    [[{ lease: "own" }, 500, 598], BROKEN],
+    [[{ lease: "own" }, 500, 599], EXPIRED],
+    [[{}, 500, 599], BROKEN],
+    [[{ lease: "own", keepsTtl: true }, 500, 599], BROKEN],
+    [[{ lease: "own" }, 2_000, 1_099], EXPIRED],
+  );
+  rule(
+    "an extension counts from the moment at which it returns",
+    (endMs) => at(hold(1, 100, 3_000, { ...untraced, extend: [[900, endMs]] }))(1_500),
+    [1_500, BROKEN],
+    [1_501, EXPIRED],
+  );
+  rule(
+    "a late grant excuses an overlap on one server only",
+    (nodes) =>
+      said([hold(1, 1_200, 1_500, { asked: 100, nodes }), hold(2, 1_150, 1_400, { nodes })], {
+        lock: { nodes: nodes.length },
+      }),
+    [[1], EXPIRED],
+    [[1, 2, 3], "expired hold"],
+  );
+});
+
+describe("the lease of a lock that renews itself", () => {
+  const overdue = [hold(1, 100, 3_000), hold(2, 1_500, 2_000)];
+  const stop = (fromMs, toMs, target = "worker:1") => during("worker-stop", target, fromMs, toMs);
+  rule(
+    "ends by a pause of its holder that began in the hold, and for 100 ms after it",
+    ([fault, lock]) => said([overdue, fault], { lock: { renewal: "auto", ...lock } }),
+    [[stop(100, 1_600)], EXPIRED],
+    [[stop(99, 1_600)], BROKEN],
+    [[stop(200, 1_400)], EXPIRED],
+    [[stop(200, 1_399)], BROKEN],
+    [[stop(200, 1_600, "worker:3")], BROKEN],
+    [[stop(200, 1_600), { lease: "connection" }], BROKEN],
+  );
+  const silent = { lock: { renewal: "auto", tellsLoss: false } };
+  const pause = (fromMs, toMs) => during("redis-pause", "node:1", fromMs, toMs);
+  rule(
+    "ends by a fault of the server only if the lock cannot tell its job",
+    ([setting, grant]) => said([hold(1, 100, 3_000, { grant }), hold(2, 1_500, 2_000), pause(200, 1_200)], setting),
+    [[silent], EXPIRED],
+    [[auto], BROKEN],
+    [[silent, { detail: { watchesLease: true } }], BROKEN],
+  );
+  rule(
+    "that fault interrupts, comes during the lease, and leaves at most 60 % of it",
+    (fault) => said([overdue, fault], silent),
+    [pause(200, 500), EXPIRED],
+    [pause(200, 499), BROKEN],
+    [pause(1_099, 1_200), EXPIRED],
+    [pause(1_100, 1_200), BROKEN],
+    [during("latency", "node:1", 200, 1_200), BROKEN],
+    [during("partition", "worker:1", 50, 101), EXPIRED],
+    [during("partition", "worker:1", 50, 100), BROKEN],
+    [during("partition", "worker:3", 200, 1_200), BROKEN],
+    [during("redis-kill", "node:1", 200, 300, { effects: { server: "gone" } }), EXPIRED],
+    [during("error-reply", "node:1", 200, 1_200, { effects: { link: "interrupted", hitsOneCommand: true } }), BROKEN],
+  );
+  rule(
+    "on real servers it may have ended 50 ms before the last renewal",
+    (toMs) => said([overdue, during("partition", "worker:1", 10, toMs)], { ...silent, real: true }),
+    [51, EXPIRED],
+    [50, BROKEN],
+  );
+  rule(
+    "it explains no key that somebody deleted",
+    (ending) => said([overdue, pause(200, 1_200), ending], silent),
+    [[sent(3, 300, "DEL k1")], BROKEN],
+    [[blind(400, 100)], EXPIRED],
+  );
+  rule(
+    "without a trace, any interruption from the call to the overlap counts",
+    (fault) => said([hold(1, 100, 3_000, { ...untraced, asked: 50 }), hold(2, 1_500, 2_000, untraced), fault], silent),
+    [pause(10, 51), EXPIRED],
+    [pause(10, 50), BROKEN],
+    [pause(1_499, 1_600), EXPIRED],
+    [pause(1_501, 1_600), BROKEN],
+  );
+
+  const starved = (events, setting = {}) => row("mutual exclusion", events, { ...auto, real: true, ...setting });
+  const BUSY = has("not tested: The machine was too busy");
+  const short = [hold(1, 100, 1_400), hold(2, 1_200, 2_000)];
+  rule(
+    "a wait for a processor is a doubt if it covers the time from the expiry to the end of the hold",
+    (waitMs) => starved([short, sample(1_500, 1, waitMs)]),
+    [
+      300,
+      "not tested: The machine was too busy: worker 1 and worker 2 both held k1 for 200 ms, and worker 1 had to wait up to 300 ms for a processor when it wanted to renew its lock.",
+    ],
+    [299, "violated"],
+  );
+  rule(
+    "or to the next renewal",
+    (waitMs) => starved([overdue, sent(1, 500, "GET k1"), sent(1, 1_300, "GET k1"), sample(1_500, 1, waitMs)]),
+    [200, BUSY],
+    [199, "violated"],
+  );
+  rule(
+    "the wait is that of the holder, in that time",
+    ([atMs, number]) => starved([short, sample(atMs, number, 900)]),
+    [[100, 1], BUSY],
+    [[99, 1], "violated"],
+    [[2_600, 1], BUSY],
+    [[2_601, 1], "violated"],
+    [[1_500, 2], "violated"],
+  );
+  rule(
+    "it excuses only a real lock that renews itself",
+    (setting) => starved([short, sample(1_500, 1, 900)], setting),
+    [{}, BUSY],
+    [{ real: false }, "violated"],
+    [{ lock: {} }, "violated"],
+  );
+  rule(
+    "and whose key had expired by then",
+    ([atMs, more]) => starved([hold(1, 100, 1_400), hold(2, atMs, 2_000, untraced), sample(1_500, 1, 1_900), more]),
+    [[1_050], BUSY],
+    [[1_049], "violated"],
+    [[1_200, sent(3, 900, "DEL k1")], "violated"],
+  );
+});
+
+describe("a lost key", () => {
+  const strict = (events, lock = {}) => said(events, { plan: {}, lock });
+  const flush = (atMs, node = 1) => during("redis-flush", `node:${node}`, atMs);
+  rule(
+    "explains an overlap from the first call to the second grant",
+    (atMs) => strict([hold(1, 150, 600, { asked: 100 }), hold(2, 300, 700), flush(atMs)]),
+    [99, BROKEN],
+    [100, "broken assumption"],
+    [300, "broken assumption"],
+    [301, BROKEN],
+  );
+  rule(
+    "the call may be earlier by the error of its clock",
+    (atMs) => strict([hold(1, 100, 600), hold(2, 300, 700), remote(1, 20), flush(atMs)]),
+    [79, BROKEN],
+    [80, "broken assumption"],
+  );
+  rule(
+    "needs no planned fault",
+    (loss) => message([hold(1, 100, 600), hold(2, 300, 700), loss]),
+    [[keyspace(300, "evicted")], has("an eviction had happened")],
+    [[sent(3, 200, "FLUSHALL")], has("a flush had happened")],
+    [[keyspace(301, "evicted")], has("their leases still ran")],
+  );
+  rule(
+    "on three servers, explains only a majority that needed the server",
+    ([first, second, node]) =>
+      strict(
+        [
+          hold(1, 100, 600, { nodes: first }),
+          hold(2, 300, 700, { nodes: second }),
+          flush(200, node),
+          sent(9, 200, "FLUSHALL", { node, by: "fault" }),
+        ],
+        { nodes: 3 },
+      ),
+    [[[1, 2], [2, 3], 2], "broken assumption"],
+    [[[1, 2], [2, 3], 3], BROKEN],
+    [[[1, 2], [3], 1], "broken assumption"],
+    [[[1], [2, 3], 3], "broken assumption"],
+  );
+  test("is a limit", () => expect(said([hold(1, 100, 600), hold(2, 300, 700), flush(200)])).toBe(LOST));
+});
+
+describe("how the second worker got in", () => {
+  const two = [hold(1, 100, 600), hold(2, 300, 700)];
+  rule(
+    "the holder's own delete is an early release, and no other change is",
+    (change) => [said([two, change]), message([two, change])?.split(": ")[1]],
+    [
+      [sent(1, 200, "DEL k1")],
+      ["released early", "worker 1 had deleted its own key by DEL k1 while its job still ran."],
+    ],
+    [[sent(3, 200, "DEL k1")], [BROKEN, "DEL k1 of worker 3 had deleted the key of worker 1."]],
+    [[sent(0, 200, "DEL k1", { by: "fault" })], [BROKEN, "DEL k1 had deleted the key of worker 1."]],
+    [[sent(1, 200, "SET k1 x PX 50")], [BROKEN, has("of worker 1 had replaced")]],
+    [
+      [sent(3, 150, "PEXPIRE k1 50")],
+      [BROKEN, "the key of worker 1 had expired 50 ms after PEXPIRE k1 50, and worker 1 did not know."],
+    ],
+    [[blind(250, 50)], [BROKEN, "their leases still ran."]],
+  );
+  rule(
+    "a delete counts up to the second grant, and 50 ms longer on real servers",
+    ([atMs, real]) => said([two, sent(1, atMs, "DEL k1")], { real }),
+    [[300, false], "released early"],
+    [[301, false], BROKEN],
+    [[350, true], "released early"],
+    [[351, true], BROKEN],
+  );
+  const again = (...commands) =>
+    said([hold(1, 100, 600), hold(1, 310, 700, { ...untraced, job: "j2", asked: 300 }), commands]);
+  rule(
+    "two jobs are one holder if the second acquire sent the value of the first",
+    ([number, atMs, value]) => again(sent(number, atMs, `SET k1 ${value} NX PX 1000`)),
+    [[1, 300, "t1"], "same holder"],
+    [[1, 310, "t1"], "same holder"],
+    [[1, 299, "t1"], BROKEN],
+    [[1, 311, "t1"], BROKEN],
+    [[1, 305, "t2"], BROKEN],
+    [[2, 305, "t1"], BROKEN],
+  );
+  rule(
+    "the value of another worker makes no same holder",
+    (number) => said([hold(1, 100, 600), hold(number, 300, 700, { job: "j2", value: "t1" })]),
+    [1, "same holder"],
+    [2, BROKEN],
+  );
+
+  const CLOCK = "worker's clock";
+  const clock = (number, fromMs, toMs?, more?) => during("worker-clock", `worker:${number}`, fromMs, toMs, more);
+  const TIME = "1700000001100";
+  const byTime = (fault, { value = TIME, taker = 2, argument = "1700000009000" } = {}) =>
+    said([
+      hold(1, 100, 600, { value }),
+      hold(2, 300, 700, untraced),
+      script(taker, 300, argument, "GET k1", "SET k1 x PX 1000"),
+      fault,
+    ]);
+  rule(
+    "a time of day in the key blames the clock of its writer or its taker, while that was wrong",
+    (fault) => byTime(fault),
+    [clock(1, 50, 101), CLOCK],
+    [clock(1, 50, 100), BROKEN],
+    [clock(2, 299, 400), CLOCK],
+    [clock(2, 300, 400), BROKEN],
+    [clock(3, 50, 400), BROKEN],
+    [clock(2, 50), CLOCK],
+    [clock(2, 301), BROKEN],
+    [during("worker-slow", "worker:2", 50, 400), BROKEN],
+  );
+  rule(
+    "a time has 10 or 13 digits, and is no token that its writer names",
+    (how) => byTime(clock(1, 50, 400), how),
+    [{ value: "a:1700000001" }, CLOCK],
+    [{ value: "170000000110" }, BROKEN],
+    [{ value: "t1" }, BROKEN],
+    [{ argument: "x" }, CLOCK],
+    [{ argument: TIME }, CLOCK],
+    [{ taker: 1 }, CLOCK],
+    [{ taker: 1, argument: TIME }, BROKEN],
+  );
+  const promised = hold(1, 200, 3_000, { ...untraced, asked: 100, grant: { wallMs: 0, validUntilMs: 5_000 } });
+  rule(
+    "a deadline blames a clock that stepped during the call, once the TTL is over",
+    ([fault, atMs = 1_100, setting]) => said([promised, hold(2, atMs, 2_000, untraced), fault], setting),
+    [[clock(1, 100, 900)], CLOCK],
+    [[clock(1, 200, 900)], CLOCK],
+    [[clock(1, 201, 900)], BROKEN],
+    [[clock(1, 99, 900)], BROKEN],
+    [[clock(1, 50, 150)], CLOCK],
+    [[clock(1, 150, 900), 1_099], BROKEN],
+    [[clock(1, 150, 900), 1_100, auto], BROKEN],
+    [[clock(1, 50, 900, { effects: { clock: { of: "worker", speed: 2 } } })], CLOCK],
+  );
+  const stepped = (...faults) => [hold(1, 100, 3_000), hold(2, 1_500, 2_000), faults];
+  rule(
+    "renewals that stop blame a step of the clock, if nothing else happened",
+    (faults) => said(stepped(faults), auto),
+    [clock(1, 1_100), CLOCK],
+    [clock(1, 1_101), BROKEN],
+    [clock(1, 99), BROKEN],
+    [[clock(1, 500), during("partition", "worker:1", 600, 700)], BROKEN],
+    [[clock(1, 500), during("partition", "worker:3", 600, 700)], CLOCK],
+  );
+  test("that cause is only likely", () =>
+    expect(cause(stepped(clock(1, 500)), auto)).toBe("likely: The lock decides by the wall clock when to renew."));
+  test("the stories", () => {
+    expect(
+      [
+        story([hold(1, 100, 1_500), hold(2, 1_200, 1_700)]),
+        story([hold(1, 1_200, 1_500, { asked: 100 }), hold(2, 1_150, 1_400)], auto),
+        story(stepped(during("worker-stop", "worker:1", 200, 1_600)), auto),
+        story([two, during("redis-flush", "node:1", 200)]),
+        story([two, sent(1, 200, "DEL k1")]),
+        story([two, sent(3, 150, "PEXPIRE k1 50")]),
+        story([hold(1, 100, 600), hold(1, 300, 700, { job: "j2", value: "t1" })]),
+        story([
+          hold(1, 100, 600, { value: TIME }),
+          hold(2, 300, 700),
+          script(2, 290, "1700000009000", "GET k1", "DEL k1"),
+          clock(2, 50),
+        ]),
+        story([promised, hold(2, 1_100, 2_000, untraced), clock(1, 150)]),
+        story(stepped(clock(1, 500)), auto),
+      ].join("\n\n"),
+    ).toMatchSnapshot();
+  });
+});
+
+describe("a late write", () => {
+  const late = about(/^late effects/, excusing);
+  const [PROMISE, STOP] = ["outlived lease: after the promise", "outlived lease: after a long stop"];
+  const writes = (atMs, more = {}) => hold(1, 100, 5_000, { effect: [atMs, atMs + 1], ...more });
+  rule(
+    "after a lost signal has no excuse",
+    (lost) => late.said([writes(500, { lost })]),
+    [499, "after a lost signal"],
+    [500, ""],
+    [100, "after a lost signal"],
+    [99, ""],
+  );
+  rule(
+    "after a pause of more than a TTL between grant and write",
+    ([fromMs, toMs, boundMs = 0]) =>
+      late.said([writes(2_000), during("worker-stop", "worker:1", fromMs, toMs), remote(1, boundMs)], auto),
+    [[200, 1_200], ""],
+    [[200, 1_201], STOP],
+    [[50, 1_100], ""],
+    [[1_000, 3_000], ""],
+    [[999, 3_000], STOP],
+    [[200, 1_220, 20], ""],
+  );
+  rule(
+    "after its key, whose end may be 50 ms later on real servers",
+    ([atMs, real]) => late.said([writes(atMs)], { real }),
+    [[1_099, false], ""],
+    [[1_100, false], PROMISE],
+    [[1_149, true], ""],
+    [[1_150, true], PROMISE],
+  );
+  rule(
+    "after a deadline, even if the key stays",
+    (atMs) => late.said([writes(atMs, { grant: { wallMs: 0, validUntilMs: 500 } })]),
+    [599, ""],
+    [600, PROMISE],
+  );
+  rule(
+    "a deadline before the call is a step of the clock",
+    (validUntilMs) => late.said([writes(500, { asked: 50, grant: { wallMs: 100, validUntilMs } })]),
+    [49, ""],
+    [50, PROMISE],
+  );
+  rule(
+    "without a trace, a lock may have chosen its TTL, or waited inside a wrapper",
+    ([lock, atMs]) => late.said([writes(atMs, { ...untraced, asked: 0 })], { lock, real: true }),
+    [[{}, 1_000], PROMISE],
+    [[{ lease: "own" }, 3_000], ""],
+    [[{ tellsLoss: false }, 1_099], ""],
+    [[{ tellsLoss: false }, 1_100], PROMISE],
+  );
+  rule(
+    "counts if it took effect, under a lease that nothing renews",
+    ([more, lock]) => late.said([writes(2_000), more], { lock }),
+    [[], PROMISE],
+    [[witnessed(2_001, "j1/1@1.1", { outcome: "fenced" })], ""],
+    [[false, auto.lock], ""],
+    [[false, { lease: "connection" }], ""],
+  );
+  rule(
+    "after a late grant is excused on one server only",
+    (nodes) =>
+      late.said([hold(1, 1_200, 1_500, { asked: 100, nodes, effect: [1_300, 1_301] })], {
+        lock: { nodes: nodes.length },
+      }),
+    [[1], PROMISE],
+    [[1, 2, 3], "after the promise"],
+  );
+  test("the stories", () => {
+    expect(
+      [[writes(500, { lost: 400 })], [writes(2_000), during("worker-stop", "worker:1", 200, 1_500)], [writes(1_300)]]
+        .map((events) => late.story(events))
+        .join("\n\n"),
+    ).toMatchSnapshot();
+  });
+});
+
+describe("mutual exclusion holds", () => {
+  const faulty = { rounds: [{ round: 1, order: [], arrivals: [], faults: [{ name: "worker-stop" }] }] };
+  const NOBODY = "left out: no two workers asked for one lock";
+  rule(
+    "once for each job that asked for a lock which another had",
+    (more) => row("mutual exclusion", [hold(1, 100, 200), more]),
+    [[], NOBODY],
+    [attempt(2, [150, 160]), 1],
+    [[attempt(2, [150, 160]), hold(3, 300, 400)], 2],
+    [attempt(2, [150, 160], { key: "k2" }), NOBODY],
+    [[event([150, "deliver", "ok", { worker: 2, key: "k1", execution: "j2/1@2.1" }])], NOBODY],
+  );
+  rule(
+    "and is not tested if faults were to cause a contest, and did not",
+    ([events, plan]) => row("mutual exclusion", events, { plan }),
+    [[hold(1, 100, 200), faulty], has("not tested: No two workers asked")],
+    [[[], faulty], "not tested: The lock was never granted."],
+    [[hold(1, 100, 200), { ...faulty, load: { kind: "max" } }], NOBODY],
+  );
+  test("without a doubt where nothing overlaps", () =>
+    expect(judge([hold(1, 100, 200), hold(2, 200, 300)]).doubts).toEqual([]));
+});

@@ -1,0 +1,188 @@
+import { describe, expect, test } from "vitest";
+import { answered, hold, sent as sentForLock, worker } from "../hand-written.ts";
+import { about, has, row, rule } from "./rule.ts";
+
+const { said, story, cause } = about(/^fencing$/);
+const remote = (number, boundMs) => worker(0, "clock", { worker: number, detail: { boundNs: boundMs * 1e6 } });
+const fenced = (number, fromMs, fencingToken, { toMs = fromMs + 50, wallMs = undefined, ...more } = {}) =>
+  hold(number, fromMs, toMs, { nodes: [], grant: { fencingToken, wallMs }, ...more });
+/** A command for a key that belongs to no lock. */
+const sent = (number, atMs, text, more = {}) => sentForLock(number, atMs, text, { key: text.split(" ")[1], ...more });
+const BACKWARDS = "token went backwards";
+
+describe("the tokens of a lock", () => {
+  rule(
+    "rise",
+    ([token, key]) => said([fenced(1, 100, 5), fenced(2, 300, token, { key })]),
+    [[6], ""],
+    [[5], "token not unique"],
+    [[4], BACKWARDS],
+    [[4, "k2"], ""],
+  );
+  rule(
+    "if the first grant had surely returned before the second call",
+    ([asked, more]) => said([fenced(1, 100, 5), fenced(2, 300, 4, { asked }), more]),
+    [[100], ""],
+    [[101], BACKWARDS],
+    [[120, remote(1, 20)], ""],
+    [[121, remote(1, 20)], BACKWARDS],
+    [[120, remote(2, 20)], ""],
+  );
+  rule(
+    "whatever the order of the grants in between",
+    (token) =>
+      said([
+        fenced(1, 100, 5),
+        fenced(2, 300, 9, { asked: 150 }),
+        fenced(3, 400, token, { asked: 50 }),
+        fenced(4, 500, 7),
+      ]),
+    [1, BACKWARDS],
+  );
+  const slow = (token, nodes = [1]) => [
+    fenced(1, 1_500, token, { asked: 100, nodes: [1] }),
+    fenced(2, 1_200, 5, { nodes }),
+  ];
+  rule(
+    "rise in the order of the keys on one server",
+    ([events, lock]) => said(events, { lock }),
+    [[slow(6)], "token out of order"],
+    [[slow(4)], ""],
+    [[slow(5)], "token not unique"],
+    [[slow(6, [2])], ""],
+    [[slow(6), { holders: 2 }], ""],
+  );
+  const SEPARATE = has("proven: INCR n is a separate step");
+  rule(
+    "which a count after the takeover explains",
+    ([number, atMs, text = "INCR n"]) => cause([slow(6), sent(number, atMs, text)]),
+    [[1, 1_201], SEPARATE],
+    [[1, 1_200], ""],
+    [[1, 1_500], SEPARATE],
+    [[1, 1_501], ""],
+    [[2, 1_300], ""],
+    [[1, 1_300, "HINCRBY n a 1"], has("HINCRBY")],
+    [[1, 1_300, "INCRBYFLOAT n 1"], ""],
+  );
+  const EPOCH = 1_700_000_000_000;
+  /** The clock of worker 2 is behind. Each token is `offMs` before its worker's clock. */
+  const clocks = (behindMs, unitMs, offMs = 0) =>
+    [
+      [1, 1_000, 0],
+      [2, 1_100, behindMs],
+    ].map(([number, atMs, byMs]) =>
+      fenced(number, atMs, Math.floor((EPOCH + atMs! - byMs! - offMs) / unitMs), { wallMs: EPOCH + atMs! - byMs! }),
+    );
+  const CLOCK = "worker's clock";
+  rule(
+    "come from clocks if each fits its own, and they are 500 ms apart",
+    ([behindMs, unitMs, offMs]) => said(clocks(behindMs, unitMs, offMs)),
+    [[501, 1], CLOCK],
+    [[500, 1], BACKWARDS],
+    [[5_000, 1_000], CLOCK],
+    [[5_000, 0.001], CLOCK],
+    [[5_000, 10], BACKWARDS],
+    [[5_000, 1, 501], CLOCK],
+    [[5_000, 1, 502], BACKWARDS],
+    [[5_000, 1, -1], CLOCK],
+    [[5_000, 1, -2], BACKWARDS],
+  );
+  test("the stories", () =>
+    expect(
+      [
+        [fenced(1, 100, 5), fenced(2, 300, 5)],
+        [fenced(1, 100, 5), fenced(2, 300, 4)],
+        [slow(6), sent(1, 1_300, "INCR n")],
+        clocks(5_000, 1),
+      ]
+        .map((events) => story(events))
+        .join("\n\n"),
+    ).toMatchSnapshot());
+});
+
+describe("the counter", () => {
+  const EXPIRES = "counter expires";
+  const counted = (token = 1, atMs = 100) => [fenced(1, 110, token, { asked: 100 }), sent(1, atMs, "INCR n")];
+  const expire = (atMs, key = "n", by = {}) => sent(1, atMs, `PEXPIRE ${key} 5000`, by);
+  const persist = (atMs) => sent(1, atMs, "PERSIST n");
+  rule(
+    "may have no TTL at the grant, or at the end",
+    (commands) => said([counted(), commands]),
+    [[], ""],
+    [expire(105), EXPIRES],
+    [expire(500), EXPIRES],
+    [expire(105, "other"), ""],
+    [expire(105, "n", { by: "fault" }), ""],
+    [[expire(105), persist(110)], ""],
+    [[expire(105), persist(111)], EXPIRES],
+    [[expire(200), persist(300)], ""],
+  );
+  rule(
+    "unless it begins at the time of day, or another key may be the counter",
+    (events) => said([events, expire(105)]),
+    [counted(1e9), ""],
+    [counted(1e9 - 1), EXPIRES],
+    [counted(1, 99), ""],
+    [[counted(), sent(1, 102, "INCR other")], ""],
+    [[counted(), sent(1, 102, "INCR other"), expire(106, "other")], EXPIRES],
+  );
+  test("the story, as the cause of any later token", () =>
+    expect(story([counted(), expire(105), fenced(2, 300, 2), fenced(3, 9_000, 2)])).toMatchSnapshot());
+});
+
+describe("a write", () => {
+  const writes = about(/late write|owner refused/);
+  const off = { plan: { fencing: "off" as const } };
+  const late = (atMs, token = 6) => [
+    fenced(1, 100, 5, { toMs: 3_000, effect: [atMs, atMs + 1] }),
+    fenced(2, 1_500, token),
+  ];
+  const ACCEPTED = "late write accepted";
+  rule(
+    "is late after a higher token was surely granted, with fencing off",
+    ([events, setting = off]) => writes.said(events, setting),
+    [[late(1_501)], ACCEPTED],
+    [[late(1_500)], ""],
+    [[late(1_501, 5)], ""],
+    [[late(1_501), {}], ""],
+    [[[late(1_520), remote(1, 20)]], ""],
+    [[[late(1_520), remote(2, 20)]], ""],
+    [[[late(1_521), remote(2, 20)]], ACCEPTED],
+  );
+  const REFUSED = "owner refused";
+  const owner = (atMs, more = {}) =>
+    answered(fenced(2, 2_000, 5, { toMs: 4_000, effect: [atMs, atMs + 1], ...more }), "effect", { outcome: "fenced" });
+  rule(
+    "may not be refused within its lease",
+    ([events, lock]) => writes.said([fenced(1, 100, 6), events], { lock }),
+    [[owner(2_999)], REFUSED],
+    [[owner(3_000)], ""],
+    [[owner(2_500, { lost: 2_500 })], ""],
+    [[owner(3_500), { renewal: "auto" }], REFUSED],
+    [[owner(3_500, { nodes: [1] }), { renewal: "auto" }], ""],
+  );
+  rule(
+    "for the higher token of a hold that was over at the grant",
+    (first) => writes.said([first, owner(2_500)]),
+    [fenced(1, 1_500, 6, { toMs: 2_000 }), REFUSED],
+    [fenced(1, 1_500, 6, { toMs: 2_001 }), ""],
+    [fenced(1, 1_000, 6, { toMs: 9_000 }), REFUSED],
+    [fenced(1, 100, 5), ""],
+    [[fenced(1, 1_500, 6, { toMs: 1_990 }), remote(1, 20)], ""],
+  );
+  test("the stories", () =>
+    expect(
+      [writes.story(late(1_600), off), writes.story([fenced(1, 100, 6), owner(2_500)])].join("\n\n"),
+    ).toMatchSnapshot());
+});
+
+const declares = { fencing: "counter" };
+rule(
+  "fencing holds once for each token of a mutex that declares them",
+  ([events, lock]) => row("fencing", events, { lock }),
+  [[[fenced(1, 100, 1), hold(2, 300, 400)], declares], 1],
+  [[fenced(1, 100, 1), {}], "left out: the lock has no tokens"],
+  [[fenced(1, 100, 1), { ...declares, holders: 2 }], has("left out")],
+  [[hold(2, 300, 400), declares], has("not tested: The lock declares fencing tokens")],
+  [[[], declares], "not tested: The lock was never granted."],
+);

@@ -1,0 +1,398 @@
+import { describe, expect, test } from "vitest";
+import { limitLines, withDoubts } from "../../../../../../harness/lock/judge.ts";
+import {
+  answered,
+  arrival,
+  attempt,
+  during,
+  event,
+  execution,
+  hold,
+  milestone,
+  sample,
+  sent,
+  witnessed,
+} from "../hand-written.ts";
+import { about, has, judge, row, rule } from "./rule.ts";
+
+const excusing = { plan: { excusesLimits: true } };
+const flush = (atMs) => during("redis-flush", "node:1", atMs);
+const premise = (check, name) => ({ scenario: { reach: [], premises: [{ check, class: name, why: "planned" }] } });
+const twoHolders = [hold(1, 100, 600, { nodes: [] }), hold(2, 200, 700, { nodes: [] })];
+const overdue = [hold(1, 100, 1_500), hold(2, 1_200, 1_700)];
+const unguarded = [hold(1, 100, 500, { keeps: true }), sent(1, 500, "DEL k1")];
+const lateGrant = hold(1, 1_200, 1_300, { asked: 100 });
+const twice = [
+  hold(1, 100, undefined, { effect: [110, 120], ack: [130], ackUnknown: 140 }),
+  hold(2, 2_000, 2_100, { job: "j1", attempt: 2, effect: [2_010, 2_020] }),
+];
+const fencedWrite = witnessed(50, "j9/1@3.1", { fencingToken: 1, detail: { document: "d" } });
+const exclusion = about(/^exclusion/).said;
+const ownership = about(/^ownership/).said;
+
+describe("a loss of writes", () => {
+  rule(
+    "excuses what comes after it, and never what came before",
+    (atMs) => exclusion([twoHolders, flush(atMs)], excusing),
+    [0, "lost writes: broken promise"],
+    [50, "lost writes: broken promise"],
+    [200, "lost writes: broken assumption"],
+    [200.001, "broken promise"],
+    [9_000, "broken promise"],
+  );
+  rule(
+    "does not excuse an earlier theft either",
+    (atMs) => ownership([hold(1, 100, 600), sent(2, 300, "DEL k1"), flush(atMs)], excusing),
+    [300, "lost writes: deleted"],
+    [300.001, "deleted"],
+  );
+  rule(
+    "is an excuse only where the plan excuses limits",
+    (excusesLimits) => exclusion([twoHolders, flush(50)], { plan: { excusesLimits } }),
+    [true, "lost writes: broken promise"],
+    [false, "broken promise"],
+  );
+  rule(
+    "is a fault that takes keys or moves the clock of a server",
+    ([name, target]) => exclusion([twoHolders, during(name, target, 20, 50)], excusing),
+    [["redis-clock", "node:1"], "lost writes: broken promise"],
+    [["redis-pause", "node:1"], "broken promise"],
+    [["worker-clock", "worker:3"], "broken promise"],
+  );
+  rule(
+    "excuses a hang, and neither a crash nor a forgotten script",
+    (events) => about(/progress|no crash/).said([flush(50), events], excusing),
+    [attempt(1, [100]), "lost writes: acquire"],
+    [[sample(100, 1, { unhandled: "boom" })], "unhandled error"],
+    [answered(attempt(1, [500, 510], { outcome: "failed" }), "acquire", { error: "NOSCRIPT" }), "forgotten script"],
+  );
+  rule(
+    "does not replace the limit that a case has",
+    (events) => exclusion([flush(50), events], excusing),
+    [overdue, "outlived lease: expired hold"],
+    [twoHolders, "lost writes: broken promise"],
+  );
+});
+
+describe("limits", () => {
+  rule(
+    "a late grant is a limit, unless a test names it as its defect",
+    (setting) => about(/^validity/).said([lateGrant], setting),
+    [{}, "late grant: dead grant"],
+    [excusing, "late grant: dead grant"],
+    [{ defect: "exclusion: expired hold" }, "late grant: dead grant"],
+    [{ defect: "validity: dead grant" }, "dead grant"],
+  );
+  rule(
+    "a redelivery is always a limit",
+    (setting) => about(/^duplicates/).said(twice, setting),
+    [{}, "redelivery: inherent"],
+    [{ defect: "duplicates: inherent" }, "redelivery: inherent"],
+  );
+  rule(
+    "an outlived lease is a limit where the plan or the scenario says so",
+    (setting) => exclusion(overdue, setting),
+    [{}, "expired hold"],
+    [excusing, "outlived lease: expired hold"],
+    [{ ...excusing, defect: "exclusion: expired hold" }, "outlived lease: expired hold"],
+    [premise("exclusion", "expired hold"), "outlived lease: expired hold"],
+    [premise("exclusion", "broken promise"), "expired hold"],
+    [{ scenario: { reach: [] } }, "expired hold"],
+  );
+  rule(
+    "one premise of several is enough, and keeps the limit of its case",
+    (events) =>
+      exclusion(events, {
+        scenario: {
+          reach: [],
+          premises: [
+            ...premise("a", "b").scenario.premises,
+            ...premise("exclusion", "broken promise").scenario.premises,
+          ],
+        },
+      }),
+    [twoHolders, "outlived lease: broken promise"],
+    [[twoHolders, flush(50)], "lost writes: broken promise"],
+  );
+  rule(
+    "a plan that excuses limits excuses no broken promise",
+    (events) => exclusion(events, excusing),
+    [twoHolders, "broken promise"],
+    [overdue, "outlived lease: expired hold"],
+  );
+
+  const stop = during("worker-stop", "worker:1", 300, 1_400);
+  const own = { lease: "own", renewal: "auto" };
+  rule(
+    "a lock that renews a TTL of its own choice cannot outlast an interruption",
+    ([lock, faults]) => exclusion([overdue, faults], { lock }),
+    [[own, [stop, during("latency", "node:1", 5, 6)]], "outlived lease: expired hold"],
+    [[{ renewal: "auto" }, stop], "expired hold"],
+    [[{ lease: "own" }, stop], "expired hold"],
+    [[own, []], "broken promise"],
+  );
+  rule(
+    "that needs an interruption, also where the grant came late",
+    (name) => exclusion([lateGrant, hold(2, 1_150, 1_400), during(name, "worker:3", 5, 6)], { lock: own }),
+    ["worker-stop", "outlived lease: expired hold"],
+    ["worker-slow", "expired hold"],
+  );
+  rule(
+    "and it excuses no loss of writes",
+    (events) => exclusion([events, stop, flush(50)], { lock: own }),
+    [[hold(2, 100, 250), hold(3, 200, 250)], "broken promise"],
+    [overdue, "outlived lease: expired hold"],
+  );
+
+  const scenario = { reach: [] };
+  rule(
+    "fencing makes an expired hold harmless in a scenario",
+    ([events, setting]) => exclusion(events, setting),
+    [[[overdue, fencedWrite], { scenario }], "outlived lease: expired hold"],
+    [[[overdue, fencedWrite], {}], "expired hold"],
+    [[[overdue, fencedWrite], { scenario, plan: { fencing: "off" } }], "expired hold"],
+    [[[overdue, { ...fencedWrite, fencingToken: undefined }], { scenario }], "expired hold"],
+    [[[overdue, { ...fencedWrite, detail: undefined }], { scenario }], "expired hold"],
+    [[[twoHolders, fencedWrite], { scenario }], "broken promise"],
+  );
+  rule(
+    "and a late grant of several servers, where limits are excused",
+    ([write, plan]) =>
+      about(/^validity/).said([hold(1, 1_200, 1_300, { asked: 100, nodes: [1, 2] }), write], {
+        lock: { nodes: 3 },
+        plan,
+      }),
+    [[fencedWrite, excusing.plan], "outlived lease: dead grant"],
+    [[false, excusing.plan], "dead grant"],
+    [[fencedWrite, {}], "dead grant"],
+  );
+  rule(
+    "something broke by any violation, and by any limit but a redelivery",
+    ([events, setting]) => judge(events, setting).broke,
+    [[twoHolders, {}], true],
+    [[overdue, excusing], true],
+    [[twice, {}], false],
+    [[unguarded, {}], false],
+    [[[twice, hold(3, 6_200, 6_300, { asked: 5_000 })], {}], true],
+  );
+});
+
+describe("warnings", () => {
+  rule(
+    "what did no harm is a warning, unless it is the defect or a premise",
+    (setting) => ownership(unguarded, setting),
+    [{}, "warning: unguarded"],
+    [excusing, "warning: unguarded"],
+    [{ defect: "ownership: unguarded" }, "unguarded"],
+    [{ defect: "ownership: deleted" }, "warning: unguarded"],
+    [premise("ownership", "unguarded"), ""],
+    [premise("ownership", "deleted"), "warning: unguarded"],
+  );
+  rule(
+    "an excused loss of writes takes away the warnings after it",
+    ([atMs, setting]) => ownership([unguarded, flush(atMs)], setting),
+    [[500, excusing], ""],
+    [[500.001, excusing], "warning: unguarded"],
+    [[500, {}], "warning: unguarded"],
+  );
+});
+
+describe("the table", () => {
+  const scenario = { reach: [] };
+  rule(
+    "a property holds only if something tested it",
+    (events) => row("release", events, { plan: { trace: true } }),
+    [[hold(1, 100, 200), hold(2, 300, 400)], 2],
+    [[hold(1, 100, 200)], 1],
+    [[], "not tested: The lock was never granted."],
+  );
+  rule(
+    "a scenario leaves out what had no occasion, but not keys that were not seen",
+    ([name, events]) => row(name, events, { scenario, plan: { trace: true } }),
+    [["release", []], "absent"],
+    [["release", [hold(1, 100, 200, { nodes: [] })]], has("not tested: No command of the lock")],
+    [["jobs", [hold(1, 100, 200)]], "absent"],
+  );
+  rule(
+    "a limit leaves a property held, and a violation does not",
+    (setting) => row("mutual exclusion", overdue, setting),
+    [excusing, 1],
+    [{}, "violated"],
+  );
+  test("a violated row names all its findings, and tells the gravest", () => {
+    const events = [overdue, hold(1, 3_000, 3_500, { job: "j3" }), hold(2, 3_100, 3_500, { job: "j4" })];
+    expect(judge(events).properties[0]).toEqual({
+      arm: "set-nx",
+      name: "mutual exclusion",
+      state: "violated",
+      message: has("their leases still ran"),
+      findings: ["exclusion: broken promise", "exclusion: expired hold"],
+    });
+  });
+  test("a control has no rows, and only its lost jobs and its doubts count", () => {
+    const lost = judge([twoHolders, twice, arrival("j7", 5), milestone(9_000, "drained")], { arm: "none" });
+    expect(lost.findings.map((one) => one.class)).toEqual(["never executed"]);
+    expect(lost.properties).toMatchObject([{ arm: "none", name: "jobs", state: "violated" }]);
+    const busy = [arrival("j7", 5), hold(1, 8_900, 8_950), milestone(9_000, "gave-up")];
+    expect(judge(busy, { arm: "none" }).doubts).toEqual([{ property: "jobs", message: has("still in the queue") }]);
+    expect(judge(busy).doubts).toMatchObject([{ arm: "set-nx" }]);
+  });
+  rule(
+    "a doubt concerns its own lock and property, and no violation",
+    ([doubt, state]) =>
+      withDoubts([{ arm: "a", name: "p", state, tested: {}, message: "" }], [{ ...doubt, message: "why" }])[0]!.state,
+    [[{}, "held"], "not tested"],
+    [[{ arm: "a", property: "p" }, "held"], "not tested"],
+    [[{ arm: "b" }, "held"], "held"],
+    [[{ property: "q" }, "held"], "held"],
+    [[{}, "violated"], "violated"],
+  );
+  test("each kind of limit gets one line for each lock", () => {
+    const of = (arm, limit, property) => ({ arm, limit, property, message: "its own" });
+    const limits = [
+      of("a", "lost writes", "p"),
+      of("a", "lost writes", "q"),
+      of("b", "late grant", "p"),
+      of("a", "late grant", "p"),
+      of("a", undefined, "p"),
+      of("a", undefined, "q"),
+    ];
+    expect(limitLines(limits)).toEqual([
+      { arm: "a", message: has("loses writes") },
+      { arm: "b", property: "p", message: has("after the lease's end") },
+      { arm: "a", property: "p", message: has("after the lease's end") },
+      { arm: "a", property: "p", message: "its own" },
+      { arm: "a", property: "q", message: "its own" },
+    ]);
+  });
+});
+
+describe("a scenario", () => {
+  const scenario = { reach: [] };
+  const state = (events, plan = {}, real = false) =>
+    row("mutual exclusion", [overdue, events], { scenario, plan, real });
+  const busy = (text) => has(`not tested: The machine was too busy: ${text}`);
+  const job = (lateMs, name = "j9") =>
+    event([500 + lateMs, "arrive", "invoke", { job: name, detail: { plannedAtNs: 500e6 } }]);
+  rule(
+    "a job may come 150 ms late",
+    (lateMs) => state([job(lateMs)]),
+    [150, "violated"],
+    [151, busy("the job j9 came 151 ms late.")],
+  );
+  rule(
+    "the latest job is named",
+    (events) => state(events),
+    [[job(200), event([800, "arrive", "invoke", { job: "j8", detail: { plannedAtNs: 640e6 } }])], busy("the job j9")],
+    [[job(200), job(300, "j8")], busy("the job j8")],
+  );
+  rule(
+    "so may a fault that has a time within the round, counted from the start of the load",
+    ([atMs, plannedAtMs]) =>
+      state([milestone(40, "load-start"), during("latency", "node:1", atMs, 15_000, { plannedAtMs })]),
+    [[690, 500], "violated"],
+    [[691, 500], busy("the fault latency came 151 ms late.")],
+    [[691, 0], "violated"],
+    [[691, null], "violated"],
+    [[11_000, 10_000], "violated"],
+    [[11_000, 9_999], busy("the fault")],
+  );
+  rule(
+    "a worker may wait for a fifth of the TTL or half a command's time limit, and always for 50 ms",
+    ([delayMs, plan]) => state([sample(900, 2, delayMs)], plan),
+    [[200, {}], "violated"],
+    [[201, {}], busy("worker 2 had to wait 201 ms")],
+    [[150, { commandTimeoutMs: 300 }], "violated"],
+    [[151, { commandTimeoutMs: 300 }], busy("worker 2")],
+    [[50, { commandTimeoutMs: 20 }], "violated"],
+    [[51, { commandTimeoutMs: 20 }], busy("worker 2")],
+  );
+  rule(
+    "the trace may be read 250 ms late",
+    (lateMs) => state([sent(3, 5_000.5 + lateMs, "GET k1", { serverMs: 5_000.5 }), sent(3, 6_000, "GET k1")], {}, true),
+    [250, "violated"],
+    [251, busy("the trace of the servers was read up to 251 ms late.")],
+  );
+  rule(
+    "lateness counts only in a scenario, and only against violations",
+    (setting) => exclusion([overdue, job(900)], setting),
+    [{}, "expired hold"],
+    [{ scenario }, ""],
+    [{ scenario, ...excusing }, "outlived lease: expired hold"],
+  );
+  test("lateness leaves the other properties held", () =>
+    expect(row("release", [overdue, job(900)], { scenario })).toBe(2));
+  const needs = (reached, usualReason?) => ({
+    scenario: {
+      reach: [
+        { name: "a pause", reached: () => reached, usualReason },
+        { name: "a job", reached: () => reached },
+      ],
+    },
+  });
+  rule(
+    "nothing holds unless it happened as planned",
+    ([events, setting]) => row("release", [hold(1, 100, 200), events], setting),
+    [[[], needs(true)], 1],
+    [[[], needs(false)], "not tested: This had to happen, and did not: a pause; a job."],
+    [[[], needs(false, "Too short.")], has("a job. Too short.")],
+    [[[job(900)], needs(false, "Too short.")], has("a job. The machine")],
+    [
+      [[{ ...flush(900)[0], error: "refused" }], needs(false)],
+      "not tested: The fault redis-flush could not be injected or healed: refused.",
+    ],
+    [
+      [[{ ...milestone(900, "no-answer"), detail: { error: "node 1 was silent" } }], needs(true)],
+      "not tested: After everything was healed, node 1 was silent.",
+    ],
+    [[answered(attempt(2, [150, 160], { outcome: "failed" }), "acquire", { error: "boom" }), needs(true)], 1],
+  );
+});
+
+describe("a user's check", () => {
+  const finding = { check: "mine", class: "odd", arm: "set-nx", count: 1, message: "It is odd.", evidence: [] };
+  const checks = (more) => ({ checks: [{ name: "mine", summary: "", check: () => [], ...more }] });
+  rule(
+    "holds unless it finds, doubts, throws or lacks its trace",
+    ([more, events = []]) => row("mine", events, checks(more)),
+    [[{}], 1],
+    [[{ check: () => [finding] }], "violated"],
+    [[{ check: () => [{ ...finding, inherent: true }] }], 1],
+    [[{ check: () => [finding], classes: { odd: { suspicion: true } } }], 1],
+    [[{ doubts: () => ["Unsure."] }], "not tested: Unsure."],
+    [
+      [
+        {
+          check: () => {
+            throw new Error("a.b.");
+          },
+        },
+      ],
+      "not tested: There was an error in a check: mine: a.b.",
+    ],
+    [
+      [{ needsTrace: true, check: () => [finding] }, execution({ worker: 1, deliver: 5 })],
+      has("not tested: This check needs a command trace"),
+    ],
+    [[{ needsTrace: true }, [sent(1, 5, "GET k1")]], 1],
+  );
+  test("gets its kind, title and cause from its class, and sees no control", () => {
+    const classes = { odd: { title: "Odd", why: "Because.", fix: "Mend it.", suspicion: true } };
+    const check = () => [finding, { ...finding, inherent: true }, { ...finding, class: "other" }];
+    expect(judge([], checks({ classes, check }))).toMatchObject({
+      warnings: [
+        {
+          kind: "warning",
+          title: "Odd",
+          property: "mine",
+          diagnosis: { cause: "Because.", certainty: "proven", fix: "Mend it." },
+        },
+      ],
+      limits: [{ kind: "limit" }],
+      findings: [{ kind: "violation", title: "other", diagnosis: undefined }],
+    });
+    expect(
+      judge([], { arm: "none", ...checks({ check: ({ armRounds }) => armRounds.map(() => finding) }) }).findings,
+    ).toEqual([]);
+  });
+});

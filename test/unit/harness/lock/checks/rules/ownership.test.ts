@@ -1,0 +1,202 @@
+import { describe, expect, test } from "vitest";
+import { attempt, during, hold, script, sent, worker } from "../hand-written.ts";
+import { about, has, rule } from "./rule.ts";
+
+const { said, cause, story, found } = about(/^ownership:/);
+const UNGUARDED = "warning: unguarded";
+const untraced = { nodes: [] };
+/** Worker 2 holds from 2 s. Its key expires at 3 s. */
+const victim = (toMs = 2_900, more = {}) => hold(2, 2_000, toMs, { keeps: true, ...more });
+const del = (atMs = 2_500, number = 1) => sent(number, atMs, "DEL k1");
+const checked = (number, argument, text) => script(number, 2_500, argument, "GET k1", text);
+
+describe("a change by another worker", () => {
+  rule(
+    "is a theft up to 1 ms before the end of the hold, of the promise or of the key",
+    ([events, atMs, setting]) => said([events, del(atMs)], setting),
+    [[victim(), 2_898], "deleted"],
+    [[victim(), 2_899], ""],
+    [[victim(2_900, { grant: { wallMs: 0, validUntilMs: 500 } }), 2_498], "deleted"],
+    [[victim(2_900, { grant: { wallMs: 0, validUntilMs: 500 } }), 2_499], ""],
+    [[victim(2_900, { grant: { wallMs: 0, validUntilMs: 500 } }), 2_499, { lock: { renewal: "auto" } }], "deleted"],
+    [[victim(2_900, { ttlMs: 500 }), 2_398, { real: true }], "deleted"],
+    [[victim(2_900, { ttlMs: 500 }), 2_399, { real: true }], ""],
+    [[[victim(), worker(0, "clock", { worker: 2, detail: { boundNs: 20e6 } })], 2_879], ""],
+  );
+  const auto = { lock: { renewal: "auto" } };
+  rule(
+    "a lock that renews relies on a TTL of the plan from its own last command",
+    ([more, atMs, real]) => said([victim(9_000, { ttlMs: 5_000 }), more, del(atMs)], { ...auto, real }),
+    [[[], 2_998], "deleted"],
+    [[[], 2_999], ""],
+    [[[], 2_899, true], ""],
+    [[script(2, 2_500, "t2", "GET k1", "PEXPIRE k1 5000"), 3_498], "deleted"],
+    [[script(1, 2_500, "t1", "GET k1", "PEXPIRE k1 500000"), 3_498], ""],
+  );
+  rule(
+    "is none of a fault, and only unguarded if the sender is not known",
+    (by) => said([victim(), sent(0, 2_500, "DEL k1", { by })]),
+    ["fault", ""],
+    ["10.0.0.9:1", UNGUARDED],
+  );
+  rule(
+    "a TTL is a lease unless the key had none, or a script sets one that is a hundred times as long",
+    (events) => said([victim(), events]),
+    [checked(1, "t1", "PEXPIRE k1 99999"), "extended"],
+    [checked(1, "t1", "PEXPIRE k1 100000"), ""],
+    [[sent(1, 2_500, "PEXPIRE k1 100000")], "extended"],
+    [[script(2, 2_100, "t2", "GET k1", "PERSIST k1"), sent(1, 2_500, "PEXPIRE k1 1000")], ""],
+  );
+  const writes = (...texts) => [
+    victim(2_900, untraced),
+    script(2, 2_000, "t2", "EXISTS k1", ...texts, "PEXPIRE k1 1000"),
+  ];
+  rule(
+    "the holders of a semaphore share the TTL and a string, but no field",
+    ([events, text]) => said([events, sent(1, 2_500, text)], { lock: { holders: 2 } }),
+    [[victim(), "DEL k1"], ""],
+    [[writes("HSET k1 t2 1"), "PEXPIRE k1 1000"], ""],
+    [[writes("HSET k1 t2 1"), "HDEL k1 t2"], "deleted"],
+  );
+  rule(
+    "a hash is taken with its last field, and each command counts once",
+    ([events, text]) => found([events, sent(1, 2_500, text)]).map((one) => [one.class, one.count]),
+    [[writes("HSET k1 a 1 b 2"), "HDEL k1 a"], []],
+    [[writes("HSET k1 a 1 b 2"), "DEL k1"], [["deleted", 1]]],
+    [[writes("HSET k1 a 1 b 2"), "PEXPIRE k1 1000"], [["extended", 1]]],
+    [[[writes("HSET k1 a 1 b 2"), sent(1, 2_400, "HDEL k1 a")], "HDEL k1 b"], [["deleted", 1]]],
+    [[writes("ZADD k1 1 a"), "PEXPIRE k1 1000"], []],
+    [[writes("ZADD k1 1 a"), "ZREM k1 a"], [["deleted", 1]]],
+  );
+  test("each server counts", () =>
+    expect(
+      found(
+        [
+          victim(2_900, { nodes: [1, 2] }),
+          [1, 2].map((node) => sent(1, 2_500, "PEXPIRE k1 1000", { node })),
+          [1, 2].map((node) => sent(1, 2_600, "DEL k1", { node })),
+        ],
+        { lock: { nodes: 3 } },
+      ).map(({ count }) => count),
+    ).toEqual([2, 2]));
+});
+
+describe("a change by the holder's own worker", () => {
+  const earlier = (release, more = {}) => hold(2, 100, 0, { job: "j1", value: "t1", keeps: true, release, ...more });
+  rule(
+    "is a theft if it is the release of another job",
+    ([first, setting]) => said([first, victim(), del(2_500, 2)], setting),
+    [[earlier([2_500, 2_510])], "deleted"],
+    [[earlier([2_501, 2_510])], UNGUARDED],
+    [[earlier([2_400, 2_500])], "deleted"],
+    [[earlier([2_400, 2_499])], UNGUARDED],
+    [[earlier([2_400, 2_450]), { real: true }], "deleted"],
+    [[earlier([2_400])], "deleted"],
+    [[earlier([2_500, 2_510], { key: "k2" })], UNGUARDED],
+  );
+  rule(
+    "during the hold",
+    (toMs) => said([earlier([2_400, 2_600]), victim(toMs), del(2_500, 2)]),
+    [2_502, "deleted"],
+    [2_500, UNGUARDED],
+  );
+  rule(
+    "or writes the value of another job without a check",
+    (events) => said([earlier([1_500, 1_510]), victim(), events]),
+    [[sent(2, 2_500, "SET k1 t1 PX 1000")], "replaced"],
+    [[sent(2, 2_500, "SET k1 t9 PX 1000")], UNGUARDED],
+    [checked(2, "x", "SET k1 t1 PX 1000"), ""],
+    [[sent(2, 2_500, "PEXPIRE k1 1000")], UNGUARDED],
+  );
+  rule(
+    "is unguarded, unless it is checked, shared, or the TTL of the acquire",
+    ([events, setting]) => said([victim(), events], setting),
+    [[checked(2, "t2", "DEL k1")], ""],
+    [[del(2_500, 2), { lock: { holders: 2 } }], ""],
+    [[sent(2, 2_000, "PEXPIRE k1 1000")], ""],
+    [[sent(2, 2_001, "PEXPIRE k1 1000")], UNGUARDED],
+    [[sent(2, 2_050, "PEXPIRE k1 1000"), { real: true }], ""],
+    [[del(2_040, 2), { real: true }], UNGUARDED],
+  );
+  test("a member of a set is shared", () =>
+    expect(said([victim(2_900, untraced), sent(2, 2_000, "ZADD k1 1 a"), del(2_900, 2)])).toBe(""));
+  test("the stories", () =>
+    expect(
+      [
+        [earlier([2_500, 2_510]), victim(), del(2_500, 2)],
+        [earlier([1_500, 1_510]), victim(), sent(2, 2_500, "SET k1 t1 PX 1000")],
+        [victim(), del(2_900, 2)],
+      ]
+        .map((events) => story(events))
+        .join("\n\n"),
+    ).toMatchSnapshot());
+});
+
+describe("the cause of a theft", () => {
+  const BLIND = "proven: DEL does not check whose key it is.";
+  const get = (atMs, more = {}, number = 1, key = "k1") => sent(number, atMs, `GET ${key}`, more);
+  const TWO_STEPS = "The lock reads the key with GET, and sends DEL as a separate command.";
+  rule(
+    "is two steps if the sender's last command before the takeover or the change read this key",
+    (more) => cause([victim(), more, del()]),
+    [get(1_999), `proven: ${TWO_STEPS} The key changed hands between the two.`],
+    [get(2_000), `likely: ${TWO_STEPS}`],
+    [[get(1_999), get(2_100)], has("changed hands")],
+    [get(1_999, {}, 3), BLIND],
+    [get(1_999, { node: 2 }), BLIND],
+    [get(1_999, {}, 1, "other"), BLIND],
+    [get(2_501), BLIND],
+    [[get(1_900), sent(1, 1_950, "PEXPIRE k1 5")], BLIND],
+    [script(1, 1_999, "t1", "GET k1"), BLIND],
+  );
+  test("a script that does not check is not two steps", () =>
+    expect(cause([victim(), get(1_999), script(1, 2_500, "t1", "DEL k1")])).toBe(BLIND));
+  const first = (number, value) => hold(number, 100, 0, { job: "j1", value, keeps: true, release: [2_500, 2_510] });
+  rule(
+    "is the token if a check passed with it",
+    ([number, value, argument]) => cause([first(number, value), victim(), checked(number, argument, "DEL k1")]),
+    [[1, "t2", "t2"], has("proven: Both had the same token, t2.")],
+    [[1, "t1", "t2"], ""],
+    [[2, "t1", "t2"], has("likely: The lock keeps one token")],
+    [[2, "t1", "t1"], ""],
+  );
+  const clock = [
+    victim(2_900, { value: "1700000003000" }),
+    checked(1, "1700000009000", "DEL k1"),
+    during("worker-clock", "worker:1", 2_200, 2_800),
+  ];
+  test("the stories", () => {
+    const thefts = [
+      [first(1, "t1"), victim(), get(1_999), del()],
+      [victim(), attempt(1, [2_400, 2_600]), sent(1, 2_500, "SET k1 t1 PX 1000")],
+      [victim(), sent(1, 2_500, "PEXPIRE k1 1000")],
+      clock,
+    ];
+    expect(thefts.map((events) => story(events)).join("\n\n")).toMatchSnapshot();
+  });
+});
+
+describe("a token", () => {
+  const tokens = about(/token used again/);
+  const AGAIN = "warning: token used again";
+  const given = (number, fromMs, token, more = {}) =>
+    hold(number, fromMs, fromMs + 50, { job: `j${fromMs}`, grant: { token }, ...more });
+  rule(
+    "that the lock returns is new for each hold of a lock",
+    ([second, lock]) => tokens.said([given(1, 100, "a", untraced), second], { lock }),
+    [[given(1, 300, "a", untraced)], AGAIN],
+    [[given(1, 300, "b", untraced)], ""],
+    [[given(1, 300, "a", { ...untraced, key: "k2" })], ""],
+    [[given(1, 300, "a", untraced), { decides: false }], ""],
+  );
+  const same = { value: "v" };
+  rule(
+    "that a release compares in Redis is new for each worker",
+    (second) => tokens.said([given(1, 100, undefined, same), second]),
+    [given(2, 300, undefined, same), AGAIN],
+    [given(1, 300, undefined, same), ""],
+    [given(2, 300, undefined), ""],
+    [[given(2, 300, undefined, { ...same, keeps: true }), del(350, 2)], ""],
+  );
+  test("the story", () => expect(tokens.story([given(1, 100, "v", same), given(2, 300, "v", same)])).toMatchSnapshot());
+});

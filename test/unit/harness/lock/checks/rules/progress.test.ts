@@ -1,0 +1,492 @@
+import { describe, expect, test } from "vitest";
+import { answered, arrival, attempt, blind, during, execution, hold, sample, sent, worker } from "../hand-written.ts";
+import { about, has, row, rule } from "./rule.ts";
+
+const refused = (fromMs, toMs = fromMs + 10, more = {}) => attempt(2, [fromMs, toMs], { job: `r${fromMs}`, ...more });
+const untraced = { nodes: [] };
+const three = { lock: { nodes: 3 } };
+const remote = (number, boundMs) => worker(0, "clock", { worker: number, detail: { boundNs: boundMs * 1e6 } });
+
+describe("a refusal", () => {
+  const { said, cause, story, found } = about(/no grant|refused while free/);
+  const FREE = "warning: refused while free";
+  const tries = (fromMs, toMs, more = {}) => [refused(fromMs, fromMs + 10, more), refused(toMs - 10, toMs, more)];
+  rule(
+    "may go on for the claim interval and a second, and a lease more on several servers",
+    ([toMs, setting]) => said(tries(2_000, toMs), setting),
+    [[3_100], FREE],
+    [[3_101], "no grant"],
+    [[4_100, three], ""],
+    [[4_101, three], "no grant"],
+    [[3_101, { plan: { retryMs: 1 } }], FREE],
+  );
+  rule(
+    "and for the time of interruptions",
+    ([toMs, target]) => said([tries(2_000, toMs), during("partition", target, 2_500, 2_600)]),
+    [[3_200, "worker:2"], FREE],
+    [[3_201, "worker:2"], "no grant"],
+    [[3_200, "worker:3"], "no grant"],
+  );
+  rule(
+    "is a warning only if it is plain, alone, and of a lock that decides",
+    ([more, how, lock]) => said([refused(2_000, 2_010, how), more], { lock }),
+    [[], FREE],
+    [[false, { outcome: "failed" }], ""],
+    [[false, {}, { decides: false }], ""],
+    [[attempt(3, [2_005, 2_020], { reason: "done" })], ""],
+    [[attempt(3, [2_005, 2_020], { key: "k2", reason: "done" })], FREE],
+    [[attempt(3, [2_011, 2_020], { reason: "done" })], FREE],
+  );
+  rule(
+    "is right once its job is done",
+    (doneMs) => said([refused(2_000), execution({ worker: 3, job: "r2000", effect: [100, doneMs] })]),
+    [2_010, ""],
+    [2_011, FREE],
+  );
+  rule(
+    "is excused by a fault that hit it, but not by a clock",
+    ([name, target]) => said([hold(1, 100, 200), refused(2_000), during(name, target, 2_005, 2_100)]),
+    [["partition", "worker:2"], ""],
+    [["partition", "worker:3"], FREE],
+    [["worker-clock", "worker:2"], FREE],
+    [["slicer", "worker:2"], FREE],
+  );
+  rule(
+    "on several servers only by a fault that leaves no majority",
+    (target) => said([tries(2_000, 9_000), during("redis-pause", target, 2_005, 2_100)], three),
+    ["node:1", "no grant"],
+    ["node:1 node:2", ""],
+  );
+  const wrapper = { lock: { tellsLoss: false } };
+  rule(
+    "of a wrapper is excused if the trace shows no command of it",
+    ([first, more, real]) => said([first, refused(2_000), more], { ...wrapper, real }),
+    [[hold(1, 100, 200)], ""],
+    [[hold(1, 100, 200), sent(2, 2_010, "GET k1")], FREE],
+    [[hold(1, 100, 200), sent(2, 2_011, "GET k1")], ""],
+    [[hold(1, 100, 200), sent(2, 2_060, "GET k1"), true], FREE],
+    [[hold(1, 100, 200, untraced)], FREE],
+  );
+  test("but its errors are not", () =>
+    expect(said([hold(1, 100, 200), tries(2_000, 4_000, { outcome: "failed" })], wrapper)).toBe("no grant"));
+
+  /** The lock may be refused up to this time, and no longer. */
+  const takenUntil = (name, toMs, events, setting?) =>
+    rule(
+      `is right until ${name}`,
+      (atMs) => said([events, refused(atMs, atMs + 0.5)], setting),
+      [toMs, ""],
+      [toMs + 1, FREE],
+    );
+  const manual = { lock: { renewal: "manual" } };
+  const failed = (events) => answered(events, "release", { phase: "fail", outcome: "failed" });
+  takenUntil("the release returns", 300, hold(1, 100, 0, { ...untraced, release: [200, 300] }));
+  takenUntil("then, by a clock that may be wrong", 320, [hold(1, 100, 300, untraced), remote(1, 20)]);
+  takenUntil("a late delete", 700, [hold(1, 100, 200, { keeps: true }), sent(1, 700, "DEL k1")]);
+  takenUntil("50 ms after the delete on real servers", 250, hold(1, 100, 200), { real: true });
+  takenUntil("the release, although the key stays", 200, hold(1, 100, 200, { keeps: true }));
+  takenUntil("a lease after a release that marks the key", 1_200, [
+    hold(1, 100, 200, { keeps: true }),
+    sent(1, 200, "PEXPIRE k1 9000"),
+  ]);
+  takenUntil("a lease after the grant, if the release failed", 1_100, failed(hold(1, 100, 200, { keeps: true })));
+  takenUntil(
+    "a lease after that release, if the lock may renew",
+    1_300,
+    failed(hold(1, 100, 0, { keeps: true, release: [200, 300] })),
+    manual,
+  );
+  takenUntil("a lease after it without a trace", 1_220, [failed(hold(1, 100, 200, untraced)), remote(1, 20)]);
+  takenUntil(
+    "a lease after the last extension",
+    1_400,
+    hold(1, 100, undefined, { lost: 200, extend: [[190, 400]] }),
+    manual,
+  );
+  takenUntil(
+    "a lease after a fault that may have held a renewal back",
+    1_500,
+    [hold(1, 100, undefined, { lost: 200 }), during("partition", "worker:1", 200, 500)],
+    manual,
+  );
+  takenUntil(
+    "a lease after the loss, if that fault came later",
+    1_200,
+    [hold(1, 100, undefined, { lost: 200 }), during("partition", "worker:1", 201, 500)],
+    manual,
+  );
+  takenUntil(
+    "a lease after a wrapper's release that a fault may have met",
+    1_200,
+    [hold(1, 100, 200, untraced), during("partition", "worker:1", 1_199, 1_300)],
+    wrapper,
+  );
+  takenUntil(
+    "the release of a wrapper without such a fault",
+    200,
+    [hold(1, 100, 200, untraced), during("partition", "worker:1", 1_200, 1_300)],
+    wrapper,
+  );
+  takenUntil("the release of any other lock", 200, [
+    hold(1, 100, 200, untraced),
+    during("partition", "worker:1", 500, 600),
+  ]);
+  takenUntil("a lease after a key without a grant", 1_100, [sent(3, 100, "SET k1 x NX PX 9000")]);
+  takenUntil("a lease after an acquire of unknown outcome", 1_220, [
+    attempt(1, [100, 200], { outcome: "indeterminate" }),
+    remote(1, 20),
+  ]);
+  takenUntil("a lease after a fault that met a refused acquire", 1_500, [
+    attempt(1, [100, 200]),
+    during("partition", "worker:1", 150, 500),
+  ]);
+  takenUntil(
+    "the longest lease that a lock chose in any key",
+    3_200,
+    [
+      attempt(1, [100, 200], { outcome: "indeterminate" }),
+      sent(1, 150, "PEXPIRE other 3000"),
+      sent(1, 150, "PEXPIRE tidy 100000"),
+    ],
+    { lock: { lease: "own" } },
+  );
+  rule(
+    "is right after a slow failure on real servers",
+    ([toMs, real]) => said([attempt(1, [100, toMs], { outcome: "failed" }), refused(500)], { real }),
+    [[350, true], ""],
+    [[349, true], FREE],
+    [[350, false], FREE],
+  );
+  rule(
+    "needs no guess where the trace shows the keys",
+    (gap) => said([hold(3, 10, 20), attempt(1, [100, 200], { outcome: "indeterminate" }), refused(500), gap]),
+    [false, FREE],
+    [blind(160, 10), ""],
+  );
+  rule(
+    "is right from the call of an acquire that is granted",
+    (asked) => said([refused(4_980), hold(1, 5_000, 5_100, { ...untraced, asked })]),
+    [4_991, FREE],
+    [4_989, ""],
+  );
+  rule(
+    "a long wait for a grant takes the lock for its last lease only, or from a fault",
+    ([toMs, fault]) => said([tries(1_000, toMs), hold(1, 5_000, 5_100, { ...untraced, asked: 100 }), fault]),
+    [[4_000], "no grant"],
+    [[4_001], ""],
+    [[4_000, during("partition", "worker:1", 3_000, 3_100)], ""],
+  );
+  rule(
+    "on several servers, the keys of the call itself are no excuse",
+    (number) => said([tries(2_000, 5_000), sent(number, 4_990, "SET k1 x NX PX 5")], three),
+    [2, "no grant"],
+    [3, ""],
+  );
+  const failing = (...errors) =>
+    errors.map((error, at) =>
+      answered(refused(2_000 * (at + 1), undefined, { outcome: "failed" }), "acquire", { error }),
+    );
+  rule(
+    "blames the old primary if all answers say so",
+    (errors) => cause(failing(...errors)),
+    [["READONLY a", "READONLY b"], has("proven: After a failover")],
+    [["READONLY a", "boom"], ""],
+  );
+  rule(
+    "says when the silent servers were too few",
+    (target) =>
+      found([tries(2_000, 9_000), during("redis-pause", target, 3_000, 3_100)], {
+        lock: { nodes: 5 },
+      })[0]!.message.split("times.")[1],
+    ["node:1 node:2", " Faults hit only node 1 and 2: the others are a majority."],
+    ["node:1 node:2 node:3", ""],
+  );
+  test("the stories", () =>
+    expect(
+      [[refused(2_000)], tries(2_000, 4_000), [hold(1, 100, 200), failing("READONLY a", "READONLY b")]]
+        .map((events) => story(events))
+        .join("\n\n"),
+    ).toMatchSnapshot());
+});
+
+describe("two names", () => {
+  const { said, story } = about(/one key for two names/);
+  const SHARED = "one key for two names";
+  const says = worker(1, "ready", { worker: 2, detail: { sameKey: { names: ["a", "b".repeat(61)], key: "k1" } } });
+  rule(
+    "that redisKeys gives one key are found, unless the trace is missing or shows a member for each",
+    ([events, trace]) => said([says, events], { plan: { trace } }),
+    [[[], false], SHARED],
+    [[hold(1, 100, 200), true], SHARED],
+    [[hold(1, 100, 200, untraced), true], ""],
+    [[[sent(1, 5, "GET k1")], true], ""],
+    [[[hold(1, 100, 200, { key: "a" }), sent(1, 300, "HGET k1 a")], true], ""],
+    [[[hold(1, 100, 200, { key: "a" }), sent(1, 300, "HGET other a")], true], SHARED],
+  );
+  const named = (number, atMs, text, key) => sent(number, atMs, text, { key });
+  const both = (fromMs, tried = "same") => [
+    hold(1, 100, 500, untraced),
+    named(1, 100, "SET same t1 NX PX 1000", "k1"),
+    named(1, 500, "DELEX same IFEQ t1", "k1"),
+    hold(3, 2_000, 2_100, { ...untraced, key: "k2" }),
+    named(3, 2_000, "SET same t3 NX PX 1000", "k2"),
+    refused(fromMs, fromMs + 10, { key: "k2" }),
+    named(2, fromMs + 5, `SET ${tried} t2 NX PX 1`, "k2"),
+  ];
+  rule(
+    "block each other if the key of one stood all through a refused try for the other",
+    (events) => said(events),
+    [both(101), SHARED],
+    [both(100), ""],
+    [both(489), SHARED],
+    [both(490), ""],
+    [both(200, "other"), ""],
+    [[both(200), during("partition", "worker:3", 10, 20)], ""],
+    [[both(200), during("partition", "worker:3", 210, 220)], SHARED],
+  );
+  test("the stories", () => expect([story([says]), story(both(200))].join("\n\n")).toMatchSnapshot());
+});
+
+describe("a call that hangs", () => {
+  const { said, cause, story } = about(/^hang/);
+  const waits = (forMs) => refused(1_000, 1_000 + forMs);
+  rule(
+    "takes more than a TTL and 5 s, or than the lock's own budget",
+    ([forMs, lock]) => said(waits(forMs), { lock }),
+    [[6_000], ""],
+    [[6_001], "acquire"],
+    [[300, { budgetMs: 300 }], ""],
+    [[301, { budgetMs: 300 }], "acquire"],
+  );
+  rule(
+    "beside the time of another's hold, and of its own pause",
+    ([forMs, more]) => said([waits(forMs), more]),
+    [[6_500, hold(1, 2_000, 2_500)], ""],
+    [[6_501, hold(1, 2_000, 2_500)], "acquire"],
+    [[6_500, during("worker-stop", "worker:2", 2_000, 2_500)], ""],
+    [[6_500, during("worker-stop", "worker:1", 2_000, 2_500)], "acquire"],
+    [[6_500, sent(3, 2_000, "SET k1 x NX PX 500")], ""],
+    [[6_500, sent(2, 1_000, "SET k1 x NX PX 500")], "acquire"],
+    [[6_500, sent(2, 999, "SET k1 x NX PX 501")], ""],
+  );
+  rule(
+    "another's acquire of unknown outcome excuses two leases",
+    (forMs) => said([waits(forMs), attempt(1, [1_000, 5_000], { outcome: "indeterminate" })]),
+    [8_000, ""],
+    [8_001, "acquire"],
+  );
+  rule(
+    "a hold excuses no release and no extension",
+    (steps) => said([hold(1, 100, undefined, steps), hold(3, 2_000, 3_000, untraced)]),
+    [{ release: [200, 6_201] }, "release"],
+    [{ release: [200, 6_200] }, ""],
+    [{ extend: [[200, 6_201]] }, "extend"],
+  );
+  const dead = hold(1, 100, undefined, { lost: 200 });
+  rule(
+    "is explained by a fault, or by a holder that never released",
+    (more) => cause([waits(9_000), more]),
+    [during("redis-pause", "node:1", 2_000, 2_100), has("reply that redis-pause held back")],
+    [during("partition", "worker:2", 2_000, 2_100), has("reply that partition")],
+    [during("worker-clock", "worker:2", 2_000, 2_100), ""],
+    [dead, has("waits for a message")],
+    [hold(1, 100, 200), ""],
+    [hold(1, 10_000, undefined, { lost: 10_100 }), ""],
+  );
+  test("the stories", () =>
+    expect(
+      [
+        [waits(9_000), dead],
+        [attempt(2, [1_000]), during("redis-pause", "node:1", 2_000, 2_100)],
+        [dead, hold(3, 2_000, 0, { ...untraced, release: [2_100, 9_000] })],
+      ]
+        .map((events) => story(events))
+        .join("\n\n"),
+    ).toMatchSnapshot());
+});
+
+describe("NOSCRIPT", () => {
+  const { said, story } = about(/forgotten script/);
+  const call = (error = "NOSCRIPT") => answered(refused(2_000, 2_010, { outcome: "failed" }), "acquire", { error });
+  const flush = (atMs, more?) => during("redis-script-flush", "node:1", atMs, undefined, more);
+  const FORGOTTEN = "forgotten script";
+  rule(
+    "is excused if Redis forgot the script from 50 ms before the call to its answer",
+    (fault) => said([call(), fault]),
+    [flush(1_949), FORGOTTEN],
+    [flush(1_950), ""],
+    [flush(2_010), ""],
+    [flush(2_011), FORGOTTEN],
+    [flush(1_000, { doneAtNs: 1_950e6 }), ""],
+    [during("redis-kill", "node:1", 1_000, 1_950), ""],
+    [during("redis-pause", "node:1", 1_000, 1_950), FORGOTTEN],
+  );
+  test("is the only error that counts", () => expect(said(call("boom"))).toBe(""));
+  test("the story", () => expect(story(call())).toMatchSnapshot());
+});
+
+describe("the answer to a release", () => {
+  const { said, story } = about(/released without|owner told|failed release freed|linearizability: broken/);
+  const [WITHOUT, TOLD, FREED, BROKEN] = [
+    "released without holding",
+    "owner told it is not",
+    "failed release freed the key",
+    "broken assumption",
+  ].map((name) => `warning: ${name}`);
+  const answers = (outcome, atMs, more = {}) =>
+    answered(hold(1, 100, 0, { keeps: true, release: [atMs, atMs + 10], ...more }), "release", {
+      outcome,
+      phase: outcome === "released" ? "ok" : "fail",
+    });
+  rule(
+    '"released" is wrong after the end of the key',
+    ([atMs, real]) => said(answers("released", atMs), { real }),
+    [[1_100], ""],
+    [[1_101], WITHOUT],
+    [[1_150, true], ""],
+    [[1_151, true], WITHOUT],
+  );
+  rule(
+    "unless the worker has another key, or the trace cannot tell",
+    ([more, lock]) => said([answers("released", 2_000), more], { lock }),
+    [[sent(1, 1_500, "SET k1 x NX PX 1000")], ""],
+    [[sent(2, 1_500, "SET k1 x NX PX 1000")], WITHOUT],
+    [[sent(1, 1_500, "SET k1 x NX PX 500")], WITHOUT],
+    [[blind(500, 10)], ""],
+    [[false, { tellsLoss: false }], ""],
+  );
+  rule(
+    "only a string on one server is compared",
+    ([events, nodes]) => said(events, { lock: { nodes } }),
+    [[answers("released", 2_000, { nodes: [1, 2] }), 3], ""],
+    [[[answers("released", 2_000, untraced), sent(1, 100, "HSETNX k1 a b"), sent(1, 100, "PEXPIRE k1 1000")], 1], ""],
+  );
+  rule(
+    '"not-owner" is wrong while key and promise last',
+    ([atMs, ttlMs, real]) => said(answers("not-owner", atMs, { ttlMs }), { real }),
+    [[1_089, 2_000], TOLD],
+    [[1_090, 2_000], ""],
+    [[589, 500], TOLD],
+    [[590, 500], ""],
+    [[539, 500, true], TOLD],
+    [[540, 500, true], ""],
+  );
+  rule(
+    "a failure is wrong if this call deleted the key",
+    ([outcome, number, atMs, real]) => said([answers(outcome, 500), sent(number, atMs, "DEL k1")], { real }),
+    [["failed", 1, 505], FREED],
+    [["not-owner", 1, 505], TOLD],
+    [["released", 1, 505], ""],
+    [["failed", 2, 505], ""],
+    [["failed", 1, 500], ""],
+    [["failed", 1, 510], FREED],
+    [["failed", 1, 511], ""],
+    [["failed", 1, 560, true], FREED],
+  );
+  rule(
+    'after a loss of writes, only "not-owner" within the promise is noted',
+    ([outcome, atMs, flushMs]) => said([answers(outcome, atMs, untraced), during("redis-flush", "node:1", flushMs)]),
+    [["not-owner", 1_089, 200], BROKEN],
+    [["not-owner", 1_090, 200], ""],
+    [["released", 500, 200], ""],
+    [["not-owner", 500, 99], ""],
+    [["not-owner", 500, 510], BROKEN],
+    [["not-owner", 500, 511], ""],
+  );
+  test("the stories", () =>
+    expect(
+      [
+        answers("released", 2_000),
+        answers("not-owner", 500),
+        [answers("failed", 500), sent(1, 505, "DEL k1")],
+        [answers("not-owner", 500), during("redis-flush", "node:1", 200)],
+      ]
+        .map((events) => story(events))
+        .join("\n\n"),
+    ).toMatchSnapshot());
+});
+
+describe("a worker that takes no job", () => {
+  const { said, story, found } = about(/wedged/);
+  const WEDGED = "wedged worker";
+  /** A job waits from 1 s until worker 2, which says nothing else, takes it. */
+  const waits = (forMs, more = {}) => [arrival("j1", 1_000), execution({ worker: 2, deliver: 1_000 + forMs, ...more })];
+  rule(
+    "may let it wait for the claim interval and a second",
+    (forMs) => said(waits(forMs)),
+    [1_100, ""],
+    [1_101, WEDGED],
+  );
+  rule(
+    "and for its own interruptions, and four waits for a processor",
+    ([forMs, more]) => said([waits(forMs), more]),
+    [[1_300, during("worker-stop", "worker:1", 1_100, 1_300)], ""],
+    [[1_301, during("worker-stop", "worker:1", 1_100, 1_300)], WEDGED],
+    [[1_500, sample(1_500, 1, 100)], ""],
+    [[1_501, sample(1_500, 1, 100)], WEDGED],
+  );
+  rule(
+    "a job counts only if any worker could have taken it",
+    (events) => said(events),
+    [waits(3_000, { attempt: 2 }), ""],
+    [answered(waits(3_000).flat(), "deliver", { outcome: "redelivered" }), ""],
+    [[waits(3_000), during("worker-stop", "worker:2", 1_100, 1_101)], ""],
+    [[waits(3_000), during("worker-stop", "worker:3", 1_100, 1_101)], WEDGED],
+    [answered(waits(3_000).flat(), "arrive", { phase: "fail" }), ""],
+    [
+      [
+        execution({ worker: 3, attempt: 2, acquire: [5, 6], release: [7, 8] }),
+        execution({ worker: 3, attempt: 2, deliver: 9_000 }),
+        waits(3_000),
+      ],
+      WEDGED,
+    ],
+  );
+  rule(
+    "one that is never delivered counts after the visibility timeout",
+    (endMs) => said(arrival("j1", 1_000), { endMs }),
+    [2_600, ""],
+    [2_601, WEDGED],
+  );
+  const works = (steps) => execution({ worker: 1, job: "j0", deliver: 500, ...steps });
+  rule(
+    "a worker has room when a job is over, or its concurrency allows another",
+    ([steps, concurrency = 1]) => said([waits(3_000), works(steps)], { plan: { concurrency } }),
+    [[{ acquire: [510, 520], release: [2_890, 2_900] }], ""],
+    [[{ acquire: [510, 520], release: [2_890, 2_899] }], WEDGED],
+    [[{ acquire: [510, 520] }], ""],
+    [[{ acquire: [510, 520], release: [600] }], ""],
+    [[{ acquire: [510, 520] }, 2], WEDGED],
+    [[{}], WEDGED],
+  );
+  rule(
+    "a worker that stops or dies waits no longer",
+    ([outcome, atMs]) => said([waits(3_000), worker(atMs, outcome, { worker: 1 })]),
+    [["stopping", 2_100], ""],
+    [["stopping", 2_101], WEDGED],
+    [["killed", 2_100], ""],
+  );
+  const second = (arrivesMs, takenMs) => [
+    arrival("j2", arrivesMs),
+    execution({ worker: 3, job: "j2", deliver: takenMs }),
+  ];
+  rule(
+    "the wait goes on as long as any job waits",
+    (arrivesMs) =>
+      found([waits(1_000), second(arrivesMs, 3_000)]).map(({ message, count }) => [
+        message.match(/for (.*) while/)?.[1],
+        count,
+      ]),
+    [1_999, [["2 s", 1]]],
+    [2_001, []],
+  );
+  test("the story", () =>
+    expect(story([arrival("j1", 1_000), execution({ worker: 1, deliver: 4_000 })])).toMatchSnapshot());
+});
+
+rule(
+  "progress holds once for each call of the lock",
+  (events) => row("progress", events),
+  [hold(1, 100, 500, { extend: [[200, 210]] }), 3],
+  [[], has("not tested: No job arrived")],
+);
