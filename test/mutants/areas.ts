@@ -20,7 +20,6 @@ export const areas: Area[] = [
   },
   {
     sources: [
-      "harness/lock/explore",
       "harness/simulation/search",
       "harness/simulation/explore/search.ts",
       "harness/simulation/explore/tally.ts",
@@ -30,8 +29,8 @@ export const areas: Area[] = [
       `${unit}/simulation/search/*.test.ts`,
       `${unit}/simulation/explore/*.test.ts`,
       `${unit}/simulation/scene/properties.test.ts`,
-      `${unit}/lock/explore/*.test.ts`,
     ],
   },
+  { sources: ["harness/lock/explore"], tests: [`${unit}/lock/explore/*.test.ts`, `${unit}/lock/virtual/play.test.ts`] },
   { sources: ["harness/faults/driver.ts"], tests: [`${unit}/faults/driver*.test.ts`] },
 ];

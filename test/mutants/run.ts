@@ -50,7 +50,7 @@ async function testMutants({ tests }: Area, mutants: Mutant[], concurrency: numb
     sample: mutants.map(identify),
     testRunner: "vitest",
     vitest: { configFile: "test/mutants/vitest.config.ts", related: false },
-    ignorePatterns: ["/dist*", "/docs", "/harness-results", "/test/compatibility"],
+    ignorePatterns: ["/docs", "/harness-results", "/test/compatibility"],
     disableTypeChecks: false,
     // Generous, because a run that is only slow would count as caught.
     timeoutMS: 20_000,

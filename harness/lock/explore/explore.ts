@@ -37,10 +37,10 @@ const MARGINS_MISSING = "The time was too short to measure all margins. More --t
  * Searches for defects of a lock. The schedules run in other processes, and a fresh one confirms each defect.
  * @throws HarnessError when the lock's code keeps a process busy for ever, or blocks it
  */
-export async function explore(subject: Subject, options: ExploreOptions): Promise<Explored> {
+export async function explore(subject: Subject, options: ExploreOptions, start = startRunner): Promise<Explored> {
   const sofar = { defects: [] as readonly Defect[], tried: { schedules: 0, takeOverOrders: 0, lastNewOrder: 0 } };
   try {
-    return await searchAndMeasure(subject, {
+    return await searchAndMeasure(subject, start, {
       ...options,
       onDefects(defects) {
         sofar.defects = defects;
@@ -59,10 +59,14 @@ export async function explore(subject: Subject, options: ExploreOptions): Promis
   }
 }
 
-async function searchAndMeasure(subject: Subject, options: ExploreOptions): Promise<Explored> {
+async function searchAndMeasure(
+  subject: Subject,
+  start: typeof startRunner,
+  options: ExploreOptions,
+): Promise<Explored> {
   const { budget, known, isBrief, signal, cores = known ? 1 : coresFor(budget) } = options;
   signal.throwIfAborted();
-  const processes = Array.from({ length: cores }, () => startRunner(options));
+  const processes = Array.from({ length: cores }, () => start(options));
   let confirmer: RunnerProcess | undefined;
   try {
     const runners = processes.map(async ({ call }) => {
@@ -80,7 +84,7 @@ async function searchAndMeasure(subject: Subject, options: ExploreOptions): Prom
       holder,
       runners,
       async confirm(schedule) {
-        confirmer ??= startRunner(options);
+        confirmer ??= start(options);
         await confirmer.call("load", subject, known?.defect.tag);
         return (await confirmer.call("run", schedule)).outcome;
       },

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import { findMargins } from "../../../../../harness/lock/explore/margins.ts";
+import { findMargins, longLease } from "../../../../../harness/lock/explore/margins.ts";
+import { stepsOf } from "../../../../../harness/lock/explore/schedule.ts";
 
 const commands = [
   { name: "SET", atMs: 0 },
@@ -62,4 +63,63 @@ test("a lock that breaks by itself has no margin", async () => {
 
 test("a semaphore has no margin, because one rival does not fill it", async () => {
   expect(await findMargins({ ...renewing, holders: 2 }, async () => false)).toEqual([]);
+});
+
+async function triedFor(lock) {
+  const tried = [];
+  await findMargins(lock, async (schedule) => !tried.push(schedule));
+  return tried;
+}
+
+test("a margin of 3 s or more is told only if the fault has come at every moment", async () => {
+  const steps = (await triedFor(renewing)).flatMap(stepsOf);
+  expect(steps.filter((step) => / 3 s/.test(step))).toMatchInlineSnapshot(`
+    [
+      "At the first SET, worker 1 paused for 3 s.",
+      "At the first EVAL, worker 1 paused for 3 s.",
+      "At the first write of a job, worker 1 paused for 3 s.",
+      "After 0.396 s, worker 1 paused for 3 s.",
+      "At the start, Redis paused for 3 s.",
+      "At the first write of a job, Redis paused for 3 s.",
+      "After 0.396 s, Redis paused for 3 s.",
+      "Worker 1 sent its first SET, and got the reply 3 s late.",
+      "Worker 1 sent its first EVAL, and got the reply 3 s late.",
+      "Worker 1 sent its second EVAL, and got the reply 3 s late.",
+      "At the start, the clock of worker 2 stepped forward by 3 s.",
+      "At the start, the clock of worker 1 stepped forward by 3 s.",
+      "At the first write of a job, the clock of worker 1 stepped forward by 3 s.",
+      "After 0.396 s, the clock of worker 1 stepped forward by 3 s.",
+      "At the start, the clock of worker 2 stepped back by 3 s.",
+      "At the start, the clock of worker 1 stepped back by 3 s.",
+      "At the first write of a job, the clock of worker 1 stepped back by 3 s.",
+      "After 0.396 s, the clock of worker 1 stepped back by 3 s.",
+    ]
+  `);
+});
+
+test.each([
+  ["none", 100, undefined],
+  ["auto", 2_500, undefined],
+  ["manual", 2_500, 300],
+])(
+  "with renewal %s, a job of %i ms gets the faults, and a rival asks until a lease after it",
+  async (renewal, forMs, renewEveryMs) => {
+    const tried = await triedFor({ renewal, holder: { ...renewing.holder, worker: 2 } });
+    const {
+      jobs: [job, ...rivals],
+      ...schedule
+    } = tried.at(-1);
+    expect([job.forMs, schedule.renewEveryMs]).toEqual([forMs, renewEveryMs]);
+    expect(rivals.map(({ atMs }) => atMs)).toEqual(
+      Array.from({ length: 15 + forMs / 100 }, (_, index) => 90 + 100 * index),
+    );
+    const faults = tried.flatMap(({ faults }) => faults);
+    expect(faults.some(({ when }) => when?.atMs === 396)).toBe(renewal !== "none");
+    expect(faults.some(({ worker }) => worker === 1)).toBe(true);
+  },
+);
+
+test("a lease of the lock's own is told if it is twice the one that was asked for", () => {
+  expect(longLease(2_399)).toEqual([]);
+  expect(longLease(2_400)).toMatchObject([{ fault: "worker-kill", standsMs: 2_400, breaksMs: null }]);
 });

@@ -1,7 +1,8 @@
 import { expect, test } from "vitest";
 import { lockRoundOf } from "../../../../../harness/lock/checks/round.ts";
-import { doubtOf } from "../../../../../harness/lock/explore/observe.ts";
-import { event, planOf } from "../checks/hand-written.ts";
+import { doubtOf, holderIn, observe, outcomeOf } from "../../../../../harness/lock/explore/observe.ts";
+import { attempt, command, event, execution, fault, milestone, planOf, ready, runOf } from "../checks/hand-written.ts";
+import { finding, lock } from "./fake-outcomes.ts";
 
 const doubtIn = (...events) => doubtOf(lockRoundOf({ arm: "my-lock", round: 1, events }, planOf()));
 const released = event([3, "release", "ok", { outcome: "released" }]);
@@ -10,4 +11,101 @@ test("a lock whose every release ends with an error cannot pass", () => {
   const failed = event([2, "release", "info", { outcome: "unknown", error: "ERR no such command" }]);
   expect(doubtIn(failed)).toMatch(/each release .* ERR no such command/);
   expect(doubtIn(failed, released)).toBeUndefined();
+});
+
+test("a lock that has not released, or not yet, is no doubt", () => {
+  expect(doubtIn()).toBeUndefined();
+  const failed = event([2, "release", "info", { error: "ERR" }]);
+  expect(doubtIn(event([0, "acquire", "ok"]), event([1, "release", "invoke"]), failed)).toMatch(/ERR/);
+});
+
+const roundOf = (...events) =>
+  lockRoundOf(runOf([milestone(100, "load-start"), ...events.flat()]).armRounds[0], planOf());
+const first = execution({ worker: 2, acquire: [110, 112], release: [300, 302] });
+const second = execution({ worker: 1, job: "j2", acquire: [400, 402], extend: [[420, 421]], lost: 430 });
+const sent = (atMs, text, more = {}) => command(atMs, text, { worker: 2, ...more });
+
+test("the holder is the first worker with a grant, with the commands that it sent until its release", () => {
+  const round = roundOf(attempt(1, [105, 106]), first, second, [
+    sent(111.5, "SET k1 a"),
+    sent(120, "GET k1", { worker: 1 }),
+    ...[sent(130, "MULTI"), sent(131, "EXPIRE k1 60"), sent(132, "EXEC"), sent(140, "PEXPIRE k1 9000", { by: "lua" })],
+    ...[sent(302, "DEL k1"), sent(303, "SET k1 b")],
+  ]);
+  const commands = [
+    { name: "SET", atMs: 11 },
+    { name: "EXPIRE", atMs: 31 },
+    { name: "DEL", atMs: 202 },
+  ];
+  expect(holderIn(round)).toEqual({ worker: 2, commands, longestTtlMs: 60_000 });
+  expect(holderIn(roundOf(second, sent(900, "PEXPIRE k1 9000", { worker: 1 })))).toMatchObject({
+    commands: [{ atMs: 800 }],
+    longestTtlMs: 9_000,
+  });
+  expect(holderIn(roundOf(attempt(1, [105, 106])))).toBeUndefined();
+});
+
+const outcomeIn = (round, more = {}) => outcomeOf({ round, findings: [], warnings: [], ...more });
+
+test("an outcome has the order of the calls that ended, if somebody got the key, and the names of the commands", () => {
+  const script = event([
+    113,
+    "trace",
+    "info",
+    { detail: { ...sent(113, "EVALSHA abc 1 k1").detail, physicalKey: "k1" } },
+  ]);
+  const round = roundOf(first, second, milestone(500, "healed"), [
+    sent(111, "SET k1 a"),
+    script,
+    sent(401, "SET k1 b"),
+  ]);
+  const { order, commands } = outcomeIn(round);
+  expect(order.match(/[a-z]+\d/g)).toEqual(["acquire2", "release2", "acquire1", "extend1", "lost1"]);
+  expect(commands).toEqual(["SET", "EVAL"]);
+  expect(outcomeIn(roundOf(attempt(1, [105, 106]))).order).toBeUndefined();
+});
+
+test("a finding is provoked at the end of its lease, or else at its last two events, with the holders of then", () => {
+  const stop = { name: "worker-stop", target: "worker:1" };
+  const round = roundOf(first, second, fault(150, "inject", stop), fault(160, "heal", stop));
+  const lease = {
+    ...finding("a", "lease"),
+    evidence: [sent(105, "GET k1"), event([112, "acquire", "ok", { promiseEndsAtNs: 300e6 }])],
+  };
+  const last = { ...finding("a", "last"), evidence: [sent(50, "GET k1"), sent(112, "DEL k1"), command(402, "DEL k1")] };
+  const early = { ...finding("a", "early"), evidence: [event([50, "round", "info"]), sent(111, "DEL k1")] };
+  const { moments, faults } = outcomeIn(round, { findings: [lease], warnings: [last, early] });
+  const byHolder = { command: "DEL", worker: 2 };
+  expect(moments).toEqual({
+    "a: lease": [{ atMs: 200, holders: [] }],
+    "a: last": [
+      { atMs: 12, holders: ["j1"], sent: byHolder },
+      { atMs: 302, holders: ["j2"] },
+    ],
+    "a: early": [
+      { atMs: 0, holders: [] },
+      { atMs: 11, holders: [], sent: byHolder },
+    ],
+  });
+  expect([faults.length, outcomeIn(round).faults]).toEqual([1, []]);
+});
+
+const watching = execution({ worker: 2, acquire: [110, 112, { detail: { watchesLease: true } }] });
+
+test.each([
+  ["renews, and cannot tell a loss", { renewal: "auto", tellsLoss: false }, first, 1],
+  ["renews, and says that it tells", { renewal: "auto", tellsLoss: true }, first, 0],
+  ["renews, and watches a lease", { renewal: "auto", tellsLoss: false }, [...watching, ...second], 0],
+  ["renews, and never grants", { renewal: "auto", tellsLoss: false }, [], 0],
+  ["does not renew", { renewal: "none", tellsLoss: false }, first, 0],
+  ["is renewed by its user", { renewal: "manual" }, first, 0],
+])("warnings about a lock that %s", async (_, capabilities, events, count) => {
+  const played = [];
+  const play = async (schedule) => played.push(schedule) && { round: roundOf(ready(0, 2, capabilities), events) };
+  const isManual = capabilities.renewal === "manual";
+  const observed = await observe(isManual ? { capabilities } : lock, play);
+  expect(observed).toMatchObject({ renewal: capabilities.renewal, warnings: { length: count }, ownLeaseMs: 0 });
+  // The search goes by the renewal that was seen, and not by the declared one.
+  expect(played.at(-1).jobs[0].forMs > 1_200).toBe(capabilities.renewal !== "none");
+  expect(played).toHaveLength(isManual ? 1 : 2);
 });

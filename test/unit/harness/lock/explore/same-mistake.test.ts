@@ -74,3 +74,20 @@ test("harm without any fault does not follow from a mistake that needs a fault",
   expect(isSameMistake(seen(["liveness: left by a release"], ["error-reply"]), known)).toBe(true);
   expect(isSameMistake(seen(["liveness: left by a release"], []), known)).toBe(false);
 });
+
+test("a clock explains what a step of a clock did, but no bad token, hang or crash", () => {
+  const known = seen(["exclusion: worker's clock"], ["worker-clock"]);
+  expect(isSameMistake(seen([TWO_HOLDERS], ["reset", "worker-clock"]), known)).toBe(true);
+  for (const tag of ["fencing: worker's clock", "hang: acquire", "hygiene: unplanned exit"])
+    expect(isSameMistake(seen([tag], ["worker-clock"]), known)).toBe(false);
+});
+
+test("an early release explains UNLINK too, and no crash after any error of Redis", () => {
+  const known = seen(["exclusion: released early"], []);
+  const events = [keyspace(1, "expired"), { atNs: 2 }, command(5, "UNLINK k1")];
+  expect(isSameMistake(seen([TWO_HOLDERS], [], {}, events), known)).toBe(true);
+  expect(isSameMistake(seen(["ownership: deleted"], [], {}, events), known)).toBe(false);
+  for (const name of ["redis-oom", "reset", "redis-restart", "redis-kill"])
+    expect(isSameMistake(seen(["hygiene: unplanned exit"], [name]), known)).toBe(false);
+  expect(isSameMistake(seen(["hygiene: unplanned exit"], [], { commandTimeoutMs: 50 }), known)).toBe(false);
+});

@@ -1,29 +1,10 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
 import type { Finding } from "../../../../../harness/contracts/check.ts";
-import type { ScenarioLock } from "../../../../../harness/contracts/scenario.ts";
 import { written } from "../../../../../harness/lock/explore/faults.ts";
 import { parseSchedule, type Schedule, stepsOf } from "../../../../../harness/lock/explore/schedule.ts";
 import { search, searchAgain } from "../../../../../harness/lock/explore/search.ts";
-
-const lock: ScenarioLock = {
-  name: "my-lock",
-  family: "own",
-  capabilities: { renewal: "none", fencing: "none", nodes: 1, client: "ioredis" },
-};
-
-const finding = (check: string, kind: string): Finding => ({
-  ...{ check, class: kind, arm: "my-lock", count: 1, message: "", evidence: [] },
-});
-
-const holder = {
-  worker: 2,
-  commands: [
-    { name: "SET", atMs: 0 },
-    { name: "DEL", atMs: 300 },
-  ],
-  longestTtlMs: 0,
-};
+import { finding, holder, lock, outcomeWith } from "./fake-outcomes.ts";
 
 /** A search whose schedules take a millisecond each. A finding with `isWarning` is a warning at 300 ms. */
 function fakeSearch(findingsOf: (schedule: Schedule) => Finding[], more = {}) {
@@ -32,16 +13,12 @@ function fakeSearch(findingsOf: (schedule: Schedule) => Finding[], more = {}) {
     const all = findingsOf(schedule);
     const moment = { atMs: 300, holders: [], sent: { command: "DEL", worker: 2 } };
     const warnings = all.filter(({ isWarning }) => isWarning);
-    return {
+    return outcomeWith({
       findings: all.filter(({ isWarning }) => !isWarning),
       warnings,
       moments: Object.fromEntries(warnings.map((one) => [`${one.check}: ${one.class}`, [moment]])),
       order: JSON.stringify(schedule.faults.map(({ name }) => name)),
-      commands: [],
-      properties: [],
-      leftOut: [],
-      faults: [],
-    };
+    });
   };
   const run = async (schedule: Schedule) => {
     seen.played.push(schedule);
@@ -311,4 +288,69 @@ test("before anything is left to chance, each command of a holder goes wrong in 
     "After 0.02 s, Redis restarted with its keys.",
     "At the start, the replica fell behind, and it replaced the primary 0.04 s later.",
   ]);
+});
+
+test("the orders in which the key was taken over are counted once each", async () => {
+  const orders = ["a", undefined, "b", "a", undefined];
+  const run = async () => ({ outcome: outcomeWith({ order: orders.shift() }), cpuMs: 1 });
+  const { tried } = await searched(() => [], { runners: [run], budget: { schedules: 5 } });
+  expect(tried).toEqual({ schedules: 5, takeOverOrders: 2, lastNewOrder: 3 });
+});
+
+test("a schedule that cannot be played costs time, and counts as no test", async () => {
+  const runners = [async () => ({ outcome: undefined, cpuMs: 50 })];
+  expect(await searched(() => [], { runners })).toMatchObject({ tried: { schedules: 0 }, properties: [] });
+});
+
+test("the time ends a search when it is used up, and not before", async () => {
+  expect(await searched(() => [], { budget: { timeMs: 7 } })).toMatchObject({ tried: { schedules: 7 }, leftOut: [] });
+});
+
+test("a check that threw in one schedule is a doubt about the whole search", async () => {
+  const errors = [undefined, "First.", "Second."];
+  const runners = [async () => ({ outcome: outcomeWith({ checkError: errors.shift() }), cpuMs: 1 })];
+  expect((await searched(() => [], { runners })).doubt).toBe("First.");
+  expect((await searched(() => [])).doubt).toBeUndefined();
+});
+
+test("random faults are aimed at the commands that the lock was seen to send", async () => {
+  const { options, run, seen } = fakeSearch(() => []);
+  await search({
+    ...options,
+    runners: [(one) => run(one).then(() => ({ outcome: outcomeWith({ commands: ["ZADD"] }), cpuMs: 1 }))],
+  });
+  expect(seen.played.flatMap(stepsOf).join()).toContain("ZADD");
+});
+
+test("a lock that does each key once gets a new key for each job", async () => {
+  const once = { ...lock, capabilities: { ...lock.capabilities, oncePerKey: true } };
+  const { played } = await searched(() => [], { lock: once, budget: { schedules: 1 } });
+  expect(played[0].jobs.slice(0, 3).map(({ key }) => key)).toEqual(["k1", "k2", "k3"]);
+});
+
+test("random schedules that showed a new order are varied later", async () => {
+  const { played } = await searched(() => [], { budget: { schedules: 200 } });
+  const varied = played.filter(({ jobs }, index) => played.slice(0, index).some((other) => other.jobs === jobs));
+  expect(varied.length).toSatisfy((count) => count > 20 && count < 70);
+  expect(varied.some(({ jobs }) => jobs === played[0].jobs)).toBe(false);
+});
+
+test("a limit is provoked, and the result has one example of it", async () => {
+  const limit = { ...finding("exclusion", "expired hold"), inherent: true };
+  const moments = { "exclusion: expired hold": [{ atMs: 300, holders: [] }] };
+  let provoked = 0;
+  const run = async ({ jobs }) => {
+    provoked += jobs.some(({ atMs }) => atMs === 305);
+    return { outcome: outcomeWith({ findings: [limit], moments }), cpuMs: 1 };
+  };
+  expect((await searched(() => [], { runners: [run], isBrief: true })).limits).toEqual([limit]);
+  expect(provoked).toBeGreaterThan(20);
+});
+
+test("a limit in the schedule of a known defect does not end the search for it", async () => {
+  const findingsOf = (schedule: Schedule) => [
+    { ...finding("exclusion", "broken promise"), inherent: !has("redis-oom")(schedule) },
+  ];
+  const { tags, schedules } = await foundAgain(findingsOf);
+  expect([tags, schedules > 1]).toEqual([["exclusion: broken promise"], true]);
 });

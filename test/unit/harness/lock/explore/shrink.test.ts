@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from "node:util";
 import { expect, test } from "vitest";
 import { at } from "../../../../../harness/lock/explore/faults.ts";
 import type { Schedule } from "../../../../../harness/lock/explore/schedule.ts";
-import { isReliable, shrinkSchedule } from "../../../../../harness/lock/explore/shrink.ts";
+import { isReliable, shrinkForReplay, shrinkSchedule } from "../../../../../harness/lock/explore/shrink.ts";
 
 const job = (atMs: number, forMs = 300) => ({ key: "k1", atMs, forMs });
 const showsIf = (shows: (schedule: Schedule) => boolean) => async (schedule: Schedule) =>
@@ -38,4 +38,62 @@ test("a schedule that needs a distance of a few milliseconds between two jobs is
   const startingAt = (atMs: number) => ({ schedule: { workers: 2, jobs: [job(100), job(atMs)], faults: [], seed: 0 } });
   expect(await isReliable(startingAt(401), isSecondLater)).toBe(false);
   expect(await isReliable(startingAt(450), isSecondLater)).toBe(true);
+});
+
+const plain = { workers: 1, jobs: [job(0)], faults: [], seed: 0 };
+
+test("each setting that is not needed goes, but a job that outlives its lease stays renewed", async () => {
+  const settings = { commandTimeoutMs: 50, renewEveryMs: 300, jobsThrow: true, concurrency: 3, ttlMs: 1_900 };
+  expect(await shrunk({ ...plain, ...settings, workers: 3 }, () => true)).toEqual(plain);
+  const long = { ...plain, jobs: [job(0, 1_200), job(100)], renewEveryMs: 300 };
+  const withSettings = { ...long, ttlMs: 1_900 };
+  expect(await shrunk(withSettings, ({ jobs }) => jobs.length === 2)).toEqual(long);
+});
+
+test("any one of many jobs can be the one that stays", async () => {
+  const jobs = [0, 100, 200, 300, 400].map((atMs) => job(atMs));
+  for (const one of jobs)
+    expect((await shrunk({ ...plain, jobs }, (schedule) => schedule.jobs.includes(one))).jobs).toEqual([one]);
+});
+
+test("a fault at a time keeps its time, and a worker keeps its number if a later one goes", async () => {
+  const faults = [
+    { name: "worker-kill", worker: 1, when: at(100) },
+    { name: "redis-script-flush", when: at(200) },
+  ];
+  expect(await shrunk({ ...plain, workers: 3, faults }, (one) => one.faults.length === 2)).toEqual({
+    ...plain,
+    faults,
+  });
+});
+
+test("a fourth step goes if another seed can do without it, and a third one stays", async () => {
+  const flushes = (count) => Array(count).fill({ name: "redis-script-flush", when: at(0) });
+  const shows = ({ faults, seed }) => faults.length + Math.min(seed, 2) >= 4;
+  const small = await shrunk({ ...plain, faults: flushes(4) }, shows);
+  expect(small).toMatchObject({ faults: { length: 3 }, seed: 1 });
+});
+
+test("a schedule is reliable only if six other timings show it, with timers on time and late, and with no longer job", async () => {
+  const timings = [];
+  const schedule = { ...plain, jobs: [job(0), job(1, 1), job(500)] };
+  expect(await isReliable({ schedule }, async (one) => timings.push(one) < 6)).toBe(false);
+  expect(new Set(timings.map(({ seed }) => seed)).size).toBe(6);
+  expect(timings.filter(({ areTimersExact }) => areTimersExact)).toHaveLength(3);
+  for (const {
+    jobs: [first, second, third],
+  } of timings) {
+    expect([first.atMs >= 0, second.atMs >= first.atMs, Math.abs(third.atMs - 500) <= 8]).toEqual([true, true, true]);
+    expect([first.forMs <= 300, first.forMs >= 292, second.forMs]).toEqual([true, true, 1]);
+  }
+});
+
+test("the shrinking of one defect ends after some hundred schedules", async () => {
+  let played = 0;
+  const jobs = Array.from({ length: 600 }, (_, index) => job(index));
+  await shrinkForReplay(
+    { schedule: { ...plain, jobs } },
+    showsIf((one) => ++played > 0 && one.jobs.length === 600),
+  );
+  expect(played).toSatisfy((count) => count > 400 && count < 420);
 });

@@ -1,0 +1,164 @@
+import { expect, test } from "vitest";
+import { randomStream } from "../../../../../harness/core/random-stream.ts";
+import { Defects } from "../../../../../harness/lock/explore/defects.ts";
+import { finding, outcomeWith } from "./fake-outcomes.ts";
+
+const twoHolders = finding("exclusion", "broken promise");
+const noKey = finding("validity", "no key");
+const moments = Object.fromEntries(
+  ["exclusion: broken promise", "validity: no key"].map((tag) => [tag, [{ atMs: 300, holders: [] }]]),
+);
+const scheduleWith = (count, name = "redis-pause", seed = 0) => ({
+  workers: 1,
+  jobs: [{ key: "k1", atMs: 100, forMs: 50 }],
+  faults: Array(count).fill({ name, worker: 1, forMs: 100, when: { atMs: 0 } }),
+  seed,
+});
+
+/** `behave` gives the outcome of each schedule. `see` shows a schedule to the collection, as a search does. */
+function collection(behave, { isAimed, ...options } = {}) {
+  const seen = { played: 0, schedules: 0 };
+  const play = async (schedule) => ++seen.played && outcomeWith({ moments, ...behave(schedule) });
+  const defects = new Defects({ play, confirm: play, cpuMs: () => seen.played, ...options });
+  const see = async (schedule) => {
+    if (!isAimed) await defects.reportWaiting();
+    const outcome = await play(schedule);
+    await defects.collect(schedule, outcome, ++seen.schedules);
+    defects.planProvocations(schedule, outcome, randomStream(1, "test"));
+  };
+  return { defects, see, seen };
+}
+
+test("a defect says when it was found, and what its shrinking did", async () => {
+  const { defects, see, seen } = collection(({ faults }) => faults.length > 0 && { findings: [twoHolders] });
+  for (const count of [0, 2]) await see(scheduleWith(count));
+  expect(defects.all).toMatchObject([
+    {
+      inherent: false,
+      foundAfter: 2,
+      foundAfterMs: 2,
+      faultsBefore: 2,
+      shrunkInMs: seen.played - 3,
+      schedule: scheduleWith(1),
+    },
+  ]);
+});
+
+test("a limit is shrunk, and needs no fresh process; a given schedule stays as it is", async () => {
+  const behave = () => ({ findings: [{ ...twoHolders, inherent: true }], warnings: [finding("hygiene", "leftovers")] });
+  for (const [keepsSchedules, left] of [
+    [false, 0],
+    [true, 2],
+  ]) {
+    const { defects, see } = collection(behave, { keepsSchedules, confirm: async () => undefined });
+    await see(scheduleWith(2));
+    await see(scheduleWith(1));
+    expect(defects.all).toMatchObject([{ inherent: true, needsExactTiming: false, schedule: scheduleWith(left) }]);
+    expect(await defects.suspicions()).toMatchObject([{ tag: "hygiene: leftovers", schedule: scheduleWith(left) }]);
+    expect(defects.doubt()).toBeUndefined();
+  }
+});
+
+test("a brief search keeps violations, and no limits or warnings", async () => {
+  const findings = [twoHolders, { ...finding("liveness", "no grant"), inherent: true }];
+  const { defects, see } = collection(() => ({ findings, warnings: [noKey] }), { isBrief: true });
+  await see(scheduleWith(0));
+  expect([defects.all.map(({ tag }) => tag), await defects.suspicions()]).toEqual([["exclusion: broken promise"], []]);
+});
+
+test.each([
+  [false, 0],
+  [true, 1],
+])("a warning is hidden by a violation of its check, and not by a limit (inherent: %s)", async (inherent, count) => {
+  const { defects, see } = collection(() => ({
+    findings: [{ ...noKey, inherent }],
+    warnings: [finding("validity", "no majority")],
+  }));
+  await see(scheduleWith(0));
+  expect(await defects.suspicions()).toHaveLength(count);
+});
+
+test("a fresh process that shows the finding only as a limit has not confirmed it, and is not asked again", async () => {
+  let asked = 0;
+  const confirm = async () => ++asked && outcomeWith({ findings: [{ ...twoHolders, inherent: true }] });
+  const { defects, see } = collection(() => ({ findings: [twoHolders] }), { confirm });
+  for (const count of [0, 1]) await see(scheduleWith(count));
+  expect([defects.all, defects.doubt(), asked]).toEqual([[], expect.stringContaining("exclusion: broken promise"), 1]);
+});
+
+/** The defect needs so many faults of one name. */
+const needing =
+  (counts) =>
+  ({ faults }) =>
+    faults.length >= counts[faults[0]?.name] && { findings: [twoHolders] };
+
+test("a confirmed defect leaves no doubt if a better schedule for it is not confirmed", async () => {
+  let asked = 0;
+  const confirm = async () => outcomeWith(++asked === 1 && { findings: [twoHolders] });
+  const { defects, see } = collection(needing({ "redis-pause": 4, reset: 1 }), { confirm });
+  await see(scheduleWith(4));
+  await see(scheduleWith(1, "reset"));
+  expect([asked, defects.doubt(), defects.all[0].schedule]).toEqual([2, undefined, scheduleWith(4)]);
+});
+
+test.each([
+  [4, 3, "reset"],
+  [4, 4, "redis-pause"],
+  [3, 1, "redis-pause"],
+])("of a schedule with %i steps and a later one with %i, the one with %s stays", async (first, later, name) => {
+  const { defects, see } = collection(needing({ "redis-pause": first, reset: later }));
+  await see(scheduleWith(first));
+  await see(scheduleWith(later, "reset"));
+  expect(defects.all).toMatchObject([
+    { foundAfter: 1, schedule: { faults: expect.arrayContaining([expect.objectContaining({ name })]) } },
+  ]);
+});
+
+test.each([
+  [1, 20],
+  [4, 5],
+])("a defect that needs exact timing gets later schedules of %i steps tested %i times", async (steps, tries) => {
+  const { see, seen } = collection(({ seed }) => seed === 0 && { findings: [twoHolders] });
+  await see(scheduleWith(0));
+  const before = seen.played;
+  for (let count = 0; count < 30; count++) await see(scheduleWith(steps));
+  expect(seen.played - before - 30).toBe(tries);
+});
+
+test("of harm that has waited for its reason, the schedule with the fewest steps is told, and rather none with a pause", async () => {
+  const { defects, see } = collection(() => ({ findings: [finding("lost work", "never executed")] }), {
+    keepsSchedules: true,
+    isAimed: true,
+  });
+  for (const schedule of [scheduleWith(2), scheduleWith(1, "worker-stop"), scheduleWith(1), scheduleWith(3)])
+    await see(schedule);
+  expect(defects.all).toEqual([]);
+  await defects.reportWaiting();
+  expect(defects.all).toMatchObject([{ foundAfter: 3 }]);
+});
+
+test("a schedule with two holders is not shrunk to one with only a late write, unless that saves a step", async () => {
+  const late = finding("validity", "late grant");
+  const harm = (check) => ({ findings: [late, { ...finding(check, "any"), kind: "violation", causedBy: "validity" }] });
+  const twoJobs = { ...scheduleWith(0), jobs: [0, 100].map((atMs) => ({ key: "k1", atMs, forMs: 50 })) };
+  for (const [schedule, showsTwo, smaller, expected] of [
+    [twoJobs, ({ jobs }) => jobs.length === 2, "late effects", "exclusion"],
+    [twoJobs, ({ jobs }) => jobs.length === 2, "duplicates", "duplicates"],
+    [scheduleWith(1), ({ faults }) => faults.length === 1, "late effects", "late effects"],
+  ]) {
+    const { defects, see } = collection((one) => harm(showsTwo(one) ? "exclusion" : smaller));
+    await see(schedule);
+    expect(defects.all[0].findings.map(({ check }) => check)).toEqual(["validity", expected]);
+  }
+});
+
+test.each([
+  ["a warning", () => ({ warnings: [noKey] }), 60, 0],
+  ["a limit", () => ({ findings: [{ ...twoHolders, inherent: true }] }), 0, 60],
+  ["a reliable defect", () => ({ findings: [twoHolders], warnings: [{ ...twoHolders }] }), 0, 0],
+  ["a defect that needs exact timing", ({ seed }) => seed === 0 && { findings: [twoHolders] }, 60, 0],
+])("provocations of %s", async (_, behave, warnings, limits) => {
+  const { defects, see } = collection(behave);
+  for (let count = 0; count < 40; count++) await see(scheduleWith(0));
+  expect([defects.provocations.warnings.length, defects.provocations.limits.length]).toEqual([warnings, limits]);
+});

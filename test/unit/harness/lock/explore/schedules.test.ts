@@ -1,0 +1,182 @@
+import { describe, expect, test } from "vitest";
+import { randomStream } from "../../../../../harness/core/random-stream.ts";
+import { aimedAt, contention } from "../../../../../harness/lock/explore/aimed-schedules.ts";
+import { written } from "../../../../../harness/lock/explore/faults.ts";
+import { drawSchedule, provoke, varySchedule } from "../../../../../harness/lock/explore/random-schedules.ts";
+import {
+  parseKnownDefect,
+  parseSchedule,
+  scenarioOf,
+  stepsOf,
+  writtenSchedule,
+} from "../../../../../harness/lock/explore/schedule.ts";
+
+const sending = (...commands) => commands.map(([name, atMs]) => ({ name, atMs }));
+const locks = {
+  plain: [{ renewal: "none", fencing: "none", nodes: 1 }, sending(["SET", 0], ["GET", 300], ["DEL", 301])],
+  "fenced-semaphore": [
+    { renewal: "manual", fencing: "atomic", nodes: 2, holders: 2 },
+    sending(["EVAL", 0], ["PEXPIRE", 301]),
+  ],
+  "renewed-quorum": [
+    { renewal: "auto", fencing: "none", nodes: 5 },
+    sending(["SET", 0], ...[400, 800, 1_200, 1_600, 2_520].map((atMs) => ["EVAL", atMs])),
+  ],
+};
+const known = (name) => ({ capabilities: locks[name][0], commands: name === "plain" ? ["SET", "GET", "DEL"] : [] });
+const drawn = (name, count) =>
+  Array.from({ length: count }, (_, index) => drawSchedule(randomStream(1, "schedule", index), known(name)));
+const job = (atMs, forMs = 50) => ({ key: "k1", atMs, forMs });
+const calm = { workers: 2, jobs: [job(0), job(100)], faults: [], seed: 0 };
+
+/** A schedule as lines. Jobs that are those of `usual` are left out. */
+function listed({ jobs, faults, ...settings }, usual) {
+  const set = Object.entries(settings).flatMap(([name, value]) => (value === usual?.[name] ? [] : `${name}=${value}`));
+  const load = jobs === usual?.jobs ? [] : jobs.map(({ key, atMs, forMs }) => `${key}@${atMs}+${forMs}`);
+  return `- ${[[...set, ...load].join(" "), ...faults.map((fault) => written(fault).plan)].filter(Boolean).join("\n  ")}\n`;
+}
+
+// A lock that passes has passed these schedules, and an emitted test finds its defect again by a seed and a count. So a change of
+// the lists must be meant. `vitest -u` writes them again.
+describe.each(Object.keys(locks))("the schedules of a %s lock", (name) => {
+  test("are those of its list", async () => {
+    const lock = known(name);
+    const usual = contention(lock);
+    const aimed = [...aimedAt({ worker: 1, commands: locks[name][1], longestTtlMs: 90_000 }, usual, lock)];
+    const random = drawn(name, 25);
+    const varied = random
+      .slice(0, 10)
+      .map((one, index) => listed(varySchedule(one, randomStream(1, "vary", index), lock), one));
+    const lines = [
+      "Aimed\n",
+      listed(usual),
+      ...aimed.map((one) => listed(one, usual)),
+      "Random\n",
+      ...random.map((one) => listed(one)),
+      "Varied\n",
+      ...varied,
+    ];
+    await expect(lines.join("")).toMatchFileSnapshot(`expected/${name}.txt`);
+  });
+
+  test("are fair: no job outlives a lease that nobody renews, and no fault names a worker or server that is not there", () => {
+    const { renewal, nodes, fencing } = locks[name][0];
+    const schedules = drawn(name, 200).flatMap((one, index) => [
+      one,
+      varySchedule(one, randomStream(index, "vary"), known(name)),
+    ]);
+    const isUnfair = ({ jobs, faults, workers, renewEveryMs, jobsThrow }) =>
+      (renewal !== "auto" && !renewEveryMs && jobs.some(({ forMs }) => forMs > 1_100)) ||
+      (jobsThrow && fencing !== "none") ||
+      faults.length > 3 ||
+      faults.some(
+        ({ worker, servers }) =>
+          worker > workers || servers?.from < 1 || servers?.to > nodes || servers?.to - servers?.from === nodes - 1,
+      );
+    expect(schedules.filter(isUnfair)).toEqual([]);
+    expect(schedules.some(({ jobs }) => jobs.some(({ forMs }) => forMs > 1_200))).toBe(renewal !== "none");
+  });
+});
+
+test("a provocation keeps the holder inside, sends rivals, and adds a death or a late command", () => {
+  const moment = { atMs: 300, holders: ["j2"], sent: { command: "DEL", worker: 2 } };
+  const [longer, death, late] = provoke(calm, moment, randomStream(1, "test"));
+  const rivals = [305, 400, 900, 1_500].map((atMs) => job(atMs, 300));
+  expect([longer.faults, longer.jobs[1].forMs >= 600, longer.workers >= 2]).toEqual([[], true, true]);
+  expect(death).toMatchObject({
+    jobs: [job(0), job(100, 600), ...rivals],
+    faults: [{ name: "worker-kill", when: { atMs: 301 } }],
+  });
+  expect(stepsOf(late)).toEqual(["Worker 2 sent its first DEL after 0.299 s, and it reached Redis 1.3 s late."]);
+  expect(provoke(calm, { ...moment, sent: undefined }, randomStream(1, "test"))).toHaveLength(2);
+});
+
+const when = { atMs: 0 };
+test.each([
+  [
+    { name: "worker-clock", worker: 1, stepMs: -600, when: { command: "SET", nth: 3 } },
+    "At the third SET, the clock of worker 1 stepped back by 0.6 s.",
+  ],
+  [
+    { name: "worker-clock", worker: 1, stepMs: 600, when: { event: "effect", nth: 2, afterMs: 0 } },
+    "At the second write of a job, the clock of worker 1 stepped forward by 0.6 s.",
+  ],
+  [
+    { name: "redis-script-flush", when: { event: "grant", nth: 5, afterMs: 10 } },
+    "10 ms after the 5th grant, Redis forgot its scripts.",
+  ],
+  [
+    { name: "redis-restart", keepsKeys: false, servers: { from: 2, to: 3 }, when },
+    "At the start, servers 2 and 3 restarted without their keys.",
+  ],
+  [
+    { name: "redis-oom", forMs: 200, servers: { from: 1, to: 3 }, when },
+    "At the start, servers 1 to 3 refused to write for 0.2 s.",
+  ],
+  [
+    { name: "lose-reply", worker: 1, command: { names: "SET|SETNX|EVAL", nth: 4, fromMs: 0 } },
+    "Worker 1 sent its fourth SET, SETNX or EVAL, and the reply was lost.",
+  ],
+])("a step says what its fault does: %#", (fault, told) => {
+  expect(written(fault).told).toBe(told);
+});
+
+test("each setting that makes trouble is a step", () => {
+  const jobs = [job(0, 1_200), job(65_000), job(70_000)];
+  expect(stepsOf({ ...calm, jobs, ttlMs: 1_900, commandTimeoutMs: 50, concurrency: 3 })).toEqual([
+    "The lease was 1.9 s long.",
+    "Each command had a time limit of 0.05 s.",
+    "Each worker did up to 3 jobs at the same time.",
+    "A job lasted longer than the lease.",
+    "Nobody used the lock for 1 min.",
+  ]);
+  expect(stepsOf({ ...calm, jobs: [job(0, 1_200), job(7_200_000)] })).toEqual(["Nobody used the lock for 2 h."]);
+  expect(stepsOf({ ...calm, jobs: [job(0, 1_199), job(64_999)], concurrency: 2 })).toHaveLength(1);
+});
+
+test("a schedule that was written down has the same plan and steps when it is read", () => {
+  for (const schedule of [...drawn("plain", 30), { ...calm, workers: 1, concurrency: 2, ttlMs: 1_900 }]) {
+    const read = parseSchedule(JSON.parse(JSON.stringify(writtenSchedule(schedule))));
+    expect([scenarioOf(read).plan(), stepsOf(read)]).toEqual([scenarioOf(schedule).plan(), stepsOf(schedule)]);
+  }
+});
+
+test.each([{ workers: 4 }, { workers: 0 }, { concurrency: 1 }, { ttlMs: 1_199 }, { other: 1 }, { jobs: [job(-1)] }])(
+  "a schedule with %j is refused",
+  (wrong) => {
+    expect(() => parseSchedule({ ...calm, ...wrong })).toThrow(
+      expect.objectContaining({ code: "BAD_SCHEDULE", message: expect.stringContaining(Object.keys(wrong)[0]) }),
+    );
+  },
+);
+
+test("a defect that no check knows is refused, unless the user has checks", () => {
+  const defect = { tag: "mine: wrong", seed: 1, foundAfter: 1 };
+  expect(() => parseKnownDefect(defect)).toThrow("tag: no check");
+  expect(parseKnownDefect(defect, true)).toEqual(defect);
+  expect(parseKnownDefect({ ...defect, tag: "ownership: deleted" }).tag).toBe("ownership: deleted");
+});
+
+test("a plan delivers no running job again, and has a replica only for a failover", () => {
+  const plan = scenarioOf(calm).plan();
+  expect(plan).toEqual({
+    workers: 2,
+    concurrency: 1,
+    ttlMs: 1_200,
+    visibilityMs: 350,
+    claimIntervalMs: 50,
+    roundMs: 5_000,
+    load: { jobs: calm.jobs },
+    faults: "",
+  });
+  const faults = [
+    { name: "redis-script-flush", when },
+    { name: "redis-failover", lagMs: 10, when },
+  ];
+  expect(scenarioOf({ ...calm, jobs: [job(0, 900)], jobsThrow: true, faults }).plan()).toMatchObject({
+    topology: "replicated",
+    visibilityMs: 950,
+    job: "fails-once",
+    faults: "redis-script-flush(at=0ms), redis-failover(at=0ms, lag=10ms, for=110ms)",
+  });
+});

@@ -1,0 +1,76 @@
+import { expect, test } from "vitest";
+import { SearchTable, unfinishedTable, withDoubt } from "../../../../../harness/lock/explore/table.ts";
+import { finding, held, notTested, outcomeWith } from "./fake-outcomes.ts";
+
+const schedule = { workers: 2, jobs: [], faults: [], jobsThrow: true, seed: 0 };
+const twoHolders = { ...finding("exclusion", "broken promise"), property: "mutual exclusion", message: "Two." };
+const stuck = { ...finding("liveness", "no grant"), message: "Stuck." };
+const defect = (...findings) => ({ findings });
+
+function tableOf(outcomes, counts) {
+  const table = new SearchTable();
+  for (const outcome of outcomes) table.add(schedule, outcomeWith(outcome), counts);
+  return table;
+}
+const states = ({ properties }) => properties.map(({ name, state }) => `${name} ${state}`);
+
+test("a property held if a schedule tested it, and the user's own come last", () => {
+  const table = tableOf([
+    { properties: [held("mine"), notTested("fencing"), notTested("mutual exclusion")] },
+    ...[2, 3].map((holds) => ({ properties: [held("mutual exclusion", { holds })] })),
+  ]);
+  expect(table.result([]).properties).toEqual([
+    held("mutual exclusion", { schedules: 2, holds: 5 }),
+    notTested("fencing"),
+    held("mine", { schedules: 1 }),
+  ]);
+});
+
+test("a violation counts beside a confirmed defect, and not alone", () => {
+  const violated = { ...notTested("liveness"), state: "violated" };
+  const table = tableOf([
+    { findings: [stuck, twoHolders], properties: [violated] },
+    { findings: [{ ...stuck, message: "Later." }] },
+  ]);
+  expect(table.result([])).toEqual({ properties: [], further: [], leftOut: [] });
+  const { properties, further } = table.result([defect(twoHolders, finding("fencing", "worker's clock"))]);
+  expect(states({ properties })).toEqual(expect.arrayContaining(["mutual exclusion violated", "liveness violated"]));
+  expect(properties[0]).toMatchObject({ arm: "my-lock", message: "Two.", findings: ["exclusion: broken promise"] });
+  expect(further).toEqual([{ ...stuck, message: "Stuck. Each job threw an error at its first try." }]);
+});
+
+test.each([{ inherent: true }, { kind: "warning" }])("a finding with %j violates nothing", (harmless) => {
+  const table = tableOf([{ findings: [{ ...stuck, ...harmless }] }]);
+  expect(states(table.result([defect(twoHolders, { ...stuck, ...harmless })]))).toEqual(["mutual exclusion violated"]);
+});
+
+test("a violation that is not looked for does not count", () => {
+  const table = tableOf([{ findings: [stuck] }], (tag) => tag !== "liveness: no grant");
+  expect(table.result([defect(twoHolders)]).further).toEqual([]);
+});
+
+test("the first example of each limit stays", () => {
+  const limits = ["lease", "lease", undefined].map((limit, count) => ({ ...stuck, inherent: true, limit, count }));
+  expect([...tableOf([{ findings: [twoHolders, ...limits] }]).limits.values()]).toEqual([limits[0], limits[2]]);
+});
+
+test("a property is left out only if no schedule had it", () => {
+  const table = tableOf([
+    { leftOut: ["fencing: no tokens", "renewal: short jobs"] },
+    { leftOut: ["fencing: other"], properties: [held("renewal"), held("mine")] },
+  ]);
+  expect(table.result([]).leftOut).toEqual(["fencing: no tokens"]);
+});
+
+test("a doubt takes back what held, and nothing else", () => {
+  const rows = [held("a"), notTested("b"), { name: "c", state: "violated" }];
+  expect(withDoubt(rows, undefined)).toEqual(rows);
+  expect(withDoubt(rows, "Unsure.")).toEqual([notTested("a", "Unsure."), rows[1], rows[2]]);
+});
+
+test("a search that could not go on has tested nothing, but its defects stand", () => {
+  const [first, ...others] = unfinishedTable("my-lock", [defect(twoHolders)], "No GEOADD.");
+  expect(first).toMatchObject({ name: "mutual exclusion", state: "violated" });
+  expect(others).toContainEqual(notTested("fencing", "No GEOADD."));
+  expect(others.every(({ state }) => state === "not tested")).toBe(true);
+});

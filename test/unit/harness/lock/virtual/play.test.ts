@@ -1,0 +1,63 @@
+import { expect, test } from "vitest";
+import { prepareThread } from "../../../../../harness/simulation/replace-globals.ts";
+
+const { subjectOf } = await import("../../../../../harness/api/explore/explore.ts");
+const { findMatrixLocks } = await import("../../../../../harness/api/workloads.ts");
+const subject = await subjectOf((await findMatrixLocks(["set-nx"], "."))[0]);
+// Every test file runs in a process of its own, so that this harms no other.
+await prepareThread();
+const { planOf } = await import("../../../../../harness/lock/explore/play.ts");
+const { ScheduleRunner } = await import("../../../../../harness/lock/explore/runner.ts");
+
+const jobs = [0, 1_300].map((atMs) => ({ key: "k1", atMs, forMs: 300 }));
+const scheduleOf = (...faults) => ({ workers: 2, jobs, faults, seed: 0 });
+const fault = (name, atMs = 0) => ({ name, worker: 1, forMs: 100, lagMs: 10, when: { atMs } });
+
+async function loaded(defect) {
+  const runner = new ScheduleRunner();
+  await runner.load(subject, defect);
+  return runner;
+}
+
+test("a correct lock holds without faults, and shows its commands", async () => {
+  const runner = await loaded();
+  const { outcome } = await runner.run(scheduleOf());
+  expect(outcome).toMatchObject({ findings: [], broke: false, checkError: undefined, commands: ["SET", "EVAL"] });
+  expect(await runner.observe()).toMatchObject({ renewal: "none", holder: { commands: { 0: { name: "SET" } } } });
+});
+
+test("a late grant is a limit, unless a test names it as its defect", async () => {
+  const late = scheduleOf({
+    name: "delay-reply",
+    worker: 1,
+    forMs: 1_400,
+    command: { names: "SET", nth: 1, fromMs: 0 },
+  });
+  const findingsOf = async (runner) => (await runner.run(late)).outcome.findings;
+  const limits = await findingsOf(await loaded());
+  expect(new Set(limits.map(({ inherent }) => inherent))).toEqual(new Set([true]));
+  const grant = limits.find(({ check }) => check === "validity");
+  expect((await findingsOf(await loaded(`validity: ${grant.class}`))).some(({ inherent }) => !inherent)).toBe(true);
+});
+
+test.each([
+  [["redis-failover", "worker-stop"], true],
+  [["redis-failover", "redis-pause"], false],
+  [["redis-kill", "worker-stop"], true],
+  [["redis-kill", "redis-pause"], false],
+  [["redis-kill", "reset"], false],
+  [["redis-pause", "redis-oom", "reset"], true],
+  [["no-such-fault"], false],
+])("a schedule with %j is played: %s", async (names, isPlayed) => {
+  const faults = names.map((name, index) =>
+    name === "no-such-fault" ? { name: "written", plan: name, told: "" } : fault(name, 500 * index),
+  );
+  expect((await (await loaded()).run(scheduleOf(...faults))).outcome !== undefined).toBe(isPlayed);
+});
+
+test("a plan has the proxy only if a fault needs it", () => {
+  const isProxied = (...faults) => planOf(scheduleOf(...faults), subject).proxied;
+  expect([isProxied(), isProxied(fault("worker-stop"))]).toEqual([false, false]);
+  expect(isProxied(fault("worker-stop"), fault("reset"))).toBe(true);
+  expect(planOf(scheduleOf(), subject)).toMatchObject({ excusesLimits: true, slowsFloods: true });
+});
