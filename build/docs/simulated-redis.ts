@@ -53,7 +53,7 @@ export function simulatedRedisPage(): string {
         "- A script ends before the next command is read, so no script makes the server answer `BUSY`.",
         "- It counts no bytes. With a `maxmemory` below 1 MB it is full, and otherwise never.",
         "- `REPLICAOF` makes it refuse writes. It copies nothing.",
-        "- The only user is `default`, without a password.",
+        "- There is one user: `default` without a password, or the one that `testRedis()` is given.",
         "- The order of members and keys, the pages of `SCAN` and random draws are its own, within what Redis documents.",
         "- `MAXLEN ~` trims blocks by their number of entries. Redis also ends a block at 4 KB.",
         "- `FUNCTION RESTORE` takes only what the model has dumped.",
