@@ -1,0 +1,210 @@
+import { describe, expect, test } from "vitest";
+import { judgeRun, resultOfRun, traceWarnings } from "../../../../../../harness/lock/judge-run.ts";
+import { meta } from "../../result/meta.ts";
+import { armOf, blind, during, hold, milestone, planOf, sent, witnessed } from "../hand-written.ts";
+import { has, rule, runWith } from "./rule.ts";
+
+const quiet = [hold(1, 100, 200), hold(2, 300, 400)];
+const twoHolders = [hold(1, 100, 600, { nodes: [] }), hold(2, 200, 700, { nodes: [] })];
+const overdue = [hold(1, 100, 1_500), hold(2, 1_200, 1_700)];
+const unguarded = [hold(1, 100, 500, { keeps: true }), sent(1, 500, "DEL k1")];
+const scenarios = [
+  { name: "plain", reach: [] },
+  { name: "unreached", reach: [{ name: "a pause", reached: () => false }] },
+];
+
+/** A comparison in round 1, and a trial in round 2. */
+function judged(compared, tried?, { trial = {}, lock = {}, ...options } = {}) {
+  const [comparison] = runWith(compared).armRounds;
+  const [round] = runWith(tried ?? [], { lock }).armRounds;
+  const planned = {
+    scenario: "plain",
+    plan: planOf({ rounds: [{ round: 2, order: [1], arrivals: [], faults: [] }] }),
+    ...trial,
+  };
+  const armRounds = tried ? [comparison, { ...round, round: 2 }] : [comparison];
+  return judgeRun({ plan: planOf({ trials: [planned] }), armRounds }, { scenarios, ...options });
+}
+const classes = (findings) => findings.map((one) => one.class);
+
+describe("a trial", () => {
+  const defect = { tag: "ownership: unguarded", title: "" };
+  const verdict = (events, trial) => judged(quiet, events, { trial }).trials.map((one) => [one.verdict, one.doubt]);
+  rule(
+    "broke by a finding, whatever is in doubt, and holds only without a doubt",
+    ([events, trial]) => verdict(events, trial),
+    [[quiet], [["held", undefined]]],
+    [[overdue], [["held", undefined]]],
+    [[quiet, { scenario: "unreached" }], [["unknown", has("a pause")]]],
+    [[twoHolders, { scenario: "unreached" }], [["broke", undefined]]],
+    [[unguarded], [["held", undefined]]],
+    [[unguarded, { defect }], [["broke", undefined]]],
+    [[quiet, { defect, scenario: "none" }], [["held", undefined]]],
+    [[quiet, { scenario: "none" }], []],
+    [[undefined], []],
+  );
+  const failed = { ...during("redis-flush", "node:1", 900)[0], error: "refused" };
+  rule(
+    "its doubts are those of the run, unless it only shows a defect",
+    (trial) => judged(quiet, [quiet, failed], { trial }).doubts,
+    [
+      {},
+      [
+        {
+          arm: "set-nx",
+          property: "mutual exclusion",
+          message: has("The trial plain of set-nx has no verdict: The fault redis-flush"),
+        },
+      ],
+    ],
+    [{ defect }, []],
+  );
+  const stop = {
+    id: "worker-stop@5",
+    name: "worker-stop",
+    targets: ["worker:3"],
+    parameters: {},
+    trigger: { kind: "at", atMs: 5 },
+  };
+  const plan = planOf({ rounds: [{ round: 2, order: [1], arrivals: [], faults: [stop] }] });
+  rule(
+    "a defect needs its faults",
+    ([events, trial]) => verdict([quiet, events], { plan, ...trial })[0][0],
+    [[during("worker-stop", "worker:3", 5, 6), { defect }], "held"],
+    [[[], { defect }], "unknown"],
+    [[[], {}], "held"],
+  );
+  test("counts what happened in it", () => {
+    const repeated = [
+      hold(1, 3_000, 3_100, { job: "j5", effect: [3_010, 3_020], ack: [3_030], ackUnknown: 3_040 }),
+      hold(2, 4_000, 4_100, { job: "j5", attempt: 2, effect: [4_010, 4_020] }),
+    ];
+    const fenced = witnessed(50, "j9/1@3.1", { fencingToken: 1, detail: { document: "d" } });
+    expect(judged(quiet, [overdue, repeated, fenced, hold(3, 10, 20, { key: "k2" })]).trials).toMatchObject([
+      { round: 2, takeOvers: 3, outlivedLeases: 1, ranTwice: 1, fenced: true, renewed: false, givenTtlMs: undefined },
+    ]);
+    expect(
+      judged(quiet, hold(1, 100, 200, { ttlMs: 700 }), { lock: { lease: "own", renewal: "auto" } }).trials,
+    ).toMatchObject([{ outlivedLeases: 0, ranTwice: 0, renewed: true, ttlMs: 1_000, givenTtlMs: 700 }]);
+  });
+});
+
+describe("the parts of a run", () => {
+  const finding = (more = {}) => ({
+    check: "exclusion",
+    class: "broken promise",
+    arm: "set-nx",
+    count: 1,
+    message: "Searched.",
+    evidence: [],
+    ...more,
+  });
+  const searched = (events, ...findings) => judged(events, undefined, { explored: [{ findings }, {}] });
+  rule(
+    "a finding of the search counts once for each lock and class, and its limit is none",
+    (one) => {
+      const { findings, limits } = searched(twoHolders, one);
+      return [findings.length, limits.length];
+    },
+    [finding(), [1, 0]],
+    [finding({ arm: "other" }), [2, 0]],
+    [finding({ class: "same holder" }), [2, 0]],
+    [finding({ class: "expired hold", inherent: true }), [1, 1]],
+  );
+  const same = { check: "ownership", class: "unguarded" };
+  rule(
+    "a warning goes if it is a finding of the same lock",
+    (one) => classes(searched(unguarded, one, finding({ class: "same holder" })).warnings),
+    [finding(same), []],
+    [finding({ ...same, arm: "other" }), ["unguarded"]],
+    [finding(), ["unguarded"]],
+  );
+  test("only the limits of the comparison stand among the findings", () => {
+    const { findings, limits } = judged(hold(1, 1_200, 1_300, { asked: 100 }), overdue);
+    expect([classes(findings), classes(limits)]).toEqual([["dead grant"], ["dead grant", "expired hold"]]);
+  });
+  const stateOf = ({ properties, leftOut }) => [
+    properties.find(({ name }) => name === "mutual exclusion")?.state,
+    leftOut.some((line) => line.startsWith("mutual exclusion")),
+  ];
+  const violated = {
+    explored: [{ properties: [{ arm: "set-nx", name: "mutual exclusion", state: "violated", message: "" }] }],
+  };
+  rule(
+    "a property that any part tested is not left out, and any violation stands",
+    ([tried, options]) => stateOf(judged(hold(1, 100, 200), tried, options)),
+    [[], [undefined, true]],
+    [[quiet], ["held", false]],
+    [[twoHolders], ["violated", false]],
+    [
+      [quiet, violated],
+      ["violated", false],
+    ],
+  );
+  test("a user's check runs in each part, and its error is told once", () => {
+    const seen = [];
+    const check = ({ armRounds }) => {
+      seen.push(armRounds[0].round);
+      throw new Error("boom");
+    };
+    const { checks, checkErrors } = judged(quiet, quiet, { checks: [{ name: "mine", check }] });
+    expect([seen, checks.at(-1), checkErrors]).toEqual([[1, 2], "mine", [has("mine: boom.")]]);
+  });
+});
+
+describe("the result", () => {
+  const result = (events, more = {}) => resultOfRun(runWith(events), { ...meta, ...more }, { scenarios: [] });
+  const silent = { ...milestone(900, "no-answer"), detail: { error: "node 1 was silent" } };
+  rule(
+    "keeps the runner's doubts, and a server that did not answer",
+    ([events, more]) => result([quiet, events], more).doubts,
+    [[[]], undefined],
+    [[[], { unknown: ["Unsure."] }], ["Unsure."]],
+    [[silent], ["After the faults of round 1 of set-nx were undone, node 1 was silent."]],
+  );
+  test("has the warnings of the runner, of the trace and of the checks, and no empty trials", () => {
+    expect(result([unguarded, blind(5_000, 10)], { warnings: ["Mind."] })).toMatchObject({
+      warnings: ["Mind.", has("interrupted once, for 10 ms")],
+      suspicions: [
+        { class: "unguarded", evidence: expect.arrayContaining([expect.objectContaining({ op: "trace" })]) },
+      ],
+      trials: undefined,
+      plan: { profile: null, rounds: 1 },
+    });
+    expect(result(quiet).warnings).toEqual([]);
+  });
+  test("says how many duplicates the look and each lock removed", () => {
+    const twice = (count) =>
+      Array.from({ length: count }, (_, job) =>
+        [1, 2].map((number) => witnessed(10 * job + number, `j${job}/${number}@${number}.1`)),
+      );
+    const removed = (...counts) => {
+      const arms = [
+        { ...armOf("literal", "control"), look: false },
+        armOf("none", "control"),
+        armOf("set-nx", "lock"),
+      ].filter((_, at) => counts[at] !== undefined);
+      const armRounds = arms.flatMap(
+        ({ name }, at) => runWith(twice(counts.filter((count) => count !== undefined)[at]), { arm: name }).armRounds,
+      );
+      return resultOfRun({ plan: planOf({ arms }), armRounds }, meta, { scenarios: [] }).removed;
+    };
+    expect([removed(7, 4, 1), removed(7, undefined, 1), removed(undefined, undefined, 1)]).toEqual([
+      { byLook: 3, byLock: [{ arm: "set-nx", jobs: 3 }] },
+      { byLook: null, byLock: [{ arm: "set-nx", jobs: 6 }] },
+      { byLook: null, byLock: [] },
+    ]);
+  });
+  rule(
+    "warns of a trace that was read over 250 ms late, and of unknown times after 5 s",
+    ([lateMs, real = true]) =>
+      traceWarnings(
+        runWith([sent(1, 100.5 + lateMs, "GET k1", { serverMs: 100.5 }), sent(1, 9_000, "GET k1")], { real }),
+      ),
+    [[250], []],
+    [[251], [has("up to 251 ms late")]],
+    [[5_000], [has("up to 5 s late")]],
+    [[5_001], [has("For 1 of 2 commands")]],
+    [[251, false], []],
+  );
+});

@@ -1,0 +1,217 @@
+import { describe, expect, test } from "vitest";
+import { lockRoundOf } from "../../../../../../harness/lock/checks/round.ts";
+import { attempt, command, fault, hold, script, sent, worker } from "../hand-written.ts";
+import { about, rule, runWith } from "./rule.ts";
+
+function roundOf(events, setting?) {
+  const { armRounds, plan } = runWith(events, setting);
+  return lockRoundOf(armRounds[0]!, plan);
+}
+const real = { real: true };
+
+describe("the key of a hold", () => {
+  /** The entries of the hold of job j1, whose acquire lasts from 100 to 200 ms. */
+  const claimed = (events, setting?, token?) => {
+    const round = roundOf([hold(1, 200, 900, { asked: 100, nodes: [], grant: { token } }), events], setting);
+    return round
+      .entriesOf(round.holds.find(({ execution }) => execution.job === "j1")!)
+      .map(({ member, value }) => member || value)
+      .join();
+  };
+  const set = (atMs, value = "a", number = 1, key = "k1") => sent(number, atMs, `SET ${key} ${value} NX PX 1000`);
+  const remote = worker(0, "clock", { worker: 1, detail: { boundNs: 20e6 } });
+  rule(
+    "is written by its worker during its acquire, give or take the errors of the clocks",
+    ([events, setting]) => claimed(events, setting),
+    [[set(99)], ""],
+    [[set(100)], "a"],
+    [[set(200)], "a"],
+    [[set(201)], ""],
+    [[set(250), real], "a"],
+    [[set(251), real], ""],
+    [[[set(80), remote]], "a"],
+    [[[set(220), remote]], "a"],
+    [[set(150, "a", 2)], ""],
+  );
+  rule(
+    "a checked write, one before the grant, and one that stayed go first",
+    ([events, setting]) => claimed(events, setting),
+    [[[set(150), sent(1, 160, "SET note b PX 1000")]], "a"],
+    [[[set(150), set(160, "b", 1, "other")]], "a,b"],
+    [[[set(200), set(201, "b", 1, "other")], real], "a"],
+    [[[set(150), set(160, "b", 1, "other"), sent(1, 200, "DEL other")]], "a"],
+    [[[set(150), set(160, "b", 1, "other"), sent(1, 201, "DEL other")]], "a,b"],
+    [[[set(150), sent(1, 160, "DEL k1")]], "a"],
+  );
+  rule(
+    "and one with its token",
+    (token) => claimed([set(150), set(160, "b", 1, "other")], {}, token),
+    ["a", "a"],
+    ["b", "b"],
+    ["c", "a,b"],
+  );
+  rule(
+    "of several tries the last counts",
+    (ttlMs) => claimed([sent(1, 110, `SET other a NX PX ${ttlMs}`), set(150, "b")]),
+    [39, "b"],
+    [40, "a,b"],
+  );
+  const stolen = [set(110), sent(2, 120, "DEL k1")];
+  rule(
+    "not one that another ended before the worker asked again, unless it has the token",
+    ([more, token]) => claimed([stolen, more], {}, token),
+    [[[]], "a"],
+    [[sent(1, 130, "GET k1")], ""],
+    [[sent(2, 130, "GET k1")], "a"],
+    [[sent(1, 130, "GET k1"), "a"], "a"],
+  );
+  rule(
+    "nor what the release of another job of the worker wrote",
+    ([number, release]) => claimed([hold(number, 10, 0, { job: "j0", nodes: [], release }), set(150)]),
+    [[1, [150, 150]], ""],
+    [[1, [140]], ""],
+    [[1, [151, 160]], "a"],
+    [[1, [140, 149]], "a"],
+    [[2, [140, 160]], "a"],
+  );
+  const asksToo = (number = 1, key = "k1") => attempt(number, [120, 300], { job: "j2", key });
+  const member = (atMs, name, argument) => script(1, atMs, argument, `ZADD k1 1 ${name}`);
+  rule(
+    "nor any, if two jobs of the worker asked and wrote in two requests",
+    ([events, other]) => claimed([member(150, "a", "x"), events, other]),
+    [[member(150.02, "b", "x"), asksToo()], "a,b"],
+    [[member(150.021, "b", "x"), asksToo()], ""],
+    [[member(150, "b", "y"), asksToo()], ""],
+    [[member(150, "b", "y"), asksToo(2)], "a,b"],
+    [[member(150, "b", "y"), asksToo(1, "k2")], "a,b"],
+    [[sent(1, 160, "ZREM k1 a"), asksToo()], ""],
+  );
+  rule(
+    "is not known after a failover, or from 2 s before one that was only observed",
+    ([atMs, action]) =>
+      claimed([sent(1, 5, "GET k1"), set(150), fault(atMs, action, { name: "redis-failover", target: "node:1" })]),
+    [[151, "inject"], "a"],
+    [[150, "inject"], ""],
+    [[2_151, "observed"], "a"],
+    [[2_150, "observed"], ""],
+  );
+  test("of each server, the entry that lasts longest decides", () => {
+    const round = roundOf(
+      [
+        hold(1, 100, undefined, { ttlMs: 300, nodes: [1, 2, 3] }),
+        sent(1, 100, "SET other t1 NX PX 900"),
+        sent(1, 150, "PEXPIRE k1 500", { node: 3 }),
+      ],
+      { lock: { nodes: 3 } },
+    );
+    expect(round.keysOf(round.holds[0]!).map(({ node, endNs }) => [node, endNs / 1e6])).toEqual([
+      [1, 1_000],
+      [3, 650],
+      [2, 400],
+    ]);
+    expect(round.decidingKeyOf(round.holds[0]!)?.node).toBe(3);
+  });
+  rule(
+    "the TTL that a lock chose is the longest that a hold got before its end",
+    (more) => roundOf([hold(1, 100, 500, { ttlMs: 700, keeps: true }), more], { lock: { lease: "own" } }).ttlMs,
+    [sent(1, 499, "PEXPIRE k1 900"), 900],
+    [sent(1, 500, "PEXPIRE k1 900"), 700],
+    [sent(1, 200, "PEXPIRE k1 600"), 700],
+    [sent(2, 2_000, "SET k1 x NX PX 900"), 700],
+  );
+  rule(
+    "without a hold, that of any key",
+    (events) => roundOf(events, { lock: { lease: "own" } }).chosenTtlMs,
+    [[sent(2, 2_000, "SET k1 x NX PX 900")], 900],
+    [[sent(2, 2_000, "SET k1 x"), sent(2, 2_001, "PERSIST k1")], undefined],
+  );
+});
+
+describe("what the trace does not say", () => {
+  const unnamed = (number, atMs, text, more = {}) => ({ ...sent(number, atMs, text, more), key: undefined });
+  const asks = (number, key, fromMs = 100) => attempt(number, [fromMs, fromMs + 100], { job: `j${key}`, key });
+  const names = (events, setting?) =>
+    roundOf(events, setting)
+      .trace.map(({ key = "-" }) => key)
+      .join();
+  rule(
+    "a key has the longest name that it contains and that its sender asked for",
+    (calls) => names([calls, unnamed(1, 150, "GET lock:a:b"), unnamed(1, 900, "GET lock:a:b")]),
+    [asks(1, "a"), "a,a"],
+    [[asks(1, "a"), asks(1, "a:b")], "a:b,a:b"],
+    [asks(2, "a"), "-,-"],
+    [asks(1, "c"), "-,-"],
+  );
+  rule(
+    "or else that of the only acquire that may have created it",
+    ([text, more]) => names([asks(1, "a"), more, unnamed(1, 150, text), unnamed(1, 900, "GET 9f")]),
+    [["SET 9f x NX"], "a,a"],
+    [["APPEND 9f x"], "a,a"],
+    [["SET 9f x XX"], "-,-"],
+    [["SET 9f x NX", asks(1, "b")], "-,-"],
+    [["SET 9f x NX", [asks(2, "b", 300), unnamed(2, 350, "SET 9f y NX")]], "a,b,-"],
+    [["SET 9f x NX", unnamed(1, 160, "GET lock:a")], "-,a,-"],
+  );
+  rule(
+    "on real servers, a command may be seen 50 ms after its call",
+    ([atMs, setting]) => names([asks(1, "a"), unnamed(1, atMs, "GET lock:a")], setting),
+    [[250, real], "a"],
+    [[251, real], "-"],
+    [[201], "-"],
+  );
+  const senders = (events) =>
+    roundOf(events)
+      .trace.map(({ detail }) => detail.worker ?? "-")
+      .join();
+  const anonymous = (atMs, text = "SET k1 x NX", more = {}) => command(atMs, text, more);
+  rule(
+    "a connection belongs to the worker that is recorded for it, or alone asked at each try",
+    (events) => senders(events),
+    [[anonymous(10), anonymous(20, "GET k1", { worker: 2 })], "2,2"],
+    [
+      [
+        asks(1, "k1"),
+        anonymous(150),
+        anonymous(150, "GET k1", { by: "lua" }),
+        anonymous(160, "DEL k1", { by: "fault" }),
+      ],
+      "1,1,-",
+    ],
+    [[asks(1, "k2"), anonymous(150)], "-"],
+    [[asks(1, "k1"), asks(2, "k1"), anonymous(150)], "-"],
+    [[asks(1, "k1"), asks(2, "k1", 140), anonymous(150), anonymous(220, "SETNX k1 x"), anonymous(900)], "2,2,2"],
+    [[asks(1, "k1"), asks(2, "k1", 140), anonymous(150, "GET k1"), anonymous(220, "GET k1")], "-,-"],
+    [[asks(1, "k1"), asks(2, "k1", 300), anonymous(150, "GET k1"), anonymous(350)], "2,2"],
+  );
+});
+
+describe("a cause", () => {
+  const { found } = about(/broken promise/);
+  const link = (events, setting?) => {
+    const { causedBy, diagnosis } = found(events, setting)[0]!;
+    return [causedBy, diagnosis?.certainty];
+  };
+  const overlap = [
+    hold(1, 2_100, 2_900),
+    hold(2, 2_300, 2_900, { nodes: [] }),
+    sent(2, 2_300, "SET other t2 NX PX 1000"),
+  ];
+  const theft = (fromMs, key = "k1") => [
+    hold(3, fromMs, fromMs + 100, { key }),
+    sent(4, fromMs + 50, `DEL ${key}`, { key }),
+  ];
+  const DELETED = "ownership: deleted";
+  rule(
+    "is proven if it came earlier to the same job, and likely if later, or only to the same lock",
+    ([events, setting]) => link([overlap, events], setting),
+    [[sent(4, 2_300, "DEL k1")], [DELETED, "proven"]],
+    [[sent(4, 2_301, "DEL k1")], [DELETED, "likely"]],
+    [
+      [sent(4, 2_350, "DEL k1"), real],
+      [DELETED, "proven"],
+    ],
+    [[theft(100)], [DELETED, "likely"]],
+    [[theft(100, "k2")], [undefined, undefined]],
+    [[theft(5_000)], [undefined, undefined]],
+  );
+});

@@ -1,0 +1,179 @@
+import { describe, expect, test } from "vitest";
+import { blind, during, hold, sent, watching, worker } from "../hand-written.ts";
+import { about, has, rule } from "./rule.ts";
+
+const { said, cause, story } = about(/^valid grant$/);
+const remote = (number, boundMs) => worker(0, "clock", { worker: number, detail: { boundNs: boundMs * 1e6 } });
+const three = { lock: { nodes: 3 } };
+const real = { real: true };
+
+describe("a grant without its key", () => {
+  const keyless = (more = {}) => hold(2, 2_010, 2_100, { asked: 2_000, nodes: [], ...more });
+  const seen = hold(1, 100, 200);
+  const [NO_KEY, OTHERS] = ["no key", "another's key"];
+  rule(
+    "is found only where the trace would show the key",
+    ([more, lock]) => said([keyless(), more], { lock }),
+    [[seen], NO_KEY],
+    [[watching(0)], NO_KEY],
+    [[[]], ""],
+    [[sent(1, 5, "GET k1")], ""],
+    [[seen, { decides: false }], ""],
+    [[hold(1, 100, 200, { key: "k2" })], NO_KEY],
+  );
+  const hashed = [hold(1, 100, 200, { key: "k2", nodes: [] }), sent(1, 100, "SET 9f t1 NX PX 1000", { key: "k2" })];
+  rule(
+    "a key without the lock's name is known only by a command for it",
+    (more) => said([keyless(), hashed, more]),
+    [[], ""],
+    [sent(2, 2_005, "GET 7a"), NO_KEY],
+    [watching(0), NO_KEY],
+  );
+  rule(
+    "and not if its state was unknown during the call, or 100 ms longer and 50 ms around on real servers",
+    ([atMs, setting]) => said([seen, keyless(), blind(atMs + 5, 5, 2), blind(atMs + 5, 5)], setting),
+    [[2_010], ""],
+    [[2_011], NO_KEY],
+    [[2_160, real], ""],
+    [[2_161, real], NO_KEY],
+  );
+  rule(
+    "a gap before the call hides nothing",
+    ([atMs, more, setting]) => said([watching(0), keyless(), blind(atMs, 5), more], setting),
+    [[2_000], ""],
+    [[1_999], NO_KEY],
+    [[1_980, remote(2, 20)], ""],
+    [[1_950, false, real], ""],
+    [[1_949, false, real], NO_KEY],
+  );
+  rule(
+    "another's key counts if that worker held it all through the call",
+    (first) => said([first, keyless()]),
+    [hold(1, 1_500, 2_011), OTHERS],
+    [hold(1, 1_500, 2_010), ""],
+    [hold(1, 1_500, 2_010, { keeps: true }), ""],
+    [hold(1, 1_010, 3_000), ""],
+    [hold(2, 1_500, 2_500, { job: "j1" }), ""],
+    [[hold(1, 1_500, 2_500), sent(1, 1_600, "PEXPIRE k1 1000")], OTHERS],
+    [[hold(1, 1_500, 2_500), sent(1, 1_600, "PEXPIRE k1 1000"), sent(2, 2_005, "PEXPIRE k1 1000")], ""],
+    [[seen, sent(1, 1_500, "SET k1 x NX PX 1000")], ""],
+    [[hold(1, 1_500, 2_500, { nodes: [] }), sent(1, 1_500, "HSETNX k1 a b")], ""],
+  );
+  const rivals = (number) => sent(number, 1_500, "SET k1 x NX PX 505", { node: 2, by: "10.0.0.9:1" });
+  rule(
+    "a majority is missing if the other servers had no key, or a rival's",
+    ([nodes, more]) => said([keyless({ nodes }), more], three),
+    [[[1, 2]], ""],
+    [[[1]], "no majority"],
+    [[[1], rivals(1)], "no majority"],
+    [[[1], rivals(2)], ""],
+    [[[1], hold(1, 1_500, 2_005, { nodes: [2, 3] })], "no majority"],
+    [[[1], blind(2_005, 5, 2)], ""],
+  );
+  const rival = hold(1, 1_500, 2_500);
+  const set = (number) => sent(number, 2_005, "SET k1 t2 NX PX 1000");
+  const fault = during("partition", "worker:2", 2_001, 2_009);
+  rule(
+    "its cause is a reply or an error that the lock ignored",
+    (more) => cause([rival, keyless(), more]),
+    [set(2), has("proven: SET k1 t2 NX PX 1000 wrote nothing")],
+    [set(3), ""],
+    [sent(2, 2_005, "GET k1"), ""],
+    [fault, has("likely: The lock takes an error")],
+  );
+  test("the stories", () =>
+    expect(
+      [story([rival, keyless(), set(2)]), story([seen, keyless(), fault]), story(keyless({ nodes: [1] }), three)].join(
+        "\n\n",
+      ),
+    ).toMatchSnapshot());
+});
+
+describe("a grant after its lease", () => {
+  const [LIMIT, DEAD] = ["late grant: dead grant", "dead grant"];
+  const late = (fromMs, more = {}) => hold(1, fromMs, 2_000, { asked: 100, ...more });
+  rule(
+    "comes after the expiry and the errors of the clocks",
+    ([fromMs, more, setting]) => said([late(fromMs), more], setting),
+    [[1_100], ""],
+    [[1_101], LIMIT],
+    [[1_150, false, real], ""],
+    [[1_151, false, real], LIMIT],
+    [[1_120, remote(1, 20)], ""],
+    [[1_121, remote(1, 20)], LIMIT],
+  );
+  rule(
+    "is none after a step of the server's clock, or a delete",
+    (more) => said([late(1_500), more]),
+    [during("redis-clock", "node:1", 1_500), ""],
+    [during("redis-clock", "node:1", 1_501), LIMIT],
+    [during("redis-clock", "node:2", 500), LIMIT],
+    [sent(2, 500, "DEL k1"), ""],
+  );
+  const stop = (fromMs) => during("worker-stop", "worker:1", fromMs, 1_600);
+  const holdsReplies = (fromMs, toMs) => during("partition", "worker:1", fromMs, toMs);
+  rule(
+    "violates on several servers, unless the worker was paused after the last reply",
+    ([faults, real]) =>
+      said([late(1_500, { nodes: [1, 2] }), sent(1, 200, "SET k1 t1 NX PX 1000", { node: 3 }), faults], {
+        ...three,
+        real,
+      }),
+    [[[]], DEAD],
+    [[stop(200)], LIMIT],
+    [[stop(199)], DEAD],
+    [[stop(150), true], LIMIT],
+    [[stop(1_500)], LIMIT],
+    [[stop(1_501)], DEAD],
+    [[[stop(300), holdsReplies(300, 400)]], DEAD],
+    [[[stop(300), holdsReplies(301, 400)]], LIMIT],
+    [[[stop(300), holdsReplies(250, 300)]], LIMIT],
+  );
+  test("the story", () => expect(story([late(1_500)])).toMatchSnapshot());
+});
+
+describe("a lease that is shorter than promised", () => {
+  const [SHORT, LONG] = ["short lease", "long promise"];
+  const given = (ttlMs, grant = {}) => hold(1, 100, 200, { ttlMs, grant });
+  const until = (validUntilMs) => ({ wallMs: 0, validUntilMs });
+  rule("lacks more than 5 % and 50 ms", (ttlMs) => said(given(ttlMs)), [900, ""], [899, SHORT]);
+  rule(
+    "of a lock that promises the TTL",
+    ([lock, grant]) => said(given(500, grant), { lock }),
+    [[{ renewal: "auto" }], ""],
+    [[{ lease: "own" }], ""],
+    [[{ lease: "own", keepsTtl: true }], SHORT],
+    [[{}, { detail: { watchesLease: true } }], ""],
+    [[{}, until(500)], ""],
+    [[{}, until(1_000)], SHORT],
+  );
+  rule(
+    "by the last relative TTL up to the grant",
+    ([atMs, text, setting]) => said([given(1_000), sent(1, atMs, text)], setting),
+    [[100, "PEXPIRE k1 500"], SHORT],
+    [[101, "PEXPIRE k1 500"], ""],
+    [[150, "PEXPIRE k1 500", real], SHORT],
+    [[100, "PEXPIREAT k1 600"], ""],
+    [[100, "SET k1 t1 PXAT 600"], ""],
+    [[100, "PERSIST k1"], ""],
+  );
+  rule(
+    "a deadline may be 10 ms after the expiry, and the errors of the clocks",
+    ([validMs, more, setting]) => said([given(1_000, until(validMs)), more], setting),
+    [[1_010], ""],
+    [[1_011], LONG],
+    [[1_060, false, real], ""],
+    [[1_061, false, real], LONG],
+    [[1_030, remote(1, 20)], ""],
+    [[1_031, remote(1, 20)], LONG],
+  );
+  rule(
+    "and anything after a fault of a clock",
+    ([name, atMs]) => said([given(1_000, until(2_000)), during(name, "worker:1", atMs)]),
+    [["worker-clock", 100], ""],
+    [["worker-clock", 101], LONG],
+    [["worker-slow", 50], LONG],
+  );
+  test("the stories", () =>
+    expect([story(given(500)), story(given(1_000, until(1_300)))].join("\n\n")).toMatchSnapshot());
+});
