@@ -1,5 +1,6 @@
 import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
+import { gate } from "./test/gate.ts";
 
 /**
  * Unit tests that get a process for each file, because they replace modules or globals permanently. All other unit tests share their
@@ -74,7 +75,15 @@ export default defineConfig({
         },
       },
       { test: { ...onTheCommand, name: "compatibility", include: ["test/compatibility/*.test.ts"] } },
-      { test: { ...onTheCommand, name: "e2e-long", sequence: { groupOrder: 1 }, include: long } },
+      {
+        test: {
+          ...onTheCommand,
+          name: "e2e-long",
+          sequence: { groupOrder: 1 },
+          include: process.env.HOLDFAST_GATE === "1" ? gate : long,
+          tags: [{ name: "timing", description: "Its outcome depends on the speed of the machine." }],
+        },
+      },
     ],
   },
 });

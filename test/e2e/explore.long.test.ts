@@ -165,7 +165,9 @@ test.each([
   expect(exitCode).toBe(1);
 });
 
-test("what was found in virtual time fails the default run if it happens on real processes, too", async () => {
+test("what was found in virtual time fails the default run if it happens on real processes, too", {
+  tags: ["timing"],
+}, async () => {
   const cwd = folderForTest();
   const lock = join(cwd, "takes-always.ts");
   // Two workers that want one key are enough for this mistake, so that it happens on every machine.

@@ -50,7 +50,9 @@ test("parts of a campaign, merged from the artifacts of a CI, are the whole", as
   expect((await merge("part-1", "other", "part-3")).stderr).toContain("seed is 7 in the first and 8 in the second");
 });
 
-test("parts of a matrix are one table, with every cell's history; one that ran twice is a conflict", async () => {
+test("parts of a matrix are one table, with every cell's history; one that ran twice is a conflict", {
+  tags: ["timing"],
+}, async () => {
   const cwd = folderForTest();
   const of = ["--lock", "set-nx", "--scenario", "slow-job,delayed-delete", "--seed", "3"];
   const part = (number: number, out: string) =>

@@ -24,7 +24,9 @@ test.each(simulationRegistry)(
   },
 );
 
-test("a counterexample happens on real processes, and no longer when the bug is fixed", async () => {
+test("a counterexample happens on real processes, and no longer when the bug is fixed", {
+  tags: ["timing"],
+}, async () => {
   const cwd = project(counter(false));
   const { counterexample } = await explore(cwd, "count.sim.mjs");
   const file = counterexample.replay.split(" ").at(-1);
@@ -45,7 +47,9 @@ test("a counterexample happens on real processes, and no longer when the bug is 
   await execa(process.execPath, [test], { cwd });
 });
 
-test("on real processes, too, the user's own address of Redis is not used, and injected faults strike", async () => {
+test("on real processes, too, the user's own address of Redis is not used, and injected faults strike", {
+  tags: ["timing"],
+}, async () => {
   const server = await usersServer();
   const cwd = project({
     "a.mjs": `import { Redis } from "ioredis"; const redis = new Redis("rediss://127.0.0.1:${server.port}").on("error", () => {});
