@@ -16,6 +16,9 @@ export const RELEASES = fileURLToPath(new URL("releases", import.meta.url));
 /** All names that any release has had. */
 export const SURFACE = join(RELEASES, "surface.txt");
 
+/** In the files of a release: has a run folder for each counterexample of a simulation. */
+export const SIMULATED = "simulated";
+
 export const manifestOf = (root: string) => JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
 
 export const commandOf = (root: string): string => join(root, manifestOf(root).bin.harness);
@@ -25,7 +28,7 @@ export function linkPackage(root: string, project: string): void {
   mkdirSync(join(project, "node_modules"), { recursive: true });
   writeFileSync(join(project, "package.json"), '{ "type": "module" }\n');
   symlinkSync(root, join(project, "node_modules/holdfast"));
-  for (const name of ["ioredis", "vitest", "zod"])
+  for (const name of ["bullmq", "ioredis", "vitest", "zod"])
     symlinkSync(join(root, "node_modules", name), join(project, "node_modules", name));
 }
 
@@ -64,4 +67,20 @@ export function openCommand(root: string, cwd: string) {
       await closed;
     },
   };
+}
+
+/** Runs test files of a project with vitest. For each file: why each of its tests failed, or undefined if it passed. */
+export async function failuresOfTests(cwd: string, files: readonly string[]) {
+  const vitest = join(thisPackage, "node_modules/vitest/vitest.mjs");
+  const options = ["--maxWorkers", "1", "--no-isolate", "--reporter", "json", "--outputFile", "tests.json"];
+  await execa("node", [vitest, "run", ...options, ...files], { cwd, reject: false });
+  const report: { testResults: { name: string; assertionResults: { failureMessages: string[] }[] }[] } = JSON.parse(
+    readFileSync(join(cwd, "tests.json"), "utf8"),
+  );
+  return Object.fromEntries(
+    report.testResults.map(({ name, assertionResults }) => [
+      basename(name),
+      assertionResults.map(({ failureMessages }) => failureMessages[0]),
+    ]),
+  );
 }

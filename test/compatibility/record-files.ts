@@ -1,25 +1,19 @@
 import { cpSync, mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { cpus, homedir, hostname, release, tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, relative } from "node:path";
 import { execa } from "execa";
-import { commandOf, linkPackage, manifestOf } from "./package.ts";
+import { commandOf, linkPackage, manifestOf, thisPackage } from "./package.ts";
+import { recordSimulations } from "./record-simulations.ts";
 
 const shortLoad = ["--workers", "2", "--rate", "4/s", "--duration", "1s", "--rounds", "1", "--seed", "7"];
 const slowJobs = ["--ttl", "200ms", "--visibility", "300ms", "--job-time", "constant(500ms)"];
 const cells = ["matrix", "--lock", "set-nx", "--lock", "set-nx-fenced", "--scenario", "slow-job", "--seed", "7"];
 const lostUpdates = ["converge", "--crdt", "row-lww", "--seed", "7", "--threads", "1"];
-const worker = `import { Redis } from "ioredis";
-const redis = new Redis(process.env.REDIS_URL);
-for (;;) {
-  const [, job] = await redis.blpop("jobs", 0);
-  if (await redis.set("lock:" + job, "held", "PX", 1000, "NX")) console.log("done " + job);
-}
-`;
-const start = `import { Redis } from "ioredis";
-const redis = new Redis(process.env.REDIS_URL);
-await redis.rpush("jobs", 1, 2, 3);
-redis.disconnect();
-`;
+const smallApp = ["app", "--workers", "2", "--listen", "0", "--seed", "7", "--effect", "sent invoice (\\S+)"];
+const queue = [...smallApp, "--start", "node apps/enqueue.mjs 6"];
+const service = [...smallApp, "--request", "POST /orders/{id}", "--jobs", "20", "--rate", "10/s"];
+const during = (faults: string) => ["--faults", faults, "--duration", "5s"];
+const programs = ["enqueue.mjs", "pops.mjs", "service.mjs", "worker.mjs"];
 
 /** For each stored folder, the command that makes it. A release that lacks the command has no such folder. */
 const runs: Readonly<Record<string, readonly string[]>> = {
@@ -33,30 +27,55 @@ const runs: Readonly<Record<string, readonly string[]>> = {
   bench: ["bench", "clock", "--time", "10ms", "--rounds", "2"],
   compare: ["compare", "converge-default", "converge-default"],
   explore: ["explore", "--lock", "broken-release-without-owner", "--time", "1s", "--seed", "7"],
-  app: [
-    ...["app", "--workers", "2", "--effect", "done (\\S+)", "--start", "node start.js", "--listen", "0"],
-    ...["--faults", "redis-pause(at=200ms, for=200ms)", "--duration", "1s", "--seed", "7", "--", "node", "worker.js"],
+  app: [...queue, ...during("redis-pause(at=200ms, for=200ms)"), "--", "node", "apps/pops.mjs"],
+  "app-paused": [
+    ...[...queue, "--env", "JOB_MS=500", ...during("worker-stop(at=250ms, for=4s, target=worker:1)")],
+    ...["--", "node", "apps/worker.mjs"],
+  ],
+  "app-lost": [
+    ...[...queue, "--env", "SLOW={worker}", "--recover-within", "3s", ...during("worker-kill(at=1s, target=worker:1)")],
+    ...["--", "node", "apps/pops.mjs"],
+  ],
+  "app-http": [...service, ...during("redis-script-flush(at=500ms)"), "--", "node", "apps/service.mjs"],
+  "app-http-script": [
+    ...[...service, "--env", "NO_RELOAD=1", "--recover-within", "2s", ...during("redis-script-flush(at=500ms)")],
+    ...["--", "node", "apps/service.mjs"],
+  ],
+  "app-http-slow": [
+    ...[...service, "--answer-within", "1s", ...during("redis-pause(at=500ms, for=2s)")],
+    ...["--", "node", "apps/service.mjs"],
   ],
 };
 
-/** Lets a built release store one small run of each kind, and packs the files, without the names of the machine. */
-export async function recordFiles(root: string, commands: readonly string[], archive: string): Promise<void> {
+/** The command of a release, in the folder that becomes its archive. */
+export interface Recorder {
+  work: string;
+  harness(args: readonly string[]): Promise<{ stdout: string }>;
+  /** Runs a command, and keeps the folder of its run under this name. Resolves to the exit code. */
+  store(name: string, args: readonly string[]): Promise<number>;
+}
+
+/** Lets a built release store small runs of each kind, and packs the files, without the names of the machine. */
+export async function recordFiles(root: string, surface: readonly string[], archive: string): Promise<void> {
   const work = realpathSync(mkdtempSync(join(tmpdir(), "holdfast-")));
   const harness = (args: readonly string[]) => execa("node", [commandOf(root), ...args], { cwd: work, reject: false });
+  const store: Recorder["store"] = async (name, [command = "", ...rest]) => {
+    const { exitCode = 70, stderr } = await harness([command, "--reporter", "terminal", ...rest]);
+    if (exitCode > 2) throw new Error(`${name}: ${stderr}`);
+    console.log(`${name}: exit code ${exitCode}`);
+    cpSync(realpathSync(join(work, "harness-results/latest")), join(work, name), { recursive: true });
+    return exitCode;
+  };
   try {
     linkPackage(root, work);
-    writeFileSync(join(work, "worker.js"), worker);
-    writeFileSync(join(work, "start.js"), start);
+    for (const name of programs) cpSync(join(thisPackage, "test/fixtures/app", name), join(work, "apps", name));
     await harness(["init", "--dir", "init"]);
-    for (const [name, args] of Object.entries(runs)) {
-      const [command = "", ...rest] = args;
-      if (!commands.includes(command)) continue;
-      const { exitCode = 70, stderr } = await harness([command, "--reporter", "terminal", ...rest]);
-      if (exitCode > 2) throw new Error(`${name}: ${stderr}`);
-      cpSync(realpathSync(join(work, "harness-results/latest")), join(work, name), { recursive: true });
-    }
+    if (surface.includes("import holdfast defineSimulation function"))
+      await recordSimulations({ work, harness, store });
+    for (const [name, args] of Object.entries(runs))
+      if (surface.includes(`command ${args[0]}`)) await store(name, args);
     await harness(["export", "lock", "--format", "binary"]);
-    for (const name of ["harness-results", "node_modules", "package.json", "worker.js", "start.js"])
+    for (const name of ["harness-results", "node_modules", "package.json"])
       rmSync(join(work, name), { recursive: true });
     anonymise(work, root);
     cpSync(join(root, "dist/types"), join(work, "declarations/dist/types"), { recursive: true });
@@ -71,6 +90,7 @@ export async function recordFiles(root: string, commands: readonly string[], arc
 function anonymise(work: string, root: string): void {
   const names = [
     [work, "/project"],
+    [relative(work, root), "../holdfast"],
     [root, "/holdfast"],
     [process.execPath, "node"],
     [`${homedir()}/`, "/home/user/"],
@@ -79,7 +99,7 @@ function anonymise(work: string, root: string): void {
     [cpus()[0]?.model ?? "a processor", "a processor"],
   ] as const;
   for (const entry of readdirSync(work, { recursive: true, withFileTypes: true })) {
-    if (!entry.isFile() || !/\.(nd)?json$|\.ts$/.test(entry.name)) continue;
+    if (!entry.isFile() || entry.name.endsWith(".hfb")) continue;
     const path = join(entry.parentPath, entry.name);
     const text = readFileSync(path, "utf8");
     writeFileSync(

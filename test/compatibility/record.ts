@@ -13,7 +13,6 @@ const archive = join(RELEASES, `${commit}.tar.gz`);
 if (existsSync(archive)) throw new Error(`${archive} exists. What a release has recorded never changes.`);
 
 const surface = await surfaceOf(root);
-const commands = surface.flatMap((line) => /^command (.+)/.exec(line)?.[1] ?? []);
-await recordFiles(root, commands, archive);
+await recordFiles(root, surface, archive);
 const earlier = readFileSync(SURFACE, "utf8").trimEnd().split("\n");
 writeFileSync(SURFACE, `${[...new Set([...earlier, ...surface])].sort().join("\n")}\n`);

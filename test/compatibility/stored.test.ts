@@ -1,8 +1,8 @@
-import { cpSync, existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { commandOf, openCommand, releases, thisPackage, unpack } from "./package.ts";
+import { commandOf, failuresOfTests, openCommand, releases, SIMULATED, thisPackage, unpack } from "./package.ts";
 
 describe.each(releases)("the files of %s", (release) => {
   let cwd = "";
@@ -19,6 +19,7 @@ describe.each(releases)("the files of %s", (release) => {
   const text = (path: string) => readFileSync(join(cwd, path), "utf8");
   const json = (path: string) => JSON.parse(text(path));
   const stored = (...folders: string[]) => folders.filter((folder) => existsSync(join(cwd, folder)));
+  const apps = () => readdirSync(cwd).filter((name) => /^app(-|$)/.test(name));
 
   /** A verdict may be corrected, so any verdict will do. A refusal or a crash will not. */
   async function harness(...args: string[]) {
@@ -29,7 +30,11 @@ describe.each(releases)("the files of %s", (release) => {
   const resultOf = async (...args: string[]) => JSON.parse((await harness(...args, "--json")).stdout);
 
   test("report reads every field of every kind of result, and makes all reports", async () => {
-    const folders = stored("lock", "matrix-1", "converge", "converge-1", "bench", "compare", "explore", "app");
+    const folders = [
+      ...stored("lock", "matrix-1", "converge", "converge-1", "bench", "compare", "explore"),
+      ...stored(`${SIMULATED}/lose-reply-twice`, `${SIMULATED}/copied-bullmq`, "simulation"),
+      ...apps(),
+    ];
     const copy = `export default { onResult: (result) => ({ files: { "read.json": JSON.stringify(result) } }) };`;
     writeFileSync(join(cwd, "copy.mjs"), copy);
     await harness("report", ...folders, "--reporter", "terminal,html,markdown,junit,./copy.mjs");
@@ -42,20 +47,24 @@ describe.each(releases)("the files of %s", (release) => {
   });
 
   test("export reads every field of every event, as text and in the binary form", async () => {
+    // Arms run side by side, so only the order within each counts.
+    const byArm = (a, b) => String(a.arm).localeCompare(String(b.arm));
     const eventsIn = (folder: string) =>
       text(`${folder}/history.ndjson`)
         .trimEnd()
         .split("\n")
         .map((line) => JSON.parse(line))
-        .filter((line) => !("schema" in line));
-    for (const folder of stored("lock", "app")) {
+        .filter((line) => !("schema" in line))
+        .sort(byArm);
+    const exported = (path: string) => json(path).events.sort(byArm);
+    for (const folder of ["lock", ...apps()]) {
       await harness("export", folder, "--format", "json,csv,jepsen");
-      expect(json(`${folder}/history.json`).events).toMatchObject(eventsIn(folder));
+      expect(exported(`${folder}/history.json`)).toMatchObject(eventsIn(folder));
     }
     cpSync(join(cwd, "lock"), join(cwd, "binary"), { recursive: true });
     for (const name of ["history.ndjson", "history.json"]) rmSync(join(cwd, "binary", name));
     await harness("export", "binary", "--format", "json", "--to", "new/folder");
-    expect(json("new/folder/history.json").events).toMatchObject(eventsIn("lock"));
+    expect(exported("new/folder/history.json")).toMatchObject(eventsIn("lock"));
   });
 
   test("check finds in the histories what the release found", async () => {
@@ -63,7 +72,16 @@ describe.each(releases)("the files of %s", (release) => {
       arms.map(({ name, jobs }) => ({ name, jobs }));
     expect(counts(await resultOf("check", "lock"))).toMatchObject(counts(json("lock/result.json")));
     expect((await resultOf("check", "matrix-1")).cells).toMatchObject([{ lock: "set-nx", scenario: "slow-job" }]);
-    for (const folder of stored("app")) expect((await resultOf("check", folder)).kind).toBe("app");
+  });
+
+  test("check counts the same jobs in the history of an app, and a program that failed still fails", async () => {
+    for (const folder of apps()) {
+      const { status, jobs } = json(`${folder}/result.json`);
+      const { done, twice, lost } = jobs;
+      const checked = await resultOf("check", folder);
+      expect(checked, folder).toMatchObject({ kind: "app", jobs: { done, twice, lost } });
+      expect(checked.status === "failed", `${folder}: ${checked.statusReason}`).toBe(status === "failed");
+    }
   });
 
   test("replay runs a plan, and keeps every field of it", async () => {
@@ -143,14 +161,7 @@ describe.each(releases)("the files of %s", (release) => {
 
   test("emitted tests run, and fail by their finding", async () => {
     for (const file of stored("explore/defect-1.regression.mjs")) cpSync(join(cwd, file), join(cwd, "defect.test.mjs"));
-    const vitest = join(thisPackage, "node_modules/vitest/vitest.mjs");
-    await execa("node", [vitest, "run", "--maxWorkers", "1", "--reporter", "json", "--outputFile", "tests.json"], {
-      cwd,
-      reject: false,
-    });
-    const messages = json("tests.json").testResults.flatMap((file) =>
-      file.assertionResults.map((one) => one.failureMessages[0]),
-    );
+    const messages = Object.values(await failuresOfTests(cwd, stored("emitted.test.ts", "defect.test.mjs"))).flat();
     const ofReplicas = text("emitted.test.ts")
       .match(/^test\(/gm)
       .map(() => expect.stringMatching(/^AssertionError/));

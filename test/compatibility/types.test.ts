@@ -1,4 +1,4 @@
-import { existsSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import ts from "typescript";
@@ -7,10 +7,12 @@ import { manifestOf, releases, thisPackage, unpack } from "./package.ts";
 
 /** What users write and hand in. A value of the released type must still fit. */
 const GIVEN =
-  /Options$|Module$|Field$|Outcome$|^(Config|CrdtAdapter|Replica|Encoding|Own\w+|Lock|CreateLock|LockCapabilities|Queue(Consumer|Producer)|Reporter\w*|Check|ComparedSide)$/;
+  /Options$|Module$|Field$|Outcome$|^(Config|CrdtAdapter|Replica|Encoding|Own\w+|Lock|CreateLock|LockCapabilities|Queue(Consumer|Producer)|Reporter\w*|Check|ComparedSide|SimulationDefinition)$/;
 /** What users get and read. It must still have each field, with its type. A field may have more words than before. */
 const READ =
-  /.Result$|Context$|^(Replayed|LockNode|LockPlan|Operation|OracleFacts|Job|JobExecution|HistoryEvent|Finding)$/;
+  /.Result$|Context$|^(Replayed|LockNode|LockPlan|Operation|OracleFacts|Job|JobExecution|HistoryEvent|Finding|OutputLine|Process(Message|Exit)|SentCommand|TestRedisAddress)$/;
+/** What users get and call. It is read, and each of its methods must still take what it took. */
+const CALLED = /^(Sim|SimProcess|ProcessGroup|TestRedis|TestRedisClient|TestFault)$/;
 
 const options: ts.CompilerOptions = {
   strict: true,
@@ -42,6 +44,7 @@ type Read<T, Depth extends 0[] = []> = Depth["length"] extends 7 ? unknown
   : T extends string ? string : T extends Function ? Function
   : T extends object ? { [Key in keyof T]: Read<T[Key], [...Depth, 0]> } : T;
 type Arguments<T> = T extends (...args: infer All) => unknown ? All : unknown;
+type Methods<T> = { [Key in keyof T]: Arguments<T[Key]> };
 type Keys<T> = T extends object ? keyof T : never;`;
 
 /** A program that uses each export of an entry as the release declared it. */
@@ -58,11 +61,16 @@ function programFor(project: string, entry: string): string {
       if (flags & ts.SymbolFlags.Value && /^[A-Z_]+$/.test(name)) return [];
       if (flags & ts.SymbolFlags.Value)
         return `const call_${name}: Given<Arguments<typeof Now.${name}>> = {} as Arguments<typeof Old.${name}>;`;
-      const type = name === "Reporter" ? "Reporter<never>" : name;
+      const type = ["Reporter", "Awaitable"].includes(name) ? `${name}<never>` : name;
       return [
         `const keys_${name}: Keys<Now.${type}> = null as unknown as Keys<Old.${type}>;`,
         ...(GIVEN.test(name) ? [`const given_${name}: Given<Now.${type}> = {} as Old.${type};`] : []),
-        ...(READ.test(name) ? [`const read_${name}: Read<Old.${type}> = {} as Now.${type};`] : []),
+        ...(READ.test(name) || CALLED.test(name) ? [`const read_${name}: Read<Old.${type}> = {} as Now.${type};`] : []),
+        ...(CALLED.test(name)
+          ? [
+              `const methods_${name}: Given<Pick<Methods<Now.${type}>, keyof Old.${type}>> = {} as Methods<Old.${type}>;`,
+            ]
+          : []),
       ];
     });
   expect(uses.length).toBeGreaterThan(1);
@@ -93,6 +101,10 @@ test("programs that were written against the declarations of a release still com
       "init/my-crdt.ts",
       "init/harness.config.ts",
     ];
+    const simulations = join(project, "simulations");
+    if (existsSync(simulations))
+      for (const name of readdirSync(simulations, { recursive: true }))
+        if (name.endsWith(".sim.ts")) files.push(join(simulations, name));
     files.push(...own.map((name) => join(project, name)));
   }
   const program = ts.createProgram(files, options, host);

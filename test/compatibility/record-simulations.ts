@@ -1,0 +1,45 @@
+import { cpSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { SIMULATED } from "./package.ts";
+import type { Recorder } from "./record-files.ts";
+
+/** For each stored folder: an export of symptoms.sim.mjs, and the fault that breaks it. */
+const symptoms: Readonly<Record<string, readonly [member: string, fault: string]>> = {
+  "worker-kill": ["killedAfter", "worker-kill"],
+  "worker-kill-before": ["killedBefore", "worker-kill"],
+  "worker-terminate": ["terminated", "worker-terminate"],
+  "worker-stop": ["stoodStill", "worker-stop"],
+  "worker-clock-forward": ["clockForward", "worker-clock"],
+  "worker-clock-back": ["clockBack", "worker-clock"],
+  "delay-request": ["waited", "delay-request"],
+  "delay-reply": ["waited", "delay-reply"],
+  "lose-reply": ["countedTwice", "lose-reply"],
+  "lose-reply-twice": ["countedThrice", "lose-reply"],
+  "lose-reply-of-http": ["mailUnconfirmed", "lose-reply"],
+  reset: ["disconnected", "reset"],
+  partition: ["waited", "partition"],
+  "redis-kill": ["waited", "redis-kill"],
+  "redis-restart": ["scriptForgotten", "redis-restart"],
+  "redis-failover": ["notCounted", "redis-failover"],
+  injected: ["refused", "reset"],
+};
+
+/** Stores a search without a finding, a counterexample for each kind of fault, and two for each shipped simulation: by name, and copied. */
+export async function recordSimulations({ work, harness, store }: Recorder): Promise<void> {
+  const explore = async (name: string, ...args: string[]) => {
+    const exitCode = await store(join(SIMULATED, name), ["explore", ...args, "--seed", "7", "--schedules", "3000"]);
+    if (exitCode !== 1) throw new Error(`${name}: the search found no counterexample.`);
+  };
+  cpSync(fileURLToPath(new URL("programs", import.meta.url)), join(work, "simulations"), { recursive: true });
+  for (const [name, [member, fault]] of Object.entries(symptoms))
+    await explore(name, `simulations/symptoms.sim.mjs#${member}`, "--faults", fault, "--cores", "1");
+  await store("simulation", ["explore", "rate-limiter", "--seed", "7", "--schedules", "20", "--cores", "1"]);
+
+  const shipped: { name: string }[] = JSON.parse((await harness(["list", "simulations", "--json"])).stdout);
+  for (const { name } of shipped.filter(({ name }) => !name.startsWith("broken/"))) {
+    await harness(["init", name]);
+    await explore(`copied-${name}`, `simulations/${name}/${name}.sim.ts#broken`, "--cores", "1");
+    await explore(`shipped-${name}`, `broken/${name}`, "--cores", "1");
+  }
+}

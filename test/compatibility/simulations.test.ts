@@ -1,0 +1,54 @@
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, describe, expect, test } from "vitest";
+import { failuresOfTests, openCommand, releases, SIMULATED, thisPackage, unpack } from "./package.ts";
+
+/** Below the message of an assertion, Node may add a comparison, whose form depends on its version. */
+const ownPart = (message: string) => message.split("\n")[0];
+
+const projects = await Promise.all(releases.map(async (release) => ({ release, cwd: await unpack(release) })));
+afterAll(() => {
+  for (const { cwd } of projects) rmSync(cwd, { recursive: true, force: true });
+});
+
+describe.each(projects.filter(({ cwd }) => existsSync(join(cwd, SIMULATED))))(
+  "the simulations of $release",
+  ({ cwd }) => {
+    const command = openCommand(thisPackage, cwd);
+    afterAll(() => command.close());
+    const runs = readdirSync(join(cwd, SIMULATED)).map((name) => {
+      const folder = join(cwd, SIMULATED, name);
+      const { counterexample } = JSON.parse(readFileSync(join(folder, "result.json"), "utf8"));
+      return { ...counterexample, name, folder, message: ownPart(counterexample.message) };
+    });
+
+    // A replay never searches, so another schedule cannot stand in for the stored one.
+    test.each(runs)("$name fails again for the same property, with the same message", async (run) => {
+      const { folder, property, message, schedule } = run;
+      const args = ["replay", join(folder, "counterexample.json"), "--json", "--reporter", "terminal"];
+      const { exitCode, stdout, stderr } = await command.run(...args);
+      expect(exitCode, stdout + stderr).toBe(1);
+      const result = JSON.parse(stdout);
+      expect(ownPart(result.counterexample.message)).toBe(message);
+      expect(result).toMatchObject({
+        mode: "replay",
+        schedules: 1,
+        counterexample: { property, schedule },
+      });
+    });
+
+    test("the emitted tests run, and fail with the stored message", async () => {
+      const files = runs.map(({ name, folder, test: emitted }) => {
+        const file = `${name}.simulation.test.mjs`;
+        cpSync(join(folder, emitted), join(cwd, file));
+        return file;
+      });
+      const failures = await failuresOfTests(cwd, files);
+      for (const [index, { name, message }] of runs.entries()) {
+        // A long message is wrapped.
+        const unwrapped = failures[files[index]].map((failure) => failure?.replaceAll(/\s+/g, " "));
+        expect(unwrapped, name).toEqual([expect.stringContaining(message)]);
+      }
+    });
+  },
+);
