@@ -1,0 +1,168 @@
+import { describe, expect, test } from "vitest";
+import { checkers, gravestFirst } from "../../../../../../harness/lock/checks/registry.ts";
+import { attempt, during, event, execution, hold, script, sent, witnessed, worker } from "../hand-written.ts";
+import { about, has, judge, row, rule } from "./rule.ts";
+
+const excusing = { plan: { excusesLimits: true } };
+
+describe("the classes", () => {
+  const flagged = (flag) => checkers.flatMap(({ classes }) => Object.keys(classes).filter((tag) => classes[tag][flag]));
+  const OUTLIVED = ["exclusion: expired hold", "late effects: after a long stop", "late effects: after the promise"];
+  rule(
+    "that the judge may excuse, or may not, are these and no others",
+    flagged,
+    ["outlivedLease", OUTLIVED],
+    ["harmlessWhenFenced", [...OUTLIVED, "validity: dead grant"]],
+    [
+      "despiteLostWrites",
+      [
+        "validity: no majority",
+        "linearizability: extended without holding",
+        "hygiene: forgotten script",
+        "fencing: counter expires",
+      ],
+    ],
+    ["hang", ["hang: acquire", "hang: extend", "hang: release", "liveness: wedged worker"]],
+    [
+      "timed",
+      [
+        ...OUTLIVED,
+        "validity: dead grant",
+        "renewal: ran out",
+        "renewal: given up",
+        "orphan lock: kept alive",
+        "liveness: left by a release",
+        "hygiene: renewal after release",
+        "liveness: left by a refusal",
+        "orphan lock: taken after giving up",
+        "liveness: no grant",
+        "hang: acquire",
+        "hang: extend",
+        "hang: release",
+        "liveness: wedged worker",
+        "linearizability: refused while free",
+        "duplicates: concurrent",
+        "duplicates: sequential",
+        "lost work: never executed",
+        "lost work: acknowledged unexecuted",
+        "lost work: lost update",
+      ],
+    ],
+  );
+  test("are told in the order of their properties, and those that need a lease to end, or did no harm, last", () => {
+    const order = [
+      "mine: odd",
+      "ownership: deleted",
+      "hygiene: leftovers",
+      "exclusion: expired hold",
+      "ownership: unguarded",
+    ].map((tag) => ({ check: tag.split(": ")[0], class: tag.split(": ")[1] }));
+    expect(gravestFirst(order.toReversed())).toEqual(order);
+  });
+});
+
+describe("a finding", () => {
+  const left = hold(1, 100, 200, { keeps: true, ttlMs: 1_000 });
+  const places = ({ findings, warnings, limits }) =>
+    [findings, warnings, limits].map((list) => list.map((one) => one.class));
+  /** The key of a refused acquire stays, and others are refused long after it. */
+  const leftByRefusal = [attempt(3, [100, 110], { job: "j3" }), sent(3, 105, "SET k1 t3 NX PX 1000")];
+  const refusals = [2_000, 4_000].map((atMs) => attempt(2, [atMs, atMs + 10], { job: `r${atMs}` }));
+  rule(
+    "that is a warning stands with the violation that it explains",
+    (events) => places(judge(events)),
+    [leftByRefusal, [[], ["left by a refusal"], []]],
+    [
+      [leftByRefusal, refusals],
+      [["no grant", "left by a refusal"], [], []],
+    ],
+  );
+  test("and its own property still holds", () => expect(row("release", [left, refusals])).toBe(1));
+  test("and its evidence is the incident that explains it", () => {
+    const other = [attempt(3, [10, 20], { job: "j4", key: "k2" }), sent(3, 15, "SET k2 t3 NX PX 1000", { key: "k2" })];
+    expect(judge([other, leftByRefusal, refusals]).findings[1]).toMatchObject({
+      count: 2,
+      message: has("was refused k1"),
+    });
+  });
+  const dead = hold(1, 1_200, 1_500, { asked: 100 });
+  rule(
+    "follows from a limit only if it is one itself",
+    (setting) => about(/expired hold/).found([dead, hold(2, 1_150, 1_400)], setting)[0].causedBy,
+    [excusing, "validity: dead grant"],
+    [{}, undefined],
+  );
+  test("of one class is a violation before a loss of writes, and a limit after it", () => {
+    const overlap = (atMs) =>
+      [1, 2].map((number) => hold(number, atMs + number, atMs + 100, { job: `j${atMs}`, nodes: [] }));
+    expect(judge([overlap(100), during("redis-flush", "node:1", 500), overlap(900)], excusing)).toMatchObject({
+      findings: [{ count: 1, inherent: undefined }],
+      limits: [{ count: 1, inherent: true }],
+    });
+  });
+  test("shows the commands of those who took part, and of a script only its call and its changes", () => {
+    const events = [
+      hold(1, 100, 1_500),
+      hold(2, 1_200, 1_700),
+      sent(3, 300, "GET k1"),
+      script(1, 400, "t1", "GET k1", "SET k1 t1 KEEPTTL"),
+    ];
+    const [{ evidence }] = about(/expired hold/).found(events, { lock: { renewal: "manual" } });
+    expect(evidence.flatMap(({ detail }) => detail?.command ?? [])).toEqual(["SET", "EVALSHA", "SET", "SET", "DELEX"]);
+  });
+  rule(
+    "names a process that is not the first of its worker",
+    (incarnation) =>
+      about(/^exclusion/)
+        .found([hold(1, 100, 600, { nodes: [] }), hold(2, 200, 700, { nodes: [], incarnation })])[0]
+        .message.split(" both")[0],
+    [1, "worker 1 and worker 2"],
+    [2, "worker 1 and worker 2 (process 2)"],
+  );
+});
+
+describe("two executions of a job", () => {
+  const { said } = about(/^duplicates/);
+  const works = (number, deliver, effect, more = {}) =>
+    execution({ worker: number, attempt: number, deliver, effect, ...more });
+  const remote = (number) => worker(0, "clock", { worker: number, detail: { boundNs: 20e6 } });
+  rule(
+    "without a lock work at once from their deliveries to their last effects, less the errors of the clocks",
+    ([atMs, more]) => said([works(1, 100, [150, 200]), works(2, atMs, [300, 310]), more]),
+    [[199], "concurrent"],
+    [[200], "sequential"],
+    [[180, remote(1)], "sequential"],
+    [[179, remote(1)], "concurrent"],
+    [[180, remote(2)], "sequential"],
+  );
+  rule(
+    "or hold the lock at once",
+    ([atMs, more]) =>
+      said([
+        works(1, 100, [150, 160], { acquire: [100, 110], release: [300, 310] }),
+        works(2, 200, [400, 410], { acquire: [200, atMs] }),
+        more,
+      ]),
+    [[280, remote(1)], "sequential"],
+    [[279, remote(1)], "concurrent"],
+    [[280, remote(2)], "sequential"],
+  );
+  const ack = (phase, outcome) => event([220, "ack", phase, { worker: 1, execution: "j1/1@1.1", outcome }]);
+  rule(
+    "are a redelivery after an acknowledgement that is unknown or gone, and after no other",
+    (answer) => said([works(1, 100, [150, 200]), answer, works(2, 300, [310, 320])]),
+    [ack("info", "unknown"), "redelivery: inherent"],
+    [ack("fail", "gone"), "redelivery: inherent"],
+    [ack("fail", "failed"), "sequential"],
+    [ack("info", "retried"), "sequential"],
+    [ack("fail", "unknown"), "sequential"],
+    [ack("info", "gone"), "sequential"],
+  );
+  rule(
+    "count by the effect log, or else by an answer that is no refusal",
+    (events) => said([works(1, 100, [150, 200]), events]),
+    [works(2, 300, [310]), ""],
+    [[works(2, 300, [310]), witnessed(900, "j1/2@2.1")], "sequential"],
+    [works(2, 300, [310, 320]).map((one) => ({ ...one, outcome: "fenced" })), ""],
+  );
+});
