@@ -575,3 +575,11 @@ describe("mutual exclusion holds", () => {
   test("without a doubt where nothing overlaps", () =>
     expect(judge([hold(1, 100, 200), hold(2, 200, 300)]).doubts).toEqual([]));
 });
+
+rule(
+  "a deadline counts only with the clock that it was read from",
+  (grant) => said([hold(1, 100, 3_000, { ...untraced, grant }), hold(2, 1_500, 2_000, untraced)]),
+  [{ wallMs: 0, validUntilMs: 5_000 }, BROKEN],
+  [{ wallMs: 0 }, EXPIRED],
+  [{ validUntilMs: 5_000 }, EXPIRED],
+);

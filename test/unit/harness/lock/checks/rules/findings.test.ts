@@ -147,6 +147,16 @@ describe("two executions of a job", () => {
     [[279, remote(1)], "concurrent"],
     [[280, remote(2)], "sequential"],
   );
+  rule(
+    "whichever sent its effect first",
+    (atMs) => said([works(1, atMs, [200, 400]), works(2, 100, [200, 200])]),
+    [199, "concurrent"],
+    [200, "sequential"],
+  );
+  test("also after an acquire without an answer", () =>
+    expect(said([works(1, 100, [150, 200]), works(2, 300, [310, 320]), attempt(2, [305], { attempt: 2 })])).toBe(
+      "sequential",
+    ));
   const ack = (phase, outcome) => event([220, "ack", phase, { worker: 1, execution: "j1/1@1.1", outcome }]);
   rule(
     "are a redelivery after an acknowledgement that is unknown or gone, and after no other",
