@@ -1,4 +1,4 @@
-// npm run mutants -- [PATH ...] [--sample N] [--seed N] [--at-once N]
+// npm run mutants -- [PATH ...] [--sample N] [--seed N] [--at-once N] [--verbose]
 import { randomInt } from "node:crypto";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -15,7 +15,7 @@ const CAUGHT = ["Killed", "Timeout"];
 const MISSED: Record<string, string> = { Survived: "survived", NoCoverage: "no test runs it" };
 
 function refuse(message: string): never {
-  console.error(`${message}\nUsage: npm run mutants -- [PATH ...] [--sample N] [--seed N] [--at-once N]`);
+  console.error(`${message}\nUsage: npm run mutants -- [PATH ...] [--sample N] [--seed N] [--at-once N] [--verbose]`);
   process.exit(64);
 }
 
@@ -26,17 +26,26 @@ function readArguments() {
     sample: count.default(200),
     seed: z.coerce.number().int().default(randomInt(1e6)),
     "at-once": count.default(1),
+    verbose: z.boolean().default(false),
   });
   try {
-    const parsed = parseArgs({ allowPositionals: true, options: { sample: text, seed: text, "at-once": text } });
+    const parsed = parseArgs({
+      allowPositionals: true,
+      options: { sample: text, seed: text, "at-once": text, verbose: { type: "boolean" } },
+    });
     return { ...schema.parse(parsed.values), paths: parsed.positionals };
   } catch (error) {
     return refuse(error instanceof z.ZodError ? z.prettifyError(error) : String(error));
   }
 }
 
+interface Result {
+  status: string;
+  statusReason?: string | undefined;
+}
+
 /** Stryker changes only its copy of the checkout, in a temporary folder. Returns its status for each mutant. */
-async function testMutants({ tests }: Area, mutants: Mutant[], concurrency: number): Promise<Map<string, string>> {
+async function testMutants({ tests }: Area, mutants: Mutant[], concurrency: number): Promise<Map<string, Result>> {
   const tempDirName = mkdtempSync(join(tmpdir(), "holdfast-mutants-"));
   process.once("exit", () => rmSync(tempDirName, { recursive: true, force: true }));
   process.env.HOLDFAST_MUTANT_TESTS = JSON.stringify(tests);
@@ -65,18 +74,18 @@ async function testMutants({ tests }: Area, mutants: Mutant[], concurrency: numb
       .filter(({ statusReason }) => statusReason !== NOT_DRAWN)
       .map(({ location: { start, end }, ...result }) => [
         identify({ ...result, location: { start: fromZero(start), end: fromZero(end) } }),
-        result.status,
+        result,
       ]),
   );
 }
 
-function describeMiss({ fileName, location, original, replacement }: Mutant, status: string): string {
+function describeMutant({ fileName, location, original, replacement }: Mutant, fate: string): string {
   const oneLine = (code: string) => code.replace(/\s+/g, " ").replace(/^(.{110}).+/, "$1…");
   const place = `${relative(".", fileName)}:${location.start.line + 1}:${location.start.column + 1}`;
-  return `${place} ${MISSED[status] ?? `could not be tested (${status})`}\n  - ${oneLine(original)}\n  + ${oneLine(replacement)}`;
+  return `${place} ${fate}\n  - ${oneLine(original)}\n  + ${oneLine(replacement)}`;
 }
 
-const { paths, sample: size, seed, "at-once": atOnce } = readArguments();
+const { paths, sample: size, seed, "at-once": atOnce, verbose } = readArguments();
 const deciding = areas.flatMap(({ sources }) => sources.flatMap(listFiles)).sort();
 const isIn = (file: string, path: string) => `${file}/`.startsWith(`${resolve(path)}/`);
 for (const path of paths)
@@ -94,9 +103,11 @@ for (const area of areas) {
   if (mutants.length === 0) continue;
   const results = await testMutants(area, mutants, atOnce);
   for (const mutant of mutants) {
-    const status = results.get(identify(mutant)) ?? "no result";
-    statuses.push(status);
-    if (!CAUGHT.includes(status)) console.log(describeMiss(mutant, status));
+    const { status = "no result", statusReason = "" } = results.get(identify(mutant)) ?? {};
+    statuses.push(statusReason.startsWith("Test timed out") ? "Timeout" : status);
+    if (!CAUGHT.includes(status))
+      console.log(describeMutant(mutant, MISSED[status] ?? `could not be tested (${status})`));
+    else if (verbose) console.log(describeMutant(mutant, `caught: ${statusReason.split("\n")[0] || status}`));
   }
 }
 
