@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { judgeRun, resultOfRun, traceWarnings } from "../../../../../../harness/lock/judge-run.ts";
+import { assembleLockResult, judgeRun, resultOfRun, traceWarnings } from "../../../../../../harness/lock/judge-run.ts";
 import { meta } from "../../result/meta.ts";
 import { armOf, blind, during, hold, milestone, planOf, sent, witnessed } from "../hand-written.ts";
 import { has, rule, runWith } from "./rule.ts";
@@ -207,4 +207,13 @@ describe("the result", () => {
     [[5_001], [has("For 1 of 2 commands")]],
     [[251, false], []],
   );
+});
+
+test("a run that is not judged yet has nothing against it", () => {
+  expect(assembleLockResult(runWith(twoHolders), {}, meta)).toMatchObject({
+    findings: [],
+    limits: [],
+    warnings: [],
+    trials: undefined,
+  });
 });

@@ -200,3 +200,19 @@ describe("a token", () => {
   );
   test("the story", () => expect(tokens.story([given(1, 100, "v", same), given(2, 300, "v", same)])).toMatchSnapshot());
 });
+
+describe("the late release of another job", () => {
+  const late = (number) => hold(number, 100, 0, { job: "j1", value: "t1", keeps: true, release: [2_500, 2_510] });
+  rule(
+    "of the same worker steals only by a delete",
+    (text) => said([late(2), victim(), sent(2, 2_500, text)]),
+    ["DEL k1", "deleted"],
+    ["PEXPIRE k1 1000", UNGUARDED],
+  );
+  rule(
+    "takes part in the theft that it sent",
+    (number) => about(/released without holding/).found([late(1), victim(), del(2_500, number)])[0]!.causedBy,
+    [1, "ownership: deleted"],
+    [3, undefined],
+  );
+});
