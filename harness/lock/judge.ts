@@ -1,16 +1,14 @@
 import type { Check, CheckedRun, Finding } from "../contracts/check.ts";
-import type { Scenario } from "../contracts/scenario.ts";
 import { groupBy } from "../core/collections.ts";
 import { messageOf } from "../core/errors.ts";
-import { brokenAssumptionsBetween, faultWindows, isInterruption } from "../history/fault-windows.ts";
 import { tagOf } from "../results/causes.ts";
 import type { Limit, Property } from "../verdict/property.ts";
 import { unreached, whyNotAsPlanned, whyTooLate } from "./checks/as-planned.ts";
-import type { Case, Checker } from "./checks/checker.ts";
-import { findingsOf, type Judged } from "./checks/findings.ts";
+import { findingsOf, type SortedCase } from "./checks/findings.ts";
 import { jobs, lostJobs } from "./checks/jobs.ts";
 import { checkers, gravestFirst } from "./checks/registry.ts";
 import { type LockRound, lockRoundOf } from "./checks/round.ts";
+import { type SortOptions, sortCase } from "./checks/sort-case.ts";
 
 export interface Judgement {
   /** One row for each lock and property. */
@@ -38,11 +36,7 @@ export interface Doubt {
   message: string;
 }
 
-export interface JudgeOptions {
-  /** The rounds are a run of this scenario. They must be on time, and what it needs must happen. */
-  scenario?: Pick<Scenario, "reach" | "premises"> | undefined;
-  /** A tag that counts as a violation, also if it is a warning or a late grant. An emitted test names it. */
-  defect?: string | undefined;
+export interface JudgeOptions extends SortOptions {
   /** The user's own checks. Each is a property. */
   checks?: readonly Check[] | undefined;
 }
@@ -71,7 +65,7 @@ export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): Judgemen
         const arm = round.isControl ? undefined : round.index.armRound.arm;
         doubts.push(...(checker.doubts?.(round) ?? []).map((message) => ({ arm, property, message })));
         return (round.isControl ? lostJobs(round) : checker.cases(round)).flatMap((found) =>
-          sort(found, round, checker, options),
+          sortCase(found, round, checker, options),
         );
       }),
     ),
@@ -79,7 +73,7 @@ export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): Judgemen
   if (scenario) {
     // On a machine that was too busy, what depends on times does not count.
     const late = whyTooLate(armRounds, plan);
-    const isInDoubt = (one: Judged) => late !== undefined && one.kind === "violation" && one.text.timed === true;
+    const isInDoubt = (one: SortedCase) => late !== undefined && one.kind === "violation" && one.text.timed === true;
     doubts.push(...judged.filter(isInDoubt).map(({ property }) => ({ property, message: late! })));
     judged = judged.filter((one) => !isInDoubt(one));
     const missed = whyNotAsPlanned(armRounds) ?? unreached(scenario, armRounds, plan);
@@ -107,32 +101,6 @@ export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): Judgemen
 
 /** The beginning of the sentence about a check that threw. */
 export const CHECK_ERROR = "There was an error in a check:";
-
-/** Decides whether a case is a violation, a warning or a limit. */
-function sort(found: Case, round: LockRound, checker: Checker, { scenario, defect }: JudgeOptions): Judged[] {
-  const { index, plan } = round;
-  const text = checker.classes[found.tag]!;
-  const judged = (kind: Judged["kind"], limit?: Case["limit"]) => [
-    { ...found, round, text, property: checker.property, kind, limit },
-  ];
-  const isHarmless = found.isHarmless ?? text.suspicion === true;
-  const isPremise = scenario?.premises?.some((premise) => tagOf(premise) === found.tag) === true;
-  const isAfterLoss = checker.property !== "no crash" && brokenAssumptionsBetween(index, 0, found.atNs).length > 0;
-  const limit = found.limit ?? (isAfterLoss && !text.despiteLostWrites ? "lost writes" : undefined);
-  if (limit === "late grant") return found.tag === defect ? judged("violation") : judged("limit", limit);
-  if (limit === "redelivery") return judged("limit", limit);
-  if (isHarmless && (isPremise || (limit && plan.excusesLimits))) return [];
-  if (isHarmless) return judged(found.tag === defect ? "violation" : "warning");
-  // A lock that renews a short TTL of its own choice cannot outlast the faults that were sized for the TTL of the plan.
-  const outlastsOwnTtl =
-    limit === "outlived lease" &&
-    round.chosenTtlMs !== undefined &&
-    round.renewal === "auto" &&
-    faultWindows(index).some(isInterruption);
-  if (limit && (plan.excusesLimits || outlastsOwnTtl)) return judged("limit", limit);
-  const isFenced = text.harmlessWhenFenced && (scenario || plan.excusesLimits) && round.isFenced;
-  return isPremise || isFenced ? judged("limit", limit ?? "outlived lease") : judged("violation");
-}
 
 function ownFindings(check: Check, run: CheckedRun, doubts: Doubt[]): Finding[] {
   const { name: property } = check;

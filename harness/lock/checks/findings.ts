@@ -4,7 +4,7 @@ import { type Case, evidenceOf } from "./checker.ts";
 import type { LockRound } from "./round.ts";
 
 /** A case, as the judge has sorted it. */
-export interface Judged extends Case {
+export interface SortedCase extends Case {
   round: LockRound;
   property: string;
   text: FindingClass;
@@ -12,8 +12,8 @@ export interface Judged extends Case {
 }
 
 /** Makes one finding of all cases of a class, for each lock. A warning that explains a violation goes with the violations. */
-export function findingsOf(cases: readonly Judged[]): Record<"findings" | "warnings" | "limits", Finding[]> {
-  const idOf = ({ round, tag, kind, limit }: Judged) => `${round.index.armRound.arm}\n${tag}\n${kind}\n${limit}`;
+export function findingsOf(cases: readonly SortedCase[]): Record<"findings" | "warnings" | "limits", Finding[]> {
+  const idOf = ({ round, tag, kind, limit }: SortedCase) => `${round.index.armRound.arm}\n${tag}\n${kind}\n${limit}`;
   const groups = groupBy(cases, idOf);
   const shown = new Map([...groups].map(([id, group]) => [id, greatest(group, ({ weight = 0 }) => weight)]));
   const explaining = new Set<string>();
@@ -33,7 +33,7 @@ export function findingsOf(cases: readonly Judged[]): Record<"findings" | "warni
   return sorted;
 }
 
-function toFinding(shown: Judged, count: number, cases: readonly Judged[]): Finding {
+function toFinding(shown: SortedCase, count: number, cases: readonly SortedCase[]): Finding {
   const { round, tag, kind, property, limit } = shown;
   const [check = "", name = ""] = tag.split(": ");
   const reason = linkOf(shown, cases)?.reason;
@@ -55,13 +55,13 @@ function toFinding(shown: Judged, count: number, cases: readonly Judged[]): Find
 }
 
 interface Link {
-  reason: Judged;
+  reason: SortedCase;
   /** True: it happened before, and to one of the same executions. False: only to the same lock. */
   isProven: boolean;
 }
 
 /** The case that this one follows from. Its class says which kinds can cause it, and the events say whether one did. */
-function linkOf(found: Judged, cases: readonly Judged[]): Link | undefined {
+function linkOf(found: SortedCase, cases: readonly SortedCase[]): Link | undefined {
   const { round, text, executions, atNs } = found;
   const candidates = (text.followsFrom ?? []).flatMap((name) =>
     cases.filter(
@@ -71,18 +71,18 @@ function linkOf(found: Judged, cases: readonly Judged[]): Link | undefined {
         (other.kind === "limit") === (found.kind === "limit"),
     ),
   );
-  const isEarlier = (other: Judged) => other.atNs <= atNs + round.errorNs;
+  const isEarlier = (other: SortedCase) => other.atNs <= atNs + round.errorNs;
   const sharing = candidates.filter((other) => other.executions.some((execution) => executions.includes(execution)));
   const proof = sharing.find(isEarlier);
   if (proof) return { reason: proof, isProven: true };
-  const isOfSameLock = (other: Judged) => other.executions[0]?.key === executions[0]?.key && isEarlier(other);
+  const isOfSameLock = (other: SortedCase) => other.executions[0]?.key === executions[0]?.key && isEarlier(other);
   const hasOwnCause = found.diagnosis?.()?.certainty === "proven" || text.fix !== undefined;
   const reason = sharing[0] ?? (hasOwnCause ? undefined : candidates.find(isOfSameLock));
   return reason && { reason, isProven: false };
 }
 
 /** A class with a fix is a cause itself. Any other finding has a cause only if its case, or one that it follows from, shows it. */
-function diagnosisOf(found: Judged, cases: readonly Judged[]): Diagnosis | undefined {
+function diagnosisOf(found: SortedCase, cases: readonly SortedCase[]): Diagnosis | undefined {
   const { why, fix } = found.text;
   const own = found.diagnosis
     ? found.diagnosis()
