@@ -7,7 +7,7 @@ import { capital } from "../results/causes.ts";
 import { type Diagnosis, diagnoseLoss, diagnoseRepeat } from "./diagnosis.ts";
 import { hasLostWrites, type JudgedRound } from "./evidence.ts";
 import { type Count, countJobs, tallyOf, whichJobs } from "./jobs.ts";
-import { type Judged, judged, listOf } from "./judged.ts";
+import { type JudgedProperty, judged, listOf } from "./judged.ts";
 import { effectsOf, processOf, repeatedJobs } from "./locks.ts";
 import type { AppPlan } from "./plan.ts";
 
@@ -25,7 +25,10 @@ interface Wrong extends Diagnosis {
 }
 
 /** The delivery guarantee: how often each job had its effect. */
-export function judgeGuarantee(plan: AppPlan, rounds: readonly JudgedRound[]): Judged & { jobs: AppResult["jobs"] } {
+export function judgeGuarantee(
+  plan: AppPlan,
+  rounds: readonly JudgedRound[],
+): JudgedProperty & { jobs: AppResult["jobs"] } {
   const [calm] = rounds;
   const calmTally = tallyOf(calm?.events ?? []);
   const doubts: string[] = [];

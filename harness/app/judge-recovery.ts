@@ -16,7 +16,7 @@ import {
   who,
 } from "./evidence.ts";
 import { whichJobs } from "./jobs.ts";
-import { type Judged, judged, listOf } from "./judged.ts";
+import { type JudgedProperty, judged, listOf } from "./judged.ts";
 import { processOf } from "./locks.ts";
 import { type AppPlan, servesHttp } from "./plan.ts";
 import type { Stuck } from "./recovery.ts";
@@ -35,7 +35,7 @@ export function judgeRecovery(
   plan: AppPlan,
   rounds: readonly JudgedRound[],
   { missed, unfinished }: RecoveryFacts,
-): Judged & { outcomes: FaultOutcome[] } {
+): JudgedProperty & { outcomes: FaultOutcome[] } {
   const [findings, doubts, limits]: [Found[], string[], string[]] = [[], [], []];
   const outcomes = rounds.flatMap((round) => {
     const [mark] = round.marks("stuck");

@@ -18,7 +18,7 @@ import {
 } from "./evidence.ts";
 import { judgeGuarantee } from "./judge-guarantee.ts";
 import { judgeRecovery } from "./judge-recovery.ts";
-import { type Judged, judged, listOf } from "./judged.ts";
+import { type JudgedProperty, judged, listOf } from "./judged.ts";
 import { type SeenLock, seenLocks } from "./locks.ts";
 import type { AppPlan } from "./plan.ts";
 
@@ -111,7 +111,7 @@ function findingOf(
   return [{ check, class: name, count: cases.length, message: `${capital(say(first.event))}. ${when}`, evidence }];
 }
 
-function check(command: string, rounds: readonly JudgedRound[]): Judged {
+function check(command: string, rounds: readonly JudgedRound[]): JudgedProperty {
   const runs = casesOf(rounds, (round) => round.marks("check"));
   const failed = runs.filter(({ event: { detail } }) => detail?.failure !== undefined && !detail.wasEnded);
   const counted = failed.filter(({ round }) => !hasLostWrites(round));
@@ -139,7 +139,7 @@ function check(command: string, rounds: readonly JudgedRound[]): Judged {
   });
 }
 
-function never(rounds: readonly JudgedRound[]): Judged {
+function never(rounds: readonly JudgedRound[]): JudgedProperty {
   const lines = casesOf(rounds, (round) => round.ofWorkers("never"));
   const say = (event: HistoryEvent) =>
     `${who(event)} printed "${event.detail?.text}", which matches ${event.detail?.pattern}`;
@@ -147,7 +147,7 @@ function never(rounds: readonly JudgedRound[]): Judged {
 }
 
 /** A worker that the test has paused or killed cannot answer. */
-function answerWithin(limitMs: number, rounds: readonly JudgedRound[]): Judged {
+function answerWithin(limitMs: number, rounds: readonly JudgedRound[]): JudgedProperty {
   const answers = casesOf(rounds, ({ events }) => events.filter(({ op }) => op === "deliver"));
   const sentNs = ({ atNs, detail }: HistoryEvent) => atNs - Number(detail?.tookMs) * 1e6;
   const late = answers.filter(
@@ -177,7 +177,7 @@ function answerWithin(limitMs: number, rounds: readonly JudgedRound[]): Judged {
   });
 }
 
-function ownership(rounds: readonly JudgedRound[]): Judged {
+function ownership(rounds: readonly JudgedRound[]): JudgedProperty {
   const holds = rounds.flatMap((round) => round.holds);
   const stolen = holds.filter(({ isStolen }) => isStolen);
   const findings = stolen.slice(0, 1).map((hold) => ({
@@ -191,14 +191,14 @@ function ownership(rounds: readonly JudgedRound[]): Judged {
 }
 
 /** A worker may end with code 0, for example after a number of jobs. */
-function noCrash(rounds: readonly JudgedRound[]): Judged {
+function noCrash(rounds: readonly JudgedRound[]): JudgedProperty {
   const crashes = casesOf(rounds, (round) => round.ofWorkers("crashed").filter(({ detail }) => detail?.code !== 0));
   const say = (event: HistoryEvent) =>
     `${howEnded(event)}${event.detail?.lastError ? `: "${event.detail.lastError}"` : ""}`;
   return judged("no crash", { findings: findingOf("crashes", "worker crashed", crashes, say), tested: {} });
 }
 
-function producer(rounds: readonly JudgedRound[]): Judged {
+function producer(rounds: readonly JudgedRound[]): JudgedProperty {
   const failures = casesOf(rounds, (round) => round.marks("producer"));
   const findings = findingOf(
     "producer",
@@ -210,7 +210,7 @@ function producer(rounds: readonly JudgedRound[]): Judged {
 }
 
 /** Only a cluster refuses such commands, so the property is listed only if one did. */
-function sameSlot(rounds: readonly JudgedRound[]): Judged | undefined {
+function sameSlot(rounds: readonly JudgedRound[]): JudgedProperty | undefined {
   const refusals = casesOf(rounds, (round) => round.ofWorkers("cross-slot"));
   const say = (event: HistoryEvent) =>
     `Redis Cluster refused ${event.detail?.command} of ${who(event)}: ${event.detail?.text}`;

@@ -3,7 +3,7 @@ import { tagOf } from "../results/causes.ts";
 import type { Limit, Property } from "../verdict/property.ts";
 
 /** What one property adds to the result. */
-export interface Judged {
+export interface JudgedProperty {
   property: Property;
   findings: Finding[];
   limits: Limit[];
@@ -21,7 +21,10 @@ interface Facts {
 }
 
 /** A violation decides. Otherwise a doubt does. */
-export function judged(name: string, { findings: found = [], doubts = [], limits = [], tested, lines }: Facts): Judged {
+export function judged(
+  name: string,
+  { findings: found = [], doubts = [], limits = [], tested, lines }: Facts,
+): JudgedProperty {
   const findings = found.map((finding) => ({ ...finding, arm: "app" }));
   const ofEachCheck = findings.filter(({ check }, index) => findings.findIndex((one) => one.check === check) === index);
   const property: Property =

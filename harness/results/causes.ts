@@ -15,6 +15,8 @@ export interface Cause {
   /** The finding that the title describes. Its count says how often it happened. */
   told: ShownFinding;
   why: string;
+  /** `why` without the title of the root, for a sentence that has named it already. */
+  explanation: string;
   /** Undefined: no cause is known, or it is a limit, so there is nothing to advise. */
   fix: string | undefined;
   /** True: no lock can prevent it, so it does not fail the run. */
@@ -72,16 +74,14 @@ function causeOf(root: ShownFinding, group: readonly ShownFinding[], classOf: Cl
   const shown = find("exclusion") ?? root;
   const reason = told === root || root.check === "exclusion" ? "" : `${text?.title ?? tagOf(root)}. `;
   const diagnosis = told.diagnosis ?? root.diagnosis;
-  const isGuess = diagnosis?.certainty === "likely";
+  const hedge = diagnosis?.certainty === "likely" ? "Likely cause: " : "";
   const why = diagnosis?.cause ?? text?.why;
   return {
     arm: root.arm,
     title: told.title ?? classOf(told)?.title ?? tagOf(told),
     told,
-    why:
-      why === undefined
-        ? root.message
-        : `${isGuess ? "Likely cause: " : ""}${why.startsWith(reason.trim()) ? "" : reason}${why}`,
+    why: why === undefined ? root.message : `${hedge}${why.startsWith(reason.trim()) ? "" : reason}${why}`,
+    explanation: why === undefined ? root.message : hedge + why,
     fix: root.inherent ? undefined : root.kind ? diagnosis?.fix : text?.fix,
     inherent: root.inherent === true,
     root,

@@ -20,7 +20,7 @@ export interface MetricPair {
   head: MetricSeries;
 }
 
-interface Judged {
+interface ComparedMetrics {
   metrics: ComparedMetric[];
   /** How many rounds or pairs were compared. This is the minimum over the gated metrics. */
   rounds: { base: number; head: number; needed: number };
@@ -43,7 +43,7 @@ interface Measured {
  * signed-rank test, other rounds by the exact rank-sum test. The p-values are adjusted by Holm over the metrics that
  * can fail the comparison.
  */
-export function judgeMetrics(pairs: readonly MetricPair[], options: CompareOptions): Judged {
+export function judgeMetrics(pairs: readonly MetricPair[], options: CompareOptions): ComparedMetrics {
   const measured = pairs.map((pair) => measure(pair, options)).filter((one) => one !== undefined);
   const gated = measured.filter((one) => one.gated);
   const adjusted = holm(gated.map(({ p }) => p));
@@ -117,7 +117,7 @@ function judge(
   const [lo, hi] = [Math.expm1(shift.lo), Math.expm1(shift.hi)];
   const enough = one.smallestP * Math.max(1, gatedMetrics) <= level;
   const { verdict, note } = gated
-    ? verdictOf({ effect, lo, hi, pAdjusted: pAdjusted ?? 1, threshold, better, enough }, options)
+    ? judgeChange({ effect, lo, hi, pAdjusted: pAdjusted ?? 1, threshold, better, enough }, options)
     : { verdict: "inconclusive" as const, note: whyNotJudged(pair) };
   return {
     name: pair.base.group === pair.head.group ? `${group}: ${name}` : `${group} → ${pair.head.group}: ${name}`,
@@ -174,7 +174,7 @@ interface Facts {
   enough: boolean;
 }
 
-function verdictOf(
+function judgeChange(
   { effect, lo, hi, pAdjusted, threshold, better, enough }: Facts,
   { paired, gateUnpaired = false }: CompareOptions,
 ): { verdict: MetricVerdict; note: string | null } {

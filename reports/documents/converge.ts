@@ -117,7 +117,7 @@ const typeTable = (crdts: readonly ConvergeCrdt[], { status }: ConvergeResult): 
     visible(crdt.name, 60),
     crdtVerdict(crdt) === "held" && (status === "interrupted" || status === "unknown")
       ? "? not broken yet"
-      : verdictOf(crdt),
+      : verdictCell(crdt),
     formatNumber(crdt.schedules),
     formatNumber(crdt.events),
     formatNumber(crdt.schedulesPerSecond),
@@ -139,7 +139,7 @@ const mutantTable = (crdts: readonly ConvergeCrdt[]): Table => ({
         small: visible(mutant?.wrongThought ?? "", 300),
         href: failures.length > 0 ? anchorOf(crdt, 0) : undefined,
       },
-      verdictOf(crdt),
+      verdictCell(crdt),
       mutant?.killed === false ? `${nothing} (should be ${shouldBe})` : visible(mutant?.oracle ?? nothing, 60),
       formatNumber(mutant?.schedulesUntilFound ?? schedules),
       mutant?.shrunkTo == null ? nothing : plural(mutant.shrunkTo, "event"),
@@ -147,7 +147,7 @@ const mutantTable = (crdts: readonly ConvergeCrdt[]): Table => ({
   }),
 });
 
-function verdictOf(crdt: ConvergeCrdt): Cell {
+function verdictCell(crdt: ConvergeCrdt): Cell {
   const verdict = crdtVerdict(crdt);
   const isGood = verdict === "held" || verdict === "killed";
   return { text: `${isGood ? "✓" : "✗"} ${verdict}`, tone: isGood ? "good" : "bad" };

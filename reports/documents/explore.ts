@@ -1,9 +1,9 @@
 import type { Finding } from "../../harness/contracts/check.ts";
-import type { Cause } from "../../harness/results/causes.ts";
 import type { ExploredDefect, ExploreResult } from "../../harness/results/explore-schema.ts";
 import type { ReportDocument, ShownCause } from "../document.ts";
 import { causesOf, textOfFinding } from "../evidence/describe.ts";
 import { cellFaultsNear } from "../evidence/lanes.ts";
+import { causeInSchedule } from "../evidence/schedule-cause.ts";
 import { formatDuration, formatNumber, interruptedHeadline, plural, visible } from "../format.ts";
 
 /** The report of `harness explore`: each defect with its steps, and the faults that the lock tolerates. */
@@ -109,35 +109,6 @@ export function causeOfDefect(result: ExploreResult, defect: ExploredDefect): Sh
     faults: cellFaultsNear(faults, cause.findings[0]),
     replay,
     test: inherent ? undefined : test,
-  };
-}
-
-/** The findings of a schedule are about one event. So its title can say more than a title for all events of a run. */
-export function causeInSchedule(findings: readonly Finding[]): Cause {
-  const cause = withMistakeInTitle(findings);
-  const overlap = findings.find(({ check }) => check === "exclusion");
-  const [first, second] = overlap?.evidence.filter(({ op, phase }) => op === "acquire" && phase === "ok") ?? [];
-  if (!second || second.worker !== first?.worker) return cause;
-  return { ...cause, title: ofJobs(cause.title), why: ofJobs(cause.why), fix: cause.fix && ofJobs(cause.fix) };
-}
-
-/** The texts of the checks speak of two workers. This makes them speak of two jobs of one worker. */
-const ofJobs = (text: string): string =>
-  text.replace(/\b(One|another|second|next) worker\b/g, "$1 job").replace("Two workers", "Two jobs of one worker");
-
-function withMistakeInTitle(findings: readonly Finding[]): Cause {
-  const cause = causesOf(findings)[0]!;
-  const root = findings.find((finding) => finding === cause.root)!;
-  const text = textOfFinding(root);
-  if (!text || root.check === "exclusion") return cause;
-  const mistake = text.title;
-  if (cause.told === root) return { ...cause, title: mistake };
-  if (cause.told.check !== "exclusion") return cause;
-  const because = mistake.replace(/^(The|An?) /, (article) => article.toLowerCase());
-  return {
-    ...cause,
-    title: `${cause.told.title?.startsWith("Too many") ? "Too many" : "Two"} workers held the same lock, because ${because}`,
-    why: cause.why.replace(`${mistake}. `, ""),
   };
 }
 

@@ -1,7 +1,7 @@
 import { randomInt } from "node:crypto";
 import { createRequire } from "node:module";
 import { join, relative, sep } from "node:path";
-import { causeInSchedule } from "../../../reports/documents/explore.ts";
+import { causeInSchedule } from "../../../reports/evidence/schedule-cause.ts";
 import { plural } from "../../../reports/format.ts";
 import { namesIn } from "../../../reports/summary/properties.ts";
 import type { Finding } from "../../contracts/check.ts";

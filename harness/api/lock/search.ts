@@ -1,4 +1,4 @@
-import { causeInSchedule } from "../../../reports/documents/explore.ts";
+import { causeInSchedule } from "../../../reports/evidence/schedule-cause.ts";
 import type { Finding } from "../../contracts/check.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { shellQuote } from "../../core/config/option.ts";

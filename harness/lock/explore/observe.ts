@@ -12,13 +12,13 @@ import { faultsToShow } from "../matrix/judge-cell.ts";
 import { keysOf } from "../trace/interpreter.ts";
 import { contention } from "./aimed-schedules.ts";
 import type { Holder } from "./faults-at-commands.ts";
-import type { Judged, Player } from "./play.ts";
+import type { PlayedSchedule, Player } from "./play.ts";
 import type { SuspiciousMoment } from "./random-schedules.ts";
 import { LONG_JOB } from "./schedule.ts";
 
 // What the search needs to know of a history. The events themselves stay in the process that ran the schedule.
 
-export interface Outcome extends Omit<Judged, "round"> {
+export interface Outcome extends Omit<PlayedSchedule, "round"> {
   /** Who got the key after whom, and how each call ended. Undefined: nobody got it. */
   order: string | undefined;
   /** The names of the commands that the lock sent. */
@@ -29,7 +29,7 @@ export interface Outcome extends Omit<Judged, "round"> {
   faults: CellFault[];
 }
 
-export function outcomeOf({ round, ...judged }: Judged): Outcome {
+export function outcomeOf({ round, ...judged }: PlayedSchedule): Outcome {
   const { findings, warnings } = judged;
   const { armRound } = round.index;
   return {

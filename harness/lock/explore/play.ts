@@ -73,7 +73,7 @@ const workloadsOf = ({ queue, jobs }: Subject): MatrixWorkloads => ({
 });
 
 /** What came of a schedule, and whether anything went wrong at all: also what no lock can prevent. */
-export interface Judged {
+export interface PlayedSchedule {
   round: LockRound;
   /** Violations with the warnings that explain them, and limits. */
   findings: readonly Finding[];
@@ -88,7 +88,7 @@ export interface Judged {
 }
 
 /** Plays a schedule in virtual time. Undefined: its faults get in each other's way. */
-export type Player = (schedule: Schedule) => Promise<Judged | undefined>;
+export type Player = (schedule: Schedule) => Promise<PlayedSchedule | undefined>;
 
 /** @param defect a tag that counts as a violation, also if it is a warning or a limit */
 export function createPlayer(subject: Subject, defect?: string): Player {

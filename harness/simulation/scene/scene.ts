@@ -145,12 +145,12 @@ export class Scene {
     try {
       for (const { name, check } of this.invariants) {
         property = name;
-        if (verdictOf(name, check) === false)
+        if (runCheck(name, check) === false)
           this.violate({ property, message: "The check returned false.", atMs: this.stage.nowMs() });
       }
       for (const situation of this.situations) {
         property = situation.name;
-        situation.wasReached ||= Boolean(verdictOf(situation.name, situation.isReached));
+        situation.wasReached ||= Boolean(runCheck(situation.name, situation.isReached));
       }
     } catch (error) {
       if (error instanceof HarnessError) this.threw(error);
@@ -187,7 +187,7 @@ export class Scene {
   }
 }
 
-function verdictOf(name: string, check: () => unknown): unknown {
+function runCheck(name: string, check: () => unknown): unknown {
   const value = check();
   if (!(value instanceof Promise)) return value;
   value.catch(() => {});

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import type { Evidence, Finding } from "../../../../harness/contracts/check.ts";
-import { causeInSchedule, causeOfDefect } from "../../../../reports/documents/explore.ts";
+import { causeOfDefect } from "../../../../reports/documents/explore.ts";
+import { causeInSchedule } from "../../../../reports/evidence/schedule-cause.ts";
 import { exploreResult } from "../../../fixtures/results/explore-result.ts";
 
 test.each([

@@ -1,0 +1,67 @@
+import type { Finding, FindingText } from "../../harness/contracts/check.ts";
+import { type Cause, groupByCause, type ShownFinding, tagOf } from "../../harness/results/causes.ts";
+import { textOfFinding } from "./describe.ts";
+
+const HELD = "Two jobs of one worker held the same lock";
+
+/** The texts of the checks speak of two workers. These take their place if both holders were jobs of one worker. */
+const ONE_WORKER: Readonly<Record<string, Partial<FindingText>>> = {
+  "exclusion: broken promise": {
+    title: `${HELD} at the same time`,
+    why: "The lock let another job in, although the first one could still rely on it.",
+  },
+  "exclusion: released early": { title: `${HELD}, because it was released while a job still ran` },
+  "exclusion: worker's clock": { title: `${HELD}, because the lock trusted a worker's clock` },
+  "exclusion: expired hold": {
+    title: `${HELD}, because a lease had ended`,
+    why: "One job went on working after its lease had ended. The key was free by then, and another job took it.",
+  },
+  "exclusion: broken assumption": { title: `${HELD}, because Redis lost the key or its clock moved` },
+  "ownership: deleted": { title: "A worker deleted the lock of another job" },
+  "ownership: extended": { title: "A worker extended the lock of another job" },
+  "ownership: replaced": { title: "A worker overwrote the lock of another job" },
+  "validity: no key": { why: "The next job that asks is granted the same lock." },
+  "validity: another's key": { title: "The lock was granted while another job's key was in Redis" },
+  "duplicates: concurrent": { why: "The queue delivered the job twice, and the lock did not keep the second job out." },
+};
+
+/** The findings of a schedule are about one event. So its title can say more than a title for all events of a run. */
+export function causeInSchedule(findings: readonly Finding[]): Cause {
+  const isOneWorker = isWithinOneWorker(findings);
+  const wording = (finding: ShownFinding) => {
+    const text = textOfFinding(finding);
+    return text && isOneWorker ? { ...text, ...ONE_WORKER[tagOf(finding)] } : text;
+  };
+  const cause = groupByCause(isOneWorker ? withDiagnosesOfOneWorker(findings) : findings, wording)[0]!;
+  const { root, told, explanation } = cause;
+  const mistake = wording(root)?.title;
+  if (mistake === undefined || root.check === "exclusion") return cause;
+  if (told === root) return { ...cause, title: mistake };
+  if (told.check !== "exclusion") return cause;
+  // Only the finding of a semaphore has a title of its own.
+  const holders =
+    told.title !== undefined ? "Too many workers" : isOneWorker ? "Two jobs of one worker" : "Two workers";
+  return { ...cause, title: `${holders} held the same lock, because ${asClause(mistake)}`, why: explanation };
+}
+
+function isWithinOneWorker(findings: readonly Finding[]): boolean {
+  const overlap = findings.find(({ check }) => check === "exclusion");
+  const [first, second] = overlap?.evidence.filter(({ op, phase }) => op === "acquire" && phase === "ok") ?? [];
+  return second !== undefined && second.worker === first?.worker;
+}
+
+/** A diagnosis can be the explanation of one of the classes. */
+function withDiagnosesOfOneWorker(findings: readonly Finding[]): Finding[] {
+  const explanations = new Map(findings.map((one) => [textOfFinding(one)?.why, ONE_WORKER[tagOf(one)]?.why]));
+  return findings.map((finding) => {
+    const { diagnosis } = finding;
+    const cause = diagnosis && explanations.get(diagnosis.cause);
+    return cause ? { ...finding, diagnosis: { ...diagnosis, cause } } : finding;
+  });
+}
+
+/** A title begins with an article or with a name, such as Redis. */
+function asClause(title: string): string {
+  const [first = "", ...rest] = title.split(" ");
+  return ["The", "A", "An"].includes(first) ? [first.toLowerCase(), ...rest].join(" ") : title;
+}
