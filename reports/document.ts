@@ -19,8 +19,6 @@ export interface ReportDocument {
   figures?: Table | undefined;
   /** The causes that the rows of violated properties open to. Default: those of the result's findings. */
   causes?: readonly ShownCause[];
-  /** True: a section shows the result's properties in its own way. */
-  hidesProperties?: boolean;
   /** Warnings besides those of the result. */
   warnings?: readonly string[];
   /** A section without content is left out. */

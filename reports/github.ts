@@ -1,14 +1,10 @@
-import { timesText } from "../harness/results/causes.ts";
 import type { CompareResult } from "../harness/results/compare-schema.ts";
-import type { ConvergeResult } from "../harness/results/converge-schema.ts";
 import type { MatrixResult } from "../harness/results/matrix-schema.ts";
 import type { Result } from "../harness/results/result-schema.ts";
 import type { BuiltInReporter } from "./document.ts";
 import { documentOf } from "./documents/registry.ts";
-import { causesOf } from "./evidence/describe.ts";
-import { plural, visible } from "./format.ts";
+import { visible } from "./format.ts";
 import { metricWithEffect } from "./summary/compare.ts";
-import { counterexamplesOf } from "./summary/converge.ts";
 import { cellWeights, onPurposeOf } from "./summary/matrix.ts";
 import { propertyTableOf } from "./summary/properties.ts";
 import { spokenVerdict } from "./summary/verdict.ts";
@@ -25,7 +21,7 @@ export const github: BuiltInReporter = {
 };
 
 function annotationsOf(result: Result): Annotation[] {
-  const table = propertyTableOf(result, result.properties && documentOf(result));
+  const table = propertyTableOf(result, documentOf(result));
   if (table === undefined) return annotationsByKind(result);
   const rows = table.groups.flatMap(({ arm, rows }) =>
     rows.flatMap(({ name, state, detail, causes, evidence }): Annotation[] => {
@@ -39,47 +35,10 @@ function annotationsOf(result: Result): Annotation[] {
   return [...rows, ...table.limits.map((message): Annotation => ({ level: "notice", title: "Limit", message }))];
 }
 
-/** For results without a table of properties. */
+/** For the kinds of results that have no properties. */
 function annotationsByKind(result: Result): Annotation[] {
-  switch (result.kind) {
-    case "app":
-    case "explore":
-    case "lock":
-      return causeAnnotations(result);
-    case "converge":
-      return convergeAnnotations(result);
-    case "matrix":
-      return matrixAnnotations(result);
-    case "compare":
-      return compareAnnotations(result);
-    case "bench":
-    case "simulation":
-      return [];
-  }
-}
-
-/** One annotation for each cause. In a failed run, the annotation of the verdict already has the worst cause. */
-function causeAnnotations({ findings, status }: Result): Annotation[] {
-  return causesOf(findings)
-    .slice(status === "failed" ? 1 : 0)
-    .map((cause) => ({
-      level: cause.inherent ? "notice" : "error",
-      title: `${cause.arm}: ${cause.title}${timesText(cause)}`,
-      message: [cause.why, cause.fix ?? ""].join(" ").trim(),
-    }));
-}
-
-function convergeAnnotations(result: ConvergeResult): Annotation[] {
-  // GitHub shows ten annotations, and thirty of one kind would hide the others.
-  const { first } = counterexamplesOf(result.crdts.filter(({ mutant }) => mutant === undefined));
-  return first.map(({ crdt, failure: { oracle, expected, actual, replay } }) => {
-    const times = plural(crdt.failed[oracle] ?? 1, "schedule");
-    return {
-      level: "error",
-      title: `${crdt.name}: ${oracle}`,
-      message: `Expected ${expected}, shown ${actual} (${oracle} in ${times}). Run it again: ${replay}`,
-    };
-  });
+  if (result.kind === "matrix") return matrixAnnotations(result);
+  return result.kind === "compare" ? compareAnnotations(result) : [];
 }
 
 /** An error for each cell that fails the command, and a warning for the others that broke. */

@@ -1,16 +1,13 @@
-import type { AppResult } from "../harness/results/app-schema.ts";
 import type { BenchResult } from "../harness/results/bench-schema.ts";
 import type { Status } from "../harness/results/common-schema.ts";
 import type { CompareResult } from "../harness/results/compare-schema.ts";
 import type { ConvergeCrdt, ConvergeResult } from "../harness/results/converge-schema.ts";
-import type { LockResult } from "../harness/results/lock-schema.ts";
 import type { MatrixCell, MatrixResult } from "../harness/results/matrix-schema.ts";
 import type { Result } from "../harness/results/result-schema.ts";
 import type { BuiltInReporter } from "./document.ts";
 import { groupsOf, ratioText } from "./documents/bench.ts";
-import { exampleOf } from "./documents/converge.ts";
 import { documentOf } from "./documents/registry.ts";
-import { causesOf, textOfFinding } from "./evidence/describe.ts";
+import { causesOf } from "./evidence/describe.ts";
 import { escapeXml, formatFigure, visible } from "./format.ts";
 import { effectText, metricsToShow } from "./summary/compare.ts";
 import { crdtVerdict } from "./summary/converge.ts";
@@ -27,7 +24,7 @@ export const junit: BuiltInReporter = {
 };
 
 function suitesOf(result: Result): TestSuite[] {
-  const table = propertyTableOf(result, result.properties && documentOf(result));
+  const table = propertyTableOf(result, documentOf(result));
   if (table === undefined) return suitesByKind(result);
   const [{ arm: only } = {}] = result.properties ?? [];
   return table.groups.map(({ arm = only, rows }) => ({
@@ -46,68 +43,20 @@ function propertyCase({ name, state, detail, causes, evidence, limits }: Propert
   return { name, outcome: { kind: state === "violated" ? "failure" : "error", type: state, message: detail, text } };
 }
 
-/** For results without a table of properties. */
+/** For the kinds of results that have no properties. */
 function suitesByKind(result: Result): TestSuite[] {
   switch (result.kind) {
-    case "app":
-      return appSuites(result);
-    case "lock":
-      return lockSuites(result);
     case "compare":
       return compareSuites(result);
     case "converge":
-      return convergeSuites(result);
+      return zooSuites(result);
     case "matrix":
       return matrixSuites(result);
     case "bench":
       return benchSuites(result);
-    case "explore":
-    case "simulation":
+    default:
       return [];
   }
-}
-
-/** One case for each thing that can happen to a job. */
-function appSuites(result: AppResult): TestSuite[] {
-  const checks = new Set(["duplicates", "lost work", ...result.findings.map(({ check }) => check)]);
-  const cases = [...checks].map((check) => checkCase(result, "app", check));
-  return [{ name: "app", seconds: result.durationMs / 1000, cases }];
-}
-
-const checksOfOldResults = ["exclusion", "duplicates", "lost work"];
-
-/** One case for each arm and check. */
-function lockSuites(result: LockResult): TestSuite[] {
-  const seconds = result.durationMs / 1000 / Math.max(1, result.arms.length);
-  return result.arms.map(({ name, role }) => ({
-    name: `lock ${name}`,
-    seconds,
-    cases: checksOf(result, name, role).map((check) => checkCase(result, name, check)),
-  }));
-}
-
-/** The checks of an arm. A control is checked only for lost work. */
-function checksOf(result: LockResult, arm: string, role: "control" | "lock"): string[] {
-  const found = result.findings.filter((finding) => finding.arm === arm).map(({ check }) => check);
-  const ran = role === "lock" ? (result.checks ?? checksOfOldResults) : ["lost work"];
-  return [...new Set([...ran, ...found])];
-}
-
-function checkCase(result: Pick<LockResult, "findings">, arm: string, check: string): TestCase {
-  const found = result.findings.filter(
-    (finding) => finding.arm === arm && finding.check === check && finding.inherent !== true,
-  );
-  const [first] = found;
-  if (first === undefined) return { name: check };
-  return {
-    name: check,
-    outcome: {
-      kind: "failure",
-      type: found.map((finding) => finding.class).join(", "),
-      message: [textOfFinding(first)?.title, first.message].filter(Boolean).join(". "),
-      text: renderCauses(causesOf(found), createPaint(false), 120),
-    },
-  };
 }
 
 /**
@@ -143,48 +92,10 @@ function cellCase(
   return { ...base, outcome: { kind: "skipped", type: verdict, message: reason } };
 }
 
-/** One case for each data type and oracle; one for each implementation that is broken on purpose. */
-function convergeSuites(result: ConvergeResult): TestSuite[] {
-  const mutants = result.crdts.filter(({ mutant }) => mutant !== undefined);
-  const suites: TestSuite[] = [];
-  for (const crdt of result.crdts.filter(({ mutant }) => mutant === undefined)) {
-    const oracles = [
-      ...new Set([...result.oracles, ...Object.keys(crdt.failed), ...crdt.failures.map(({ oracle }) => oracle)]),
-    ];
-    suites.push({
-      name: `converge ${crdt.name}`,
-      seconds: crdt.elapsedMs / 1000,
-      cases: oracles.map((oracle) => oracleCase(crdt, oracle)),
-    });
-  }
-  if (mutants.length > 0) {
-    const seconds = mutants.reduce((sum, { elapsedMs }) => sum + elapsedMs / 1000, 0);
-    suites.push({ name: "converge zoo", seconds, cases: mutants.map(mutantCase) });
-  }
-  return suites;
-}
-
-function oracleCase(crdt: ConvergeCrdt, oracle: string): TestCase {
-  const found = crdt.failures.filter((failure) => failure.oracle === oracle);
-  const count = crdt.failed[oracle] ?? found.length;
-  if (count === 0) return { name: oracle };
-  const [first] = found;
-  return {
-    name: oracle,
-    outcome: {
-      kind: "failure",
-      type: oracle,
-      message:
-        first === undefined
-          ? `${count} schedules`
-          : `expected ${first.expected}, shown ${first.actual} (${count} schedules)`,
-      text: renderCauses(
-        found.map((failure) => exampleOf({ crdt, failure })),
-        createPaint(false),
-        120,
-      ),
-    },
-  };
+/** One case for each implementation that is broken on purpose. */
+function zooSuites({ crdts }: ConvergeResult): TestSuite[] {
+  const seconds = crdts.reduce((sum, { elapsedMs }) => sum + elapsedMs / 1000, 0);
+  return crdts.length === 0 ? [] : [{ name: "converge zoo", seconds, cases: crdts.map(mutantCase) }];
 }
 
 function mutantCase(crdt: ConvergeCrdt): TestCase {

@@ -1,9 +1,7 @@
 import { exampleOf } from "../../reports/documents/converge.ts";
-import { causeOfDefect, exploreHeadline } from "../../reports/documents/explore.ts";
 import { documentOf } from "../../reports/documents/registry.ts";
 import { causesOf } from "../../reports/evidence/describe.ts";
 import { shownFolder } from "../../reports/format.ts";
-import { headline } from "../../reports/summary/lock.ts";
 import { namesIn, propertyTableOf } from "../../reports/summary/properties.ts";
 import { renderProperties } from "../../reports/terminal/properties.ts";
 import { renderBlock, renderCauses } from "../../reports/terminal/reporter.ts";
@@ -14,6 +12,7 @@ import type { ConvergeResult } from "../results/converge-schema.ts";
 import type { ExploreResult } from "../results/explore-schema.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import type { MatrixResult } from "../results/matrix-schema.ts";
+import { withTable } from "../results/older-table.ts";
 import { type Result, resultSchema } from "../results/result-schema.ts";
 import type { SimulationResult } from "../results/simulation-schema.ts";
 import { verdictOf } from "../verdict/verdict.ts";
@@ -39,10 +38,8 @@ const maxCounterexamples = 3;
  */
 export function judgeHold(result: HoldResult, name?: string): Judgement {
   if (result.kind === "matrix") return judgeMatrix(result, name);
-  if (result.properties?.length) return judgeProperties(result, name);
-  if (result.kind === "simulation") return unknown(result, result.statusReason);
-  // Results of version 0.1 have no properties.
-  return result.kind === "lock" ? judgeLock(result, name) : judgeExplored(result, name);
+  const judged = withTable(result);
+  return judged.properties?.length ? judgeProperties(judged, name) : unknown(result, result.statusReason);
 }
 
 /** Judges the properties of one subject, or of all. The message has their table, and the evidence of each violation. */
@@ -54,7 +51,7 @@ function judgeProperties(result: Result, name: string | undefined): Judgement {
   const isAsked = ({ arm }: { arm?: string | undefined }) => name === undefined || (arm ?? name) === name;
   const properties = all.filter(isAsked);
   const asked = { ...result, properties, limits: limits.filter(isAsked) };
-  const table = propertyTableOf(asked, { ...documentOf(result), hidesProperties: false })!;
+  const table = propertyTableOf(asked, documentOf(result))!;
   const shown = renderProperties(table, paint, width);
   const verdict = verdictOf(properties);
   if (verdict === "failed") {
@@ -104,40 +101,6 @@ export function judgeConvergence(result: ConvergeResult, name?: string): Judgeme
   return no(result, `${list(namesOf(broken))} did not converge (${what.join("; ")} schedules)`, [
     renderCauses(failures, paint, width),
   ]);
-}
-
-function judgeLock(result: LockResult, name: string | undefined): Judgement {
-  const arms = result.arms.filter(({ role }) => role === "lock");
-  const names = namesOf(arms);
-  if (name !== undefined && !names.includes(name)) return unknown(result, notTested(name, names));
-  const failures = result.findings.filter(
-    ({ inherent, arm }) => inherent !== true && (name === undefined || arm === name),
-  );
-  if (failures.length > 0) {
-    const broken = [...new Set(failures.map(({ arm }) => arm))];
-    return no(result, `${list(broken)} did not hold. ${headline(result)}`, [
-      renderCauses(causesOf(failures), paint, width),
-    ]);
-  }
-  if (result.status === "passed" && result.power === null) {
-    return unknown(result, ONLY_COST);
-  }
-  // Findings of other arms do not count. Without them, the power of the control would have decided the status.
-  if (result.status === "failed" && result.power?.enough === true) return yes(result, `${list([name ?? ""])} held`);
-  return passedUnlessCutShort(result, `${list(name === undefined ? names : [name])} held`);
-}
-
-function judgeExplored(result: ExploreResult, name: string | undefined): Judgement {
-  const { lock, defects } = result;
-  if (name !== undefined && name !== lock) return unknown(result, notTested(name, [lock]));
-  if (result.status !== "failed") return passedUnlessCutShort(result, `${lock} held`);
-  const against = defects.filter(({ inherent }) => !inherent);
-  const proof = renderCauses(
-    against.map((defect) => causeOfDefect(result, defect)),
-    paint,
-    width,
-  );
-  return no(result, `${lock} did not hold. ${exploreHeadline(result)}`, [proof]);
 }
 
 function judgeMatrix(result: MatrixResult, name: string | undefined): Judgement {

@@ -8,6 +8,7 @@ import { convergeResultSchema, withGenerator } from "./converge-schema.ts";
 import { exploreResultSchema } from "./explore-schema.ts";
 import { lockResultSchema } from "./lock-schema.ts";
 import { matrixResultSchema } from "./matrix-schema.ts";
+import { withTable } from "./older-table.ts";
 import { simulationResultSchema } from "./simulation-schema.ts";
 import { whatIs } from "./stored-document.ts";
 
@@ -50,7 +51,7 @@ export function parseResult(text: string, source: string): Result {
     );
   }
   const parsed = resultSchema.safeParse(value);
-  if (parsed.success) return parsed.data.kind === "converge" ? withGenerator(parsed.data) : parsed.data;
+  if (parsed.success) return withTable(parsed.data.kind === "converge" ? withGenerator(parsed.data) : parsed.data);
   throw broken(source, `${describeIssues(parsed.error)}. Perhaps a newer version of Holdfast wrote it`);
 }
 

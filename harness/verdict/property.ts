@@ -46,7 +46,7 @@ export const limitSchema = z.object({
 
 export type Limit = z.infer<typeof limitSchema>;
 
-/** The fields of a result that the verdict stands on. Results of version 0.1 have none of them. */
+/** The fields of a result that the verdict stands on. Results of version 0.1 get them when they are read. */
 export const verdictShape = {
   properties: z.array(propertySchema).optional(),
   /** What is not among the properties because of the subject or the options, in a few words each: `fencing: the lock has no tokens`. */

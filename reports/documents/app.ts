@@ -98,8 +98,7 @@ export function appHeadline(result: AppResult): string {
   const { status, jobs, faults, properties, findings } = result;
   const { expected, done, twice, lost } = jobs;
   if (status === "interrupted") return interruptedHeadline;
-  if (status === "unknown")
-    return properties?.length ? `Not tested: ${namesIn("not tested", properties)}.` : "No verdict.";
+  if (status === "unknown") return `Not tested: ${namesIn("not tested", properties)}.`;
   const all = formatNumber(Math.max(expected ?? 0, done));
   if (status === "passed") {
     const under = faults.length === 0 ? "without faults" : `through ${plural(faults.length, "fault", "faults")}`;

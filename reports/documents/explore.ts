@@ -16,21 +16,21 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
     kind: "search for defects",
     setting: `${visible(lock, 60)} in virtual time, lease ${formatDuration(ttlMs)}, seed ${result.seed}, ${formatDuration(durationMs)} in all.`,
     causes: causesOfSearch(result),
-    warnings: result.properties ? suspicions.map(warningOf) : [],
+    warnings: suspicions.map(warningOf),
     evidence: worst ? [{ causes: [causeOfDefect(result, worst)] }] : [],
     sections: [
       {
         id: "defects",
         title: worst ? "Other findings" : "What was found",
         // The terminal has a line for each limit.
-        notInTerminal: result.properties !== undefined && others.every(({ inherent }) => inherent),
+        notInTerminal: others.every(({ inherent }) => inherent),
         lead: worst && "The first defect is not in this list. It stands with the verdict.",
         blocks: [{ causes: others.map((defect) => causeOfDefect(result, defect)) }],
       },
       {
         id: "suspicions",
         title: "Warnings",
-        notInTerminal: result.properties !== undefined,
+        notInTerminal: true,
         lead: "This looks wrong, but did no harm in any schedule.",
         blocks: [
           {
@@ -49,7 +49,7 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
       {
         id: "tried",
         title: "What was tried",
-        notInTerminal: result.properties !== undefined,
+        notInTerminal: result.status !== "interrupted",
         blocks: [result.status === "interrupted" ? result.statusReason : triedSentence(result)],
       },
     ],
@@ -72,11 +72,10 @@ function causesOfSearch(result: ExploreResult): ShownCause[] {
 export function exploreHeadline(result: ExploreResult): string {
   if (result.status === "interrupted") return interruptedHeadline;
   if (result.status === "unknown") return result.statusReason;
-  if (result.status === "passed" && result.properties)
+  if (result.status === "passed")
     return `${visible(result.lock, 60)} violated no property in ${plural(result.tried.schedules, "schedule")}.`;
   const worst = worstDefect(result);
-  const limits = result.defects.length > 0 ? " The findings are limits that every lock with a lease has." : "";
-  if (worst === undefined) return `Nothing was found that speaks against ${visible(result.lock, 60)}.${limits}`;
+  if (worst === undefined) return result.statusReason;
   const count = result.defects.filter(({ inherent }) => !inherent).length;
   const others = count > 1 ? ` ${count} defects were found in all.` : "";
   return `${causeOfDefect(result, worst).title}.${others}`;

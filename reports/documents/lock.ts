@@ -24,8 +24,6 @@ import { comparisonTable, firstFigures, mainArms, roundsTable } from "./lock-tab
 /** The report of `harness lock`: what went wrong, and the same jobs without and with the lock. */
 export function lockDocument(result: LockResult): ReportDocument {
   const { status, plan, parts, seed, durationMs, findings, suspicions = [] } = result;
-  // The table of properties says in a line what these sections say in full.
-  const notInTerminal = result.properties !== undefined;
   const causes = causesOf(findings).map((cause) => ({ ...cause, faults: faultsNear(result, cause.findings[0]) }));
   const harm = status === "failed" ? "This alone does not fail the run." : "It did no harm in this run.";
   const { worst, others } = causeBlocks(status, causes);
@@ -42,11 +40,12 @@ export function lockDocument(result: LockResult): ReportDocument {
     warnings: causesOf(suspicions).map(({ arm, title }) => `${arm}: ${title}. ${harm}`),
     evidence: worst.length > 0 ? worst : [bars],
     sections: [
-      { ...others, notInTerminal },
+      // The table of properties says in a line what these two sections say in full.
+      { ...others, notInTerminal: true },
       {
         id: "table",
         title: "Without and with the lock",
-        notInTerminal,
+        notInTerminal: true,
         blocks: [
           ...(worst.length > 0 ? [bars] : []),
           { list: trialSentences(result) },

@@ -37,11 +37,9 @@ export function headline(result: LockResult): string {
     return `No job ran twice with ${names}. Without a lock, one job ran ${formatNumber(control.jobs.maxExecutionsOfOneJob)} times, and ${share} more than once.`;
   }
   const twice = locks.reduce((sum, { jobs }) => sum + jobs.duplicated, 0);
-  // With a table of properties, the line of the limit says what happened in the trials.
-  const where = !result.properties && result.trials?.some(({ ranTwice }) => ranTwice > 0) ? " in the comparison" : "";
   const held =
     twice === 0
-      ? `No job ran twice with ${names}${where}`
+      ? `No job ran twice with ${names}`
       : `${plural(twice, "job")} ran twice with ${names}, which no lock could prevent`;
   return `${held}. Without a lock, ${share} did.`;
 }
@@ -55,8 +53,7 @@ function isIncident({ config }: LockResult): boolean {
 function failure(result: LockResult): string {
   const causes = failuresOf(result);
   const [worst] = causes;
-  if (worst === undefined)
-    return result.properties ? `Violated: ${namesIn("violated", result.properties)}.` : "Failed.";
+  if (worst === undefined) return `Violated: ${namesIn("violated", result.properties)}.`;
   const broken = new Set(causes.map(({ arm }) => arm)).size;
   const jobs = result.arms.find(({ name }) => name === worst.arm)?.jobs;
   // The duplicates of the trials are no part of the jobs that are counted here.
@@ -65,13 +62,8 @@ function failure(result: LockResult): string {
     ? ` (${formatNumber(worst.told.count)} of ${plural(jobs.offered, "job")})`
     : timesText(worst);
   const locks = lockArms(result);
-  const sound = locks
-    .filter(({ name }) => !causes.some(({ arm }) => arm === name))
-    .map(({ name }) => visible(name, 60));
-  const others = [
-    ...(broken > 1 ? [` ${broken} of ${locks.length} locks failed; ${visible(worst.arm, 60)} is shown here.`] : []),
-    ...(sound.length > 0 && !result.properties ? [` Nothing was found against ${enumerate(sound)}.`] : []),
-  ].join("");
+  const others =
+    broken > 1 ? ` ${broken} of ${locks.length} locks failed; ${visible(worst.arm, 60)} is shown here.` : "";
   const { arm, told } = worst;
   const trial = result.trials?.find((one) => one.arm === arm && one.round === told.evidence[0]?.round);
   const found = trial?.defect ? ": found in virtual time, and then seen on real processes" : "";
@@ -104,36 +96,8 @@ export function explainFailure(result: LockResult): { why: string; fix: string |
 const ttlOption = (ms: number): string => `${Math.ceil(ms / 100) / 10}s`;
 
 /** What stands below the headline of a run without a violation. */
-export function lockReason(result: LockResult): string | undefined {
-  const { properties, status, power, statusReason } = result;
-  // Results of version 0.1 have no table that shows limits and the search.
-  if (!properties) return [...exploredSentences(result), ...limitSentences(result), statusReason].join(" ");
+export function lockReason({ status, power, statusReason }: LockResult): string | undefined {
   return status === "passed" && power !== null ? undefined : statusReason;
-}
-
-/** What was found only in virtual time, which the verdict of version 0.1 did not count. */
-export function exploredSentences({ explored = [], trials = [] }: LockResult): string[] {
-  return explored.flatMap(({ arm, mistakes }) => {
-    const trialOf = (title: string) => trials.find((trial) => trial.arm === arm && trial.defect?.title === title);
-    const open = mistakes.filter((title) => trialOf(title)?.verdict !== "broke");
-    if (open.length === 0) return [];
-    const [made, was] = open.length === 1 ? ["a mistake", "was"] : [`${open.length} mistakes`, "were"];
-    // Some mistakes are not run on real processes, or could not be.
-    const isUnseen = open.every((title) => trialOf(title)?.verdict === "held");
-    const unseen = isUnseen ? ` that ${was} not seen on real processes` : "";
-    return [`But in virtual time, ${visible(arm, 60)} made ${made}${unseen}: ${visible(open.join(". "), 600)}.`];
-  });
-}
-
-/** For results of version 0.1: the limit of locks that passed the short-lease trial without fencing tokens. */
-export function limitSentences({ status, trials = [] }: LockResult): string[] {
-  const limited = trials.filter(({ scenario, fenced }) => scenario === "short-lease" && !fenced);
-  if (status !== "passed" || limited.length === 0) return [];
-  const names = enumerate(limited.map(({ arm }) => visible(arm, 60)));
-  const use = limited.every(({ renewed }) => renewed) ? "Use" : "Renew the lock while the job runs, and use";
-  return [
-    `With ${names}, a job can still run twice if its lease ends while the worker is paused. A pause shorter than the TTL can be enough. ${use} fencing tokens.`,
-  ];
 }
 
 const trialNames: Readonly<Record<string, (lease: string) => string>> = {

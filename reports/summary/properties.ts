@@ -43,13 +43,13 @@ export const stateMarks: Readonly<Record<Property["state"], { sign: string; tone
   "not tested": { sign: "?", tone: "strong" },
 };
 
-/** Undefined: the result has no properties, as those of version 0.1, or its report shows them in another way. */
+/** Undefined: this kind of result has no properties, such as a comparison. */
 export function propertyTableOf(
   result: Pick<Result, "properties" | "leftOut" | "limits" | "findings">,
-  { causes, hidesProperties }: Pick<ReportDocument, "causes" | "hidesProperties"> = {},
+  { causes }: Pick<ReportDocument, "causes"> = {},
 ): PropertyTable | undefined {
   const { properties = [], leftOut = [], limits = [] } = result;
-  if (properties.length === 0 || hidesProperties) return undefined;
+  if (properties.length === 0) return undefined;
   const known = causes ?? causesOf(result.findings);
   const arms = groupBy(properties, ({ arm = "" }) => arm);
   const lineOf = ({ arm, message }: Limit) =>
@@ -58,7 +58,7 @@ export function propertyTableOf(
     name: visible(property.name),
     state: property.state,
     detail: property.state === "held" ? testedText([property]) : visible(property.message, 1500),
-    causes: causesFor(property, known),
+    causes: causesFor(property, known).slice(0, MAX_CAUSES),
     evidence: property.state === "violated" ? (property.evidence ?? []).map((line) => visible(line, 1000)) : [],
     limits: limits
       .filter(({ arm = property.arm, property: name }) => arm === property.arm && name === property.name)
@@ -76,6 +76,8 @@ export function propertyTableOf(
 }
 
 const MAX_UNITS = 3;
+/** Of one property, so that a page stays small. */
+const MAX_CAUSES = 20;
 
 /** For each unit, the highest count: the properties were tested by the same events. */
 function unitsOf(properties: readonly Property[]): Map<string, number> {
@@ -100,12 +102,12 @@ function causesFor(property: Property, causes: readonly ShownCause[]): ShownCaus
   if (property.state !== "violated") return [];
   const { arm, findings: tags = [] } = property;
   return causes.flatMap((cause) => {
-    const own = cause.findings.find((finding) => tags.includes(tagOf(finding)));
+    const own = cause.findings.find((finding) => tags.includes(tagOf(finding)) || tags.includes(finding.check));
     if (!own || cause.inherent || (arm !== undefined && cause.arm !== arm)) return [];
     return [{ ...cause, findings: [own, ...cause.findings.filter((other) => other !== own)] }];
   });
 }
 
 /** `mutual exclusion and jobs`: the names of the properties in this state. */
-export const namesIn = (state: Property["state"], properties: readonly Property[]): string =>
+export const namesIn = (state: Property["state"], properties: readonly Property[] = []): string =>
   enumerate([...new Set(properties.filter((one) => one.state === state).map(({ name }) => visible(name, 80)))]);

@@ -1,21 +1,20 @@
 import { describe, expect, it } from "vitest";
 import type { MatrixResult } from "../../../harness/results/matrix-schema.ts";
 import { github, renderAnnotations } from "../../../reports/github.ts";
-import { context } from "../../fixtures/results/context.ts";
+import { context, reported } from "../../fixtures/results/context.ts";
 import { lockResult, overlapFinding } from "../../fixtures/results/lock-result.ts";
 import { matrixResult } from "../../fixtures/results/matrix-result.ts";
 
 describe("annotations", () => {
-  it("are an error for each cause and none for a pass", () => {
+  it("are an error for each violated property and none for a pass", () => {
     const other = { ...overlapFinding(), check: "hygiene", class: "leftovers" };
     const failed = lockResult({ status: "failed", findings: [overlapFinding(), other] });
-    expect(github.onResult(failed, context).stdout?.split("\n")).toEqual([
+    expect(reported("github", failed).split("\n")).toEqual([
       expect.stringMatching(
         /^::error title=Holdfast lock%3A failed::Two workers held the same lock, .* Renew the lock/,
       ),
-      expect.stringMatching(
-        /^::error title=set-nx%3A The lock left timers or connections open .*::They keep a process alive that wants to end/,
-      ),
+      expect.stringMatching(/^::error title=exclusion violated::/),
+      expect.stringMatching(/^::error title=hygiene violated::/),
       "",
     ]);
     expect(github.onResult(lockResult(), context).stdout).toBe("");

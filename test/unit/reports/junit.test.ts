@@ -4,16 +4,14 @@ import { hostileLockResult, lockResult, overlapFinding } from "../../fixtures/re
 import { hostileMatrixResult, matrixResult } from "../../fixtures/results/matrix-result.ts";
 
 describe("JUnit of a lock run", () => {
-  it("has a case for each arm and check", () => {
+  it("has a case for each lock and check", () => {
     const xml = reported("junit", { ...lockResult(), checks: ["exclusion", "fencing"] });
     expect(xml.match(/<testcase [^>]*/g)?.map((one) => one.replace(/ time=.*/, ""))).toEqual([
       '<testcase classname="lock run" name="verdict"',
-      '<testcase classname="lock none-literal" name="lost work"',
-      '<testcase classname="lock none" name="lost work"',
       '<testcase classname="lock set-nx" name="exclusion"',
       '<testcase classname="lock set-nx" name="fencing"',
     ]);
-    expect(xml).toContain('tests="5" failures="0" errors="0" skipped="0"');
+    expect(xml).toContain('tests="3" failures="0" errors="0" skipped="0"');
   });
 
   it("never lets a run without a verdict pass", () => {
@@ -28,7 +26,7 @@ describe("JUnit of a lock run", () => {
 
   it("stays well-formed whatever the texts are", () => {
     const xml = reported("junit", hostileLockResult());
-    expect(xml).not.toMatch(/<(?!\/?(testsuites?|testcase|failure|error|skipped|\?xml)[\s>])/);
+    expect(xml).not.toMatch(/<(?!\/?(testsuites?|testcase|failure|error|skipped|system-out|\?xml)[\s>])/);
     // biome-ignore lint/suspicious/noControlCharactersInRegex: XML cannot hold them
     expect(xml).not.toMatch(/[\u0000-\u0008\u000b-\u001f]/);
   });

@@ -1,22 +1,9 @@
 import { describe, expect, it } from "vitest";
 import type { LockResult, TrialResult } from "../../../../harness/results/lock-schema.ts";
-import {
-  exploredSentences,
-  footnotes,
-  headline,
-  limitSentences,
-  throughputChange,
-  trialSentences,
-} from "../../../../reports/summary/lock.ts";
+import { footnotes, headline, throughputChange, trialSentences } from "../../../../reports/summary/lock.ts";
 import { lockResult, shortLeaseTrial as trial } from "../../../fixtures/results/lock-result.ts";
 
 describe("the headline", () => {
-  it("speaks only of the comparison if a job ran twice in a trial", () => {
-    expect(headline({ ...lockResult(), trials: [{ ...trial, ranTwice: 1 }] })).toMatch(
-      /^No job ran twice with set-nx in the comparison\./,
-    );
-  });
-
   it("counts the jobs that ran twice or more", () => {
     expect(headline(lockResult())).toMatch(/^No job ran twice with set-nx\. Without a lock, \d+ of \d+ did\.$/);
   });
@@ -45,10 +32,10 @@ describe("the headline of a failure", () => {
     return { ...result, status: "failed" as const, arms: [...arms, other], findings: [finding(count)] };
   };
 
-  it("counts jobs of the comparison only, and names the locks against which nothing was found", () => {
-    expect(headline(failed(2))).toMatch(/ \(2 of \d+ jobs\)\. Nothing was found against redlock\.$/);
+  it("counts jobs of the comparison only", () => {
+    expect(headline(failed(2))).toMatch(/ \(2 of \d+ jobs\)\.$/);
     // One of the three was seen in a trial.
-    expect(headline(failed(3))).toMatch(/ \(3 times\)\. Nothing was found against redlock\.$/);
+    expect(headline(failed(3))).toMatch(/ \(3 times\)\.$/);
   });
 });
 
@@ -57,18 +44,6 @@ describe("the trials", () => {
     const result = lockResult();
     return { ...result, plan: { ...result.plan, ttlMs: 15_000 }, trials: [{ ...trial, ...change }] };
   };
-
-  it("say that a mistake of virtual time was not seen on real processes only if it was played there", () => {
-    const title = "The lock never came back";
-    const explored = [{ arm: "set-nx", schedules: 9, mistakes: [title], command: "npx harness explore" }];
-    const played = (verdict: "held" | "broke" | "unknown") =>
-      exploredSentences({ ...lockResult(), explored, trials: [{ ...trial, verdict, defect: { tag: "", title } }] });
-    const told = `But in virtual time, set-nx made a mistake: ${title}.`;
-    expect(exploredSentences({ ...lockResult(), explored, trials: [] })).toEqual([told]);
-    expect(played("unknown")).toEqual([told]);
-    expect(played("held")).toEqual([told.replace("mistake", "mistake that was not seen on real processes")]);
-    expect(played("broke")).toEqual([]);
-  });
 
   it("do not say that nothing was found if nothing was played in virtual time", () => {
     const explored = [{ arm: "set-nx", schedules: 0, mistakes: [], command: "npx harness explore" }];
@@ -85,14 +60,6 @@ describe("the trials", () => {
     expect(said([found])).toMatch(/It happened on real processes, too, in another part of this run\.$/);
     expect(said([{ ...found, class: "worker's clock" }])).toMatch(/It happened on real processes, too/);
     expect(said([{ ...found, arm: "another" }])).toMatch(/It was not seen on real processes\.$/);
-  });
-
-  it("show the limit of a lock without fencing, and what helps; a fenced one has none", () => {
-    expect(limitSentences(tried())).toEqual([
-      "With set-nx, a job can still run twice if its lease ends while the worker is paused. A pause shorter than the TTL can be enough. Renew the lock while the job runs, and use fencing tokens.",
-    ]);
-    expect(limitSentences(tried({ renewed: true }))[0]).toMatch(/enough\. Use fencing tokens\.$/);
-    expect(limitSentences(tried({ fenced: true }))).toEqual([]);
   });
 });
 

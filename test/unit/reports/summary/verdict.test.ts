@@ -3,7 +3,6 @@ import type { Result } from "../../../../harness/results/result-schema.ts";
 import { unbroken } from "../../../../reports/format.ts";
 import { spokenVerdict } from "../../../../reports/summary/verdict.ts";
 import { exampleResults } from "../../../fixtures/results/all.ts";
-import { lockResult, shortLeaseTrial as trial } from "../../../fixtures/results/lock-result.ts";
 
 const spoken = (name: string) => spokenVerdict(exampleResults[name]?.() as Result);
 
@@ -18,13 +17,6 @@ it("gives the reason where the headline does not have it", () => {
   expect(spoken("lock-failed").fix).toContain("Renew the lock while the job runs");
   expect(spoken("lock-unknown").reason).toBeDefined();
   expect(spoken("compare-regressed").reason).toBeDefined();
-});
-
-it("a lock that passed is told with its limit, and a lock with fencing tokens has none", () => {
-  const reasonOf = (fenced: boolean) => spokenVerdict({ ...lockResult(), trials: [{ ...trial, fenced }] }).reason;
-  const limit = "a job can still run twice if its lease ends while the worker is paused";
-  expect(reasonOf(false)).toContain(limit);
-  expect(reasonOf(true)).not.toContain(limit);
 });
 
 it("a matrix in which something broke is not called passed", () => {

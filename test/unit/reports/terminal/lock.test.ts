@@ -1,6 +1,8 @@
 import { stripVTControlCharacters } from "node:util";
 import { describe, expect, it } from "vitest";
-import { columns } from "../../../../reports/terminal/text.ts";
+import { causesOf } from "../../../../reports/evidence/describe.ts";
+import { renderCauses } from "../../../../reports/terminal/reporter.ts";
+import { columns, createPaint } from "../../../../reports/terminal/text.ts";
 import { reported } from "../../../fixtures/results/context.ts";
 import { hostileLockResult, lockResult, overlapFinding } from "../../../fixtures/results/lock-result.ts";
 import { passedLock } from "../../../fixtures/results/with-properties.ts";
@@ -10,14 +12,17 @@ const options = { width: 110 };
 describe("the terminal report of a lock run", () => {
   it("shows what fails the run before what any lock has", () => {
     const inherent = { ...overlapFinding(), check: "duplicates", class: "inherent", inherent: true };
-    const text = reported("terminal", lockResult({ findings: [inherent, overlapFinding()] }), options);
-    expect(text.indexOf("✗ set-nx")).toBeLessThan(text.indexOf("• set-nx"));
-    expect(text).toContain("This is a limit of leases");
+    const text = reported(
+      "terminal",
+      lockResult({ status: "failed", findings: [inherent, overlapFinding()] }),
+      options,
+    );
+    expect(text).toMatch(/✗ set-nx.*\nLimit: /s);
   });
 
   it("shows ten causes and says how many more there are", () => {
     const findings = Array.from({ length: 30 }, (_, index) => ({ ...overlapFinding(), class: `kind ${index}` }));
-    const text = reported("terminal", lockResult({ findings }), options);
+    const text = renderCauses(causesOf(findings), createPaint(false), options.width);
     expect(text.match(/✗ set-nx/g)).toHaveLength(10);
     expect(text).toContain("20 more findings are in the report");
   });

@@ -1,0 +1,64 @@
+import { expect, test } from "vitest";
+import { withTable } from "../../../../harness/results/older-table.ts";
+import { verdictOf } from "../../../../harness/verdict/verdict.ts";
+import { appResult } from "../../../fixtures/results/app-result.ts";
+import { convergeResult, failedConvergeResult, zooResult } from "../../../fixtures/results/converge-result.ts";
+import { exploreResult } from "../../../fixtures/results/explore-result.ts";
+import { lockResult, overlapFinding, shortLeaseTrial } from "../../../fixtures/results/lock-result.ts";
+import { passedLock } from "../../../fixtures/results/with-properties.ts";
+
+const failedLock = () => lockResult({ status: "failed", locks: ["set-nx", "my-lock"], findings: [overlapFinding()] });
+
+test.each([
+  ["a passed lock", lockResult],
+  ["a failed lock", failedLock],
+  ["a lock without a verdict", () => lockResult({ status: "unknown" })],
+  ["a search", exploreResult],
+  ["a program", () => ({ ...appResult(), properties: undefined })],
+  ["replicas that converge", convergeResult],
+  ["replicas that do not", failedConvergeResult],
+])("the table of %s has the verdict that was stored", (_, make) => {
+  const stored = make();
+  expect(stored.properties).toBeUndefined();
+  expect(verdictOf(withTable(stored).properties)).toBe(stored.status);
+});
+
+test("a result with a table, and a zoo, stay as they are", () => {
+  for (const result of [passedLock(), zooResult()]) expect(withTable(result)).toBe(result);
+});
+
+test("a finding counts against its own lock, and another lock held only if the run had the power to tell", () => {
+  const states = (result) =>
+    withTable(result).properties.flatMap(({ arm, name, state }) => (name === "exclusion" ? [`${arm} ${state}`] : []));
+  const result = failedLock();
+  expect(states(result)).toEqual(["set-nx violated", "my-lock held"]);
+  expect(states({ ...result, power: { ...result.power, enough: false } })).toEqual([
+    "set-nx violated",
+    "my-lock not tested",
+  ]);
+});
+
+test("a finding that no lock can prevent is a limit", () => {
+  const { properties, limits } = withTable(lockResult({ findings: [{ ...overlapFinding(), inherent: true }] }));
+  expect([verdictOf(properties), limits.length]).toEqual(["passed", 1]);
+});
+
+test("a lock without fencing has the limit of its lease", () => {
+  const limits = (change) => withTable({ ...lockResult(), trials: [{ ...shortLeaseTrial, ...change }] }).limits;
+  expect(limits({})[0].message).toMatch(/Renew the lock while the job runs, and use fencing tokens\.$/);
+  expect(limits({ renewed: true })[0].message).toMatch(/\. Use fencing tokens\.$/);
+  expect(limits({ fenced: true })).toEqual([]);
+});
+
+test("a mistake in virtual time is a warning, unless real processes showed it", () => {
+  const explored = [{ arm: "set-nx", schedules: 9, mistakes: ["It hung"], command: "npx harness explore" }];
+  const warnings = (verdict) => {
+    const trials = [{ ...shortLeaseTrial, verdict, defect: { tag: "", title: "It hung" } }];
+    return withTable({ ...lockResult(), warnings: [], explored, trials }).warnings;
+  };
+  expect(warnings("unknown")).toEqual(["In virtual time, set-nx made a mistake: It hung."]);
+  expect(warnings("held")).toEqual([
+    "In virtual time, set-nx made a mistake that was not seen on real processes: It hung.",
+  ]);
+  expect(warnings("broke")).toEqual([]);
+});
