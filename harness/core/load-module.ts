@@ -32,7 +32,7 @@ export async function loadModule(
     if (isUtf16(file)) throw new Error(`${path}${NOT_LOADED}it is saved as UTF-16. Save it as UTF-8`, { cause: error });
     const place = messageOf(error).includes(`${path}:`) ? undefined : placeOfError(error, path);
     const where = place === undefined ? "" : ` (${place})`;
-    throw new Error(`${path}${NOT_LOADED}${messageOf(error)}${where}`, { cause: error });
+    throw new Error(`${path}${NOT_LOADED}${reasonNotLoaded(error, path)}${where}`, { cause: error });
   }
   if (member !== undefined) return exportsOf((loaded.default as Record<string, unknown>)[member]);
   const inner = loaded.default;
@@ -47,9 +47,10 @@ function isUtf16(file: string): boolean {
   }
 }
 
-/** @param query is added to the URL of a JavaScript module. With another query, Node loads another copy of the module. */
-export const importFile = (file: string, query = "", loader = typeScriptLoader): Promise<unknown> =>
-  /\.m?js$/.test(file) ? import(`${pathToFileURL(file).href}${query}`) : importTypeScript(file, loader);
+const JAVASCRIPT = /\.m?js$/;
+
+const importFile = (file: string): Promise<unknown> =>
+  JAVASCRIPT.test(file) ? import(pathToFileURL(file).href) : importTypeScript(file);
 
 /**
  * The loaders by their cache folder. They are kept, because creating a loader takes longer than loading a small module.
@@ -71,19 +72,23 @@ async function createLoader(fsCache: string | false): Promise<Jiti> {
 /** Recognises standard (TC39) decorators. Legacy decorators have no such context. */
 const STANDARD_DECORATOR = /\bClass(Method|Getter|Setter|Field|Accessor)?DecoratorContext\b/;
 
+/** @throws Error if the translation would change what the decorators of this file do */
+export function refuseStandardDecorators(path: string): void {
+  if (JAVASCRIPT.test(path) || !STANDARD_DECORATOR.test(readFileSync(path, "utf8"))) return;
+  throw new Error(
+    "it has a decorator of the present standard. Here, TypeScript is translated with the older decorators (experimentalDecorators), which " +
+      "do something else. Compile the file, and name the .js file",
+  );
+}
+
 /**
  * Loads a file with jiti. jiti is loaded only if a file needs it, because this takes longer than everything else that a worker loads. The file can
  * import holdfast, even if this package is installed globally or run by npx.
  */
-async function importTypeScript(path: string, loader: () => Promise<Jiti>): Promise<unknown> {
-  if (STANDARD_DECORATOR.test(readFileSync(path, "utf8"))) {
-    throw new Error(
-      "it has a decorator of the present standard. Here, TypeScript is translated with the older decorators (experimentalDecorators), which " +
-        "do something else. Compile the file, and name the .js file",
-    );
-  }
+async function importTypeScript(path: string): Promise<unknown> {
+  refuseStandardDecorators(path);
   try {
-    return await (await loader()).import(path);
+    return await (await typeScriptLoader()).import(path);
   } catch (error) {
     // jiti throws this error if the default export is null or undefined.
     if (!/^Cannot read properties of (null|undefined) \(reading 'then'\)$/.test(messageOf(error))) throw error;
@@ -102,6 +107,7 @@ function translations(): string | false {
 
 /** The named exports. A CommonJS module can also export null or a number, and then has none. */
 function exportsOf(loaded: unknown): Record<string, unknown> {
+  if (typeof loaded === "function") return { ...loaded, default: loaded };
   return typeof loaded === "object" && loaded !== null ? (loaded as Record<string, unknown>) : { default: loaded };
 }
 

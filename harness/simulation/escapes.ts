@@ -4,7 +4,6 @@ import fs from "node:fs";
 import net, { isIP } from "node:net";
 import { buffer } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
-import workerThreads from "node:worker_threads";
 import zlib from "node:zlib";
 import { UnavailableError } from "../core/errors.ts";
 import { currentSimulation } from "./current-simulation.ts";
@@ -24,7 +23,6 @@ export function closeEscapes(options?: EscapeOptions): void {
   useSynchronousFilePromises();
   replace(crypto.webcrypto.subtle, "digest", (args) => (digest as Call)(...args));
   lookUpLocalNames();
-  waitForImports();
 }
 
 export interface EscapeOptions {
@@ -232,22 +230,5 @@ function lookUpLocalNames(): void {
   replace(dns, "lookup", (args, refused) => {
     const found = lookUp(args);
     return found ? callBack(args, () => (Array.isArray(found) ? [found] : [found.address, found.family])) : refused();
-  });
-}
-
-/**
- * Virtual time stands still during an `import()`, which asks the thread of the module hooks (see `module-scopes.ts`). Node has no event for this.
- * But it calls `ref` of that thread when it begins to wait for answers, and `unref` when it has them all.
- */
-function waitForImports(): void {
-  let answered = () => {};
-  replace(workerThreads.Worker.prototype, "ref", (_, real) => {
-    const { time } = currentSimulation();
-    if (time.current.name !== ORCHESTRATOR) answered = time.standStill();
-    return real();
-  });
-  replace(workerThreads.Worker.prototype, "unref", (_, real) => {
-    answered();
-    return real();
   });
 }

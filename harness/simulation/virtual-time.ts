@@ -2,7 +2,6 @@ import type { AsyncLocalStorage } from "node:async_hooks";
 import TinyQueue from "tinyqueue";
 import type { ClockChange } from "../faults/fault.ts";
 import type { Caller } from "./caller.ts";
-import { enterScope, type ModuleScope } from "./module-scopes.ts";
 
 /** Wall clock of every simulated process when virtual time begins: 2026-01-01T00:00:00Z, ms since the epoch. */
 export const EPOCH_MS = 1_767_225_600_000;
@@ -61,8 +60,6 @@ export class VirtualTime {
   /** Some locks use the process id in their token, and the checks ignore very short tokens. So ids have six digits. */
   private lastPid = 100_000;
   private failure: { error: unknown } | undefined;
-  /** Settles when the events may go on. */
-  private standstill: Promise<void> | undefined;
 
   constructor(startNs = 0) {
     this.nowNs = startNs;
@@ -129,15 +126,6 @@ export class VirtualTime {
     this.failure ??= { error };
   }
 
-  /** No further event happens until the returned function is called. So work in real time takes no virtual time, and stays in its process. */
-  standStill(): () => void {
-    let goOn = () => {};
-    this.standstill = new Promise((resolve) => {
-      goOn = resolve;
-    });
-    return goOn;
-  }
-
   /**
    * Runs events until `isOver` returns true, or until no event is left. In the second case it waits for some real time,
    * because a library may still be compiling WebAssembly.
@@ -165,17 +153,12 @@ export class VirtualTime {
   /** Runs a function at once as code of another process. */
   as<Value>(process: VirtualProcess, run: () => Value): Value {
     const before = this.current;
-    this.switchTo(process);
+    this.current = process;
     try {
       return run();
     } finally {
-      this.switchTo(before);
+      this.current = before;
     }
-  }
-
-  private switchTo(process: VirtualProcess): void {
-    this.current = process;
-    enterScope(process.scope);
   }
 
   private runEvents(isOver = () => false): Promise<void> {
@@ -184,9 +167,9 @@ export class VirtualTime {
       // This needs an immediate of its own: the queues cannot be emptied from within a promise job.
       const goOnSoon = () => void realSetImmediate(goOn);
       const goOn = (): void => {
-        while (!this.standstill) {
+        for (;;) {
           if (this.failure || isOver() || !this.step()) {
-            this.switchTo(orchestrator);
+            this.current = orchestrator;
             resolve();
             return;
           }
@@ -199,9 +182,7 @@ export class VirtualTime {
             throw error;
           }
         }
-        if (this.standstill) void this.standstill.then(goOnSoon);
-        else goOnSoon();
-        this.standstill = undefined;
+        goOnSoon();
       };
       goOnSoon();
     });
@@ -220,7 +201,7 @@ export class VirtualTime {
       }
       event.run = undefined;
       this.nowNs = event.atNs;
-      this.switchTo(process);
+      this.current = process;
       pulse(true);
       try {
         run();
@@ -257,8 +238,6 @@ export class VirtualProcess {
   readonly address: string;
   readonly time: VirtualTime;
   state: "running" | "stopped" | "ended" = "running";
-  /** The modules that it gets from `require` and `import`. Undefined: those of the harness. */
-  scope: ModuleScope | undefined;
   /** The events that became due while the process was stopped. */
   heldBack: VirtualEvent[] = [];
   /** Timers and connections that are open now, by the kind that `process.getActiveResourcesInfo` gives. */

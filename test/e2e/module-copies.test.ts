@@ -21,6 +21,11 @@ const helpers = {
   "never.mjs": "await new Promise(() => setInterval(() => {}, 1000));",
   "node_modules/ticks/index.js":
     "let calls = 0; exports.createLock = () => calls; for (const ms of [500, 1500]) setTimeout(() => ++calls, ms);",
+  "program.cjs": `if (!module.parent) throw new Error("runs as a program"); ${COUNTER}`,
+  "node_modules/id/index.js": "exports.id = Math.random();",
+  "id-of-package.cjs": 'const { id } = require("id"); exports.createLock = () => id;',
+  "decorator.ts": `type Context = ClassMethodDecoratorContext; ${ES_COUNTER}`,
+  "syntax.ts": "export const = 1;",
   "throws.cjs": 'throw new Error("no database");',
 };
 
@@ -43,13 +48,17 @@ const locks = {
   "late-package.cjs": 'exports.createLock = () => require("count").createLock();',
   "early-and-late.cjs":
     'const early = require("./count.cjs"); exports.createLock = () => require("./count.cjs") === early && early.createLock();',
+  "not-main.cjs": `if (require.main === module) throw new Error("runs as a program"); ${COUNTER}`,
+  "has-parent.cjs": 'module.exports = require("./program.cjs");',
+  "function.js": "let calls = 0; module.exports = () => {}; module.exports.createLock = () => ++calls;",
+  "imports-holdfast.ts": `import { explore } from "holdfast"; explore.name; ${ES_COUNTER}`,
   "late-import.cjs": 'exports.createLock = async () => (await import("./count.mjs")).createLock();',
   "late-import.mjs": 'export const createLock = async () => (await import("./re-export.cjs")).createLock();',
   "late-import.ts": 'export const createLock = async () => (await import("./count.ts")).createLock();',
   "late-es-module.ts": 'export const createLock = async () => (await import("./count.mjs")).createLock();',
 };
 
-const names = ["throws.cjs", "never.mjs", ...Object.keys(locks)];
+const names = ["throws.cjs", "never.mjs", "id-of-package.cjs", "decorator.ts", "syntax.ts", ...Object.keys(locks)];
 
 let lines: string[] = [];
 const resultOf = (name: string): unknown => JSON.parse(lines[names.indexOf(name)]!);
@@ -73,6 +82,19 @@ beforeAll(async () => {
 
 test.each(Object.keys(locks))("each simulated process has one copy of its own: %s", (name) => {
   expect(resultOf(name)).toEqual({ counts: [1, 1, 1, 1, 2, 2, 2, 2], isRestored: true });
+});
+
+test("a package is evaluated once for each worker, so it draws no random numbers from a schedule", () => {
+  const [first, second, ...later] = (resultOf("id-of-package.cjs") as { counts: number[] }).counts;
+  expect(first).not.toBe(second);
+  expect(later).toEqual([first, second, first, second, first, second]);
+});
+
+test.each([
+  ["decorator.ts", /^Error: \S+ could not be loaded: it has a decorator of the present standard/],
+  ["syntax.ts", /^Error: \S+ could not be loaded: [^/]*\(line 1\)$/],
+])("a module that cannot be translated is named once: %s", (name, message) => {
+  expect(resultOf(name)).toEqual({ counts: expect.stringMatching(message), isRestored: true });
 });
 
 test("a module that throws leaves the simulation as it was", () => {

@@ -11,7 +11,7 @@ export const startSimulationProcess = (owner: ProcessOwner): SimulationProcess =
 
 /** What a process needs at most, with room to spare. */
 const BYTES_A_PROCESS = 600e6;
-/** Node never frees an ES module, and each worker loads the user's own anew. So a process that has grown to this size is replaced. */
+/** Modules that are loaded again and again can leave listeners and other state behind. So a process that has grown to this size is replaced. */
 const FULL_BYTES = 400e6;
 
 interface Tasks {

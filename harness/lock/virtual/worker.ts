@@ -1,4 +1,3 @@
-import { setImmediate } from "node:timers/promises";
 import { type ArmedTrigger, createTriggers, type TriggerLine, type Triggers } from "../../faults/triggers.ts";
 import type { Journal } from "../../history/journal.ts";
 import type { VirtualNetwork } from "../../simulation/network.ts";
@@ -71,8 +70,6 @@ export function startSimulatedWorker(
 
   async function connect(): Promise<readonly KeyTemplate[] | null> {
     const workloads = await startProcess(worker);
-    // Modules may open timers and connections right after they load. These must not count as leaks of the lock.
-    if (process.scope) await setImmediate();
     const journal = world.journalOf(process, worker, incarnation);
     connected = await connectWorker(
       assignment,

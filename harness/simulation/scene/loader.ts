@@ -28,6 +28,7 @@ interface LoadedModule {
   path: string;
   exports: unknown;
   loaded: boolean;
+  parent: LoadedModule | undefined;
   children: never[];
   paths: string[];
   require: NodeJS.Require;
@@ -173,27 +174,41 @@ export function preload(files: readonly string[]): void {
 
 /** The modules of one process. */
 export class Loader {
-  private readonly modules = new Map<string, LoadedModule>();
+  private readonly modules: Map<string, LoadedModule>;
   private readonly host: LoaderHost;
+  private mainFile: string | undefined;
   private main: LoadedModule | undefined;
 
-  constructor(host: LoaderHost) {
+  /** @param inherited modules of an earlier process, which are not evaluated again */
+  constructor(host: LoaderHost, inherited?: ReadonlyMap<string, LoadedModule>) {
     this.host = host;
+    this.modules = new Map(inherited);
   }
 
-  /** Evaluates the first file of the process, and gives its exports. */
-  async start(file: string): Promise<unknown> {
-    const module = this.evaluate(file, true, []);
+  /** Evaluates the main file of the process, and gives its exports. */
+  start(file: string): Promise<unknown> {
+    this.mainFile = file;
+    return this.load(file);
+  }
+
+  /** Gives the exports of a file. Unless it is the main file, what it does under `require.main === module` does not run. */
+  async load(file: string): Promise<unknown> {
+    const module = this.modules.get(file) ?? this.evaluate(file, true, []);
     await module.evaluated;
     return module.exports;
   }
 
-  private require(name: string, from: string): unknown {
+  /** The modules that it has evaluated from packages. */
+  packages(): ReadonlyMap<string, LoadedModule> {
+    return new Map([...this.modules].filter(([file]) => IN_PACKAGE.test(file)));
+  }
+
+  require(name: string, from: string): unknown {
     const known = this.withoutFile(name);
     if (known !== undefined) return known;
     const file = resolveFile(name, from, "require");
     if (this.isNodes(file)) return this.fromNode(file);
-    return (this.modules.get(file) ?? this.evaluate(file, false, [])).exports;
+    return (this.modules.get(file) ?? this.evaluate(file, false, [], this.modules.get(from))).exports;
   }
 
   /** @param chain the files that wait for this import */
@@ -241,7 +256,7 @@ export class Loader {
     return Object.assign((name: string) => this.require(name, file), more) as unknown as NodeJS.Require;
   }
 
-  private evaluate(file: string, isAsync: boolean, chain: readonly string[]): LoadedModule {
+  private evaluate(file: string, isAsync: boolean, chain: readonly string[], parent?: LoadedModule): LoadedModule {
     const { evaluate, isEsm } = remembered(compiled, `${isAsync} ${file}`, () => {
       if (SLOW_TO_LOAD.test(file) || TYPESCRIPT.test(file) || !IN_PACKAGE.test(file)) loadedFiles.add(file);
       return this.host.outside(() => compile(file, isAsync));
@@ -253,11 +268,12 @@ export class Loader {
       path,
       exports: {},
       loaded: false,
+      parent,
       children: [],
       paths: [],
       isEsm,
     } as unknown as LoadedModule;
-    this.main ??= module;
+    if (file === this.mainFile) this.main = module;
     module.require = this.requireOf(file);
     this.modules.set(file, module);
     const inner = [...chain, file];

@@ -1,9 +1,9 @@
 import { createRequire } from "node:module";
 import { expect, test } from "vitest";
-import { setSimulation } from "../../../../harness/simulation/current-simulation.ts";
-import { requireInProcess } from "../../../../harness/simulation/library-copies.ts";
-import { VirtualNetwork } from "../../../../harness/simulation/network.ts";
-import { VirtualProcess, VirtualTime } from "../../../../harness/simulation/virtual-time.ts";
+import { requireInProcess } from "../../../../../harness/lock/virtual/load-copies.ts";
+import { setSimulation } from "../../../../../harness/simulation/current-simulation.ts";
+import { VirtualNetwork } from "../../../../../harness/simulation/network.ts";
+import { VirtualProcess, VirtualTime } from "../../../../../harness/simulation/virtual-time.ts";
 
 test("each process has its own copy of a library, and all share the client of Redis", () => {
   const time = new VirtualTime();
