@@ -5,7 +5,7 @@ import dns from "node:dns";
 import { once } from "node:events";
 import fs from "node:fs";
 import https from "node:https";
-import { createRequire, register } from "node:module";
+import { register } from "node:module";
 import net from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -19,6 +19,7 @@ import { setSimulation } from "../../../../harness/simulation/current-simulation
 import { callerIn } from "../../../../harness/simulation/escapes.ts";
 import { VirtualNetwork } from "../../../../harness/simulation/network.ts";
 import { prepareThread } from "../../../../harness/simulation/replace-globals.ts";
+import { Loader, prepareLoader } from "../../../../harness/simulation/scene/loader.ts";
 import { useImmediates, VirtualProcess, VirtualTime } from "../../../../harness/simulation/virtual-time.ts";
 
 // A library may keep the true functions before they are replaced. This listener shows whether they still reach a real socket.
@@ -126,6 +127,7 @@ test.each([
 
 test.each([
   { hooks: false, immediates: false },
+  { hooks: false, immediates: true },
   { hooks: true, immediates: false },
   { hooks: true, immediates: true },
 ])("import() takes no virtual time: %o", async ({ hooks, immediates }) => {
@@ -136,5 +138,7 @@ test.each([
   fs.writeFileSync(join(own, "b.cjs"), "exports.value = 7;");
   if (hooks) register("data:text/javascript,");
   useImmediates(immediates);
-  expect(await inWorker(createRequire(import.meta.url)(join(own, "lock.cjs")))).toBe(7);
+  await prepareLoader();
+  const loader = new Loader({ isShared: () => false, outside: (work) => work(), provided: {}, global: globalThis });
+  expect(await inWorker((await loader.load(join(own, "lock.cjs"))) as () => unknown)).toBe(7);
 });
