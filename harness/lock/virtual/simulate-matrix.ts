@@ -1,5 +1,6 @@
 import { availableParallelism } from "node:os";
 import { messageOf } from "../../core/errors.ts";
+import { type Runner, runInOrder } from "../../simulation/search/pool.ts";
 import { notSimulated } from "../../simulation/server-faults.ts";
 import { planOfCell } from "../matrix/cell-plan.ts";
 import type { Cell, CellOutcome } from "../matrix/cells.ts";
@@ -28,16 +29,22 @@ export async function simulateMatrix(options: SimulatedMatrixOptions): Promise<v
   const missing = cells.filter(({ id }) => !outcomes.has(id));
   // A process takes all cells of a lock. So only one process has to load and to optimize its code.
   const locks = [...new Set(missing.map(({ lock }) => lock))];
-  function* takeCells(): Generator<Cell> {
-    for (let next = locks.shift(); next; next = locks.shift()) yield* missing.filter(({ lock }) => lock === next);
+  const shares = locks.map((name) => missing.filter(({ lock }) => lock === name));
+  const over = new AbortController();
+  const signal = AbortSignal.any([options.signal, over.signal]);
+  const length = Math.min(availableParallelism(), MAX_PROCESSES, shares.length);
+  const simulators = Array.from({ length }, () => startSimulator({ ...options, signal }));
+  const runners = simulators.map(({ simulate }) => simulate);
+  try {
+    await runInOrder(runners, { next: () => shares.shift(), consume: () => signal.aborted }, 1);
+  } finally {
+    over.abort();
+    for (const { end } of simulators) end();
   }
-  const length = Math.min(availableParallelism(), MAX_PROCESSES, locks.length);
-  const ends = await Promise.allSettled(Array.from({ length }, () => simulateInOneProcess(takeCells(), options)));
-  const failed = ends.find((end) => end.status === "rejected");
-  if (failed) throw failed.reason;
 }
 
-async function simulateInOneProcess(share: Iterable<Cell>, options: SimulatedMatrixOptions): Promise<void> {
+/** Simulates cells one after the other in a process of its own. */
+function startSimulator(options: SimulatedMatrixOptions): { simulate: Runner<Cell[], void>; end(): void } {
   const { cells, folder, signal, onCell, outcomes } = options;
   let simulation = startSimulationProcess(options);
   const tell = (running: readonly string[], ended?: { cell: Cell; outcome: CellOutcome }) =>
@@ -46,11 +53,12 @@ async function simulateInOneProcess(share: Iterable<Cell>, options: SimulatedMat
     simulation.call("runCell", ...order).catch((error: unknown) => {
       // Otherwise the remaining code of this cell would keep running during the next cell.
       simulation.end();
-      simulation = startSimulationProcess(options);
+      if (!signal.aborted) simulation = startSimulationProcess(options);
       return unknown(`It could not be simulated: ${messageOf(error)}`);
     });
-  try {
+  async function simulate(share: readonly Cell[]): Promise<void> {
     for (const cell of share) {
+      if (signal.aborted) return;
       tell([cell.id]);
       const outcome = await simulateCell(cell, options, runCell);
       if (signal.aborted) return;
@@ -58,9 +66,8 @@ async function simulateInOneProcess(share: Iterable<Cell>, options: SimulatedMat
       outcomes.set(cell.id, outcome);
       tell([], { cell, outcome });
     }
-  } finally {
-    simulation.end();
   }
+  return { simulate, end: () => simulation.end() };
 }
 
 async function simulateCell(
