@@ -7,13 +7,13 @@ import type { QueueModule } from "../../contracts/queue.ts";
 import { messageOf } from "../../core/errors.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
 import type { ArmedTrigger, Triggers } from "../../faults/triggers.ts";
+import type { WallClock } from "../../faults/wall-clock.ts";
 import type { Journal } from "../../history/journal.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import type { WitnessClient } from "../run/witness.ts";
 import { acquireAnswer, ContractBreach, lostNotice, promised, releaseAnswer } from "./contract-answers.ts";
 import { execute } from "./execution.ts";
 import { verifyLock } from "./verify-lock.ts";
-import type { WallClock } from "./wall-clock.ts";
 
 export interface Workloads {
   createLock: CreateLock;

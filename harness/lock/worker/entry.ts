@@ -1,5 +1,5 @@
 // The wall clock must be in place before any library can read the true one: everything else loads after it.
-import { installWallClock } from "./wall-clock.ts";
+import { installWallClock } from "../../faults/wall-clock.ts";
 
 const clock = installWallClock();
 const { serveOrchestrator } = await import("./lock-worker.ts");

@@ -11,12 +11,12 @@ import { messageOf } from "../../core/errors.ts";
 import { blankSecrets } from "../../core/secrets.ts";
 import { withinTime } from "../../core/waiting.ts";
 import type { Triggers } from "../../faults/triggers.ts";
+import type { WallClock } from "../../faults/wall-clock.ts";
 import type { Journal, JournalEntry, OfDelivery } from "../../history/journal.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import type { WitnessClient } from "../run/witness.ts";
 import { acquireAnswer, ContractBreach, extendAnswer, promised, releaseAnswer } from "./contract-answers.ts";
 import { capabilitiesOfLock } from "./verify-lock.ts";
-import type { WallClock } from "./wall-clock.ts";
 
 export interface ExecutionTools {
   assignment: WorkerAssignment;

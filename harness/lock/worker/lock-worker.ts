@@ -12,6 +12,7 @@ import { keepSecret } from "../../core/secrets.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
 import type { ClockChange } from "../../faults/fault.ts";
 import { type ArmedTrigger, createTriggers, reportToOrchestrator } from "../../faults/triggers.ts";
+import type { WallClock } from "../../faults/wall-clock.ts";
 import { type Journal, openJournal } from "../../history/journal.ts";
 import { type ClientMark, endWithoutJournal, type OrchestratorFunctions, type WorkerAssignment } from "../messages.ts";
 import { connectWitness } from "../run/witness.ts";
@@ -26,7 +27,6 @@ import {
 } from "./connected-worker.ts";
 import { promised } from "./contract-answers.ts";
 import { capabilitiesOfLock } from "./verify-lock.ts";
-import type { WallClock } from "./wall-clock.ts";
 
 /** Lets the orchestrator call the functions of a `LockWorker` in this process. */
 export function serveOrchestrator(clock: WallClock): void {

@@ -4,7 +4,7 @@ import type { Socket } from "node:net";
 import { createInterface } from "node:readline";
 import { messageOf } from "../../../core/errors.ts";
 import { Random } from "../../../core/random-stream.ts";
-import type { ClockChange } from "../../../faults/fault.ts";
+import { installWallClock } from "../../../faults/wall-clock.ts";
 import { Loader } from "../../scene/loader.ts";
 import type { Launch } from "../../scene/stage.ts";
 import { realHost, warmUp } from "../host.ts";
@@ -14,18 +14,7 @@ import { NOTICES, type Notice, type Order } from "./messages.ts";
 const tell = (notice: Notice) => void writeSync(NOTICES, `${JSON.stringify(notice)}\n`);
 let name = "";
 
-const TrueDate = Date;
-let clock = { offsetMs: 0, speed: 1, sinceMs: 0 };
-const distanceMs = () => clock.offsetMs + (TrueDate.now() - clock.sinceMs) * (clock.speed - 1);
-const wallMs = () => Math.floor(TrueDate.now() + distanceMs());
-globalThis.Date = new Proxy(TrueDate, {
-  construct: (target, args, newTarget) => Reflect.construct(target, args.length === 0 ? [wallMs()] : args, newTarget),
-  get: (target, key) => (key === "now" ? wallMs : Reflect.get(target, key)),
-});
-
-function changeClock({ offsetMs = distanceMs(), stepMs = 0, speed = clock.speed }: ClockChange): void {
-  clock = { offsetMs: offsetMs + stepMs, speed, sinceMs: TrueDate.now() };
-}
+const clock = installWallClock({ shiftsTimeOrigin: false });
 
 async function launch({ file, args, env, seed, ...rest }: Launch): Promise<void> {
   name = rest.name;
@@ -47,7 +36,7 @@ async function launch({ file, args, env, seed, ...rest }: Launch): Promise<void>
 
 createInterface({ input: process.stdin }).on("line", async (line) => {
   const order = JSON.parse(line) as Order;
-  if (order.type === "clock") changeClock(order.change);
+  if (order.type === "clock") clock.change(order.change);
   else if (order.type === "launch") await launch(order.launch);
   else {
     const listens = (port: number, actual?: number) => tell({ type: "listens", port, actual });

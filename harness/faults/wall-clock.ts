@@ -1,9 +1,9 @@
 import { performance } from "node:perf_hooks";
-import type { Clock } from "../../contracts/clock.ts";
-import type { ClockChange } from "../../faults/fault.ts";
+import type { Clock } from "../contracts/clock.ts";
+import type { ClockChange } from "./fault.ts";
 
 /**
- * The worker's wall clock: `Date` and `performance.timeOrigin` of the whole process, so that libraries that read
+ * A wall clock that faults can shift: `Date` and `performance.timeOrigin` of the whole process, so that libraries that read
  * `Date.now()` see it too. Must be installed before any of them loads. The monotonic clock is never touched.
  */
 export interface WallClock extends Clock {
@@ -12,7 +12,8 @@ export interface WallClock extends Clock {
   uninstall(): void;
 }
 
-export function installWallClock(): WallClock {
+/** @param shiftsTimeOrigin false: only `Date` is shifted, as in virtual time */
+export function installWallClock({ shiftsTimeOrigin = true } = {}): WallClock {
   const TrueDate = globalThis.Date;
   const trueNow = TrueDate.now.bind(TrueDate);
   const trueOrigin = performance.timeOrigin;
@@ -25,7 +26,8 @@ export function installWallClock(): WallClock {
   const now = () => (speed === 1 && offsetMs === 0 ? trueNow() : Math.floor(trueNow() + distance()));
 
   globalThis.Date = dateReading(TrueDate, now);
-  Object.defineProperty(performance, "timeOrigin", { configurable: true, get: () => trueOrigin + distance() });
+  if (shiftsTimeOrigin)
+    Object.defineProperty(performance, "timeOrigin", { configurable: true, get: () => trueOrigin + distance() });
 
   return {
     now,

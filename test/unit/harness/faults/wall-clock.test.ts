@@ -1,6 +1,6 @@
 import { performance } from "node:perf_hooks";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { installWallClock, type WallClock } from "../../../../../harness/lock/worker/wall-clock.ts";
+import { installWallClock, type WallClock } from "../../../../harness/faults/wall-clock.ts";
 
 const trueNow = Date.now.bind(Date);
 let clock: WallClock;
@@ -69,4 +69,13 @@ test("a speed makes the distance grow, and a change of speed keeps what has come
   expect(kept).toBeGreaterThanOrEqual(19 * 99);
   await new Promise((resolve) => setTimeout(resolve, 20));
   expect(distanceOf(clock.now)[0]).toBeLessThanOrEqual(kept + 1);
+});
+
+test("it can shift Date alone", () => {
+  clock.uninstall();
+  const origin = performance.timeOrigin;
+  clock = installWallClock({ shiftsTimeOrigin: false });
+  clock.change({ offsetMs: 60_000 });
+  expect(distanceOf(() => Date.now())[1]).toBeGreaterThanOrEqual(60_000);
+  expect(performance.timeOrigin).toBe(origin);
 });
