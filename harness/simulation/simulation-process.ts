@@ -1,9 +1,9 @@
-import { Channel, childProcessPort, type Functions } from "../core/channel.ts";
+import { Channel, type Functions } from "../core/channel.ts";
 import { HarnessError } from "../core/errors.ts";
-import { builtFile } from "../core/folders.ts";
+import { startNodeChild } from "../core/node-child.ts";
 import { envWithoutTls } from "../core/platform.ts";
 import { processorTimeMs } from "../core/process-state.ts";
-import { type Supervisor, spawnOwned } from "../core/supervisor/parent.ts";
+import type { Supervisor } from "../core/supervisor/parent.ts";
 import type { ParentListener } from "./serve.ts";
 
 // Simulations run in a process, and not in a thread: nobody can end a thread that waits in a synchronous call.
@@ -46,10 +46,13 @@ export function startWatchedProcess<Offered extends Functions<Offered>>(
   stderr: "inherit" | "ignore",
   { supervisor, signal, isAlone }: ProcessOwner,
 ): WatchedProcess<Offered> {
-  const child = spawnOwned(supervisor, process.execPath, [...(isAlone ? [] : FOR_SHORT_RUNS), builtFile(entry)], {
+  const { child, port } = startNodeChild(entry, {
+    name: "The process that simulates",
+    supervisor,
+    signal,
+    nodeFlags: isAlone ? [] : FOR_SHORT_RUNS,
     env: envWithoutTls(),
-    stdio: ["ignore", "ignore", stderr, "ipc"],
-    serialization: "advanced",
+    outputs: [stderr],
   });
   const watchdog = new Watchdog();
   let [openCalls, isWatched] = [0, false];
@@ -58,14 +61,11 @@ export function startWatchedProcess<Offered extends Functions<Offered>>(
     isWatched = isRunning && openCalls > 0;
   };
   const listener: ParentListener = { pulse: watch, crashed: (message) => channel.close(new Error(message)) };
-  const channel = new Channel<Offered, ParentListener>(childProcessPort(child, "The process that simulates"), listener);
+  const channel = new Channel<Offered, ParentListener>(port, listener);
   const timer = setInterval(async () => {
     const error = watchdog.look(await processorTimeMs(child.pid!));
     if (error && isWatched) channel.close(error);
   }, LOOK_EVERY_MS);
-  const abort = () => channel.close(signal.reason as Error);
-  if (signal.aborted) abort();
-  signal.addEventListener("abort", abort, { once: true });
   return {
     call(name, ...args) {
       // A later call waits in the queue of the process, and is watched from the end of the one before it.
@@ -74,7 +74,6 @@ export function startWatchedProcess<Offered extends Functions<Offered>>(
     },
     end() {
       clearInterval(timer);
-      signal.removeEventListener("abort", abort);
       child.removeAllListeners("message");
       child.kill("SIGKILL");
     },

@@ -1,7 +1,6 @@
-import { spawn } from "node:child_process";
 import { tmpdir } from "node:os";
-import { Channel, childProcessPort } from "../core/channel.ts";
-import { builtFile } from "../core/folders.ts";
+import { Channel } from "../core/channel.ts";
+import { startNodeChild } from "../core/node-child.ts";
 import { envWithoutTls } from "../core/platform.ts";
 import type { Host, HostEvents } from "./host.ts";
 import { type Owned, removeOwned } from "./owner.ts";
@@ -22,20 +21,19 @@ export function hostProcess(): HostProcess {
 
 function startHostProcess(): HostProcess {
   // A session of its own keeps it from a signal to the test's process group.
-  const child = spawn(process.execPath, [builtFile("harness/test-redis/entry.js")], {
+  const { child, port } = startNodeChild("harness/test-redis/entry.js", {
+    name: "The process that runs testRedis",
     detached: true,
     windowsHide: true,
-    serialization: "advanced",
     cwd: tmpdir(),
     env: { ...envWithoutTls(), NODE_OPTIONS: "" },
-    stdio: ["ignore", "ignore", "inherit", "ipc"],
+    outputs: ["inherit"],
   });
   let owned: Owned = { pids: [], folders: [] };
   let pendingCalls = 0;
   const forget = () => {
     if (current === host) current = undefined;
   };
-  const port = childProcessPort(child, "The process that runs testRedis");
   const channel = new Channel<Host, HostEvents>(port, {
     warning(topic, text) {
       if (!warnedOf.has(topic)) process.emitWarning(text, "HoldfastWarning");

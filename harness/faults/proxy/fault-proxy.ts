@@ -1,9 +1,9 @@
-import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { EventEmitter, once } from "node:events";
-import { Channel, childProcessPort } from "../../core/channel.ts";
-import { builtFile } from "../../core/folders.ts";
+import { Channel } from "../../core/channel.ts";
+import { type NodeChild, startNodeChild } from "../../core/node-child.ts";
 import { envWithoutTls } from "../../core/platform.ts";
-import { type Supervisor, spawnOwned } from "../../core/supervisor/parent.ts";
+import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { CommandWatch, FaultNetwork } from "../fault.ts";
 import type { Exchange } from "./connection/connection.ts";
 import type { NetworkFault } from "./network-fault.ts";
@@ -18,14 +18,14 @@ interface FaultProxyOptions {
 
 /** Starts the proxy in a process of its own. */
 export async function startFaultProxy({ supervisor, seed }: FaultProxyOptions): Promise<FaultProxy> {
-  const args = [builtFile("harness/faults/proxy/entry.js"), String(seed)];
-  const options: SpawnOptions = {
-    env: envWithoutTls(),
-    serialization: "advanced",
-    stdio: ["ignore", "ignore", "inherit", "ipc"],
-  };
   const proxy = new FaultProxy(
-    supervisor ? spawnOwned(supervisor, process.execPath, args, options) : spawn(process.execPath, args, options),
+    startNodeChild("harness/faults/proxy/entry.js", {
+      name: "The fault proxy",
+      supervisor,
+      args: [String(seed)],
+      env: envWithoutTls(),
+      outputs: ["inherit"],
+    }),
   );
   // The first answer shows that the process is ready.
   await proxy.stats();
@@ -47,10 +47,9 @@ export class FaultProxy
   private readonly watches = new Map<string, () => void>();
   private isClosing = false;
 
-  constructor(child: ChildProcess) {
+  constructor({ child, port }: NodeChild) {
     super();
     this.child = child;
-    const port = childProcessPort(child, "The fault proxy");
     this.channel = new Channel(port, {
       watchedCommand: (watchId) => this.watches.get(watchId)?.(),
       connected: (source, address) => void this.emit("connected", source, address),

@@ -1,10 +1,10 @@
 import type { ChildProcess } from "node:child_process";
 import type { HistoryHeader } from "../../contracts/history.ts";
-import { Channel, childProcessPort, type Port } from "../../core/channel.ts";
+import { Channel, type Port } from "../../core/channel.ts";
 import { messageOf } from "../../core/errors.ts";
-import { builtFile } from "../../core/folders.ts";
+import { type NodeChild, startNodeChild } from "../../core/node-child.ts";
 import { STORAGE, StorageError } from "../../core/storage-error.ts";
-import { type Supervisor, spawnOwned } from "../../core/supervisor/parent.ts";
+import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { CellOutcome } from "./cells.ts";
 
 /**
@@ -33,12 +33,11 @@ export function createJudge(supervisor: Supervisor, start: typeof startJudge = s
   /** The channel to the process. The first call starts the process, and so does the first one after its end. */
   function channel(): Channel<JudgeFunctions> {
     if (running?.child.connected) return running.channel;
-    const child = start(supervisor);
+    const { child, port } = start(supervisor);
     let stderr = "";
     child.stderr?.setEncoding("utf8").on("data", (chunk: string) => {
       stderr = (stderr + chunk).slice(-STDERR_TAIL);
     });
-    const port = childProcessPort(child, "The process that judges cells");
     const onClose: Port["onClose"] = (listener) =>
       port.onClose(({ message }) => listener(new Error([message, stderr.trim()].filter(Boolean).join(": "))));
     running = { child, channel: new Channel({ ...port, onClose }, {}) };
@@ -60,11 +59,9 @@ export function createJudge(supervisor: Supervisor, start: typeof startJudge = s
   };
 }
 
-function startJudge(supervisor: Supervisor): ChildProcess {
-  return spawnOwned(supervisor, process.execPath, [builtFile("harness/lock/matrix/entry.js")], {
-    stdio: ["ignore", "ignore", "pipe", "ipc"],
-    serialization: "advanced",
-  });
+function startJudge(supervisor: Supervisor): NodeChild {
+  const name = "The process that judges cells";
+  return startNodeChild("harness/lock/matrix/entry.js", { name, supervisor, outputs: ["pipe"] });
 }
 
 /** Asks for the journals of a cell to be merged into one history, and for the history to be judged. */

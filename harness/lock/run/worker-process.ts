@@ -1,11 +1,11 @@
-import { Channel, childProcessPort, type Port } from "../../core/channel.ts";
+import { Channel, type Port } from "../../core/channel.ts";
 import { HarnessError, lastErrorLine, messageOf, UsageError } from "../../core/errors.ts";
-import { builtFile } from "../../core/folders.ts";
+import { startNodeChild } from "../../core/node-child.ts";
 import { requireSignals } from "../../core/platform.ts";
 import { untilProcess } from "../../core/process-state.ts";
 import { blankSecrets } from "../../core/secrets.ts";
 import { StorageError } from "../../core/storage-error.ts";
-import { type Supervisor, spawnOwned } from "../../core/supervisor/parent.ts";
+import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { withinTime } from "../../core/waiting.ts";
 import { type FaultWorker, nowNs } from "../../faults/fault.ts";
 import type { ArmedTrigger, TriggerLine } from "../../faults/triggers.ts";
@@ -182,10 +182,11 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
 /** Starts a process of this machine in which a `LockWorker` runs. */
 export function startLocalProcess(supervisor: Supervisor): ProcessHandle {
   requireSignals();
-  const args = ["--enable-source-maps", builtFile("harness/lock/worker/entry.js")];
-  const child = spawnOwned(supervisor, process.execPath, args, {
-    serialization: "advanced",
-    stdio: ["ignore", "ignore", "pipe", "pipe", "ipc"],
+  const { child, port } = startNodeChild("harness/lock/worker/entry.js", {
+    name: "The worker",
+    supervisor,
+    nodeFlags: ["--enable-source-maps"],
+    outputs: ["pipe", "pipe"],
   });
   const { pid } = child;
   if (pid === undefined) throw new Error("a worker process could not be started");
@@ -205,7 +206,7 @@ export function startLocalProcess(supervisor: Supervisor): ProcessHandle {
   const host: ProcessHandle = {
     pid,
     exited,
-    port: childProcessPort(child, "The worker"),
+    port,
     onTrigger: () => {},
     signal: (name) => void child.kill(name),
     async stop() {

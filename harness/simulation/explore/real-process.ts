@@ -1,6 +1,5 @@
-import { Channel, childProcessPort } from "../../core/channel.ts";
-import { builtFile } from "../../core/folders.ts";
-import { spawnOwned } from "../../core/supervisor/parent.ts";
+import { Channel } from "../../core/channel.ts";
+import { startNodeChild } from "../../core/node-child.ts";
 import type { RealRunner } from "../real/entry.ts";
 import type { RealOrder } from "../real/stage.ts";
 import type { Observed } from "../scene/observed.ts";
@@ -9,17 +8,15 @@ import type { ProcessOwner } from "../simulation-process.ts";
 /** Runs a schedule on real processes and a real Redis. */
 export async function runOnRealStage(order: RealOrder, { supervisor, signal }: ProcessOwner): Promise<Observed> {
   signal.throwIfAborted();
-  const child = spawnOwned(supervisor, process.execPath, [builtFile("harness/simulation/real/entry.js")], {
-    stdio: ["ignore", "ignore", "ignore", "ipc"],
-    serialization: "advanced",
+  const { child, port } = startNodeChild("harness/simulation/real/entry.js", {
+    name: "The process of the simulation",
+    supervisor,
+    signal,
+    outputs: ["ignore"],
   });
-  const channel = new Channel<RealRunner>(childProcessPort(child, "The process of the simulation"), {});
-  const abort = () => channel.close(signal.reason as Error);
-  signal.addEventListener("abort", abort, { once: true });
   try {
-    return await channel.call("run", order);
+    return await new Channel<RealRunner>(port, {}).call("run", order);
   } finally {
-    signal.removeEventListener("abort", abort);
     if (child.pid !== undefined) child.kill("SIGKILL");
   }
 }

@@ -1,6 +1,7 @@
 import type { ChildProcess } from "node:child_process";
 import { EventEmitter } from "node:events";
 import { describe, expect, test } from "vitest";
+import { childProcessPort } from "../../../../../harness/core/channel.ts";
 import { STORAGE, StorageError } from "../../../../../harness/core/storage-error.ts";
 import type { Supervisor } from "../../../../../harness/core/supervisor/parent.ts";
 import { createJudge, type JudgeOrder } from "../../../../../harness/lock/matrix/judge-process.ts";
@@ -32,9 +33,9 @@ class FakeChild extends EventEmitter {
 function judgeUnderTest() {
   const children: FakeChild[] = [];
   const judge = createJudge({} as Supervisor, () => {
-    const child = new FakeChild();
-    children.push(child);
-    return child as unknown as ChildProcess;
+    children.push(new FakeChild());
+    const child = children.at(-1) as unknown as ChildProcess;
+    return { child, port: childProcessPort(child, "The process that judges cells") };
   });
   return { judge, children };
 }

@@ -1,0 +1,48 @@
+import { type ChildProcess, type IOType, type SpawnOptions, spawn } from "node:child_process";
+import { childProcessPort, type Port } from "./channel.ts";
+import { builtFile } from "./folders.ts";
+import { type Supervisor, spawnOwned } from "./supervisor/parent.ts";
+
+export interface NodeChildOptions extends Pick<SpawnOptions, "cwd" | "env" | "detached" | "windowsHide"> {
+  /** Names the process in errors: "The fault proxy". */
+  name: string;
+  /** Ends the child with the run, and gives it a session of its own. Without one, the child must end when its port closes. */
+  supervisor?: Supervisor | undefined;
+  nodeFlags?: readonly string[];
+  args?: readonly string[];
+  /** Where standard error goes, and any further descriptors after it. Standard input and output are not used. */
+  outputs: readonly [stderr: IOType, ...further: IOType[]];
+  /** Closes the port with the signal's reason. It does not end the child. */
+  signal?: AbortSignal;
+}
+
+export interface NodeChild {
+  child: ChildProcess;
+  /** For a `Channel`. The child gets the other end from `parentProcessPort`. */
+  port: Port;
+}
+
+/** Starts a built file of Holdfast in a Node process, with a port to it. */
+export function startNodeChild(entry: string, options: NodeChildOptions): NodeChild {
+  const { name, supervisor, nodeFlags = [], args = [], outputs, signal, ...rest } = options;
+  const words = [...nodeFlags, builtFile(entry), ...args];
+  const how: SpawnOptions = { ...rest, serialization: "advanced", stdio: ["ignore", "ignore", ...outputs, "ipc"] };
+  const child = supervisor ? spawnOwned(supervisor, process.execPath, words, how) : spawn(process.execPath, words, how);
+  const port = childProcessPort(child, name);
+  return { child, port: signal ? closedOnAbort(port, signal) : port };
+}
+
+function closedOnAbort(port: Port, signal: AbortSignal): Port {
+  return {
+    ...port,
+    onClose(listener) {
+      const abort = () => listener(signal.reason as Error);
+      if (signal.aborted) abort();
+      signal.addEventListener("abort", abort, { once: true });
+      port.onClose((reason) => {
+        signal.removeEventListener("abort", abort);
+        listener(reason);
+      });
+    },
+  };
+}

@@ -1,0 +1,34 @@
+import { getEventListeners, once } from "node:events";
+import { expect, test } from "vitest";
+import { Channel } from "../../harness/core/channel.ts";
+import { startNodeChild } from "../../harness/core/node-child.ts";
+import type { ProxyCore } from "../../harness/faults/proxy/proxy-core.ts";
+
+function start(signal: AbortSignal) {
+  const { child, port } = startNodeChild("harness/faults/proxy/entry.js", {
+    name: "The proxy",
+    args: ["1"],
+    outputs: ["inherit"],
+    signal,
+  });
+  const channel = new Channel<ProxyCore>(port, {});
+  const end = () => Promise.all([once(child, "exit"), child.kill("SIGKILL")]);
+  return { ask: () => channel.call("stats", undefined), end };
+}
+
+test("a child answers until it ends; then it is named, and leaves no listener at the signal", async () => {
+  const { signal } = new AbortController();
+  const { ask, end } = start(signal);
+  expect(await ask().finally(end)).toBeTypeOf("object");
+  await expect(ask()).rejects.toThrow("The proxy ended (SIGKILL)");
+  expect(getEventListeners(signal, "abort")).toEqual([]);
+});
+
+test.each(["before", "after"])("a signal that aborts %s the start rejects a call with its reason", async (when) => {
+  const [controller, reason] = [new AbortController(), new Error("interrupted")];
+  if (when === "before") controller.abort(reason);
+  const { ask, end } = start(controller.signal);
+  const answer = ask();
+  controller.abort(reason);
+  await expect(answer.finally(end)).rejects.toBe(reason);
+});
