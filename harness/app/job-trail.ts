@@ -1,8 +1,9 @@
 import type { HistoryEvent } from "../contracts/history.ts";
 import { groupBy } from "../core/collections.ts";
 import { blankSecrets } from "../core/secrets.ts";
+import { isScript } from "../redis/commands.ts";
 import { type JobCommand, partsOf } from "./locks.ts";
-import { isScript, kindOf, onlyReads, type Request, wordsOf } from "./redis-commands.ts";
+import { kindOf, onlyReads, type Request, wordsOf } from "./redis-commands.ts";
 import { sha1 } from "./script-names.ts";
 
 /** Remembers the commands of a round, so that those of one job can be shown as evidence. */

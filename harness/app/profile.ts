@@ -1,5 +1,6 @@
 import type { HistoryEvent } from "../contracts/history.ts";
 import { groupBy } from "../core/collections.ts";
+import { isScript, readTtlMs } from "../redis/commands.ts";
 import { type EarlyWrite, earlyWritesIn, type Write } from "./early-writes.ts";
 import { type Tally, tallyOf } from "./jobs.ts";
 import {
@@ -13,7 +14,7 @@ import {
   seenLocks,
 } from "./locks.ts";
 import { hasRole } from "./queues.ts";
-import { type Command, isScript, kindOf, onlyReads, type Request } from "./redis-commands.ts";
+import { type Command, kindOf, onlyReads, type Request } from "./redis-commands.ts";
 
 /** What the calm round shows about a program. The default faults, and the time that the run waits, follow from it. */
 export interface Profile {
@@ -211,11 +212,9 @@ function timeoutIn({ name, args }: Command): number {
     const ms = (time < 1e11 ? time * 1000 : time) - Date.now();
     return Math.abs(ms) < 86_400_000 ? ms : 0;
   };
-  const after = (option: string) => Number(args[args.findIndex((arg) => arg.toUpperCase() === option) + 1 || -1]) || 0;
   if (name === "XCLAIM" || name === "XAUTOCLAIM") return Number(args[3]) || 0;
-  if (name === "XPENDING") return after("IDLE");
+  if (name === "XPENDING") return (args[2]?.toUpperCase() === "IDLE" && Number(args[3])) || 0;
   if (/^Z(REV|REM)?RANGEBYSCORE$/.test(name)) return Math.max(0, -fromNow(args[name.includes("REV") ? 1 : 2]));
   if (name === "ZADD") return Math.max(0, fromNow(args.at(-2)));
-  const ttlMs = name === "SET" ? after("PX") + 1000 * after("EX") : 0;
-  return /alive|heartbeat/i.test(args[0] ?? "") ? ttlMs : 0;
+  return /alive|heartbeat/i.test(args[0] ?? "") ? Math.max(0, readTtlMs(name, args, Date.now()) ?? 0) : 0;
 }

@@ -1,4 +1,5 @@
-import { exists, getKeyIndexes, hasFlag } from "@ioredis/commands";
+import { exists, hasFlag } from "@ioredis/commands";
+import { findKeys, isScript } from "../redis/commands.ts";
 import { lockName } from "./locks.ts";
 
 export interface Command {
@@ -34,8 +35,6 @@ const FIRST_VALUE: readonly (readonly [RegExp, number])[] = [
   [/^(LREM|SMOVE|ZADD|ZINCRBY)$/, 2],
 ];
 
-export const isScript = (name: string): boolean => /^(EVAL|EVALSHA|FCALL)(_RO)?$/.test(name);
-
 /** Commands that wait in Redis until there is a job. */
 export const isBlocking = ({ name }: Command): boolean => /^(B[LRZ].*(POP|MOVE)|XREAD)/.test(name);
 
@@ -50,21 +49,11 @@ function readCommand([word = "", ...args]: readonly string[], worker: number): C
     const isJob = worker === 0 && args[0] !== "__sentinel__:hello";
     return { name, args, keys: args.slice(0, isJob ? 1 : 0), values: args.slice(1), does: "moves" };
   }
-  const keys = keyIndexes(name.toLowerCase(), args).flatMap((index) => args[index] ?? []);
+  const keys = findKeys(name, args);
   const from = isScript(name) ? 2 + keys.length : FIRST_VALUE.find(([names]) => names.test(name))?.[1];
   const values = args.filter((arg, index) => (from === undefined ? !/^[\d.]*$/.test(arg) : index >= from));
   const reads = NEUTRAL.test(name) || (exists(name.toLowerCase()) && hasFlag(name.toLowerCase(), "readonly"));
   return { name, args, keys, values, does: reads ? "reads" : REMOVING.test(name) ? "removes" : "moves" };
-}
-
-function keyIndexes(name: string, args: readonly string[]): number[] {
-  // The commands of modules have their key first.
-  if (!exists(name)) return name === "sentinel" ? [] : [0];
-  try {
-    return getKeyIndexes(name, [...args]);
-  } catch {
-    return [];
-  }
 }
 
 export const onlyReads = ({ commands }: Pick<Request, "commands">): boolean =>

@@ -62,7 +62,7 @@ export async function watchTraffic(
         if (!inScript) worker = workerAt(client);
         if (!inScript && !client.endsWith(`:${admin.stream?.localPort}`))
           listeners.onCommand(words, { worker, client, atNs });
-        for (const step of readLocks({ serverMs, db, inScript, words, worker })) listeners.onStep(step, atNs);
+        for (const step of readLocks({ serverMs, db, client, words, worker })) listeners.onStep(step, atNs);
       },
       onGap() {},
     });

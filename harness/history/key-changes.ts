@@ -1,4 +1,5 @@
 import type { CommandDetail } from "../contracts/history.ts";
+import { isExpiryOption, isScript, readTtlMs } from "../redis/commands.ts";
 
 /** What a command does to its key, if the key is in the state that the command asks for. */
 export type KeyChange =
@@ -26,8 +27,9 @@ export interface Write {
 
 const READS =
   /^(M?GET|GETRANGE|STRLEN|EXISTS|P?TTL|P?EXPIRETIME|TYPE|DIGEST|H(M?GET|GETALL|EXISTS|LEN|KEYS|VALS|STRLEN|P?TTL|SCAN)|Z(M?SCORE|CARD|COUNT|RANGE|RANGEBY.*|REV.*|RANK|SCAN)|L(LEN|RANGE|INDEX|POS)|S(CARD|MEMBERS|M?ISMEMBER|SCAN)|X(LEN|RANGE|REVRANGE|PENDING))$/;
-/** The trace lists the commands that a script or a transaction runs. */
-const WITHOUT_CHANGE = /^((EVAL|EVALSHA|FCALL)(_RO)?|TOUCH|WATCH|UNWATCH|MULTI|EXEC|DISCARD)$/;
+const WITHOUT_CHANGE = /^(TOUCH|WATCH|UNWATCH|MULTI|EXEC|DISCARD)$/;
+/** Redis answers with an error. */
+const REFUSED: KeyChange = { kind: "none" };
 
 /** Reads a command of a trace. Its key is the first argument. */
 export function keyChangeOf({
@@ -36,17 +38,17 @@ export function keyChangeOf({
   serverMs,
 }: Pick<CommandDetail, "command" | "args" | "serverMs">): KeyChange {
   const [first = "", second = "", third = ""] = args;
+  const ttlMs = readTtlMs(command, args, serverMs);
   switch (command) {
     case "SET":
-      return readSet(second, args.slice(2), serverMs);
+      return readSet(second, args.slice(2), ttlMs);
     case "SETNX":
       return writeString(second, null, "absent");
     case "GETSET":
       return writeString(second, null);
     case "PSETEX":
-      return writeString(third, Number(second));
     case "SETEX":
-      return writeString(third, Number(second) * 1000);
+      return ttlMs === undefined ? REFUSED : writeString(third, ttlMs);
     case "DEL":
     case "UNLINK":
     case "GETDEL":
@@ -58,17 +60,15 @@ export function keyChangeOf({
       return second.toUpperCase() === "IFEQ" ? { kind: "delete", ifValue: third } : { kind: "unknown" };
     case "GETEX":
       if (args.length === 1) return { kind: "read" };
-      return { kind: "expire", ttlMs: ttlMsOf(second.toUpperCase(), third, serverMs) ?? null };
+      if (second.toUpperCase() === "PERSIST") return { kind: "expire", ttlMs: null };
+      return ttlMs === undefined ? REFUSED : { kind: "expire", ttlMs };
     case "PERSIST":
       return { kind: "expire", ttlMs: null };
     case "PEXPIRE":
     case "EXPIRE":
     case "PEXPIREAT":
-    case "EXPIREAT": {
-      if (!/^-?\d+$/.test(second)) return { kind: "none" };
-      const unit = `${command.startsWith("P") ? "PX" : "EX"}${command.endsWith("AT") ? "AT" : ""}`;
-      return { kind: "expire", ttlMs: ttlMsOf(unit, second, serverMs)!, onlyIf: third.toUpperCase() };
-    }
+    case "EXPIREAT":
+      return ttlMs === undefined ? REFUSED : { kind: "expire", ttlMs, onlyIf: third.toUpperCase() };
     case "HSET":
     case "HMSET":
       return writeMembers("hash", pairs(args.slice(1)));
@@ -101,7 +101,9 @@ export function keyChangeOf({
     case "FLUSHDB":
       return { kind: "flush" };
     default:
-      return { kind: READS.test(command) ? "read" : WITHOUT_CHANGE.test(command) ? "none" : "unknown" };
+      // The trace lists the commands that a script or a transaction runs.
+      if (isScript(command) || WITHOUT_CHANGE.test(command)) return { kind: "none" };
+      return { kind: READS.test(command) ? "read" : "unknown" };
   }
 }
 
@@ -124,26 +126,17 @@ const writeMembers = (type: Write["type"], members: Write["members"], onlyIf: Wr
 const pairs = (words: readonly string[]): [string, string][] =>
   words.flatMap((word, at) => (at % 2 === 0 ? [[word, words[at + 1] ?? ""] as [string, string]] : []));
 
-/** Undefined: the word is no unit of an expiry. */
-function ttlMsOf(unit: string, text: string, serverMs: number): number | undefined {
-  if (!/^[PE]X(AT)?$/.test(unit)) return undefined;
-  return Number(text) * (unit.startsWith("E") ? 1000 : 1) - (unit.endsWith("AT") ? serverMs : 0);
-}
-
-function readSet(value: string, options: readonly string[], serverMs: number): KeyChange {
-  const write = writeString(value, null);
+function readSet(value: string, options: readonly string[], ttlMs: number | undefined): KeyChange {
+  const write = writeString(value, ttlMs ?? null);
   for (let at = 0; at < options.length; at++) {
     const option = options[at]!.toUpperCase();
     if (option === "NX" || option === "XX") write.onlyIf = option === "NX" ? "absent" : "present";
     else if (option === "KEEPTTL") write.ttlMs = undefined;
     else if (option === "IFEQ") [write.onlyIf, write.ifValue] = ["present", options[++at]];
-    else if (option !== "GET") {
-      const text = options[++at] ?? "";
-      write.ttlMs = ttlMsOf(option, text, serverMs);
-      if (write.ttlMs === undefined) return { kind: "unknown" };
-      // Redis answers with an error.
-      if (!/^0*[1-9]\d*$/.test(text)) return { kind: "none" };
-    }
+    else if (isExpiryOption(option)) {
+      if (ttlMs === undefined) return REFUSED;
+      at++;
+    } else if (option !== "GET") return { kind: "unknown" };
   }
   return write;
 }

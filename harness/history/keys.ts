@@ -88,9 +88,10 @@ interface Key {
 /** A real server stamps a command a little after it ran. This close to an expiry, their order is not known, ms. */
 const UNSURE_MS = 5;
 
-class ServerReplay {
+/** The keys of one server, command by command. */
+export class ServerReplay {
   private readonly node: number;
-  private readonly states: KeyStates;
+  private readonly states: KeyStates | undefined;
   private readonly keys = new Map<string, Key>();
   /** What the running script has read and written. A server runs one script at a time. */
   private script: { read: string[]; written: Entry[] } = { read: [], written: [] };
@@ -101,7 +102,8 @@ class ServerReplay {
   private longestTtlMs = 0;
   private nowNs = 0;
 
-  constructor(node: number, states: KeyStates) {
+  /** @param states collects what has been. Without it, only the present is kept. */
+  constructor(node: number, states?: KeyStates) {
     this.node = node;
     this.states = states;
   }
@@ -115,6 +117,12 @@ class ServerReplay {
     else if (detail.kind === "unknown") this.forget(this.keyOf(detail), event);
     else if (detail.kind === "evicted") this.forget(this.keyOf(detail), event, "lost");
     else if (detail.kind === "expired") this.noteExpiry(this.keyOf(detail), event);
+  }
+
+  /** The string that the key of this command holds at its time. Undefined: none, or it is not known. */
+  findString({ db = 0, physicalKey, serverMs }: CommandDetail): Entry | undefined {
+    const key = this.keys.get(`${db} ${physicalKey}`);
+    return key && key.expiresMs >= serverMs ? key.entries.get("") : undefined;
   }
 
   finish(): void {
@@ -167,7 +175,8 @@ class ServerReplay {
     else if (command === "EXEC" || command === "DISCARD" || command === "UNWATCH") this.watches.delete(client);
   }
 
-  private isGuarded({ client, physicalKey }: CommandDetail): boolean {
+  /** True if the running script has read the key of this command, or its transaction watches it. */
+  isGuarded({ client, physicalKey }: CommandDetail): boolean {
     if (client === "lua") return this.script.read.includes(physicalKey);
     const watch = this.watches.get(client);
     return watch?.isInTransaction === true && watch.keys.includes(physicalKey);
@@ -249,7 +258,7 @@ class ServerReplay {
     const endNs = Number.POSITIVE_INFINITY;
     const entry = { node, physicalKey: key.physicalKey, type, member, value, written, changes: [], startNs, endNs };
     key.entries.set(member, entry);
-    this.states.entries.push(entry);
+    this.states?.entries.push(entry);
     return entry;
   }
 
@@ -317,7 +326,7 @@ class ServerReplay {
       startNs: this.nowNs,
       endNs: Number.POSITIVE_INFINITY,
     };
-    this.states.unknown.push(unknown);
+    this.states?.unknown.push(unknown);
     key.unknown = unknown;
   }
 
@@ -346,7 +355,7 @@ class ServerReplay {
   private skip({ forNs }: { forNs: number }): void {
     const endNs = this.nowNs;
     this.nowNs -= forNs;
-    this.states.unknown.push({ node: this.node, startNs: this.nowNs, endNs });
+    this.states?.unknown.push({ node: this.node, startNs: this.nowNs, endNs });
     for (const key of this.keys.values()) this.forget(key);
     this.unsureUntilNs = endNs + this.longestTtlMs * 1e6;
     this.nowNs = endNs;

@@ -1,4 +1,5 @@
 import type { CommandDetail, HistoryEvent, TraceDetail } from "../contracts/history.ts";
+import { isScript } from "../redis/commands.ts";
 
 /** The events of a command trace, told apart by `detail.kind`. */
 export type TraceEvent = Omit<HistoryEvent, "op" | "detail"> & { op: "trace"; detail: TraceDetail };
@@ -12,7 +13,7 @@ export const isRequest = (event: HistoryEvent): event is CommandEvent =>
 
 /** The arguments of a command and of the script that called it, without the key. A token is one of these. */
 export function wordsOf({ command, args, scriptArgs = [], physicalKey }: CommandDetail): string[] {
-  const own = /^(EVAL|FCALL)/.test(command) ? args.slice(2) : args;
+  const own = isScript(command) ? args.slice(2) : args;
   return [...own, ...scriptArgs].filter((word) => word !== physicalKey);
 }
 

@@ -1,4 +1,5 @@
-import { exists, getKeyIndexes } from "@ioredis/commands";
+import { exists } from "@ioredis/commands";
+import { findKeys } from "./commands.ts";
 
 export const SLOTS = 16_384;
 
@@ -34,15 +35,9 @@ export function crossSlot(requests: readonly (readonly string[])[]): CrossSlot |
   return { command: requests.length > 1 ? "MULTI" : (requests[0]?.[0] ?? "").toUpperCase(), keys: [first, other] };
 }
 
-/** The keys among the arguments of a request. None for a command that Redis does not have, or with wrong arguments. */
+/** The keys among the arguments of a request. None for a command that Redis does not have. */
 export function keysOf([name = "", ...args]: readonly string[]): string[] {
-  const lower = name.toLowerCase();
-  if (!exists(lower)) return [];
-  try {
-    return getKeyIndexes(lower, args).flatMap((index) => args[index] ?? []);
-  } catch {
-    return [];
-  }
+  return exists(name.toLowerCase()) ? findKeys(name.toUpperCase(), args) : [];
 }
 
 /** The warning for a user. */

@@ -4,6 +4,7 @@ import { keyChangeOf } from "../../history/key-changes.ts";
 import { type Change, type Entry, expiryNsOf, lastChangeOf } from "../../history/keys.ts";
 import { containsWord, isCommand } from "../../history/trace-events.ts";
 import { isTimeKnown } from "../../history/trace-times.ts";
+import { readExpiry } from "../../redis/commands.ts";
 import {
   type Case,
   type Checker,
@@ -222,4 +223,4 @@ function shortLease(round: LockRound, hold: Hold): Case | undefined {
 
 /** False for a time of day (PXAT): the TTL then depends on the client's clock, and on the time on the network. */
 export const isRelative = ({ event: { detail } }: Change): boolean =>
-  !detail.command.endsWith("AT") && !detail.args.some((word) => /^(px|ex)at$/i.test(word));
+  !readExpiry(detail.command, detail.args)?.isAbsolute;

@@ -4,12 +4,12 @@ import type { LockCapabilities } from "../../contracts/lock-adapter.ts";
 import type { ScenarioLock } from "../../contracts/scenario.ts";
 import { loadStartNs } from "../../history/fault-windows.ts";
 import { indexRound } from "../../history/round-index.ts";
-import { type CommandEvent, isRequest } from "../../history/trace-events.ts";
+import { type CommandEvent, isCommand, isRequest } from "../../history/trace-events.ts";
+import { findKeys, readTtlMs } from "../../redis/commands.ts";
 import { tagOf } from "../../results/causes.ts";
 import type { CellFault } from "../../results/matrix-schema.ts";
 import type { LockRound } from "../checks/round.ts";
 import { faultsToShow } from "../matrix/judge-cell.ts";
-import { keysOf } from "../trace/interpreter.ts";
 import { contention } from "./aimed-schedules.ts";
 import type { Holder } from "./faults-at-commands.ts";
 import type { PlayedSchedule, Player } from "./play.ts";
@@ -103,12 +103,10 @@ export function holderIn(round: LockRound): Holder | undefined {
     name: nameOfCommand(event),
     atMs: Math.floor((event.atNs - loadStartNs(index)) / 1e6),
   }));
-  return { worker, commands, longestTtlMs: Math.max(0, ...index.trace.map(expiryMsOf)) };
-}
-
-function expiryMsOf({ detail }: HistoryEvent): number {
-  const unitMs = { EXPIRE: 1_000, PEXPIRE: 1 }[String(detail?.command)] ?? 0;
-  return unitMs * Number((detail?.args as string[] | undefined)?.[1]) || 0;
+  const ttlsMs = index.trace
+    .filter(isCommand)
+    .map(({ detail: { command, args, serverMs } }) => readTtlMs(command, args, serverMs) ?? 0);
+  return { worker, commands, longestTtlMs: Math.ceil(Math.max(0, ...ttlsMs)) };
 }
 
 /** The end of the lease, or else the last two events of the evidence. */
@@ -135,7 +133,7 @@ const commandsOf = ({ trace }: LockRound): CommandEvent[] =>
     .filter(isRequest)
     .filter(
       ({ detail: { command, args, physicalKey } }) =>
-        physicalKey === (keysOf(command, args)[0] ?? "") && !/^(MULTI|EXEC|DISCARD|UNWATCH)$/.test(command),
+        physicalKey === (findKeys(command, args)[0] ?? "") && !/^(MULTI|EXEC|DISCARD|UNWATCH)$/.test(command),
     );
 
 /** `EVAL` stands for scripts sent by their hash, too. */

@@ -1,7 +1,6 @@
 import { createHash } from "node:crypto";
-import { exists as isRedisCommand } from "@ioredis/commands";
 import type { CommandDetail, TraceDetail } from "../../contracts/history.ts";
-import { keysOf as keysOfRequest } from "../../redis/cluster-slots.ts";
+import { findKeys, isScript } from "../../redis/commands.ts";
 import type { MonitorLine } from "../../redis/monitor-line.ts";
 import type { ReadKey } from "./key-templates.ts";
 
@@ -49,10 +48,10 @@ export function createInterpreter(options: InterpreterOptions): (line: MonitorLi
     const command = (words[0] ?? "").toUpperCase();
     const args = words.slice(1);
     const inner = client === "lua";
-    const isScript = SCRIPTS.has(command);
+    const runsScript = isScript(command);
     if (!inner) {
       sender = senderOf(client);
-      scriptArgs = isScript ? args.slice(2).map(cut) : undefined;
+      scriptArgs = runsScript ? args.slice(2).map(cut) : undefined;
     }
     if (sender === "own") return [];
     const detailOf = (physicalKey: string): CommandDetail => ({
@@ -62,7 +61,7 @@ export function createInterpreter(options: InterpreterOptions): (line: MonitorLi
       serverMs,
       command,
       physicalKey,
-      args: isScript ? args.map((arg, at) => (at === 0 ? nameOf(arg) : cut(arg))) : args.map(cut),
+      args: runsScript ? args.map((arg, at) => (at === 0 ? nameOf(arg) : cut(arg))) : args.map(cut),
       client: sender === "fault" ? "fault" : client,
       worker: typeof sender === "number" ? sender : undefined,
       timeErrorNs,
@@ -75,10 +74,10 @@ export function createInterpreter(options: InterpreterOptions): (line: MonitorLi
       if (command !== "MULTI") watching.delete(client);
       return [{ detail: detailOf("") }];
     }
-    const keys = keysOf(command, args);
+    const keys = findKeys(command, args);
     if (command === "WATCH") watching.add(client);
     // A script may make the names of its keys itself.
-    if (isScript && keys.length === 0) return [{ detail: detailOf("") }];
+    if (runsScript && keys.length === 0) return [{ detail: detailOf("") }];
     return (keys.length > 1 ? [...new Set(keys)] : keys)
       .filter((physicalKey) => !OF_QUEUE.test(physicalKey))
       .map((physicalKey) => ({ key: readKey(db, physicalKey), detail: detailOf(physicalKey) }));
@@ -99,15 +98,3 @@ function nameOf(script: string): string {
 
 /** The last script, which is most often the next one, too. */
 let named = { script: "", name: "" };
-
-const SCRIPTS = new Set(["EVAL", "EVALSHA", "EVAL_RO", "EVALSHA_RO", "FCALL", "FCALL_RO"]);
-/** Locks send these all the time. Their first argument is their only key. */
-const ON_FIRST = new Set(["SET", "GET", "PEXPIRE", "DELEX", "DELIFEQ"]);
-
-/** The keys among the arguments of a command. For a command of a later Redis or of Valkey, it is the first argument. */
-export function keysOf(command: string, args: readonly string[]): readonly string[] {
-  if (SCRIPTS.has(command)) return args.slice(2, 2 + Number(args[1] ?? 0));
-  return ON_FIRST.has(command) || !isRedisCommand(command.toLowerCase())
-    ? args.slice(0, 1)
-    : keysOfRequest([command, ...args]);
-}

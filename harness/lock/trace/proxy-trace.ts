@@ -2,8 +2,9 @@ import type { TraceDetail } from "../../contracts/history.ts";
 import type { Exchange } from "../../faults/proxy/connection/connection.ts";
 import { type Answer, readAnswer } from "../../faults/proxy/connection/flow.ts";
 import { encodeRequest } from "../../faults/proxy/resp/command.ts";
+import { findKeys } from "../../redis/commands.ts";
 import { type CommandLine, type Connection, RedisModel } from "../../simulation/redis/model.ts";
-import { createInterpreter, keysOf, type RecordTrace, workerOf } from "./interpreter.ts";
+import { createInterpreter, type RecordTrace, workerOf } from "./interpreter.ts";
 import { type KeyTemplate, keyReader } from "./key-templates.ts";
 
 /** Commands without a key that change what later commands do. All others, such as AUTH, are never repeated or recorded. */
@@ -52,7 +53,7 @@ export class ProxyTrace {
   follow({ source, requests, ...answer }: Exchange): void {
     const last = requests.at(-1) ?? [];
     const isTransaction = /^multi$/i.test(requests[0]?.[0] ?? "");
-    const keys = requests.flatMap(([name = "", ...args]) => keysOf(name.toUpperCase(), args));
+    const keys = requests.flatMap(([name = "", ...args]) => findKeys(name.toUpperCase(), args));
     if (isTransaction ? !/^exec$/i.test(last[0] ?? "") : keys.length === 0 && !REPEATED.test(last[0] ?? "")) return;
     this.nowMs = Math.max(this.nowMs, this.wallMinusMonotonicMs + Number(answer.atNs) / 1e6);
     this.lines = [];
@@ -64,7 +65,7 @@ export class ProxyTrace {
     const own = requests.map((words) => this.send(source, words)).at(-1);
     const touched = [
       ...keys,
-      ...this.lines.flatMap(({ words: [name = "", ...args] }) => keysOf(name.toUpperCase(), args)),
+      ...this.lines.flatMap(({ words: [name = "", ...args] }) => findKeys(name.toUpperCase(), args)),
     ];
     const isSure =
       own !== undefined && kindOf(own) === kindOf(answer) && !touched.some((key) => this.unknownKeys.has(key));

@@ -1,6 +1,8 @@
 import { type CommandFault, type CommandPlace, effectOf } from "../../contracts/command-fault.ts";
 import { blankSecretShapes } from "../../core/secrets.ts";
+import { readTtlMs } from "../../redis/commands.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import type { CommandLine } from "../redis/model.ts";
 import type { SeenCommand } from "../search/strategy.ts";
 import type { Actor } from "./actor.ts";
 import type { Link, LinkWatcher } from "./link.ts";
@@ -96,11 +98,11 @@ export class Traffic implements LinkWatcher {
   }
 
   /** Takes note of a command that Redis carries out. */
-  executed(words: readonly string[], isInScript: boolean): void {
+  executed({ words, client, atMs }: CommandLine): void {
     const name = words[0]!.toUpperCase();
     const { running } = this;
-    if (isInScript && running && !running.inner.includes(` ${name},`)) running.inner += ` ${name},`;
-    const ttlMs = ttlOf(name, words);
+    if (client === "lua" && running && !running.inner.includes(` ${name},`)) running.inner += ` ${name},`;
+    const ttlMs = readTtlMs(name, words.slice(1), atMs) ?? 0;
     if (ttlMs > 0 && this.ttlsMs.size < 1_000) this.ttlsMs.add(ttlMs);
   }
 
@@ -121,10 +123,3 @@ export class Traffic implements LinkWatcher {
 
 /** A counterexample of 0.2.0 may have a secret in the URL of its request. */
 const isCommand = (aimedAt: string, sent: string): boolean => aimedAt === sent || blankSecretShapes(aimedAt) === sent;
-
-/** The lifetime that a command gives to a key, ms. 0 or NaN: none. */
-function ttlOf(name: string, words: readonly string[]): number {
-  if (/^P?(EXPIRE|SETEX)$/.test(name)) return Number(words[2]) * (name[0] === "P" ? 1 : 1e3);
-  const at = name === "SET" ? words.findIndex((word, index) => index > 2 && /^[PE]X$/i.test(word)) : -1;
-  return at < 0 ? 0 : Number(words[at + 1]) * (/^P/i.test(words[at]!) ? 1 : 1e3);
-}

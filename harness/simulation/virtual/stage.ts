@@ -75,7 +75,7 @@ export class VirtualStage implements Stage {
     const scene = new Scene(this, order);
     this.scene = scene;
     this.server = new SimulatedServer("node:1", time, this.network, { port: 6379, remembers });
-    this.server.onCommand = ({ words, client }) => scene.traffic.executed(words, client === "lua");
+    this.server.onCommand = (line) => scene.traffic.executed(line);
     this.test = new Program({ name: TEST, file, args: [], env: ENVIRONMENT, seed }, this.inherited, time, {
       printed: (text) => scene.note(TEST, "output", text.trimEnd()),
       sent() {},

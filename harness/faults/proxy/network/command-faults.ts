@@ -1,4 +1,5 @@
 import type { FaultDescription, FaultEffects, FaultParameter, FaultParameters } from "../../../contracts/fault.ts";
+import { readExpiry } from "../../../redis/commands.ts";
 import type { CommandWatch } from "../../fault.ts";
 import { delayParameters, randomDelays } from "../delay-distribution.ts";
 import {
@@ -300,22 +301,22 @@ export function extensionRecognizer(): (link: { source: string; node: string }, 
     const entry = known.get(id) ?? { node, words: new Set(), expires: false };
     known.set(id, entry);
     const words = possibleTokens(command, key);
-    const extendsExpiry = setsExpiry(command) && !onlyIfAbsent(command);
+    const expires = setsExpiry(command);
+    const extendsExpiry = expires && !onlyIfAbsent(command);
     const isRepeated = words.some((word) => entry.words.has(word)) || (bareExpiry.has(command.name) && entry.expires);
     for (const word of words) entry.words.add(word);
-    entry.expires ||= setsExpiry(command);
+    entry.expires ||= expires;
     return extendsExpiry && isRepeated && entry.node === node;
   };
 }
 
 const maxKeys = 100_000;
 const bareExpiry: ReadonlySet<string> = new Set(["PEXPIRE", "EXPIRE", "PEXPIREAT", "EXPIREAT"]);
-const settingExpiry: ReadonlySet<string> = new Set([...bareExpiry, "GETEX", "SETEX", "PSETEX"]);
 
-function setsExpiry(command: Command): boolean {
-  if (settingExpiry.has(command.name)) return true;
-  if (command.name === "SET") return command.hasWord("PX") || command.hasWord("EX");
-  return /expire|['"](px|ex)['"]/i.test(command.scriptText ?? "");
+function setsExpiry({ name, words, scriptText }: Command): boolean {
+  // The proxy does not see the commands of a script, only its text.
+  if (scriptText !== undefined) return /expire|['"](px|ex)['"]/i.test(scriptText);
+  return readExpiry(name, words.slice(1).map(String)) !== undefined;
 }
 
 /** With NX a command acquires a lock and does not extend it. */

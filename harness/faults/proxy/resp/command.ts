@@ -1,5 +1,6 @@
 import { createHash } from "node:crypto";
-import { exists, getKeyIndexes, hasFlag } from "@ioredis/commands";
+import { exists, hasFlag } from "@ioredis/commands";
+import { findKeys } from "../../../redis/commands.ts";
 import type { Frame } from "./framers.ts";
 
 /** A request as faults look at it. Only what a fault asks for is computed. */
@@ -18,10 +19,7 @@ export class Command {
 
   /** The keys among the arguments. The first argument counts as the key of an unknown command, such as a module's. */
   get keys(): string[] {
-    const args = this.words.slice(1);
-    const name = this.name.toLowerCase();
-    const indexes = exists(name) ? keyIndexes(name, args) : [0];
-    return indexes.flatMap((index) => args[index]?.toString() ?? []);
+    return findKeys(this.name, this.words.slice(1)).map(String);
   }
 
   /** Whether a replica refuses it. Not for scripts: what they do is known only when they run. */
@@ -50,14 +48,6 @@ export class Command {
     // A function has a name in place of a text.
     if (this.name === "FCALL" || this.name === "FCALL_RO") return first;
     return undefined;
-  }
-}
-
-function keyIndexes(name: string, args: Buffer[]): number[] {
-  try {
-    return getKeyIndexes(name, args);
-  } catch {
-    return [];
   }
 }
 

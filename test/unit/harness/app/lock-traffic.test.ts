@@ -7,7 +7,13 @@ type Sent = [atMs: number, worker: number, words: string, inScript?: "script"];
 function stepsOf(sent: readonly Sent[]): string[] {
   const read = createLockReader();
   return sent.flatMap(([serverMs, worker, words, inScript]) => {
-    const command: SeenCommand = { serverMs, db: 0, worker, inScript: inScript !== undefined, words: words.split(" ") };
+    const command: SeenCommand = {
+      serverMs,
+      db: 0,
+      worker,
+      client: inScript ? "lua" : `w${worker}`,
+      words: words.split(" "),
+    };
     return read(command).map(({ step, key, leaseMs }) => `${worker} ${step} ${key}${leaseMs ? ` ${leaseMs}` : ""}`);
   });
 }
@@ -59,7 +65,7 @@ test("a cache that is written with an expiry is no lock, nor is a value without 
 test("whoever deletes the lock of another is told apart from its holder", () => {
   const read = createLockReader();
   const send = (worker: number, words: string) =>
-    read({ serverMs: 0, db: 0, worker, inScript: false, words: words.split(" ") });
+    read({ serverMs: 0, db: 0, worker, client: `w${worker}`, words: words.split(" ") });
   send(1, "SET lock a NX PX 500");
   const released = { step: "released", key: "lock", token: "a", worker: 2, holder: 1 };
   expect(send(2, "DEL lock")).toEqual([{ ...released, checked: false }]);
@@ -68,7 +74,7 @@ test("whoever deletes the lock of another is told apart from its holder", () => 
 test("a script that reads the lock before it deletes it knows whose lock it is", () => {
   const read = createLockReader();
   const send = (inScript: boolean, words: string) =>
-    read({ serverMs: 0, db: 0, worker: 1, inScript, words: words.split(" ") });
+    read({ serverMs: 0, db: 0, worker: 1, client: inScript ? "lua" : "w1", words: words.split(" ") });
   send(false, "SET lock a NX PX 500");
   send(false, "EVAL script 1 lock a");
   send(true, "GET lock");
@@ -85,4 +91,57 @@ test("a counter has no holder, and a script that fills a cache without a look at
       [4, 1, "SET price 5 EX 600", "script"],
     ]),
   ).toEqual(["1 granted hits:7 1000"]);
+});
+
+test.each([
+  ["SET lock b XX PX 900", ["1 granted lock 900"]],
+  ["SET lock a KEEPTTL", ["1 extended lock 400"]],
+  ["SET lock a PX 0", []],
+  ["GETEX lock PX 900", ["1 extended lock 900"]],
+  ["PEXPIRE lock 900 NX", []],
+  ["PEXPIRE lock 0", ["1 released lock"]],
+  ["PERSIST lock", ["1 extended lock"]],
+  ["DELIFEQ lock b", []],
+  ["DELEX lock IFEQ a", ["1 released lock"]],
+  ["UNLINK other lock", ["1 released lock"]],
+  ["SET other:lock a XX PX 900", []],
+])("while a lock is held, %s does what it does in Redis", (words, steps) => {
+  const [, ...after] = stepsOf([
+    [0, 1, "SET lock a NX PX 500"],
+    [100, 1, words],
+  ]);
+  expect(after).toEqual(steps);
+});
+
+test("a flush frees the lock", () => {
+  expect(
+    stepsOf([
+      [0, 1, "SET lock a NX PX 500"],
+      [1, 0, "FLUSHALL"],
+      [2, 2, "SET lock b NX PX 500"],
+    ]),
+  ).toEqual(["1 granted lock 500", "2 granted lock 500"]);
+});
+
+test.each([
+  [["WATCH lock", "GET lock", "MULTI"], true],
+  [["WATCH lock", "GET lock"], false],
+  [["WATCH lock", "UNWATCH", "MULTI"], false],
+])("after %j, DEL is checked: %s", (before, checked) => {
+  const read = createLockReader();
+  const send = (words: string) => read({ serverMs: 0, db: 0, worker: 1, client: "w1", words: words.split(" ") });
+  for (const words of ["SET lock a NX PX 500", ...before]) send(words);
+  expect(send("DEL lock")).toMatchObject([{ step: "released", checked }]);
+});
+
+test("after a command with an unknown result, nothing is said of the lock until its key is deleted", () => {
+  expect(
+    stepsOf([
+      [0, 1, "SET lock a NX PX 500"],
+      [1, 1, "APPEND lock b"],
+      [2, 2, "SET lock c NX PX 500"],
+      [3, 1, "DEL lock"],
+      [4, 2, "SET lock c NX PX 500"],
+    ]),
+  ).toEqual(["1 granted lock 500", "2 granted lock 500"]);
 });

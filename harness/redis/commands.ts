@@ -1,0 +1,82 @@
+import { exists, getKeyIndexes } from "@ioredis/commands";
+
+// The syntax of commands: where their keys and their TTL are. `history/key-changes.ts` says what they do to a key.
+// Names are in capitals, and `args` are the words after the name.
+
+const SCRIPTS = new Set(["EVAL", "EVALSHA", "EVAL_RO", "EVALSHA_RO", "FCALL", "FCALL_RO"]);
+
+export const isScript = (command: string): boolean => SCRIPTS.has(command);
+
+/** Locks send these all the time. Their first argument is their only key. */
+const ON_FIRST = new Set(["SET", "GET", "PEXPIRE", "DELEX", "DELIFEQ"]);
+
+/** The keys among the arguments. For a command of a module, of a later Redis or of Valkey, it is the first argument. */
+export function findKeys<Word extends string | Buffer>(command: string, args: readonly Word[]): Word[] {
+  if (isScript(command)) return args.slice(2, 2 + Math.max(0, Number(String(args[1]))));
+  if (ON_FIRST.has(command)) return args.slice(0, 1);
+  const name = command.toLowerCase();
+  if (!exists(name)) return name === "sentinel" ? [] : args.slice(0, 1);
+  try {
+    return getKeyIndexes(name, [...args]).flatMap((index) => args[index] ?? []);
+  } catch {
+    // The arguments are wrong, and Redis will say so.
+    return [];
+  }
+}
+
+export interface Expiry {
+  ms: number;
+  /** True: `ms` is a time since the epoch, as after PXAT. False: it is a TTL. */
+  isAbsolute: boolean;
+}
+
+/** The options of SET and GETEX that give an expiry. */
+const UNITS = new Map<string, Expiry>([
+  ["EX", { ms: 1_000, isAbsolute: false }],
+  ["PX", { ms: 1, isAbsolute: false }],
+  ["EXAT", { ms: 1_000, isAbsolute: true }],
+  ["PXAT", { ms: 1, isAbsolute: true }],
+]);
+
+/** The commands whose second argument is an expiry, with its unit. */
+const UNIT_BY_COMMAND = new Map([
+  ["SETEX", "EX"],
+  ["PSETEX", "PX"],
+  ["EXPIRE", "EX"],
+  ["PEXPIRE", "PX"],
+  ["EXPIREAT", "EXAT"],
+  ["PEXPIREAT", "PXAT"],
+]);
+
+export const isExpiryOption = (option: string): boolean => UNITS.has(option);
+
+/** The expiry that a command asks for. Undefined: it asks for none, or for one that Redis refuses. */
+export function readExpiry(command: string, args: readonly string[]): Expiry | undefined {
+  if (command !== "SET" && command !== "GETEX") {
+    const unit = UNIT_BY_COMMAND.get(command);
+    return unit === undefined ? undefined : parseExpiry(command, unit, args[1]);
+  }
+  for (let at = command === "SET" ? 2 : 1; at < args.length; at++) {
+    const option = args[at]!.toUpperCase();
+    if (isExpiryOption(option)) return parseExpiry(command, option, args[at + 1]);
+    // A value follows IFEQ and its kin.
+    if (option.startsWith("IF")) at++;
+  }
+  return undefined;
+}
+
+function parseExpiry(command: string, unit: string, text = ""): Expiry | undefined {
+  // Only EXPIRE and its kin take 0 or less. They then delete the key.
+  if (!/^-?\d+$/.test(text) || (Number(text) <= 0 && !command.includes("EXPIRE"))) return undefined;
+  const { ms, isAbsolute } = UNITS.get(unit)!;
+  return { ms: Number(text) * ms, isAbsolute };
+}
+
+/**
+ * The TTL that a command asks for, as `readExpiry` finds it.
+ * @param serverMs when the command runs, by the server's clock
+ */
+export function readTtlMs(command: string, args: readonly string[], serverMs: number): number | undefined {
+  const expiry = readExpiry(command, args);
+  return expiry && expiry.ms - (expiry.isAbsolute ? serverMs : 0);
+}
