@@ -155,7 +155,7 @@ export const convergeOptions = {
     group: campaign,
     type: text("FILE"),
     examples: ["test/my-crdt.converge.test.ts"],
-    summary: "Write a vitest file with the first counterexample of each oracle and field",
+    summary: "Write the first counterexample of each oracle and field as a test for vitest, jest or node:test",
   }),
 
   agents: option({

@@ -1,9 +1,7 @@
-import { existsSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, relative, sep } from "node:path";
 import { z } from "zod";
 import { fillSecretsIn } from "../core/config/secret-variables.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
-import { writing } from "../core/storage-error.ts";
 import { parseJson } from "../core/text-file.ts";
 import { integersSchema } from "./format-1.ts";
 import type { CrdtRef } from "./plan.ts";
@@ -141,80 +139,3 @@ export function placeReplayFile(replay: AnyContent, path: string, module: string
 export function crdtOf({ name, argument, options }: CrdtRef): ReplayFile["crdt"] {
   return { name, argument: argument ?? name, options };
 }
-
-export interface EmittedTest {
-  counterexample: AnyContent;
-  /** The steps, in words. */
-  steps: readonly string[];
-  /** The path of a user's module, relative to the test file: `../my-crdt.ts`. Absent for a built-in type. */
-  module?: string | undefined;
-}
-
-const IMPORT_REPLAY = 'import { replay } from "holdfast";';
-
-/**
- * Makes sure, before a run, that its tests can be written to this file.
- * @throws UsageError if the file exists: somebody may have added to it. StorageError if it cannot be written
- */
-export function checkTestFile(path: string | undefined): void {
-  if (path === undefined) return;
-  if (existsSync(path)) {
-    throw new UsageError(`--emit-test: ${path} exists already. Name a new file, so that no test is lost.`, {
-      code: "FILE_EXISTS",
-    });
-  }
-  if (!existsSync(dirname(path))) return;
-  writing(path, () => writeFileSync(path, "", { flag: "wx" }), ELSEWHERE);
-  rmSync(path);
-}
-
-/** What to do if tests cannot be written. */
-export const ELSEWHERE = "another file with --emit-test";
-
-/**
- * A test file for vitest that runs counterexamples again and fails as long as the fault is there. The same
- * counterexamples give the same bytes.
- */
-export function emitTests(tests: readonly EmittedTest[]): string {
-  const namesModule = tests.some(({ module }) => module !== undefined);
-  return [
-    ...(namesModule ? ['import { fileURLToPath } from "node:url";'] : []),
-    IMPORT_REPLAY,
-    'import { expect, test } from "vitest";',
-    ...tests.flatMap((each) => ["", ...testOf(each)]),
-    "",
-  ].join("\n");
-}
-
-function testOf({ counterexample, steps, module }: EmittedTest): string[] {
-  const { crdt, oracle, seed, index, expected, actual } = counterexample;
-  const told = [
-    `${oracle} in ${crdt.name}, found by seed ${seed} in schedule ${index}:`,
-    ...steps.map((step, at) => `${at + 1}. ${step}`),
-    `expected: ${expected}`,
-    `actual:   ${actual}`,
-  ];
-  return [
-    ...told.map((line) => `// ${oneLine(line)}`),
-    `test(${JSON.stringify(`${crdt.name}: no ${oracle} in schedule ${index} of seed ${seed}`)}, { timeout: 60_000 }, async () => {`,
-    `  const { message } = await replay(${indent(literalOf(counterexample, module))});`,
-    "  if (message !== undefined) expect.fail(message);",
-    "});",
-  ];
-}
-
-const MODULE_PLACE = "the module under test";
-
-function literalOf(counterexample: AnyContent, module: string | undefined): string {
-  if (module === undefined) return formatReplayFile(counterexample).trimEnd();
-  const crdt = { ...counterexample.crdt, argument: MODULE_PLACE };
-  const place = `fileURLToPath(new URL(${JSON.stringify(module)}, import.meta.url))`;
-  return formatReplayFile({ ...counterexample, crdt })
-    .trimEnd()
-    .replace(`"${MODULE_PLACE}"`, () => place);
-}
-
-/** A value may contain a line break, which would end the generated comment. */
-const oneLine = (text: string): string => text.replaceAll(/[\r\n\u2028\u2029]/g, " ");
-
-const indent = (text: string): string => text.replaceAll("\n", "\n  ");

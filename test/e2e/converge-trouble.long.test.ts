@@ -263,34 +263,3 @@ test("a type that is in no zoo, with a fault that only three replicas show", asy
   expect(failures.map(({ oracle }) => oracle)).toContain("ORDER");
   expect(Math.min(...failures.map(({ eventsAfter }) => eventsAfter))).toBeLessThanOrEqual(8);
 });
-
-test("counterexamples as a test of one's own: it fails while the fault is there, and passes when it is mended", async () => {
-  const type = (mended: boolean) =>
-    `import { createAdapter as create } from ${JSON.stringify(fixture("bad-counter.mjs"))};\n` +
-    `export const createAdapter = () => create({ fault: ${mended ? '"none"' : '"throws"'} });\n`;
-  writeFileSync(join(folder, "mine.mjs"), type(false));
-  const emitted = join(folder, "test/mine.test.mjs");
-  const { exitCode, stderr } = await harness(
-    ...["converge", "--crdt", "./mine.mjs", "--schedules", "50", "--seed", "7", "--emit-test", "test/mine.test.mjs"],
-  );
-  expect(exitCode).toBe(1);
-  expect(stderr).toMatch(/^\/.*mine\.test\.mjs: 1 test for vitest\.$/m);
-  const text = readFileSync(emitted, "utf8");
-  expect(text).toContain('fileURLToPath(new URL("../mine.mjs", import.meta.url))');
-  const imports = {
-    holdfast: resolve("dist/harness/api/library.js"),
-    vitest: resolve("node_modules/vitest/dist/index.js"),
-  };
-  writeFileSync(
-    emitted,
-    Object.entries(imports).reduce((now, [name, path]) => now.replace(`from "${name}"`, `from "${path}"`), text),
-  );
-  const vitest = () =>
-    execa(process.execPath, [resolve("node_modules/vitest/vitest.mjs"), "run", "--root", folder], { reject: false });
-  const broken = await vitest();
-  expect(broken.stdout + broken.stderr).toContain("the slot is full");
-  expect(broken.exitCode).toBe(1);
-  writeFileSync(join(folder, "mine.mjs"), type(true));
-  const passing = await vitest();
-  expect(passing.exitCode, passing.stdout + passing.stderr).toBe(0);
-});

@@ -3,7 +3,6 @@ import { crdtRegistry } from "../../../workloads/crdts/registry.ts";
 import { GENERATOR, refuseOtherGenerator } from "../../converge/generator.ts";
 import { convergeDefaults, convergeOptions } from "../../converge/options.ts";
 import type { ConvergePlan, CrdtRef } from "../../converge/plan.ts";
-import { checkTestFile } from "../../converge/replay-file.ts";
 import {
   flagName,
   type Origin,
@@ -17,6 +16,7 @@ import { commonOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
 import { type RequestContext, resolveRequest } from "../request.ts";
 import { findWorkload, refuseUnloadable } from "../workloads.ts";
+import { checkTestFile } from "./emit-test.ts";
 import type { ConvergeRequest } from "./run.ts";
 
 export const convergeTable = { ...convergeOptions, ...commonOptions } as const;

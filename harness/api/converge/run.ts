@@ -1,37 +1,28 @@
 import { mkdirSync } from "node:fs";
-import { dirname, join, relative, sep } from "node:path";
+import { dirname, join, relative } from "node:path";
 import { type AnsweredShard, runOnAgents } from "../../converge/agents/campaign.ts";
 import type { ConvergeProgress, ConvergeRun, CrdtRun } from "../../converge/crdt-run.ts";
 import { GENERATOR } from "../../converge/generator.ts";
 import { mergeRuns } from "../../converge/merge-shards.ts";
 import { ORACLES } from "../../converge/oracles/registry.ts";
 import { type ConvergePlan, type CrdtRef, decidePlan } from "../../converge/plan.ts";
-import {
-  contentOf,
-  counterexampleText,
-  ELSEWHERE,
-  type EmittedTest,
-  emitTests,
-  placeReplayFile,
-} from "../../converge/replay-file.ts";
+import { contentOf, counterexampleText, placeReplayFile } from "../../converge/replay-file.ts";
 import { runConverge } from "../../converge/run-converge.ts";
 import { findingsOf } from "../../converge/verdict.ts";
 import { shellQuote } from "../../core/config/option.ts";
-import { builtFile } from "../../core/folders.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
-import { markSecretsInFile } from "../../core/secrets.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
 import { startMarking } from "../../core/supervisor/process-identity.ts";
-import type { Status } from "../../results/common-schema.ts";
-import { type ConvergeCrdt, type ConvergeResult, firstOfEachCause } from "../../results/converge-schema.ts";
+import type { ConvergeCrdt, ConvergeResult } from "../../results/converge-schema.ts";
 import { type MergedShard, shardText } from "../../results/shards.ts";
-import { type RunFolder, writeAtomically } from "../../results/store.ts";
+import type { RunFolder } from "../../results/store.ts";
 import type { CommandIo } from "../io.ts";
 import { moduleHashes, openAgentsQueue } from "../other-machines.ts";
 import type { ResolvedRequest } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import type { ProgressState } from "../terminal.ts";
 import { buildName } from "../version.ts";
+import { emitTests, ownModule } from "./emit-test.ts";
 
 /** The checked options of `harness converge`. */
 export interface ConvergeRequest extends ResolvedRequest {
@@ -119,8 +110,7 @@ export function convergeResult(
   const { plan, emitTest } = request;
   run.storing(() => {
     writeCounterexamples(run.folder, found, plan.crdts);
-    if (emitTest !== undefined)
-      io.stderr(testFileMessage(emitTest, writeTests(emitTest, found, plan.crdts), found.status));
+    if (emitTest !== undefined) io.stderr(emitTests(emitTest, found, plan.crdts, io.cwd));
   });
   return resultOf(request, found, run, io);
 }
@@ -198,56 +188,6 @@ function shareText(schedules: number, about: number): string {
   const percent = about > 0 ? Math.floor((schedules / about) * 100) : 0;
   const count = about < 1e9 ? Number(about.toPrecision(2)).toLocaleString("en") : about.toExponential(0);
   return `${Math.min(99, percent)} % of about ${count} schedules`;
-}
-
-/**
- * Writes a test file with the first counterexample of each data type and each cause. Returns how many there are. If there are none, it writes nothing.
- * @param path an absolute path
- */
-function writeTests(path: string, { crdts, files }: ConvergeRun, refs: readonly CrdtRef[]): number {
-  const tests = crdts.flatMap(({ name, failures }) => {
-    const module = moduleFrom(
-      path,
-      refs.find((ref) => ref.name === name),
-    );
-    return firstOfEachCause(failures).flatMap(({ file, steps }): EmittedTest[] => {
-      if (file === undefined) return [];
-      const counterexample = contentOf(files[file]!, file);
-      return [{ counterexample, steps: steps.map(({ text }) => text), module }];
-    });
-  });
-  if (tests.length === 0) return 0;
-  writing(
-    path,
-    () => {
-      makeFolders(dirname(path));
-      writeAtomically(path, markSecretsInFile(emitTests(tests)));
-    },
-    ELSEWHERE,
-  );
-  return tests.length;
-}
-
-/** The path of a user's module. Undefined for a built-in data type. */
-function ownModule(ref: CrdtRef | undefined): string | undefined {
-  return ref === undefined || ref.path.startsWith(builtFile("workloads")) ? undefined : ref.path;
-}
-
-/** The same path, relative to the test file. */
-function moduleFrom(path: string, ref: CrdtRef | undefined): string | undefined {
-  const module = ownModule(ref);
-  if (module === undefined) return undefined;
-  const way = relative(dirname(path), module).split(sep).map(encodeURIComponent).join("/");
-  return way.startsWith(".") ? way : `./${way}`;
-}
-
-/** The message about the test file. */
-function testFileMessage(path: string, count: number, status: Status): string {
-  if (count === 0) {
-    const why = status === "failed" ? "No failure can be repeated" : "Nothing failed";
-    return `${why}, so ${path} was not written.\n`;
-  }
-  return `${path}: ${count} test${count === 1 ? "" : "s"} for vitest.\n`;
 }
 
 /** Lets agents run the schedules, and joins their answers into one result. */

@@ -1,5 +1,4 @@
 import { randomInt } from "node:crypto";
-import { createRequire } from "node:module";
 import { join, relative, sep } from "node:path";
 import { causeInSchedule } from "../../../reports/evidence/schedule-cause.ts";
 import { plural } from "../../../reports/format.ts";
@@ -34,6 +33,14 @@ import { exploreOptions } from "../config/command-options.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { baseFolder } from "../config/config-file.ts";
 import type { CommandIo } from "../io.ts";
+import {
+  callExplore,
+  findTestRunner,
+  formatTestFile,
+  nameTestFile,
+  type RegressionTest,
+  type TestRunner,
+} from "../regression-test.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import { searchLine } from "../search-progress.ts";
@@ -94,7 +101,7 @@ export async function makeExploreRequest(
     schedule,
     defect,
     lockInTests: lockTextIn(lock!, context.cwd),
-    testRunner: testRunnerOf(context.cwd),
+    testRunner: findTestRunner(context.cwd),
   };
 }
 
@@ -108,15 +115,6 @@ export async function subjectOf(lock: MatrixLock, checks?: readonly string[]): P
 export function lockTextIn({ family, text, module: { path } }: MatrixLock, cwd: string): string {
   const way = relative(cwd, path).replaceAll(sep, "/");
   return family === "own" && text.startsWith(path) ? text.replace(path, way.startsWith(".") ? way : `./${way}`) : text;
-}
-
-function testRunnerOf(cwd: string): TestRunner {
-  try {
-    createRequire(join(cwd, "package.json")).resolve("vitest/package.json");
-    return "vitest";
-  } catch {
-    return "node:test";
-  }
 }
 
 /** Runs `harness explore` without its reports. */
@@ -260,25 +258,23 @@ function store(
   },
 ): ExploredDefect {
   const file = defectFile(number);
-  // With this name, no test runner runs it until the user copies it. A limit of all locks gets no test, because it could never fail.
-  const test = defect.inherent ? undefined : `defect-${number}.regression.mjs`;
-  const title = `${subject.lock.name}: ${causeInSchedule(findings).title}`;
-  const { tag, foundAfter } = defect;
-  const found = { tag, seed: known?.seed ?? seed, foundAfter };
-  const text = regressionTest({
-    runner: testRunner,
+  const test = makeDefectTest({
     lock: lockInTests,
     check: subject.checks?.map((path) => relative(cwd, path).replaceAll(sep, "/")),
-    skipFaults,
-    title,
+    skipFaults: skipFaults.length > 0 ? skipFaults : undefined,
+    title: `${subject.lock.name}: ${causeInSchedule(findings).title}`,
     schedule,
-    defect: found,
+    defect: { tag: defect.tag, seed: known?.seed ?? seed, foundAfter: defect.foundAfter },
   });
-  if (test) run.storing(() => run.folder.writeFile(test, text));
+  // Scripts copy defect-N.regression.mjs, which jest cannot run. So a project with jest gets that file, too.
+  const runners: TestRunner[] = testRunner === "jest" ? ["jest", "node:test"] : [testRunner];
+  // A limit of all locks gets no test, because it could never fail.
+  const testFiles = defect.inherent ? [] : runners.map((runner) => nameTestFile(`defect-${number}`, runner));
+  for (const each of testFiles) run.storing(() => run.folder.writeFile(each.name, formatTestFile(each, [test])));
   return {
     ...defect,
     file,
-    test,
+    test: testFiles[0]?.name,
     findings: findings.map((finding) => all.indexOf(finding)),
     steps: stepsOf(schedule),
     replay: storePlan(file, planOf(schedule, subject), run, cwd),
@@ -291,11 +287,7 @@ function storePlan(file: string, plan: LockPlan, run: Run<"explore">, cwd: strin
   return `npx harness replay ${shellQuote(relative(cwd, join(run.folder.path, file)))} --virtual`;
 }
 
-/** The test runners for which tests are written. */
-type TestRunner = "vitest" | "node:test";
-
-interface RegressionTest {
-  runner: TestRunner;
+interface TestedDefect {
   /** These three are options of `explore`. */
   lock: string;
   check?: readonly string[] | undefined;
@@ -306,51 +298,12 @@ interface RegressionTest {
   defect: KnownDefect;
 }
 
-/** A test file that fails while the lock has a defect. The same defect gives the same bytes. */
-export function regressionTest({ runner, lock, check, skipFaults, title, schedule, defect }: RegressionTest): string {
-  const { jobs, faults, ...settings } = writtenSchedule(schedule);
-  const given = Object.entries(settings).filter(([, value]) => value !== undefined);
-  const [begin, judge] = runner === "vitest" ? VITEST : NODE_TEST;
-  const options = Object.entries({ lock, check, skipFaults }).flatMap(([name, value]) =>
-    value?.length ? `${name}: ${JSON.stringify(value)}, ` : [],
-  );
-  const call = `await explore({ ${options.join("")}schedule, defect })`;
-  return `${begin}
-// This plays one schedule. If the lock passes it, a short search looks for the same defect, because the lock may send other commands now.
-test(${JSON.stringify(title)}, { timeout: 120_000 }, async () => {
-  const schedule = {
-${given.map(([name, value]) => `    ${name}: ${value},`).join("\n")}
-    jobs: ${list(jobs)},
-    faults: ${list(faults)},
-  };
-  const defect = ${literal(defect)};
-  ${judge(call)}
+/** A test that fails while the lock has a defect. */
+export const makeDefectTest = ({ title, schedule, defect, ...options }: TestedDefect): RegressionTest => ({
+  title,
+  comment: [
+    "This plays one schedule. If the lock passes it, a short search looks for the same defect, because the lock may send other commands now.",
+  ],
+  timeoutMs: 120_000,
+  ...callExplore(options, { schedule: writtenSchedule(schedule), defect }),
 });
-`;
-}
-
-const VITEST = [
-  `import { explore } from "holdfast";
-import { expect, test } from "vitest";
-import "holdfast/vitest";
-`,
-  (call: string) => `expect(${call}).toHold();`,
-] as const;
-
-const NODE_TEST = [
-  `import { test } from "node:test";
-import { explore } from "holdfast";
-import { assertHolds } from "holdfast/assert";
-`,
-  (call: string) => `assertHolds(${call});`,
-] as const;
-
-function list(items: readonly object[]): string {
-  const lines = items.map((item) => `      ${literal(item)},\n`);
-  return lines.length === 0 ? "[]" : `[\n${lines.join("")}    ]`;
-}
-
-function literal(item: object): string {
-  const fields = Object.entries(item).map(([name, value]) => `${name}: ${JSON.stringify(value)}`);
-  return `{ ${fields.join(", ")} }`;
-}

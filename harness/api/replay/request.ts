@@ -1,6 +1,5 @@
 import { relative, resolve } from "node:path";
 import { convergeOptions } from "../../converge/options.ts";
-import { checkTestFile } from "../../converge/replay-file.ts";
 import { flag, type Resolved, shellQuote } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
 import { peekJson } from "../../core/text-file.ts";
@@ -12,15 +11,15 @@ import { serializePlan } from "../../results/store.ts";
 import { isCounterexample } from "../../results/stored-document.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { pathOf } from "../config/config-file.ts";
+import { checkTestFile } from "../converge/emit-test.ts";
 import { recordConvergeRun } from "../converge/run.ts";
 import { outputRequest, type RequestContext } from "../request.ts";
-import type { PreparedRun } from "../run.ts";
+import type { PreparedRun, RunRequest } from "../run.ts";
 import { counterexamplePath, simulationReplay } from "../simulation/replay.ts";
 import { counterexampleReplay } from "./counterexample.ts";
 import { aboutDefect, defectOf, outcomeOf } from "./defect.ts";
 import { isConvergePlan, planPath, readConvergePlan, readLockPlan } from "./stored-plan.ts";
 
-const { emitTest } = convergeOptions;
 const { redis, redisBin, runtime, allowFaultsOnExternal, virtual } = lockOptions;
 const real = flag({
   group: "Servers",
@@ -34,7 +33,7 @@ export const replayTable = {
   allowFaultsOnExternal,
   virtual,
   real,
-  emitTest,
+  emitTest: convergeOptions.emitTest,
   ...commonOptions,
 } as const;
 
@@ -50,35 +49,73 @@ export async function makeReplay(
   const { values, origins } = options;
   const { cwd } = context;
   const output = await outputRequest(options, context);
-  const converge = { ...output, emitTest: pathOf(values.emitTest, origins.emitTest, context) };
-  checkTestFile(converge.emitTest);
+  const emitTest = pathOf(values.emitTest, origins.emitTest, context);
+  checkTestFile(emitTest);
   if (values.real && values.virtual) throw impossible("--real and --virtual exclude each other: give one.");
-  const ofSimulation = counterexamplePath(named, cwd);
-  if (ofSimulation !== undefined) {
-    if (values.redis.length > 0) throw impossible("A simulation starts its own Redis: leave out --redis.");
-    const servers = { redisBin: pathOf(values.redisBin, origins.redisBin, context), runtime: values.runtime };
-    return simulationReplay({ ...output, path: ofSimulation, real: values.real ? servers : undefined }, cwd);
-  }
-  const counterexample = named !== undefined && isCounterexample(peekJson(resolve(cwd, named))) ? named : undefined;
-  const path = counterexample === undefined ? planPath(named, cwd) : resolve(cwd, counterexample);
-  const defect = defectOf(path);
-  if (values.real && !defect) {
+  const { kind, path } = findStored(named, cwd);
+  if (values.real && kind !== "simulation" && !defectOf(path)) {
     throw impossible(
       `--real needs a defect of harness explore in the folder of its run, such as harness-results/latest/defect-1.json, or counterexample.json for a simulation. ${named ?? path} is not one. Without --real, a plan runs on real processes, too.`,
     );
   }
-  if (counterexample !== undefined) return counterexampleReplay(counterexample, converge, cwd);
-  const replay = `npx harness replay ${shellQuote(relative(cwd, path) || path)}`;
-  if (isConvergePlan(path)) {
-    const plan = readConvergePlan(path);
-    const request = { ...converge, plan, replay, config: { plan: path, seed: String(plan.seed) } };
-    return {
-      request,
-      planText: () => serializePlan(plan),
-      record: (io) => recordConvergeRun(request, io, { ownsProcess: true }),
-    };
+  const redisBin = pathOf(values.redisBin, origins.redisBin, context);
+  switch (kind) {
+    case "simulation":
+      if (values.redis.length > 0) throw impossible("A simulation starts its own Redis: leave out --redis.");
+      return simulationReplay(
+        { ...output, path, real: values.real ? { redisBin, runtime: values.runtime } : undefined },
+        cwd,
+      );
+    case "replicas":
+      return counterexampleReplay(path, { ...output, emitTest }, cwd);
+    case "converge plan":
+      return convergePlanReplay(path, { ...output, emitTest }, cwd);
+    case "lock plan":
+      return await lockPlanReplay(path, output, { ...values, redisBin }, cwd);
   }
+}
+
+/** The file that the user means, and what it holds: the counterexample of a simulation or of replicas, or a plan. */
+function findStored(named: string | undefined, cwd: string) {
+  const ofSimulation = counterexamplePath(named, cwd);
+  if (ofSimulation !== undefined) return { kind: "simulation", path: ofSimulation } as const;
+  if (named !== undefined && isCounterexample(peekJson(resolve(cwd, named))))
+    return { kind: "replicas", path: named } as const;
+  const path = planPath(named, cwd);
+  return { kind: isConvergePlan(path) ? "converge plan" : "lock plan", path } as const;
+}
+
+const replayCommand = (path: string, cwd: string): string =>
+  `npx harness replay ${shellQuote(relative(cwd, path) || path)}`;
+
+function convergePlanReplay(
+  path: string,
+  output: RunRequest & { emitTest: string | undefined },
+  cwd: string,
+): PreparedRun {
+  const plan = readConvergePlan(path);
+  const request = {
+    ...output,
+    plan,
+    replay: replayCommand(path, cwd),
+    config: { plan: path, seed: String(plan.seed) },
+  };
+  return {
+    request,
+    planText: () => serializePlan(plan),
+    record: (io) => recordConvergeRun(request, io, { ownsProcess: true }),
+  };
+}
+
+async function lockPlanReplay(
+  path: string,
+  output: RunRequest,
+  values: Resolved<typeof replayTable>["values"],
+  cwd: string,
+): Promise<PreparedRun> {
+  const defect = defectOf(path);
   const plan = await readLockPlan(path, values);
+  const replay = replayCommand(path, cwd);
   const request = {
     ...output,
     plan,
@@ -87,7 +124,7 @@ export async function makeReplay(
     virtual: values.virtual,
     searchedLocks: [],
     externalServers: values.redis,
-    redisBin: pathOf(values.redisBin, origins.redisBin, context),
+    redisBin: values.redisBin,
     runtime: values.runtime,
     amend: defect && ((result: LockResult) => aboutDefect(result, defect)),
   };

@@ -1,10 +1,12 @@
 import { existsSync } from "node:fs";
-import { createRequire } from "node:module";
-import { dirname, join, resolve } from "node:path";
+import { dirname, resolve } from "node:path";
 import { z } from "zod";
+import { fillSecretsIn } from "../../core/config/secret-variables.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
+import { markSecretsIn } from "../../core/secrets.ts";
 import { parseJson, readTextFile } from "../../core/text-file.ts";
 import { faultScheduleSchema } from "../../results/simulation-schema.ts";
+import { callExplore, type RegressionTest } from "../regression-test.ts";
 import { findSimulation, type NamedSimulation } from "./find.ts";
 
 export const COUNTEREXAMPLE_FILE = "counterexample.json";
@@ -18,12 +20,12 @@ const storedSchema = knownSchema.extend({ schema: z.literal(SCHEMA), simulation:
 export type KnownCounterexample = z.infer<typeof knownSchema>;
 
 export const counterexampleText = (simulation: string, known: KnownCounterexample): string =>
-  `${JSON.stringify({ schema: SCHEMA, simulation, ...known }, null, 2)}\n`;
+  `${JSON.stringify(markSecretsIn({ schema: SCHEMA, simulation, ...known }), null, 2)}\n`;
 
 /** @throws UsageError */
 export function parseKnown(given: unknown): KnownCounterexample {
   const parsed = knownSchema.safeParse(given);
-  if (parsed.success) return parsed.data;
+  if (parsed.success) return fillSecretsIn(parsed.data);
   throw new UsageError(`This is no counterexample of a simulation: ${messageOf(parsed.error)}.`, {
     code: "BAD_SCHEDULE",
   });
@@ -48,7 +50,7 @@ function readStored(path: string): z.infer<typeof storedSchema> {
     throw refused(messageOf(error));
   }
   const parsed = storedSchema.safeParse(value);
-  if (parsed.success) return parsed.data;
+  if (parsed.success) return fillSecretsIn(parsed.data);
   const { schema } = Object(value);
   if (schema === SCHEMA) throw refused(messageOf(parsed.error));
   throw refused(
@@ -73,45 +75,10 @@ export function readCounterexample(
   };
 }
 
-const ASSERT = 'import { explore } from "holdfast";\nimport { assertHolds } from "holdfast/assert";';
-const REQUIRE = 'const { explore } = require("holdfast");\nconst { assertHolds } = require("holdfast/assert");';
-const RUNNERS = {
-  vitest: { imports: `${ASSERT}\nimport { test } from "vitest";`, options: "{ timeout: 600_000 }, ", after: "" },
-  jest: { imports: REQUIRE, options: "", after: ", 600_000" },
-  "node:test": {
-    imports: `import { test } from "node:test";\n${ASSERT}`,
-    options: "{ timeout: 600_000 }, ",
-    after: "",
-  },
-};
-
-function runnerOf(cwd: string): keyof typeof RUNNERS {
-  const isInstalled = (name: string) => {
-    try {
-      return Boolean(createRequire(join(cwd, "package.json")).resolve(`${name}/package.json`));
-    } catch {
-      return false;
-    }
-  };
-  return (["vitest", "jest"] as const).find(isInstalled) ?? "node:test";
-}
-
-/** A test that fails while the simulation has this violation, for the test runner of the project. */
-export function regressionTest(simulation: string, { faults, ...known }: KnownCounterexample, cwd: string) {
-  const runner = runnerOf(cwd);
-  const { imports, options, after } = RUNNERS[runner];
-  const text = `${imports}
-
-// This runs one schedule. If it passes, a search follows, because the code may send other commands now.
-test(${JSON.stringify(known.property)}, ${options}async () => {
-  const counterexample = {
-    property: ${JSON.stringify(known.property)},
-    seed: ${known.seed},
-    faults: [${faults.map((fault) => `\n      ${JSON.stringify(fault)},`).join("")}${faults.length > 0 ? "\n    " : ""}],
-  };
-  assertHolds(await explore({ simulation: ${JSON.stringify(simulation)}, counterexample }));
-}${after});
-`;
-  // With this name, no test runner runs it until the user copies it.
-  return { file: `counterexample.regression.${runner === "jest" ? "js" : "mjs"}`, text };
-}
+/** A test that fails while the simulation has this violation. */
+export const makeSimulationTest = (simulation: string, counterexample: KnownCounterexample): RegressionTest => ({
+  title: counterexample.property,
+  comment: ["This runs one schedule. If it passes, a search follows, because the code may send other commands now."],
+  timeoutMs: 600_000,
+  ...callExplore({ simulation }, { counterexample }),
+});

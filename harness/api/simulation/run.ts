@@ -10,10 +10,11 @@ import { type Confirmed, type Explored, searchSimulation } from "../../simulatio
 import type { ProcessOwner } from "../../simulation/simulation-process.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
 import type { CommandIo } from "../io.ts";
+import { findTestRunner, formatTestFile, nameTestFile } from "../regression-test.ts";
 import type { ResolvedRequest } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import { searchLine } from "../search-progress.ts";
-import { COUNTEREXAMPLE_FILE, counterexampleText, regressionTest, TIMELINE_FILE } from "./counterexample.ts";
+import { COUNTEREXAMPLE_FILE, counterexampleText, makeSimulationTest, TIMELINE_FILE } from "./counterexample.ts";
 import type { NamedSimulation } from "./find.ts";
 import type { SimulationRequest } from "./request.ts";
 
@@ -121,10 +122,10 @@ function store(
   const { schedule, violation, timeline, foundAfter, needsExactTiming } = confirmed;
   const { property, message, place } = violation;
   const known = { property, ...schedule };
-  const test = mode === "real" ? undefined : regressionTest(simulation.name, known, cwd);
+  const test = mode === "real" ? undefined : nameTestFile("counterexample", findTestRunner(cwd));
   run.storing(() => {
     run.folder.writeFile(COUNTEREXAMPLE_FILE, counterexampleText(simulation.name, known));
-    if (test) run.folder.writeFile(test.file, test.text);
+    if (test) run.folder.writeFile(test.name, formatTestFile(test, [makeSimulationTest(simulation.name, known)]));
   });
   return {
     property,
@@ -136,6 +137,6 @@ function store(
     foundAfter,
     needsExactTiming,
     replay: `npx harness replay ${shellQuote(relative(cwd, join(run.folder.path, COUNTEREXAMPLE_FILE)))}`,
-    test: test?.file,
+    test: test?.name,
   };
 }

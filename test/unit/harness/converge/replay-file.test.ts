@@ -1,14 +1,5 @@
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import {
-  checkTestFile,
-  emitTests,
-  formatReplayFile,
-  parseReplayFile,
-  type ReplayFile,
-} from "../../../../harness/converge/replay-file.ts";
+import { formatReplayFile, parseReplayFile, type ReplayFile } from "../../../../harness/converge/replay-file.ts";
 import { replayRecording } from "../../../../harness/converge/search/counterexample.ts";
 import { documentAdapter } from "../../../fixtures/converge/document.ts";
 
@@ -111,50 +102,4 @@ describe("a replay file", () => {
     expect(mistaken).toMatchObject({ oracle: "HLC-REGRESSED", failedAt: 1 });
     expect(replayRecording(documentAdapter(), file)).toMatchObject({ oracle: "" });
   });
-});
-
-const counterexample = {
-  ...file,
-  crdt: { name: "mine", argument: "./mine.ts" },
-  oracle: "LOST-UPDATE",
-  expected: 'stock is "a\nb"',
-  actual: "0",
-};
-const steps = ["fra adds 1 to stock", "fra restarts from what it saved"];
-
-describe("an emitted test", () => {
-  test("tells the steps and runs the counterexample again", () => {
-    const text = emitTests([{ counterexample, steps }]);
-    expect(text).toContain("// 2. fra restarts from what it saved\n");
-    expect(text).toContain('// expected: stock is "a b"\n');
-    expect(text).toContain(
-      `test("mine: no LOST-UPDATE in schedule ${counterexample.index} of seed ${counterexample.seed}", { timeout: 60_000 }, async () => {`,
-    );
-    const json = /replay\((\{.*?\n {2}\})\);/s.exec(text)?.[1];
-    expect(parseReplayFile(json!, "x")).toEqual({ schema: "harness.counterexample/2", ...counterexample });
-  });
-
-  test("names a module of the user's from where the test lies", () => {
-    const text = emitTests([{ counterexample, steps, module: "../mine.ts" }]);
-    expect(text).toContain('"argument": fileURLToPath(new URL("../mine.ts", import.meta.url))');
-    expect(text).toContain('import { fileURLToPath } from "node:url";');
-  });
-});
-
-test("emitted tests never replace a file: somebody may have added to it", () => {
-  const folder = mkdtempSync(join(tmpdir(), "holdfast-emitted-"));
-  const path = join(folder, "register.test.ts");
-  try {
-    checkTestFile(path);
-    expect(existsSync(path)).toBe(false);
-    writeFileSync(path, emitTests([]));
-    expect(() => checkTestFile(path)).toThrow(/register\.test\.ts exists already\. Name a new file/);
-    expect(() => checkTestFile(folder)).toThrow(/exists already/);
-  } finally {
-    rmSync(folder, { recursive: true });
-  }
-});
-
-test.runIf(existsSync("/proc/self"))("a place where nothing can be written is refused before the run", () => {
-  expect(() => checkTestFile("/proc/x.test.ts")).toThrow(/\/proc\/x\.test\.ts could not be written/);
 });

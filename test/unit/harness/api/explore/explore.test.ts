@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import { regressionTest } from "../../../../../harness/api/explore/explore.ts";
+import { makeDefectTest } from "../../../../../harness/api/explore/explore.ts";
+import { formatTestFile, nameTestFile } from "../../../../../harness/api/regression-test.ts";
 import { explore } from "../../../../../harness/api/runs.ts";
 import { parseKnownDefect, parseSchedule } from "../../../../../harness/lock/explore/schedule.ts";
 
@@ -10,6 +11,9 @@ const schedule = {
   seed: 7,
 };
 
+const regressionTest = ({ runner, ...defect }) =>
+  formatTestFile(nameTestFile("defect-1", runner), [makeDefectTest(defect)]);
+
 test.for(["vitest", "node:test"] as const)("a test for %s names the lock, the defect and the schedule", (runner) => {
   const title = "my-lock: Two workers held the same lock";
   const defect = { tag: "ownership: deleted", seed: 3, foundAfter: 12 };
@@ -18,7 +22,7 @@ test.for(["vitest", "node:test"] as const)("a test for %s names the lock, the de
   expect(text).toContain(`test("${title}"`);
   const [, literal] = /schedule = (\{[\s\S]*?\n {2}\});/.exec(text) ?? [];
   expect(new Function(`return ${literal}`)()).toEqual(schedule);
-  expect(parseKnownDefect(new Function(`return ${/defect = (.*);/.exec(text)?.[1]}`)())).toEqual(defect);
+  expect(parseKnownDefect(new Function(`return ${/defect = (.*?);/s.exec(text)?.[1]}`)())).toEqual(defect);
   expect(text).toContain("schedule, defect }");
 });
 

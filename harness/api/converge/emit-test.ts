@@ -1,0 +1,112 @@
+import { existsSync, rmSync, writeFileSync } from "node:fs";
+import { dirname, relative, sep } from "node:path";
+import { plural } from "../../../reports/format.ts";
+import type { ConvergeRun } from "../../converge/crdt-run.ts";
+import type { CrdtRef } from "../../converge/plan.ts";
+import { type AnyContent, contentOf, formatReplayFile } from "../../converge/replay-file.ts";
+import { UsageError } from "../../core/errors.ts";
+import { builtFile } from "../../core/folders.ts";
+import { markSecretsInFile } from "../../core/secrets.ts";
+import { makeFolders, writing } from "../../core/storage-error.ts";
+import { firstOfEachCause } from "../../results/converge-schema.ts";
+import { writeAtomically } from "../../results/store.ts";
+import {
+  findTestRunner,
+  formatTestFile,
+  type RegressionTest,
+  runsAsCommonJs,
+  type TestFile,
+} from "../regression-test.ts";
+
+/** What to do if tests cannot be written. */
+const ELSEWHERE = "another file with --emit-test";
+
+/**
+ * Makes sure, before a run, that its tests can be written to this file.
+ * @throws UsageError if the file exists: somebody may have added to it. StorageError if it cannot be written
+ */
+export function checkTestFile(path: string | undefined): void {
+  if (path === undefined) return;
+  if (existsSync(path)) {
+    throw new UsageError(`--emit-test: ${path} exists already. Name a new file, so that no test is lost.`, {
+      code: "FILE_EXISTS",
+    });
+  }
+  if (!existsSync(dirname(path))) return;
+  writing(path, () => writeFileSync(path, "", { flag: "wx" }), ELSEWHERE);
+  rmSync(path);
+}
+
+/**
+ * Writes a test file with the first counterexample of each data type and each cause, if there is one. Returns a message that says so.
+ * @param path an absolute path
+ */
+export function emitTests(
+  path: string,
+  { crdts, files, status }: ConvergeRun,
+  refs: readonly CrdtRef[],
+  cwd: string,
+): string {
+  const testFile = { name: path, runner: findTestRunner(cwd, dirname(path)) };
+  const tests = crdts.flatMap(({ name, failures }) => {
+    const module = ownModule(refs.find((ref) => ref.name === name));
+    const place = module === undefined ? undefined : locateModule(module, testFile);
+    return firstOfEachCause(failures).flatMap(({ file, steps }) =>
+      file === undefined ? [] : makeReplicaTest(contentOf(files[file]!, file), steps, place),
+    );
+  });
+  if (tests.length === 0)
+    return `${status === "failed" ? "No failure can be repeated" : "Nothing failed"}, so ${path} was not written.\n`;
+  const write = () => {
+    makeFolders(dirname(path));
+    writeAtomically(path, markSecretsInFile(formatTestFile(testFile, tests)));
+  };
+  writing(path, write, ELSEWHERE);
+  return `${path}: ${plural(tests.length, "test")} for ${testFile.runner}.\n`;
+}
+
+/** The path of a user's module. Undefined for a built-in data type. */
+export function ownModule(ref: CrdtRef | undefined): string | undefined {
+  return ref === undefined || ref.path.startsWith(builtFile("workloads")) ? undefined : ref.path;
+}
+
+/** An expression for the path of a user's module, so that a test finds it from any working directory. */
+interface ModulePlace extends Pick<RegressionTest, "imports"> {
+  code: string;
+}
+
+export function locateModule(module: string, file: TestFile): ModulePlace {
+  const parts = relative(dirname(file.name), module).split(sep);
+  if (runsAsCommonJs(file))
+    return { imports: { "node:path": ["resolve"] }, code: `resolve(__dirname, ${JSON.stringify(parts.join("/"))})` };
+  const way = parts.map(encodeURIComponent).join("/");
+  const url = JSON.stringify(way.startsWith(".") ? way : `./${way}`);
+  return { imports: { "node:url": ["fileURLToPath"] }, code: `fileURLToPath(new URL(${url}, import.meta.url))` };
+}
+
+const PLACEHOLDER = "the module under test";
+
+/** A test that fails while the data type has this bug. @param place absent for a built-in type */
+export function makeReplicaTest(
+  counterexample: AnyContent,
+  steps: readonly { text: string }[],
+  place?: ModulePlace,
+): RegressionTest {
+  const { crdt, oracle, seed, index, expected, actual } = counterexample;
+  const text = formatReplayFile(
+    place ? { ...counterexample, crdt: { ...crdt, argument: PLACEHOLDER } } : counterexample,
+  );
+  const literal = place ? text.replace(`"${PLACEHOLDER}"`, () => place.code) : text;
+  return {
+    title: `${crdt.name}: no ${oracle} in schedule ${index} of seed ${seed}`,
+    comment: [
+      `${oracle} in ${crdt.name}, found by seed ${seed} in schedule ${index}:`,
+      ...steps.map((step, at) => `${at + 1}. ${step.text}`),
+      `expected: ${expected}`,
+      `actual:   ${actual}`,
+    ],
+    timeoutMs: 60_000,
+    imports: { ...place?.imports, holdfast: ["replay"] },
+    body: `const { message } = await replay(${literal.trimEnd()});\nif (message !== undefined) throw new Error(message);`,
+  };
+}

@@ -1,0 +1,97 @@
+// Every subject writes its regression tests here. A subject says what a test does, and this file knows the test runners.
+import { createRequire } from "node:module";
+import { join } from "node:path";
+
+export type TestRunner = "vitest" | "jest" | "node:test";
+
+/** A test that fails while a bug is there. */
+export interface RegressionTest {
+  title: string;
+  comment: readonly string[];
+  timeoutMs: number;
+  /** Module -> the names that the body takes from it. */
+  imports: Readonly<Record<string, readonly string[]>>;
+  /** The statements of an async function, without indentation. */
+  body: string;
+}
+
+export interface TestFile {
+  name: string;
+  runner: TestRunner;
+}
+
+/** The test runner that is installed for one of these folders. Without one, that of Node. */
+export function findTestRunner(...folders: string[]): TestRunner {
+  const isInstalled = (runner: string, folder: string) => {
+    try {
+      return Boolean(createRequire(join(folder, "package.json")).resolve(`${runner}/package.json`));
+    } catch {
+      return false;
+    }
+  };
+  const runners = ["vitest", "jest"] as const;
+  return runners.find((runner) => folders.some((folder) => isInstalled(runner, folder))) ?? "node:test";
+}
+
+/** A test in the folder of a run. With this name, no test runner runs it until the user copies it. */
+export const nameTestFile = (stem: string, runner: TestRunner): TestFile => ({
+  name: `${stem}.regression.${runner === "jest" ? "js" : "mjs"}`,
+  runner,
+});
+
+/** Jest runs a file as CommonJS unless its name says otherwise, and vitest never does. */
+export function runsAsCommonJs({ name, runner }: TestFile): boolean {
+  return runner === "jest" ? !/\.m[jt]s$/.test(name) : runner === "node:test" && name.endsWith(".cjs");
+}
+
+/** The text of a test file. The same tests give the same bytes. */
+export function formatTestFile(file: TestFile, tests: readonly RegressionTest[]): string {
+  const imports: RegressionTest["imports"] = Object.assign(
+    // In jest, `test` is a global.
+    file.runner === "jest" ? {} : { [file.runner]: ["test"] },
+    ...tests.map((test) => test.imports),
+  );
+  // TypeScript is compiled first, so it has `import` in any case.
+  const requires = runsAsCommonJs(file) && file.name.endsWith("js");
+  const head = Object.entries(imports).map(([module, names]) =>
+    requires
+      ? `const { ${names.join(", ")} } = require("${module}");`
+      : `import { ${names.join(", ")} } from "${module}";`,
+  );
+  return `${[head.join("\n"), ...tests.map((test) => formatTest(test, file.runner))].join("\n\n")}\n`;
+}
+
+function formatTest({ title, comment, timeoutMs, body }: RegressionTest, runner: TestRunner): string {
+  const timeout = timeoutMs.toLocaleString("en").replaceAll(",", "_");
+  const run = `async () => {\n  ${body.replaceAll("\n", "\n  ")}\n}`;
+  return [
+    // A value may contain a line break, which would end the comment.
+    ...comment.map((line) => `// ${line.replaceAll(/[\r\n\u2028\u2029]/g, " ")}`),
+    `test(${JSON.stringify(title)}, ${runner === "jest" ? `${run}, ${timeout}` : `{ timeout: ${timeout} }, ${run}`});`,
+  ].join("\n");
+}
+
+/** The test of a search: it gives `explore` these options, and what the search found. */
+export function callExplore(options: object, found: Record<string, object>): Pick<RegressionTest, "imports" | "body"> {
+  const constants = Object.entries(found).map(([name, value]) => {
+    const lines = formatFields(value, formatInLines).map((field) => `  ${field},\n`);
+    return `const ${name} = {\n${lines.join("")}};\n`;
+  });
+  const given = [...formatFields(options), ...Object.keys(found)];
+  return {
+    imports: { holdfast: ["explore"], "holdfast/assert": ["assertHolds"] },
+    body: `${constants.join("")}assertHolds(await explore({ ${given.join(", ")} }));`,
+  };
+}
+
+function formatFields(object: object, formatValue: (value: unknown) => string = JSON.stringify): string[] {
+  return Object.entries(object).flatMap(([name, value]) =>
+    value === undefined ? [] : `${name}: ${formatValue(value)}`,
+  );
+}
+
+/** A list has one object a line. */
+function formatInLines(value: unknown): string {
+  if (!Array.isArray(value) || value.length === 0) return JSON.stringify(value);
+  return `[\n${value.map((item) => `    { ${formatFields(item).join(", ")} },\n`).join("")}  ]`;
+}
