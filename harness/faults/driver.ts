@@ -6,28 +6,30 @@ import { sleepUnlessAborted } from "../core/waiting.ts";
 import type { FaultDefinition, Injection, SystemUnderTest } from "../faults/fault.ts";
 import { definitionOf as registered } from "../faults/registry.ts";
 import type { Journal } from "../history/journal.ts";
-import { injectFault } from "./inject.ts";
+import { withDefaults } from "./plan-language/parse.ts";
 import type { ArmedTrigger, TriggerEvent, TriggerLine } from "./triggers.ts";
 
-/** Injects and heals the faults of one round of one arm, and records the real times of both. */
-interface FaultDriver {
+/** Injects and heals faults: those of a round, of a call of `sim.inject`, or of a `testRedis`. */
+export interface FaultDriver {
   /**
    * Injects the faults that are in force from the beginning, before the first job arrives. For faults that wait for a
    * command, the network begins to watch.
    */
   injectInitial(): Promise<void>;
-  /** Starts the timers of all other faults. `loadStartNs` is ns since the start of the run. */
-  start(loadStartNs: number): void;
+  /** Starts the timers of all other faults. `loadStartNs` is ns since the start of the run. Default: now. */
+  start(loadStartNs?: number): void;
   /** The events that a worker must count, for the faults that wait for them. */
   triggersFor(worker: number): ArmedTrigger[];
   /** A worker reported the event that a fault waits for. Gives false when the fault waits no more. */
   triggered(line: TriggerLine): boolean;
   /** Resolves when every fault has been injected and healed, or has missed its moment. */
   allOver(): Promise<void>;
-  /** Heals every fault that is in force. Never rejects: the journal has the errors. */
+  /** Heals every fault that is in force. Never rejects: the journal and `onError` get the errors. */
   healAll(): Promise<void>;
   /** Names of the faults in force. */
   active(): string[];
+  /** Each step that the fault has begun. Its promise resolves when the step is done or has failed. */
+  progress(fault: PlannedFault): { injection: Promise<void> | undefined; healing: Promise<void> | undefined };
 }
 
 interface FaultDriverOptions {
@@ -35,9 +37,12 @@ interface FaultDriverOptions {
   /** A simulation has its own way to inject some faults. Default: the registry. */
   definitionOf?: ((name: string) => FaultDefinition) | undefined;
   system: SystemUnderTest;
-  journal: Journal;
-  /** CLOCK_MONOTONIC at the start of the run, ns. */
-  startNs: bigint;
+  /** Gets the real times of each fault, and its errors. */
+  journal?: Journal;
+  /** CLOCK_MONOTONIC at the start of the journal, ns. */
+  startNs?: bigint;
+  /** Called when a fault could not be injected or healed. */
+  onError?(error: unknown): void;
   roundMs: number;
   /** True: the arm has no lock. A fault that waits for a command of a lock then never comes, and this is no failure. */
   isControl?: boolean;
@@ -62,12 +67,13 @@ interface Waiting {
 const INITIAL_LIMIT_MS = 1_000;
 
 export function driveFaults(options: FaultDriverOptions): FaultDriver {
-  const { faults, system, journal, startNs, roundMs, fulfilled, signal } = options;
+  const { faults, system, journal, startNs = 0n, roundMs, fulfilled, signal } = options;
   const { definitionOf = registered, isControl = false } = options;
   const inForce = new Map<PlannedFault, Injection>();
   /** From the start of the injection to the end of the healing. */
   const begun = new Set<PlannedFault>();
-  const initial = new Map<PlannedFault, Promise<void>>();
+  const injections = new Map<PlannedFault, Promise<void>>();
+  const healings = new Map<PlannedFault, Promise<void>>();
   const running: Promise<void>[] = [];
   const onEvents = faults.filter(({ trigger }) => trigger.kind === "on").map((fault) => waitingFor(fault, system));
   const waiting = new Map(onEvents.map((entry) => [entry.fault.id, entry]));
@@ -75,6 +81,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
   let loadStart = 0;
   let over = false;
 
+  const now = () => journal?.now() ?? Number(process.hrtime.bigint());
   const effectsOf = ({ name, parameters }: PlannedFault) => definitionOf(name).effects(parameters);
 
   const record = (
@@ -83,6 +90,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     atNs: number,
     { error, doneAtNs }: { error?: unknown; doneAtNs?: number } = {},
   ) => {
+    if (error !== undefined) options.onError?.(error);
     const detail: FaultDetail = {
       id: fault.id,
       name: fault.name,
@@ -94,7 +102,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
       doneAtNs,
       ...(system.topology.cluster && { inCluster: true }),
     };
-    journal.record({
+    journal?.record({
       op: "fault",
       phase: "info",
       atNs,
@@ -106,7 +114,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
 
   async function inject(fault: PlannedFault): Promise<void> {
     const definition = definitionOf(fault.name);
-    const calledNs = journal.now();
+    const calledNs = now();
     try {
       // A plan cannot know whether faults that wait for events overlap. Healing the second one would restore the settings of the first, which would then never end.
       if (definition.group === "redis" && definition.lasts && [...begun].some((other) => mayClash(other, fault)))
@@ -114,13 +122,13 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
       begun.add(fault);
       const injection = await injectFault(definition, system, fault);
       inForce.set(fault, injection);
-      const returnedNs = journal.now();
+      const returnedNs = now();
       const { injectedAtNs } = injection;
       const tookEffectNs = definition.lasts ? returnedNs : calledNs;
       const atNs = injectedAtNs === undefined ? tookEffectNs : Number(injectedAtNs - startNs);
       record(fault, "inject", atNs, definition.lasts ? {} : { doneAtNs: returnedNs });
     } catch (error) {
-      record(fault, "inject", journal.now(), { error });
+      record(fault, "inject", now(), { error });
     }
   }
 
@@ -130,25 +138,25 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     if (!injection?.heal) return;
     try {
       const endedNs = await injection.heal();
-      record(fault, "heal", typeof endedNs === "bigint" ? Number(endedNs - startNs) : journal.now());
+      record(fault, "heal", typeof endedNs === "bigint" ? Number(endedNs - startNs) : now());
     } catch (error) {
-      record(fault, "heal", journal.now(), { error });
+      record(fault, "heal", now(), { error });
     }
   }
 
   /** Injects a fault and heals it. A fault without `for` lasts until the end of the load. */
   async function injectAndHeal(fault: PlannedFault): Promise<void> {
-    await (initial.get(fault) ?? inject(fault));
+    await once(injections, fault, inject);
     await unwatch(fault);
     const forMs = fault.forMs ?? Math.max(0, roundMs - sinceLoadStartMs());
     const early = fulfilled?.(fault);
     const ends = early ? AbortSignal.any([signal, early]) : signal;
     if (definitionOf(fault.name).lasts) await sleepUnlessAborted(forMs, ends);
-    await heal(fault);
+    await once(healings, fault, heal);
     begun.delete(fault);
   }
 
-  const sinceLoadStartMs = () => (journal.now() - loadStart) / 1e6;
+  const sinceLoadStartMs = () => (now() - loadStart) / 1e6;
 
   async function atTime(fault: PlannedFault, atMs: number): Promise<void> {
     await sleepUnlessAborted(atMs - sinceLoadStartMs(), signal);
@@ -164,7 +172,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     if (first === "ended") {
       await unwatch(fault);
       if (signal.aborted || (isControl && awaitsCommand(fault))) return;
-      record(fault, "inject", journal.now(), { error: `it waits for ${eventText(fault)}, which never came` });
+      record(fault, "inject", now(), { error: `it waits for ${eventText(fault)}, which never came` });
       return;
     }
     if (afterMs > 0) await sleepUnlessAborted(afterMs, signal);
@@ -179,20 +187,18 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
   async function unwatch(fault: PlannedFault): Promise<void> {
     const ending = watches.get(fault);
     watches.delete(fault);
-    await ending?.end().catch((error: unknown) => record(fault, "heal", journal.now(), { error }));
+    await ending?.end().catch((error: unknown) => record(fault, "heal", now(), { error }));
   }
 
   return {
     async injectInitial() {
       for (const fault of faults) {
         if (fault.trigger.kind !== "at" || fault.trigger.atMs !== 0) continue;
-        const injected = inject(fault);
-        initial.set(fault, injected);
-        await Promise.race([injected, sleep(INITIAL_LIMIT_MS, undefined, { ref: false })]);
+        await Promise.race([once(injections, fault, inject), sleep(INITIAL_LIMIT_MS, undefined, { ref: false })]);
       }
       for (const entry of waiting.values()) if (awaitsCommand(entry.fault)) await watch(entry);
     },
-    start(loadStartNs) {
+    start(loadStartNs = now()) {
       loadStart = loadStartNs;
       for (const fault of faults) {
         const { trigger } = fault;
@@ -219,7 +225,34 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
       for (const fault of [...inForce.keys()].reverse()) await heal(fault);
     },
     active: () => [...inForce.keys()].map(({ name }) => name),
+    progress: (fault) => ({ injection: injections.get(fault), healing: healings.get(fault) }),
   };
+}
+
+/** Begins a step of a fault, unless it has begun already. */
+function once(
+  steps: Map<PlannedFault, Promise<void>>,
+  fault: PlannedFault,
+  step: (fault: PlannedFault) => Promise<void>,
+): Promise<void> {
+  if (!steps.has(fault)) steps.set(fault, step(fault));
+  return steps.get(fault)!;
+}
+
+/** Starts a fault now: on the proxy if it is one of the network, otherwise by its own code. */
+async function injectFault(
+  definition: FaultDefinition,
+  system: SystemUnderTest,
+  fault: PlannedFault,
+): Promise<Injection> {
+  if ("inject" in definition) {
+    return definition.inject(system, { ...fault, parameters: withDefaults(definition, fault.parameters) });
+  }
+  const { network } = system;
+  if (!network) throw new Error(`${fault.name} needs the fault proxy, and this run has none`);
+  const { atNs: injectedAtNs } = await network.setFault(fault.id, fault);
+  if (!definition.lasts) return { injectedAtNs };
+  return { injectedAtNs, heal: async () => (await network.clearFault(fault.id)).atNs };
 }
 
 function waitingFor(fault: PlannedFault, { workers }: SystemUnderTest): Waiting {

@@ -1,10 +1,9 @@
-import type { PlannedFault } from "../contracts/fault.ts";
-import type { FaultNetwork, Injection, SystemUnderTest } from "../faults/fault.ts";
-import { injectFault } from "../faults/inject.ts";
+import { driveFaults, type FaultDriver } from "../faults/driver.ts";
+import type { FaultDefinition, FaultNetwork, SystemUnderTest } from "../faults/fault.ts";
 import type { ProxyCore } from "../faults/proxy/proxy-core.ts";
 import type { ServerFaultName } from "../faults/registry.ts";
 import type { RunningTopology } from "../redis/topologies/topology.ts";
-import { type FaultContext, readFaults, type TestedFault } from "./read-faults.ts";
+import { type FaultContext, LONGEST_MS, readFaults, type TestedFault } from "./read-faults.ts";
 import { refusal } from "./refusal.ts";
 
 interface Setting extends Pick<FaultContext, "servers" | "options" | "tellsServersApart"> {
@@ -16,11 +15,11 @@ interface Setting extends Pick<FaultContext, "servers" | "options" | "tellsServe
 
 /** A fault from the call of `fault` until it is healed. */
 interface Started extends TestedFault {
-  /** Undefined while it waits for its command. */
-  injection?: Promise<Injection>;
-  isWatching?: boolean;
-  timer?: NodeJS.Timeout;
-  ended?: Promise<void>;
+  driver: FaultDriver;
+  ending: AbortController;
+  errors: unknown[];
+  /** From the first call of `heal` on. */
+  healed?: Promise<void>;
 }
 
 /** Some faults of servers must know their duration in advance. Without `for=`, they hold this long at least. */
@@ -34,7 +33,7 @@ const LEAVE_TTLS_WRITABLE: ReadonlySet<string> = new Set<ServerFaultName>([
   "redis-failover",
 ]);
 
-/** The faults of one `testRedis`. */
+/** The faults of one `testRedis`. Each has a driver, so that it can be healed by itself. */
 export class Faults {
   readonly #setting: Setting;
   readonly #system: SystemUnderTest;
@@ -44,11 +43,23 @@ export class Faults {
   #count = 0;
 
   constructor(setting: Setting) {
-    const { proxy, topology } = setting;
+    const { proxy, topology, watches } = setting;
     const network: FaultNetwork = {
       setFault: (id, fault) => proxy.setFault(id, fault),
-      clearFault: (id) => proxy.clearFault(id),
+      clearFault: (id) => {
+        // The proxy forgets what a fault has met.
+        if (this.haveFired([id])) this.#fired.add(id);
+        return proxy.clearFault(id);
+      },
       redirect: async (node, to) => proxy.redirect(node, to),
+      async onCommand(id, watch, onApplied) {
+        watches.set(id, onApplied);
+        await proxy.setWatch(id, watch);
+        return async () => {
+          watches.delete(id);
+          await proxy.clearFault(id);
+        };
+      },
     };
     this.#setting = setting;
     this.#system = { nodes: topology.nodes, topology, workers: [], network };
@@ -60,11 +71,10 @@ export class Faults {
     const ids: string[] = [];
     try {
       for (const { definition, planned } of readFaults(text, { ...this.#setting, ...aim })) {
-        const fault: Started = { definition, planned: { ...planned, id: `f${++this.#count}` } };
-        this.#refuseSecond(fault);
-        ids.push(fault.planned.id);
-        this.#unhealed.set(fault.planned.id, fault);
-        await (planned.trigger.kind === "on" ? this.#arm(fault, planned.trigger) : this.#inject(fault));
+        this.#refuseSecond({ definition, planned });
+        const id = `f${++this.#count}`;
+        ids.push(id);
+        await this.#drive({ definition, planned: { ...planned, id } });
       }
       return ids;
     } catch (error) {
@@ -79,7 +89,10 @@ export class Faults {
     for (const id of ids.toReversed()) {
       const fault = this.#unhealed.get(id);
       if (!fault) continue;
-      await this.#end(fault).catch((error: unknown) => errors.push(error));
+      fault.healed ??= this.#end(fault);
+      await fault.healed;
+      errors.push(...fault.errors);
+      if (this.haveFired([id])) this.#fired.add(id);
       this.#setting.proxy.resetLeftBy(id);
       this.#unhealed.delete(id);
     }
@@ -89,7 +102,7 @@ export class Faults {
   haveFired(ids: readonly string[]): boolean {
     return ids.every((id) => {
       const fault = this.#unhealed.get(id);
-      if (this.#fired.has(id) || !fault?.injection) return this.#fired.has(id);
+      if (this.#fired.has(id) || !fault || !hasBegun(fault)) return this.#fired.has(id);
       if (!("command" in fault.definition.parameters)) return true;
       return this.#setting.proxy.stats().faults.some((one) => one.id === id && one.commands > 0);
     });
@@ -99,65 +112,62 @@ export class Faults {
   async blockingTtls(): Promise<string | undefined> {
     await this.#endings();
     return [...this.#unhealed.values()].find(
-      ({ definition: { name, group, lasts }, injection, ended }) =>
-        group === "redis" && lasts && injection && !ended && !LEAVE_TTLS_WRITABLE.has(name),
+      (fault) =>
+        holdsServer(fault) && hasBegun(fault) && !endOf(fault) && !LEAVE_TTLS_WRITABLE.has(fault.definition.name),
     )?.definition.name;
   }
 
   /** A server may still be starting again after a fault whose time was up. */
   async #endings(): Promise<void> {
-    await Promise.allSettled([...this.#unhealed.values()].map(({ ended }) => ended));
+    await Promise.allSettled([...this.#unhealed.values()].map(endOf));
   }
 
   /** Healing the second would restore the settings of the first, which would then never end. */
-  #refuseSecond({ definition: { name, group, lasts }, planned: { targets } }: Started): void {
-    if (group !== "redis" || !lasts) return;
-    for (const { planned, ended } of this.#unhealed.values()) {
-      const shared = planned.name === name && !ended && planned.targets.find((target) => targets.includes(target));
+  #refuseSecond(second: TestedFault): void {
+    if (!holdsServer(second)) return;
+    const { name, targets } = second.planned;
+    for (const first of this.#unhealed.values()) {
+      if (first.planned.name !== name || endOf(first)) continue;
+      const shared = first.planned.targets.find((target) => targets.includes(target));
       if (shared) throw refusal(`${shared} has ${name} already. Heal that one first.`);
     }
   }
 
-  async #inject(fault: Started): Promise<void> {
-    const { definition, planned } = fault;
-    fault.injection = injectFault(definition, this.#system, { forMs: UNTIL_HEALED_MS, ...planned });
-    await fault.injection;
-    if (planned.forMs === undefined || fault.ended) return;
-    fault.timer = setTimeout(() => this.#end(fault).catch(() => {}), planned.forMs);
+  async #end({ driver, planned, ending }: Started): Promise<void> {
+    ending.abort();
+    await Promise.all([driver.progress(planned).injection, driver.allOver()]);
+    await driver.healAll();
   }
 
-  async #arm(fault: Started, trigger: Extract<PlannedFault["trigger"], { kind: "on" }>): Promise<void> {
-    const { proxy, watches } = this.#setting;
-    const { id, targets } = fault.planned;
-    const { event, command, keyPattern: key, nth, afterMs } = trigger;
-    const fire = async () => {
-      await this.#inject(fault).catch(() => {});
-      await this.#unwatch(fault);
-    };
-    watches.set(watchId(id), () => {
-      fault.timer = setTimeout(fire, afterMs);
+  async #drive({ definition, planned }: TestedFault): Promise<void> {
+    const ending = new AbortController();
+    const errors: unknown[] = [];
+    const driver = driveFaults({
+      faults: [planned],
+      definitionOf: () => withDuration(definition),
+      system: this.#system,
+      onError: (error) => errors.push(error),
+      roundMs: LONGEST_MS,
+      signal: ending.signal,
     });
-    fault.isWatching = true;
-    const watch = { command, key, nth, targets, extension: event === "extend", holdsReplies: afterMs === 0 };
-    await proxy.setWatch(watchId(id), watch);
-  }
-
-  async #unwatch(fault: Started): Promise<void> {
-    if (!fault.isWatching) return;
-    fault.isWatching = false;
-    this.#setting.watches.delete(watchId(fault.planned.id));
-    await this.#setting.proxy.clearFault(watchId(fault.planned.id));
-  }
-
-  #end(fault: Started): Promise<void> {
-    fault.ended ??= (async () => {
-      clearTimeout(fault.timer);
-      if (this.haveFired([fault.planned.id])) this.#fired.add(fault.planned.id);
-      await this.#unwatch(fault);
-      await (await fault.injection)?.heal?.();
-    })();
-    return fault.ended;
+    this.#unhealed.set(planned.id, { definition, planned, driver, ending, errors });
+    await driver.injectInitial();
+    driver.start();
+    // A load does not wait for a slow injection. A test does.
+    await driver.progress(planned).injection;
+    if (errors.length > 0) throw errors[0];
   }
 }
 
-const watchId = (faultId: string): string => `${faultId}-watch`;
+const holdsServer = ({ definition: { group, lasts } }: TestedFault): boolean => group === "redis" && lasts;
+
+/** False while it waits for its command. */
+const hasBegun = ({ driver, planned }: Started): boolean => driver.progress(planned).injection !== undefined;
+
+/** Undefined: neither the test nor its `for=` has ended it. */
+const endOf = ({ driver, planned, healed }: Started) => healed ?? driver.progress(planned).healing;
+
+function withDuration(definition: FaultDefinition): FaultDefinition {
+  if (!("inject" in definition)) return definition;
+  return { ...definition, inject: (system, fault) => definition.inject(system, { forMs: UNTIL_HEALED_MS, ...fault }) };
+}

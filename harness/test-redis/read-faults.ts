@@ -25,7 +25,7 @@ export interface TestedFault {
 }
 
 /** A test has no rounds. This is the longest time that a timer of Node can wait. */
-const LONGEST_MS = 2 ** 31 - 1;
+export const LONGEST_MS = 2 ** 31 - 1;
 
 /** Reads the argument of `fault`. Throws `UsageError`, which points at what is wrong. */
 export function readFaults(text: unknown, context: FaultContext): TestedFault[] {

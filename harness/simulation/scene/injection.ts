@@ -1,11 +1,10 @@
 import { awaitsCommand, numbered } from "../../contracts/fault.ts";
-import { UsageError } from "../../core/errors.ts";
+import { messageOf, UsageError } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { driveFaults } from "../../faults/driver.ts";
 import type { FaultDefinition, FaultWorker, SystemUnderTest } from "../../faults/fault.ts";
 import { expandFaults, readFaultPlan } from "../../faults/plan-language/fault-plan.ts";
 import { faultRegistry } from "../../faults/registry.ts";
-import type { Journal } from "../../history/journal.ts";
 import type { Scene } from "./scene.ts";
 import type { InjectedWorker } from "./stage.ts";
 
@@ -46,22 +45,19 @@ export async function injectFaults(
   const faults = planned.map((fault) => ({ ...fault, id: `i${scene.injections}${fault.id}` }));
   for (const { name } of faults) definitionOf?.(name);
   const ending = new AbortController();
-  const now = () => Number(process.hrtime.bigint());
-  const record: Journal["record"] = ({ error }) => {
-    if (error !== undefined && !ending.signal.aborted) scene.giveUp(`sim.inject("${text}") did not work: ${error}.`);
-  };
   const names = numbered("worker", workers.length);
   const driver = driveFaults({
     faults,
     definitionOf,
     system: { ...system, workers: workers.map((worker, index) => faultWorker(worker, names[index]!)) },
-    journal: { record, now } as Journal,
-    startNs: 0n,
+    onError(error) {
+      if (!ending.signal.aborted) scene.giveUp(`sim.inject("${text}") did not work: ${messageOf(error)}.`);
+    },
     roundMs: LONGEST_MS,
     signal: ending.signal,
   });
   await driver.injectInitial();
-  driver.start(now());
+  driver.start();
   return async () => {
     ending.abort();
     await driver.healAll();
