@@ -1,4 +1,5 @@
 import { machineNeeds } from "../../harness/cli/commands/list.ts";
+import { COMMAND_FAULTS, SEARCH_FAULTS, writeFault } from "../../harness/contracts/command-fault.ts";
 import { type FaultDescription, type FaultParameter, TRIGGER_EVENTS } from "../../harness/contracts/fault.ts";
 import { faultRegistry } from "../../harness/faults/registry.ts";
 import { code, page, sentence, table } from "./markdown.ts";
@@ -13,10 +14,26 @@ export function faultsPage(): string {
       code(`on=${TRIGGER_EVENTS.join("|")}(NAME, key)`) +
       ", with `nth=` and `after=`. `target=` names the targets, joined with `+`. " +
       "If a fault lists a parameter with one of these names, it has the meaning that is listed there.",
-    Object.entries(groups).map(([group, title]) =>
-      [`## ${title}`, ...faultRegistry.filter((fault) => fault.group === group).map(section)].join("\n\n"),
-    ),
+    [
+      ...Object.entries(groups).map(([group, title]) =>
+        [`## ${title}`, ...faultRegistry.filter((fault) => fault.group === group).map(section)].join("\n\n"),
+      ),
+      shortForms(),
+    ],
   );
+}
+
+function shortForms(): string {
+  return [
+    "## Short forms in a simulation's search",
+    "`harness explore FILE --faults` and `defineSimulation` take the names on the left. The search chooses the place (the process and the " +
+      "command) and the length, here 30 ms. Its faults also meet HTTP requests, and spare the simulation's own connections. " +
+      "In the fault language, give the place with `target=`, and with `command=` and `nth=`, `on=` or `at=`.",
+    table(
+      ["short form", "in the fault language", "what still differs"],
+      COMMAND_FAULTS.map((name) => [code(name), code(writeFault({ name, ms: 30 })), SEARCH_FAULTS[name].differs ?? ""]),
+    ),
+  ].join("\n\n");
 }
 
 function section({

@@ -1,30 +1,93 @@
 import { z } from "zod";
 
-/** The faults that a search aims at commands. Each has the name and the meaning that it has in the fault language. */
-export const COMMAND_FAULTS = [
-  "worker-kill",
-  "worker-stop",
-  "delay-request",
-  "delay-reply",
-  "lose-reply",
-  "reset",
-  "worker-terminate",
-  "partition",
-  "redis-kill",
-  "redis-restart",
-  "redis-failover",
-  "worker-clock",
-] as const;
+/** How long Redis refuses connections in a restart or a failover. */
+export const DOWN_MS = 100;
+/** After SIGTERM, a process has this long before SIGKILL, as in Docker. */
+export const GRACE_MS = 10_000;
 
-/** All faults of the search of a lock. `--skip-faults` takes these names. */
+/** A fault of a simulation's search. */
+export interface SearchFault {
+  /** What the search tries: each of its lengths, the longest one forward and back, or both sides of the command. Absent: one variant. */
+  varies?: "length" | "direction" | "side";
+  /** What becomes of the command. In each case its connection breaks. Absent: it passes. */
+  command?: "lost" | "lost if for Redis" | "unanswered";
+  /** True: Redis loses a write that it has acknowledged. No code can prevent that, so a violation is only a limit. */
+  losesWrite?: true;
+  /** What happens to the sender of the command, as the rest of a sentence. */
+  effect(variant: { length: string; isBack: boolean; isBefore: boolean }): string;
+  /** The same fault in the fault language. `ms` names the parameter that takes the length or the step. */
+  written: { name?: string; parameters?: readonly string[]; ms?: string };
+  /** What the fault language cannot say. */
+  differs?: string;
+}
+
+/** A name here is a short form: `written` says what it means in the fault language. The order decides what a seed draws. */
+const table = {
+  "worker-kill": {
+    varies: "side",
+    command: "unanswered",
+    effect: ({ isBefore }) => (isBefore ? "was killed before the command left" : "was killed before the reply came"),
+    written: {},
+  },
+  "worker-stop": { varies: "length", effect: ({ length }) => `was paused for ${length}`, written: { ms: "for" } },
+  "delay-request": {
+    varies: "length",
+    effect: ({ length }) => `the command arrived ${length} late`,
+    written: { ms: "delay" },
+  },
+  "delay-reply": { varies: "length", effect: ({ length }) => `the reply came ${length} late`, written: { ms: "base" } },
+  "lose-reply": {
+    command: "unanswered",
+    effect: () => "the command was carried out, but the connection broke before the reply",
+    written: { name: "reset-after-apply" },
+  },
+  reset: {
+    command: "lost",
+    effect: () => "the connection broke before the command arrived",
+    written: { parameters: ["for=1ms"] },
+    differs: "The search breaks only the connection of the command, and not the others of its process.",
+  },
+  "worker-terminate": { effect: () => "got SIGTERM", written: { parameters: [`grace=${GRACE_MS / 1_000}s`] } },
+  partition: {
+    varies: "length",
+    effect: ({ length }) => `was cut off from the network for ${length}`,
+    written: { ms: "for" },
+  },
+  "redis-kill": {
+    varies: "length",
+    command: "lost if for Redis",
+    effect: ({ length }) => `Redis went down for ${length} before the command arrived`,
+    written: { parameters: ["emptied=no"], ms: "for" },
+  },
+  "redis-restart": {
+    effect: () => "Redis answered, and restarted with its keys",
+    written: { name: "redis-kill", parameters: ["emptied=no", `for=${DOWN_MS}ms`] },
+  },
+  "redis-failover": {
+    losesWrite: true,
+    effect: () => "Redis answered, and failed over to a replica that lacked this command",
+    written: { parameters: ["lag=1ms"] },
+    differs: `The search needs no replica, loses the writes from the command to its reply, and refuses connections for ${DOWN_MS} ms.`,
+  },
+  "worker-clock": {
+    varies: "direction",
+    effect: ({ length, isBack }) => `its clock stepped ${isBack ? "back" : "forward"} by ${length}`,
+    written: { ms: "step" },
+  },
+} satisfies Record<string, SearchFault>;
+
+export type CommandFaultName = keyof typeof table;
+export const SEARCH_FAULTS: Readonly<Record<CommandFaultName, SearchFault>> = table;
+export const COMMAND_FAULTS = Object.keys(table) as readonly CommandFaultName[];
+
+/** All faults of the search of a lock, by their names in the fault language. `--skip-faults` takes these names. */
 export const LOCK_SEARCH_FAULTS = [
-  ...COMMAND_FAULTS,
+  ...(["worker-kill", "worker-stop", "delay-request", "delay-reply", "lose-reply", "reset"] as const),
+  ...(["worker-terminate", "partition", "redis-kill", "redis-restart", "redis-failover", "worker-clock"] as const),
   ...(["error-reply", "reset-after-apply", "latency", "redis-pause", "redis-oom", "redis-script-flush"] as const),
 ] as const;
 
 export type LockSearchFaultName = (typeof LOCK_SEARCH_FAULTS)[number];
-
-export type CommandFaultName = (typeof COMMAND_FAULTS)[number];
 
 /** One command of a run: the nth of its kind that a process sent. */
 export const commandPlaceSchema = z.strictObject({
@@ -52,23 +115,26 @@ export type FaultVariant = Omit<CommandFault, "at">;
 const lengthOf = (ms: number): string => (ms < 1_000 ? `${Math.round(ms)} ms` : `${Number((ms / 1_000).toFixed(2))} s`);
 
 /** What happens to the sender of the command, as the rest of a sentence: `was paused for 2 s`. */
-export function effectOf({ name, ms = 0, isBefore }: FaultVariant): string {
-  const length = lengthOf(Math.abs(ms));
-  const effects: Record<CommandFaultName, string> = {
-    "worker-kill": isBefore ? "was killed before the command left" : "was killed before the reply came",
-    "worker-stop": `was paused for ${length}`,
-    "delay-request": `the command arrived ${length} late`,
-    "delay-reply": `the reply came ${length} late`,
-    "lose-reply": "the command was carried out, but the connection broke before the reply",
-    reset: "the connection broke before the command arrived",
-    "worker-terminate": "got SIGTERM",
-    partition: `was cut off from the network for ${length}`,
-    "redis-kill": `Redis went down for ${length} before the command arrived`,
-    "redis-restart": "Redis answered, and restarted with its keys",
-    "redis-failover": "Redis answered, and failed over to a replica that lacked this command",
-    "worker-clock": `its clock stepped ${ms < 0 ? "back" : "forward"} by ${length}`,
-  };
-  return effects[name];
+export function effectOf({ name, ms = 0, isBefore = false }: FaultVariant): string {
+  return SEARCH_FAULTS[name].effect({ length: lengthOf(Math.abs(ms)), isBack: ms < 0, isBefore });
+}
+
+/** The fault in the fault language, without its place: `redis-kill(emptied=no, for=30ms)`. Without `ms`, it has no length. */
+export function writeFault({ name: short, ms }: FaultVariant): string {
+  const { name = short, parameters = [], ms: length } = SEARCH_FAULTS[short].written;
+  const all = length === undefined || ms === undefined ? parameters : [...parameters, `${length}=${ms}ms`];
+  return all.length === 0 ? name : `${name}(${all.join(", ")})`;
+}
+
+/** The same, after the search's own name if that is another one: `lose-reply as reset-after-apply`. */
+export const nameFault = (fault: FaultVariant): string =>
+  `${SEARCH_FAULTS[fault.name].written.name ? `${fault.name} as ` : ""}${writeFault(fault)}`;
+
+/** What becomes of the command at which the fault strikes. Undefined: it passes. */
+export function fateOfCommand({ name, isBefore }: FaultVariant, isToRedis: boolean): "lost" | "unanswered" | undefined {
+  const fate = isBefore ? "lost" : SEARCH_FAULTS[name].command;
+  if (fate !== "lost if for Redis") return fate;
+  return isToRedis ? "lost" : undefined;
 }
 
 /** The fault as a sentence. */

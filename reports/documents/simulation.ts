@@ -1,3 +1,4 @@
+import { COMMAND_FAULTS, nameFault, writeFault } from "../../harness/contracts/command-fault.ts";
 import type {
   SimulationCounterexample,
   SimulationResult,
@@ -29,8 +30,10 @@ export function simulationVerdict(result: SimulationResult): SpokenVerdict {
   return { word: undefined, headline: visible(statusReason, 400), reason };
 }
 
-export function counterexampleBlocks({ steps, timeline, place }: SimulationCounterexample): Block[] {
+export function counterexampleBlocks({ schedule, steps, timeline, place }: SimulationCounterexample): Block[] {
   const faults = steps.length === 0 ? ["The search needed no fault for this."] : steps.map((step) => `Fault: ${step}`);
+  if (schedule.faults.some((fault) => writeFault(fault) !== fault.name))
+    faults.push(`The schedule in the fault language: ${schedule.faults.map(writeFault).join(", ")}`);
   return [{ list: faults }, { table: lanesOf(timeline, place) }];
 }
 
@@ -60,8 +63,14 @@ function coveredSentence({ covered }: SimulationResult): string | undefined {
     `Without faults, the processes send ${plural(commands, "command")} during sim.run.`,
     `The search tried ${plural(variants, "fault")} at ${commandsCovered === commands ? all : `${some}, and ${ofKinds}`}.`,
     `It reached ${plural(branches, "different pair")} of successive commands.`,
-    ...(faults ? [`The kinds of faults: ${faults.map((name) => visible(name, 40)).join(", ")}.`] : []),
+    ...(faults ? [`The kinds of faults: ${faults.map(nameKind).join(", ")}.`] : []),
   ].join(" ");
+}
+
+/** A stored result may have a name that this version does not know. */
+function nameKind(stored: string): string {
+  const name = COMMAND_FAULTS.find((known) => known === stored);
+  return name ? nameFault({ name }) : visible(stored, 40);
 }
 
 const MARKS: Record<TimelineEntry["kind"], { sign: string; tone: Tone }> = {

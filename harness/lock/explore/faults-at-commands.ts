@@ -1,4 +1,3 @@
-import type { CommandFaultName } from "../../contracts/command-fault.ts";
 import { at, type Fault, majorityOf, nthCommand, type PROXY_FAULTS, WAITS_MS } from "./faults.ts";
 import { PAST_LEASE_MS, type Schedule } from "./schedule.ts";
 
@@ -51,21 +50,9 @@ export function withFaultsAtCommands(holder: Holder, schedule: Schedule, nodes: 
 
 // The faults are in the plan language, in which a schedule also runs on real processes and stands in an emitted test.
 
-type AtCommand =
-  | "worker-stop"
-  | "worker-kill"
-  | "worker-clock"
-  | "delay-reply"
-  | "delay-request"
-  | "reset"
-  | "lose-reply";
-
 const forMs = PAST_LEASE_MS;
 
-function faultsAtCommand(
-  { command, nth, next, atMs }: Place,
-  { worker, commands }: Holder,
-): Record<AtCommand, Fault[]> {
+function faultsAtCommand({ command, nth, next, atMs }: Place, { worker, commands }: Holder): Record<string, Fault[]> {
   // A delay ends with its fault. So the fault of a late command begins shortly before it.
   const fromMs = atMs + forMs < WAITS_MS ? 0 : atMs - SAME_CALL_MS;
   const missed = commands.filter((one) => one.name === command && one.atMs < fromMs).length;
@@ -87,11 +74,7 @@ function faultsAtCommand(
 }
 
 /** These come just before or after a call of the lock. If they waited for a command, those of the rivals would count, too. */
-function faultsAtCall(
-  { atMs, next }: Place,
-  { worker, commands }: Holder,
-  nodes: number,
-): Record<Exclude<CommandFaultName, AtCommand>, Fault[]> {
+function faultsAtCall({ atMs, next }: Place, { worker, commands }: Holder, nodes: number): Record<string, Fault[]> {
   const callMs = commands.find((one) => atMs - one.atMs < SAME_CALL_MS)!.atMs;
   const [before, after] = [at(Math.max(0, callMs - SAME_CALL_MS)), at(callMs + SAME_CALL_MS)];
   const servers = majorityOf(nodes);

@@ -4,6 +4,7 @@ import {
   type CommandFault,
   type CommandFaultName,
   describeFault,
+  SEARCH_FAULTS,
 } from "../../contracts/command-fault.ts";
 import type { Limit, Property } from "../../verdict/property.ts";
 import type { SimulationRef } from "../scene/definition.ts";
@@ -271,7 +272,7 @@ const NO_COMMANDS =
 const KEEPS_STATE =
   "The code keeps state from one schedule to the next, such as in a module of Node or a built-in object.";
 
-const losesWrite = ({ name }: CommandFault): boolean => name === "redis-failover";
+const losesWrite = ({ name }: CommandFault): boolean => SEARCH_FAULTS[name].losesWrite === true;
 const losesWrites = ({ faults }: FaultSchedule): boolean => faults.some(losesWrite);
 
 /** Names the first entry in which two runs of one schedule differ. */

@@ -3,8 +3,6 @@ import type { ClockChange } from "../../faults/fault.ts";
 import type { Accept, InjectedWorker, Launch, Stage, StagedProcess } from "./stage.ts";
 
 const RESTART_MS = 500;
-/** After SIGTERM, a process has this long before SIGKILL, as in Docker. */
-export const GRACE_MS = 10_000;
 
 export interface ActorEvents {
   started(actor: Actor): void;

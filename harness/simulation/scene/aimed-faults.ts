@@ -1,14 +1,11 @@
-import type { CommandFault } from "../../contracts/command-fault.ts";
-import { type Actor, GRACE_MS } from "./actor.ts";
+import { type CommandFault, DOWN_MS, GRACE_MS } from "../../contracts/command-fault.ts";
+import type { Actor } from "./actor.ts";
 import type { Link } from "./link.ts";
 import type { Stage } from "./stage.ts";
 import type { Switchboard } from "./switchboard.ts";
 
-/** How long Redis refuses connections in a restart or a failover. */
-const DOWN_MS = 100;
-
 /**
- * Carries out the faults that strike at commands, and heals them. `Link` drops the command itself where a fault says so. Redis fails only for
+ * Carries out the faults that strike at commands, and heals them. `Link` drops the command itself where `SEARCH_FAULTS` says so. Redis fails only for
  * the processes, so that the connections of the simulation stay open.
  */
 export class AimedFaults {

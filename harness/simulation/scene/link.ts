@@ -1,4 +1,4 @@
-import type { CommandFault } from "../../contracts/command-fault.ts";
+import { type CommandFault, fateOfCommand } from "../../contracts/command-fault.ts";
 import { blankSecretShapes } from "../../core/secrets.ts";
 import { ReplyFramer } from "../../faults/proxy/resp/framers.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
@@ -111,10 +111,9 @@ export class Link implements Wire {
   private send(request: Request, kind: string): void {
     if (this.isCut || this.actor?.starts !== this.start) return;
     const fault = this.watcher.sending(this, kind);
-    const isLost =
-      fault && (fault.isBefore || fault.name === "reset" || (fault.name === "redis-kill" && this.isToRedis));
-    if (!isLost) this.forward(request);
-    if (isLost || fault?.name === "lose-reply" || fault?.name === "worker-kill") this.cut();
+    const fate = fault && fateOfCommand(fault, this.isToRedis);
+    if (fate !== "lost") this.forward(request);
+    if (fate) this.cut();
   }
 
   private forward({ bytes, kind, words }: Request): void {

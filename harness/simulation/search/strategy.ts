@@ -1,4 +1,10 @@
-import type { CommandFault, CommandFaultName, CommandPlace, FaultVariant } from "../../contracts/command-fault.ts";
+import {
+  type CommandFault,
+  type CommandFaultName,
+  type CommandPlace,
+  type FaultVariant,
+  SEARCH_FAULTS,
+} from "../../contracts/command-fault.ts";
 import { type RandomStream, randomStream } from "../../core/random-stream.ts";
 import { remembered } from "../remembered.ts";
 
@@ -50,14 +56,13 @@ export function lengthsOf({ ttlsMs, timeoutsMs, windowMs }: Times): number[] {
 export function variantsOf(names: readonly CommandFaultName[], lengthsMs: readonly number[]): FaultVariant[] {
   const longestMs = Math.max(...lengthsMs);
   const ofName = (name: CommandFaultName): FaultVariant[] => {
-    if (name === "worker-kill") return [{ name }, { name, isBefore: true }];
-    if (name === "worker-clock") return [longestMs, -longestMs].map((ms) => ({ name, ms }));
-    return LASTING.has(name) ? lengthsMs.map((ms) => ({ name, ms })) : [{ name }];
+    const { varies } = SEARCH_FAULTS[name];
+    if (varies === "side") return [{ name }, { name, isBefore: true }];
+    if (varies === "direction") return [longestMs, -longestMs].map((ms) => ({ name, ms }));
+    return varies === "length" ? lengthsMs.map((ms) => ({ name, ms })) : [{ name }];
   };
   return inTurns(names.flatMap(ofName), ({ name }) => name).flat();
 }
-
-const LASTING = new Set<CommandFaultName>(["worker-stop", "delay-request", "delay-reply", "partition", "redis-kill"]);
 
 /** The first item of each kind, then the second of each kind, and so on. */
 function inTurns<Item>(items: readonly Item[], kindOf: (item: Item) => string): Item[][] {

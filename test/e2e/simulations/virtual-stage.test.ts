@@ -2,6 +2,7 @@ import { fork } from "node:child_process";
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
+import { COMMAND_FAULTS, SEARCH_FAULTS, writeFault } from "../../../harness/contracts/command-fault.ts";
 import { Channel, childProcessPort } from "../../../harness/core/channel.ts";
 import { IOREDIS, project, simulationOf, usersServer } from "./project.ts";
 
@@ -227,6 +228,43 @@ describe("faults", () => {
       sim.spawn("./a.mjs"); await sim.run("1s"); console.log(await own.get("n")); await sim.run("9s");`;
     const { lines, times } = await run(body, files, [{ at, name: "redis-kill", ms: 2_000 }]);
     expect([lines[0], times[0], lines[1][0], times[1] >= 2]).toEqual(["null", 1, "1", true]);
+  });
+
+  describe("the printed form of a fault does the same in the fault language", () => {
+    // The second INCR comes at 1.25 s. Its value tells whether keys stayed and whether it ran twice, and the last line whether scripts stayed.
+    const probe = {
+      "a.mjs": `${IOREDIS}
+        process.on("SIGTERM", () => console.log("SIGTERM")); redis.on("error", () => {});
+        const sha = await redis.script("LOAD", "return 1");
+        console.log(await redis.incr("n")); redis.once("close", () => console.log("closed"));
+        const wait = () => new Promise((resolve) => setTimeout(resolve, 1_250));
+        await wait(); console.log(await redis.incr("n"), new Date().getUTCSeconds());
+        await wait(); console.log(await redis.script("EXISTS", sha));`,
+    };
+    const [inProxy, afterCommand] = ["command=INCR, nth=2", "on=command(INCR), nth=2"];
+    const justBefore = "at=1240ms";
+    const places = {
+      "delay-request": inProxy,
+      "delay-reply": inProxy,
+      "lose-reply": inProxy,
+      reset: justBefore,
+      partition: justBefore,
+      "redis-kill": justBefore,
+      "redis-restart": `${afterCommand}, after=1ms`,
+    };
+    const play = (first, faults) => run(`sim.spawn("./a.mjs"); ${first}; await sim.run("14s");`, probe, faults);
+
+    // `sim.inject` has no replica.
+    test.each(COMMAND_FAULTS.filter((name) => name !== "redis-failover"))("%s", async (name) => {
+      const fault = { name, ...(SEARCH_FAULTS[name].written.ms && { ms: 2_000 }) };
+      const place = places[name] ?? afterCommand;
+      const written = writeFault(fault);
+      const placed = written.endsWith(")") ? `${written.slice(0, -1)}, ${place})` : `${written}(${place})`;
+      const searched = await play("", [{ ...fault, at: { ...at, nth: 2 } }]);
+      const injected = await play(`await sim.inject("${placed}")`, []);
+      expect([searched.struck.length, injected.gap, injected.lines]).toEqual([1, undefined, searched.lines]);
+      for (const [index, atS] of searched.times.entries()) expect(injected.times[index]).toBeCloseTo(atS, 0);
+    });
   });
 
   test("a fault strikes only during sim.run", async () => {

@@ -1,0 +1,30 @@
+import { expect, test } from "vitest";
+import { COMMAND_FAULTS, nameFault, writeFault } from "../../../../harness/contracts/command-fault.ts";
+import { randomStream } from "../../../../harness/core/random-stream.ts";
+import { expandFaults, readFaultPlan } from "../../../../harness/faults/plan-language/fault-plan.ts";
+import { faultRegistry } from "../../../../harness/faults/registry.ts";
+import { variantsOf } from "../../../../harness/simulation/search/strategy.ts";
+
+const context = {
+  faults: faultRegistry,
+  counts: { nodes: 2, workers: 1 },
+  topology: "replicated",
+  roundMs: 60_000,
+  rounds: 1,
+};
+
+test.each(variantsOf(COMMAND_FAULTS, [1_650]))("the fault language reads the printed form of %j", (variant) => {
+  const plan = readFaultPlan({ name: "test", text: writeFault(variant) }, context);
+  const [{ name, parameters, forMs }] = expandFaults(plan, context, () => randomStream(1, "target"));
+  const { takesKeys } = faultRegistry.find((fault) => fault.name === name).effects(parameters);
+  expect(takesKeys).toBe(variant.name === "redis-failover" ? "failover" : undefined);
+  if (variant.ms !== undefined) expect([forMs, ...Object.values(parameters)]).toContain(variant.ms);
+});
+
+test("a fault keeps the search's name if the fault language has another", () => {
+  expect(["worker-kill", "redis-kill", "lose-reply"].map((name) => nameFault({ name }))).toEqual([
+    "worker-kill",
+    "redis-kill(emptied=no)",
+    "lose-reply as reset-after-apply",
+  ]);
+});
