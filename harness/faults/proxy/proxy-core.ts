@@ -9,8 +9,9 @@ import { watching } from "./network/command-faults.ts";
 import { toxiproxyTimeout } from "./network/connection-faults.ts";
 import { networkFaultNamed } from "./network/registry.ts";
 import { ActiveFault, type Link, type NetworkFault } from "./network-fault.ts";
+import { ConnectionOwners, STRANGER } from "./owners.ts";
 import { type Command, KnownScripts } from "./resp/command.ts";
-import { STRANGER, sourceAt, sourceOfProcess, UNNAMED } from "./sources.ts";
+import { sourceAt, UNNAMED } from "./sources.ts";
 
 export interface NodeOptions {
   /** `node:1`. */
@@ -69,7 +70,7 @@ interface ProxiedNode {
   target: Upstream;
   source: string | undefined;
   defaultSource: string | undefined;
-  sharedIn: string | undefined;
+  owners: ConnectionOwners | undefined;
   reportsCommands: boolean | undefined;
   unwrap: NodeOptions["unwrap"];
   listener: NodeListener;
@@ -98,6 +99,8 @@ export class ProxyCore {
   private readonly instants = new Set<string>();
   /** How many connections each source has made to each node. */
   private readonly connectionCounts = new Map<string, number>();
+  /** For each run whose programs share a listener. */
+  private readonly owners = new Map<string, ConnectionOwners>();
   private readonly shared: SharedState;
   private readonly onFaultsChanged: (hasFaults: boolean) => void;
 
@@ -131,7 +134,7 @@ export class ProxyCore {
       target: upstream,
       source,
       defaultSource,
-      sharedIn,
+      owners: sharedIn === undefined ? undefined : this.ownersIn(sharedIn),
       reportsCommands,
       unwrap,
       listener: new NodeListener(listen ?? { host: "127.0.0.1", port: 0 }, (client) => this.accept(node, client)),
@@ -246,6 +249,11 @@ export class ProxyCore {
     for (const connection of [...this.connections]) connection.detach(fault);
   }
 
+  private ownersIn(run: string): ConnectionOwners {
+    if (!this.owners.has(run)) this.owners.set(run, new ConnectionOwners(run));
+    return this.owners.get(run)!;
+  }
+
   private isRefusing(node: string): boolean {
     return [...this.faults.values()].some((fault) => fault.behaviour.refusesConnections && fault.appliesToAllOf(node));
   }
@@ -258,8 +266,7 @@ export class ProxyCore {
   private accept(node: ProxiedNode, client: Socket): void {
     const ports = { from: client.remotePort ?? 0, to: client.localPort ?? 0 };
     const ofAddress = sourceAt(client.remoteAddress);
-    const owner =
-      node.sharedIn === undefined || ofAddress !== UNNAMED ? undefined : sourceOfProcess(ports, node.sharedIn);
+    const owner = ofAddress === UNNAMED ? node.owners?.findSource(ports) : undefined;
     // A listener without a source is also that of replicas and sentinels.
     const ofProcess = owner === STRANGER && node.source === undefined ? undefined : owner;
     const source = ofProcess ?? node.source ?? (ofAddress === UNNAMED ? node.defaultSource : undefined) ?? ofAddress;

@@ -6,7 +6,8 @@ import { execa, execaNode } from "execa";
 import { afterAll, afterEach, beforeAll, describe, expect, it } from "vitest";
 import { startSupervisor } from "../../../harness/core/supervisor/parent.ts";
 import { type FaultProxy, startFaultProxy } from "../../../harness/faults/proxy/fault-proxy.ts";
-import { sourceAddress, sourceEnvironment } from "../../../harness/faults/proxy/sources.ts";
+import { sourceEnvironment } from "../../../harness/faults/proxy/owners.ts";
+import { sourceAddress } from "../../../harness/faults/proxy/sources.ts";
 import { freePort } from "../../../harness/redis/server.ts";
 import { isPending, type ProxiedRedis, RawClient, startProxiedRedis, until } from "./proxied-redis.ts";
 
