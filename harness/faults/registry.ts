@@ -3,6 +3,7 @@ import { networkFaults } from "./proxy/network/registry.ts";
 import { redisClock, redisFaketime } from "./redis/clocks.ts";
 import { redisEviction, redisFlush, redisScriptFlush } from "./redis/lost-keys.ts";
 import { redisDiskFull, redisMaxclients, redisMisconf, redisOom, redisReadOnly } from "./redis/refusals.ts";
+import { redisReshard } from "./redis/reshard.ts";
 import { redisFailover, redisKill, redisLoading, redisPowerLoss, redisRestart } from "./redis/restarts.ts";
 import { redisBusy, redisClientPause, redisPause, redisSleep, redisSlow } from "./redis/stalls.ts";
 import { workerBlock, workerClock, workerKill, workerSlow, workerStop, workerTerminate } from "./worker-faults.ts";
@@ -15,6 +16,7 @@ export const serverFaults = {
   "redis-power-loss": redisPowerLoss,
   "redis-loading": redisLoading,
   "redis-failover": redisFailover,
+  "redis-reshard": redisReshard,
   "redis-clock": redisClock,
   "redis-faketime": redisFaketime,
   "redis-client-pause": redisClientPause,

@@ -21,6 +21,7 @@ const injections: Readonly<Record<ServerFaultName, Inject | "as on a real server
   "redis-clock": "as on a real server",
   "redis-script-flush": "as on a real server",
   "redis-failover": "as on a real server",
+  "redis-reshard": "not simulated",
   "redis-kill": (server, fault) => {
     server.kill();
     return () => server.start(keysAfter(fault));

@@ -45,6 +45,17 @@ test("a cluster redirects through the proxy, loses the last write in a failover,
   }
 });
 
+test("redis-reshard moves keys to another primary, and a client of the cluster follows them", async () => {
+  const { redis, client } = await start("cluster", ({ nodes }) => new Cluster([nodes[0]]));
+  for (const key of ["b", "c", "a"]) await client.set(key, "old");
+  await redis.fault("redis-reshard");
+  const former = new Redis(redis.nodes[0].url);
+  await expect(former.get("b").finally(() => former.disconnect())).rejects.toThrow(`:${redis.nodes[1].port}`);
+  expect(await Promise.all(["b", "c", "a"].map((key) => client.get(key)))).toEqual(["old", "old", "old"]);
+  await redis.reset();
+  expect([await client.get("b"), await client.set("b", "new")]).toEqual([null, "OK"]);
+});
+
 test.each([
   ["replicated", ({ url }) => new Redis(url)],
   ["sentinel", ({ sentinel }) => new Redis(sentinel)],

@@ -92,7 +92,8 @@ describe.each(["real", "simulated"])("a %s server", (server) => {
     ["redis-oom", /^OOM/],
     ["redis-read-only", /^READONLY/],
     ["managed-failover", /^READONLY/],
-  ])("%s refuses writes until it is healed", async (name, error) => {
+    ["managed-failover(old=closed)", /^READONLY/],
+  ])("%s refuses a write, and none after it is healed", async (name, error) => {
     const redis = await start({ server });
     const client = clientOf(redis);
     await client.ping();

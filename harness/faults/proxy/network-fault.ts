@@ -36,6 +36,8 @@ export interface Link {
   close(lastReply?: Buffer): void;
   /** The server loses the connection. The client is not told, and never gets another byte. This outlasts the fault. */
   silence(): void;
+  /** Whether the client has sent anything yet. */
+  hasSent(): boolean;
   /** Whether the client waits in a command such as BLPOP. */
   isBlocked(): boolean;
   /** For watches: reports to the run that the command has come. */

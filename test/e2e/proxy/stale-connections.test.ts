@@ -54,6 +54,21 @@ describe("managed-failover", () => {
     expect(raw.text).toMatch(/^-UNBLOCKED /);
   });
 
+  it.each([
+    ["a write", "SET b 1\r\nGET a\r\n"],
+    ["a script that writes", `*3\r\n$4\r\nEVAL\r\n$23\r\nredis.call('set','b',1)\r\n$1\r\n0\r\n`],
+  ])("with old=closed, answers reads, and closes the connection after it has refused %s", async (_, write) => {
+    await redis.direct().set("a", "is-READONLY You can't write against a read only replica.");
+    const raw = await redis.raw("client:1");
+    raw.send("PING\r\n");
+    await until(() => raw.text === "+PONG\r\n");
+    await inject("managed-failover", { old: "closed" });
+    raw.send(`GET a\r\nECHO next\r\n${write}`);
+    expect(await raw.ended()).toBe("end");
+    expect(raw.text).toMatch(/^\+PONG\r\n\$\d+\r\nis-READONLY.*\r\n\$4\r\nnext\r\n-READONLY .*\r\n$/);
+    expect(await redis.client("client:1").set("b", "2")).toBe("OK");
+  });
+
   it("with old=silent, tells an open connection nothing, and gives it no job", async () => {
     const raw = await redis.raw("client:1");
     raw.send("BLPOP jobs 0\r\n");
@@ -68,6 +83,20 @@ describe("managed-failover", () => {
     await redis.proxy.clearFault("f1");
     expect(await raw.ended()).toBe("ECONNRESET");
   });
+});
+
+it("reset-handshake closes an open connection, and resets a new one when it sends", async () => {
+  const open = await redis.raw("client:1");
+  open.send("PING\r\n");
+  await until(() => open.text !== "");
+  await inject("reset-handshake");
+  expect(await open.ended()).toBe("end");
+  const fresh = await redis.raw("client:1");
+  expect(await isPending(fresh.ended())).toBe(true);
+  fresh.send("SET handshake 1\r\n");
+  expect(await fresh.ended()).toBe("ECONNRESET");
+  await redis.proxy.clearFault("f1");
+  expect(await redis.client("client:1").get("handshake")).toBe(null);
 });
 
 describe("drop-idle", () => {

@@ -32,6 +32,8 @@ export const demonstrations: readonly Demonstration[] = [
   { fault: "reset", plan: "reset(at=1s, for=100ms)" },
   { fault: "reset-after-apply", plan: "reset-after-apply(command=SET NX, nth=5, target=client:1)" },
   { fault: "refuse", plan: "refuse(at=1s, for=500ms)" },
+  { fault: "reset-handshake", plan: "reset-handshake(at=1s, for=500ms)" },
+  { fault: "redis-reshard", plan: "redis-reshard(at=1s)", options: ["--topology", "cluster"] },
   { fault: "drop-idle", plan: "drop-idle(idle=100ms, at=1s, for=1s)" },
   { fault: "managed-failover", plan: "managed-failover(at=1s)" },
   { fault: "slow-close", plan: "slow-close(delay=400ms), redis-restart(at=1s)" },

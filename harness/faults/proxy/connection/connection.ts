@@ -60,6 +60,7 @@ export class Connection {
   private readonly lossyFaults = new Set<ActiveFault>();
   private silencedBy: ActiveFault | undefined;
   private isClosed = false;
+  private hasSent = false;
   /** Which connection of this source to this node it is, from 0. */
   private readonly index: number;
   private readonly client: Socket;
@@ -138,6 +139,7 @@ export class Connection {
 
   /** A chunk of requests has been received. */
   requestsPassed(): void {
+    this.hasSent = true;
     this.shared.busyPoll.passed("requests");
     if (this.pendingReplies.special === 0) return;
     this.replies.insertAnswers();
@@ -231,6 +233,7 @@ export class Connection {
       reset: () => this.reset(),
       close: (lastReply) => this.close(lastReply),
       silence: () => this.silence(fault),
+      hasSent: () => this.hasSent,
       isBlocked: () => this.pendingReplies.next?.kind === "blocking",
       reportCommand: () => shared.onWatchedCommand(fault.id),
     };

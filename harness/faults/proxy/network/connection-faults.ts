@@ -57,6 +57,21 @@ export const refuse = networkFault({
   },
 });
 
+/** A relay that is up while its server is away, such as a published port of Docker, accepts a connection and then breaks it. */
+export const resetHandshake = networkFault({
+  name: "reset-handshake",
+  summary: "Open connections are closed. New ones are accepted, and reset when the client sends its first bytes",
+  parameters: {},
+  targets: ["node", "link", "client"],
+  onlyByName: true,
+  style: { colour: "network", pattern: "cross" },
+  effects: () => ({ link: "interrupted" }),
+  prepare: () => (link) => {
+    if (link.hasSent()) link.close();
+    return { shape: { requests: () => link.reset() } };
+  },
+});
+
 /** As a load balancer or a NAT gateway does. A connection that waits in BLPOP or for messages is idle, too. */
 export const dropIdle = networkFault({
   name: "drop-idle",

@@ -1,9 +1,9 @@
-import { type CommandAction, type Link, type LinkFault, networkFault } from "../network-fault.ts";
+import { type CommandAction, type Link, type LinkFault, networkFault, type Shaper } from "../network-fault.ts";
 import type { Command } from "../resp/command.ts";
 import { redisErrors } from "./command-faults.ts";
 
 /**
- * A failover behind one address, as on ElastiCache. The server plays the new primary. To the connections that are open now, the proxy
+ * A failover behind one address. The server plays the new primary. To the connections that are open now, the proxy
  * makes it look like the demoted one: a replica that is in step. So the fault needs no second server, and loses no write.
  */
 export const managedFailover = networkFault({
@@ -13,8 +13,9 @@ export const managedFailover = networkFault({
   parameters: {
     old: {
       type: "enum",
-      summary: "What open connections get: READONLY for every write, or no answer at all",
-      values: ["read-only", "silent"],
+      summary:
+        "What open connections get. read-only: READONLY for every write. closed: READONLY once, then the connection closes, as ElastiCache does by default. silent: no answer at all",
+      values: ["read-only", "closed", "silent"],
       default: "read-only",
     },
   },
@@ -31,6 +32,7 @@ export const managedFailover = networkFault({
     (link) => {
       if (link.source.startsWith("node:")) return {};
       if (old === "read-only") return demoted(link);
+      if (old === "closed") return { ...demoted(link), shape: { replies: closeAtRefusal(link) } };
       link.silence();
       return {};
     },
@@ -47,6 +49,20 @@ function demoted(link: Link): LinkFault {
   if (link.isBlocked()) link.close(errorReply(UNBLOCKED));
   return { command: asReplica };
 }
+
+/** ElastiCache's `close-on-replica-write`. Only the reply shows whether a script tried to write. */
+function closeAtRefusal(link: Link): Shaper {
+  let isRefused = false;
+  return (bytes, dueMs, pass) => {
+    if (isRefused) return;
+    const at = bytes.indexOf(`-${READ_ONLY}`);
+    isRefused = at === 0 || bytes[at - 1] === LINE_FEED;
+    pass(isRefused ? bytes.subarray(0, bytes.indexOf(LINE_FEED, at) + 1) : bytes, dueMs);
+    if (isRefused) link.after("replies", () => link.close());
+  };
+}
+
+const LINE_FEED = 10;
 
 function asReplica(command: Command): CommandAction | undefined {
   const { name } = command;

@@ -10,7 +10,7 @@ import {
   pauseBetween,
   resetAfterApply,
 } from "./command-faults.ts";
-import { dropIdle, limitData, refuse, reset, slowClose } from "./connection-faults.ts";
+import { dropIdle, limitData, refuse, reset, resetHandshake, slowClose } from "./connection-faults.ts";
 import { managedFailover } from "./managed-failover.ts";
 
 /**
@@ -26,6 +26,7 @@ export const networkFaults: readonly NetworkFaultDefinition[] = [
   reset,
   resetAfterApply,
   refuse,
+  resetHandshake,
   dropIdle,
   managedFailover,
   slowClose,
