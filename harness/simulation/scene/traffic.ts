@@ -1,4 +1,4 @@
-import { type CommandFault, type CommandPlace, effectOf } from "../../contracts/command-fault.ts";
+import { type CommandFault, type CommandPlace, effectOf, nameFault } from "../../contracts/command-fault.ts";
 import { blankSecretShapes } from "../../core/secrets.ts";
 import { readTtlMs } from "../../redis/commands.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
@@ -90,7 +90,7 @@ export class Traffic implements LinkWatcher {
     this.struck.push(fault);
     this.sent = [];
     note("fault", `${fault.at.command}: ${effectOf(fault)}`);
-    this.options.strike(fault, link, actor, () => note("life", `${fault.name} is over`));
+    this.options.strike(fault, link, actor, () => note("life", `${nameFault(fault)} is over`));
   }
 
   arriving(link: Link): void {
