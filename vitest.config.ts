@@ -10,6 +10,7 @@ const isolated = [
   "test/unit/harness/simulation/*.test.ts",
   "test/unit/harness/lock/virtual/**/*.test.ts",
   "test/unit/harness/api/merge/*.test.ts",
+  "test/unit/harness/core/secret-shapes.test.ts",
 ];
 
 /** Tests that take many seconds each. `npm run test:long` runs them. */
