@@ -163,7 +163,8 @@ export class DocumentReplica implements Replica<DocumentMessage, DocumentSaved> 
     this.context = context;
     this.maxDriftMs = maxDriftMs;
     this.document = saved === undefined ? emptyDocument() : saved.document;
-    this.clock = saved === undefined ? initialHlc(context.id) : saved.stamp;
+    // A save may be opened on another device, whose stamps must differ from those of the first.
+    this.clock = saved === undefined ? initialHlc(context.id) : { ...saved.stamp, node: context.id };
     this.sequence = saved === undefined ? 0 : saved.sequence;
   }
 
