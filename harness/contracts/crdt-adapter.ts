@@ -29,7 +29,7 @@ export interface CrdtAdapter<Message = unknown, Saved = unknown, Version = unkno
   network?: NetworkNeeds;
   /**
    * True: a sync engine. The first region (`ReplicaContext.index` 0) is the server. It has no operations. The others are clients, and exchange
-   * messages only with the server. A message of a client has at least its own operations that the server lacks, as far as the client knows.
+   * messages only with the server. A message may have only a part of what the other side lacks, if later ones bring the rest.
    * Default: all regions are alike.
    */
   server?: boolean;

@@ -42,6 +42,7 @@ export function coverageOf(facts: AdapterFacts, coverage: Coverage) {
     alwaysRefused: coverage.alwaysRefused().filter((kind) => !facts.knownRefusals.includes(kind)),
     writesWaitFor: facts.writesWaitFor,
     untested: [...facts.untested],
+    switchedOff: [...facts.switchedOff],
     // Only deep schedules count tombstones, and a single schedule or an exhaustive search may have none.
     offers: facts.offers.filter((name) => name !== GARBAGE_COLLECTION || coverage.deepSchedules > 0),
     writesLate: facts.writesLate || undefined,

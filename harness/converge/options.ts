@@ -103,6 +103,15 @@ export const convergeOptions = {
     default: String(convergeDefaults.ops),
     summary: "Average number of events in a schedule",
   }),
+  copies: flag({
+    group: campaign,
+    summary:
+      "Also open a save under a new id while the original lives on, as when a document is copied to another device",
+  }),
+  overlap: flag({
+    group: campaign,
+    summary: "Let a replica receive a message while another of its asynchronous calls is still under way",
+  }),
   schedules: option({
     group: campaign,
     type: whole(),
@@ -126,7 +135,7 @@ export const convergeOptions = {
     group: campaign,
     type: whole(),
     whenAbsent: String(GENERATOR),
-    summary: "Version of the schedule generator that the seed belongs to. Another version is refused",
+    summary: "Version of the schedule generator that the seed belongs to. 2 is that of Holdfast 0.2",
   }),
   index: option({
     group: campaign,

@@ -39,6 +39,10 @@ export const convergePlanSchema = z.object({
     .optional(),
   /** `all`: every oracle runs after every step. Default: `tiers`. */
   oracles: z.enum(["tiers", "all"]).optional(),
+  /** True: a save is also opened under a new id, while its original lives on. */
+  copies: z.boolean().optional(),
+  /** True: the calls of an asynchronous adapter overlap. */
+  overlap: z.boolean().optional(),
   /** Run only the schedule with this number. The command that runs a failure again uses this. */
   index: whole.optional(),
   /** If a step takes longer, it fails with CRASH. */

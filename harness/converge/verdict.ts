@@ -16,7 +16,7 @@ export function judgeOutcome(
   const interrupted = runs.some((run) => run.interrupted) || runs.length < crdts.length;
   if (mode === "zoo") return judgeZoo(runs, interrupted);
   const properties = runs.flatMap((run) => propertiesOf(run.crdt, (name) => whyNotTested(run, name)));
-  const table = { properties, leftOut: runs.flatMap(leftOutOf), limits: runs.flatMap(limitsOf) };
+  const table = { properties, leftOut: [...new Set(runs.flatMap(leftOutOf))], limits: runs.flatMap(limitsOf) };
   const status = verdictOf(properties);
   if (status === "failed") {
     const failed = runs.filter(({ crdt }) => Object.keys(crdt.failed).length > 0);
@@ -53,8 +53,15 @@ function whyNotTested(run: CrdtRun, property: string): string | undefined {
   return endedEarly([run]).trim() || undefined;
 }
 
-const leftOutOf = ({ crdt: { name, untested = [] } }: CrdtRun): string[] =>
-  untested.length === 0 ? [] : [`what ${name} rules out with ${untested.join(", ")}`];
+const SWITCHED_OFF = {
+  copies: "a save that is opened on a second device (--copies)",
+  overlap: "calls that overlap (--overlap)",
+} as const;
+
+const leftOutOf = ({ crdt: { name, untested = [], switchedOff = [] } }: CrdtRun): string[] => [
+  ...(untested.length === 0 ? [] : [`what ${name} rules out with ${untested.join(", ")}`]),
+  ...switchedOff.map((option) => SWITCHED_OFF[option]),
+];
 
 const limitsOf = ({ crdt: { name, writesLate } }: CrdtRun) =>
   writesLate

@@ -22,6 +22,8 @@ export const convergeStepSchema = z.object({
   sent: z.array(convergeMessageSchema).optional(),
   /** The message that the region receives in this step, or that is lost. */
   received: convergeMessageSchema.optional(),
+  /** True: the region receives a message while the call of this step is under way. */
+  overlaps: z.boolean().optional(),
   /** For `cut` and `heal`, the other end of the link. */
   peer: z.int().optional(),
   /** The clocks of the region after the step: its wall clock, and the last timestamp of its hybrid logical clock. */
@@ -93,6 +95,8 @@ export const convergeCrdtSchema = z.object({
   writesWaitFor: z.string().optional(),
   /** What the type declares not to survive, such as `survivesOldBackups: false`. The run did not test it. */
   untested: z.array(z.string()).optional(),
+  /** The options that would have tested more of it. */
+  switchedOff: z.array(z.enum(["copies", "overlap"])).optional(),
   /** The names of the properties that the type has. */
   offers: z.array(z.string()).optional(),
   /** True: its server may forget a write that it has not acknowledged. */

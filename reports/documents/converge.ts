@@ -206,6 +206,7 @@ const kindWords: Readonly<Record<string, string>> = {
   forward: "a message passed on by a third region",
   backup: "a backup made",
   restore: "a return to an old backup",
+  copy: "a save opened under a new id",
 };
 
 function together(crdts: readonly ConvergeCrdt[]): Counted {

@@ -34,6 +34,7 @@ export async function makeConvergeRequest(asked: ConvergeFlags, context: Request
   for (const text of values.crdt) await refuseUnloadable("crdt", findWorkload("crdt", text, crdtFolder));
   const { regions, ops, schedules, shard, oracles, index, depth, alphabet, symmetry } = values;
   const seed = values.seed ?? randomInt(2 ** 32);
+  const generator = values.generator ?? GENERATOR;
   const plan: ConvergePlan = {
     schema: "harness.plan/1",
     kind: "converge",
@@ -47,13 +48,15 @@ export async function makeConvergeRequest(asked: ConvergeFlags, context: Request
     index,
     stepDeadlineMs: values.stepDeadline,
     seed,
-    generator: GENERATOR,
+    generator,
+    copies: values.copies || undefined,
+    overlap: values.overlap || undefined,
     threads: values.threads ?? convergeDefaults.threads,
     exhaustive: values.exhaustive ? { depth: depth ?? convergeDefaults.depth, symmetry, alphabet } : undefined,
     zoo: values.zoo || undefined,
     journal: pathOf(values.journal, origins.journal, context),
   };
-  const request = await resolveRequest("converge", convergeTable, options, context, { seed, generator: GENERATOR });
+  const request = await resolveRequest("converge", convergeTable, options, context, { seed, generator });
   const { agents: address, shards = convergeDefaults.shards, agentQueue: queue } = values;
   const emitTest = pathOf(values.emitTest, origins.emitTest, context);
   checkTestFile(emitTest);
@@ -71,7 +74,7 @@ const OVERRIDES: Overrides<typeof convergeTable> = {
   index: ["schedules", "time", "shard"],
   schedules: ["time"],
   time: ["schedules"],
-  exhaustive: ["zoo", "ops", "schedules", "index", "shard"],
+  exhaustive: ["zoo", "ops", "schedules", "index", "shard", "copies", "overlap"],
   zoo: ["exhaustive", "crdt", "shard"],
   agents: ["time", "threads", "journal", "shard", "index"],
 };
@@ -136,7 +139,7 @@ function refuseImpossible(values: ConvergeValues, origins: Readonly<Record<strin
         ? `--${key === "symmetry" ? "no-symmetry" : key} is about --exhaustive: add it.`
         : undefined,
     ),
-    ...(["ops", "schedules", "index", "shard"] as const).map((key) =>
+    ...(["ops", "schedules", "index", "shard", "copies", "overlap"] as const).map((key) =>
       exhaustive && isGiven(key)
         ? `--${key} is about random schedules, and --exhaustive has none: leave it out.`
         : undefined,

@@ -3,7 +3,7 @@ import { dirname, join, resolve } from "node:path";
 import { awaitsCommand, type PlannedFault, parseTargets } from "../../contracts/fault.ts";
 import { type LockPlan, parseLockPlan } from "../../contracts/lock-plan.ts";
 import type { ModuleRef } from "../../contracts/module-ref.ts";
-import { GENERATOR, refuseOtherGenerator } from "../../converge/generator.ts";
+import { OLDEST_GENERATOR, refuseOtherGenerator } from "../../converge/generator.ts";
 import { type ConvergePlan, parseConvergePlan } from "../../converge/plan.ts";
 import type { OptionValues } from "../../core/config/option.ts";
 import { fillSecretsIn } from "../../core/config/secret-variables.ts";
@@ -113,7 +113,8 @@ export function readConvergePlan(path: string): ConvergePlan {
   const stored = fillSecretsIn(readStoredPlan(path, "converge", parseConvergePlan));
   // Older plans do not name their generator, but the result beside them shows it.
   const result = existsSync(join(dirname(path), RESULT_FILE)) ? readResult(dirname(path)) : undefined;
-  const generator = stored.generator ?? (result?.kind === "converge" ? result.generator : undefined) ?? GENERATOR;
+  const generator =
+    stored.generator ?? (result?.kind === "converge" ? result.generator : undefined) ?? OLDEST_GENERATOR;
   refuseOtherGenerator(generator);
   return { ...stored, generator, crdts: stored.crdts.map((crdt) => ({ ...crdt, ...rebound("crdt", crdt) })) };
 }

@@ -1,5 +1,6 @@
 import { DEFAULT_ELEMENTS, DEFAULT_VALUES, type Field, type SetField } from "../../contracts/crdt-fields.ts";
 import { START_MS } from "../schedule/schedule.ts";
+import { isPromise } from "../task.ts";
 import { show, storeValue, UnstorableValue, valueNumber } from "../values.ts";
 import { NEW_VALUE } from "../world/operation.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
@@ -11,6 +12,8 @@ import type { Failure, Traits } from "../world/world.ts";
 /** What a few fixed steps before the search have shown. It is plain data, so that one thread can find it for all. */
 export interface Probed extends Traits {
   unsupported: Unsupported[];
+  /** A call has returned a promise. */
+  isAsync?: boolean;
 }
 
 /** Something that Holdfast would try by default, and that one replica cannot do even without a rival. */
@@ -35,9 +38,11 @@ export async function probeAdapter(adapter: PreparedAdapter, heartbeat?: Int32Ar
   const probe = new Probe(adapter, heartbeat);
   const undefinedFields = await probe.findUndefinedFields();
   const writesLate = adapter.server && adapter.writesLate === undefined && (await probe.findLateWrites());
+  const sendsInParts = adapter.server && (await probe.findParts());
   const unsupported: Unsupported[] = [];
   for (const field of adapter.fields) unsupported.push(...(await probe.findUnsupported(field)));
-  return { unsupported, writesLate: writesLate || undefined, undefinedFields };
+  const traits = { writesLate: writesLate || undefined, sendsInParts: sendsInParts || undefined, undefinedFields };
+  return { unsupported, isAsync: await probe.findPromises(), ...traits };
 }
 
 /** The adapter with fields that leave out what it does not support. */
@@ -106,6 +111,8 @@ const [FIRST, WRITER, READER] = REGION_IDS as [string, string, string];
 
 /** A server that writes at every push, at every second one or after some time shows it within this many. */
 const PUSHES = 4;
+/** So many writes wait for one push. The longest schedules of the default length have fewer than the last. */
+const BACKLOGS = [1, 4, 32, 400];
 
 type OperationStep = Extract<RecordedStep, { event: "operation" }>;
 
@@ -121,6 +128,8 @@ interface Outcome {
   refusal: string | undefined;
   /** Whether the last operation changed what the writer shows. */
   hadEffect: boolean;
+  /** Whether a call returned a promise. */
+  waited: boolean;
 }
 
 class Probe {
@@ -173,6 +182,31 @@ class Probe {
       }
     }
     return false;
+  }
+
+  /** Whether one push or answer has only some of many writes, and all of them still arrive in the end. */
+  async findParts(): Promise<boolean> {
+    const { fields, encodings } = this.adapter;
+    const encoding = encodings[0]!.name;
+    const inParts = { ...this.traits, sendsInParts: true as const };
+    for (const count of fields[0] === undefined ? [] : BACKLOGS) {
+      const writes = Array.from({ length: count }, (_, number) => write(fields[0]!, number + 1)).flat();
+      const steps = [...writes, ...transfer(WRITER, FIRST, encoding, 0), ...transfer(FIRST, READER, encoding, 1)];
+      if ((await this.run(steps, this.traits, false)).failure === undefined) continue;
+      // One write has no parts.
+      if (count === 1 || (await this.run(steps, inParts, false)).failure !== undefined) return false;
+      this.traits = inParts;
+      return true;
+    }
+    return false;
+  }
+
+  /** Whether a write, a message or making a replica waits. */
+  async findPromises(): Promise<boolean> {
+    const { fields, encodings } = this.adapter;
+    const options = encodings[0]!.kind === "operations" ? { to: undefined, operations: 1 } : {};
+    const writes = fields.slice(0, 1).flatMap((field) => write(field, 1));
+    return (await this.run([...writes, ...transfer(WRITER, FIRST, encodings[0]!.name, 0, options)])).waited;
   }
 
   async findUnsupported(field: Field): Promise<Unsupported[]> {
@@ -278,11 +312,13 @@ class Probe {
       step.event === "operation" ? [[step.field, step.key ?? "", step.element ?? ""]] : [],
     );
     const shown: string[] = [];
-    const failure = await runner.replay(
+    const replayed = runner.replay(
       { cells: cells.slice(0, 1), steps, finish: 0, random: 0, deep: false, startMs: START_MS },
       { skipsFinish, after: () => void shown.push(show(world.regions[1]!.view)) },
     );
-    return { failure, refusal: world.action.refusal, hadEffect: shown.at(-1) !== shown.at(-2) };
+    const failure = await replayed;
+    const hadEffect = shown.at(-1) !== shown.at(-2);
+    return { failure, refusal: world.action.refusal, hadEffect, waited: isPromise(replayed) };
   }
 }
 

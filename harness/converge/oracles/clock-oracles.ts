@@ -31,7 +31,7 @@ export function checkClock(
   const { hlc } = world.adapter;
   const after = region.replica.stamp?.();
   if (hlc === undefined || after === undefined) return true;
-  if (isPlainlyRight(region, act, mustAdvance, remote, refusal, after, hlc.maxDriftMs)) {
+  if (world.isOverlapping || isPlainlyRight(region, act, mustAdvance, remote, refusal, after, hlc.maxDriftMs)) {
     region.stampL = after.l;
     region.stampC = after.c;
     return true;

@@ -53,6 +53,18 @@ const earlyAcknowledgement: Rule = (_, needed) => {
     : { cause: `${cause}, and lost it in a restart.`, fix: "Acknowledge a write only when save() has it." };
 };
 
+const overlappingCalls: Rule = (_, needed) =>
+  needed.some(({ overlaps }) => overlaps) && {
+    cause: "It happens only when the two calls overlap.",
+    fix: "Do not wait between reading the state and writing it, or let the calls of a replica run one after the other.",
+  };
+
+const copiedSave: Rule = (_, needed) =>
+  needed.some(({ kind }) => kind === "copy") && {
+    cause: "It needs a save that is opened under another id.",
+    fix: "Let load() take the author from `context.id`, and let counters and clocks go on from the save.",
+  };
+
 const clockNotSaved: Rule = ({ oracle, steps, failedAt }) =>
   oracle === "HLC-REGRESSED" &&
   steps[failedAt]?.kind === "restart" && {
@@ -98,7 +110,7 @@ const undeclaredDefault: Rule = ({ fieldType, expected, actual, steps, failedAt,
 
 const withoutMerge: Rule = ({ steps, failedAt, region }) =>
   failedAt < steps.length &&
-  steps.every((step) => step.region !== region || step.kind === "operation") && {
+  steps.every((step) => step.region !== region || (step.kind === "operation" && !step.overlaps)) && {
     cause: "The replica has only applied its own operations.",
     fix: "Look at apply() and value(): no merge, message or save is involved.",
   };
@@ -143,6 +155,8 @@ const staleVersion: Rule = ({ oracle, expected }) =>
 
 const RULES: readonly Rule[] = [
   seenByOracle,
+  overlappingCalls,
+  copiedSave,
   earlyAcknowledgement,
   clockNotSaved,
   undeclaredDefault,

@@ -37,6 +37,7 @@ export const EVENT_KINDS = [
   "forward",
   "backup",
   "restore",
+  "copy",
 ] as const;
 
 export type EventKind = (typeof EVENT_KINDS)[number];
@@ -63,6 +64,7 @@ const EVENT_WEIGHTS: Readonly<Record<EventKind, number>> = {
   forward: 6,
   backup: 5,
   restore: 5,
+  copy: 8,
 };
 
 /** Steps of a wall clock, in ms: mostly small, around the default drift guard of a minute, and far beyond it. */
@@ -86,6 +88,8 @@ export const WRONG_DATE_STEPS_MS: readonly number[] = [
 
 export interface GeneratorOptions {
   seed: number;
+  /** See `GENERATOR`. Default: the current one. */
+  version?: number | undefined;
   minEvents: number;
   maxEvents: number;
   /** How many pools of keys and elements the adapter's fields have. */
@@ -171,7 +175,21 @@ export class Generator {
       this.rollBackBeforeDelivery(random.below(buffer[HEAD.regions]!), end);
     }
     if (this.options.writesLate && choice % RESTART_AFTER_ANSWER_EVERY === 1) this.restartAfterAnswer(end);
+    // This draws last, so that all else is as in generator 2.
+    if (this.options.version !== 2 && random.below(REPEATS_EVERY) === 0) this.repeatOperations(end);
     return end === buffer.length ? buffer : buffer.subarray(0, end);
+  }
+
+  /** Some operations are the same as the one before, at another region. Many mistakes need two equal concurrent operations. */
+  private repeatOperations(end: number): void {
+    const { buffer, random } = this;
+    let canRepeat = false;
+    for (let at = HEADER; at < end; at += STRIDE) {
+      if (buffer[at] !== KIND.operation) continue;
+      const repeats: boolean = canRepeat && random.below(2) === 0;
+      if (repeats) buffer[at + 2] = SAME_OPERATION;
+      canRepeat = !repeats;
+    }
   }
 
   /** At the end, the server restarts right after it has answered a write. Earlier in a schedule, a later write hides the loss. */
@@ -267,6 +285,10 @@ export class Generator {
 
 /** As the argument of `deliver`: the message that was sent last. */
 export const NEWEST_MESSAGE = -1;
+/** As the template of `operation`: what the last operation did. */
+export const SAME_OPERATION = -1;
+/** In one of this many schedules, operations are repeated. */
+const REPEATS_EVERY = 3;
 const RESTART_AFTER_ANSWER_EVERY = 4;
 /** In one of this many schedules, one region only reads. */
 const READER_EVERY = 4;

@@ -246,7 +246,7 @@ export const failingOracle = async (
 
 function runnerOf(
   adapter: PreparedAdapter,
-  { regions, all, encodings, steps, writesLate, undefinedFields }: Recording,
+  { regions, all, encodings, steps, writesLate, sendsInParts, overlaps, undefinedFields }: Recording,
   heartbeat: Int32Array | undefined,
 ): Runner {
   const maxEvents = Math.max(1, steps.length);
@@ -256,7 +256,7 @@ function runnerOf(
     allOracles: all,
     encodings,
     heartbeat,
-    traits: { writesLate, undefinedFields },
+    traits: { writesLate, sendsInParts, overlaps, undefinedFields },
   });
 }
 

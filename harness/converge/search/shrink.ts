@@ -232,7 +232,14 @@ function* simplifySteps(recording: Recording, attempts: Attempts): Task<Recordin
 }
 
 /** Simpler forms of a step, the simplest first. */
-function simpler({ encodings }: Recording, step: RecordedStep): RecordedStep[] {
+function simpler(recording: Recording, step: RecordedStep): RecordedStep[] {
+  const forms = simplerArguments(recording, step);
+  if (!("during" in step) || !step.during) return forms;
+  const { during, ...alone } = step;
+  return [alone, ...(during.turns > 0 ? [{ ...step, during: { ...during, turns: 0 } }] : []), ...forms];
+}
+
+function simplerArguments({ encodings }: Recording, step: RecordedStep): RecordedStep[] {
   switch (step.event) {
     case "operation": {
       const { parent, ...atTop } = step;

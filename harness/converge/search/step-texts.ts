@@ -23,6 +23,9 @@ export function describeStep(world: World, kind: EventKind, didSomething: boolea
     step.sent = Array.from({ length: action.sent }, (_, at) => message(action.message + at));
   if (kind === "forward") step.sent = [message(action.message)];
   if (kind === "deliver" || kind === "again" || kind === "lose") step.received = message(action.message);
+  if ((kind === "operation" || kind === "deliver") && action.overlap) step.overlaps = true;
+  if (kind === "operation" && action.overlap) step.received = message(action.overlap.message);
+  if (kind === "copy") return { ...step, region: action.peer, ...stateOf(world, action.peer) };
   if (kind === "cut" || kind === "heal") step.peer = action.peer;
   if ((kind === "operation" || kind === "deliver" || kind === "again") && action.refusal !== undefined) {
     step.refused = action.refusal;
@@ -78,13 +81,13 @@ export function describeEvent(world: World, kind: EventKind, didSomething: boole
   const refused = refusal === undefined ? "" : `, and refuses it: ${refusal}`;
   switch (kind) {
     case "operation":
-      return `${id} ${describeOperation(action.operation!, action.template!.cell?.group.field.type === "tree")}${refused}`;
+      return `${id} ${describeOperation(action.operation!, action.template!.cell?.group.field.type === "tree")}${describeOverlap(world)}${refused}`;
     case "clock":
       return `${id}'s wall clock steps by ${action.stepMs > 0 ? "+" : ""}${action.stepMs} ms`;
     case "send":
       return describeSend(world);
     case "deliver":
-      return `${id} receives m${message} from ${sender}${refused}`;
+      return `${id} receives m${message} from ${sender}${describeOverlap(world)}${refused}`;
     case "again":
       return `${id} receives m${message} from ${sender} ${mail.arrivals[message]! > 1 ? "again" : "late"}${refused}`;
     case "lose":
@@ -107,7 +110,17 @@ export function describeEvent(world: World, kind: EventKind, didSomething: boole
       return `${id} makes a backup`;
     case "restore":
       return `${id} comes back from its backup`;
+    case "copy":
+      return `${peer} opens what ${id} has saved, and ${id} goes on`;
   }
+}
+
+function describeOverlap({ action: { overlap }, mail, regions }: World): string {
+  if (!overlap) return "";
+  const message = `m${overlap.message} from ${regions[mail.from[overlap.message]!]!.id}`;
+  return overlap.isFirst
+    ? `, while its receive() of ${message} still runs`
+    : `, and receives ${message} before that call has ended`;
 }
 
 function describeSend({ regions, mail, encodings, action }: World): string {

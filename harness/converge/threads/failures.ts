@@ -217,7 +217,7 @@ export function describeFailures(
     files[file] = {
       crdt: crdtOf(ref),
       seed,
-      generator: GENERATOR,
+      generator: plan.generator ?? GENERATOR,
       index,
       oracle: rest.oracle,
       expected: rest.expected,
@@ -276,8 +276,10 @@ function replayCommand(ref: CrdtRef, plan: DecidedPlan, index: number | undefine
   words.push(`--seed ${seed}`);
   if (index !== undefined) words.push(`--index ${index}`);
   if (ops !== convergeDefaults.ops) words.push(`--ops ${ops}`);
+  if (plan.copies) words.push("--copies");
+  if (plan.overlap) words.push("--overlap");
   if (oracles === "all") words.push("--oracles all");
-  return [...words, `--generator ${GENERATOR}`].join(" ");
+  return [...words, `--generator ${plan.generator ?? GENERATOR}`].join(" ");
 }
 
 const fileName = (text: string): string => text.replaceAll(/[^\w.-]+/g, "-");

@@ -47,6 +47,8 @@ export interface AdapterFacts {
   writesWaitFor: string | undefined;
   /** The declarations because of which something is not tested, such as `survivesOldBackups: false`. */
   untested: readonly string[];
+  /** The options that would test more of it, and are off. */
+  switchedOff: readonly ("copies" | "overlap")[];
   /** The names of its properties. */
   offers: readonly string[];
   writesLate: boolean;
@@ -104,6 +106,10 @@ export class ReplicaWorker {
       broken: broken && { wrongThought: broken.wrongThought, caughtBy: [...broken.caughtBy] },
       writesWaitFor,
       untested: untestedBy(world.adapter),
+      switchedOff: [
+        ...(world.sendsState && !this.plan!.copies ? (["copies"] as const) : []),
+        ...(probed.isAsync && !this.plan!.overlap ? (["overlap"] as const) : []),
+      ],
       offers: offeredProperties(world),
       writesLate: world.writesLate,
       warnings: [...probeWarnings(probed), ...(hlc !== undefined && !world.hasStamps ? [NO_STAMP] : [])],
@@ -177,7 +183,8 @@ export class ReplicaWorker {
   }
 
   private get opened(): ChunkRunner {
-    const { unsupported: _, ...traits } = this.probed;
+    const { unsupported: _, isAsync, ...seen } = this.probed;
+    const traits: Traits = { ...seen, overlaps: (isAsync && this.plan!.overlap) || undefined };
     this.chunks ??= new ChunkRunner(narrowAdapter(this.adapter!, this.probed), this.plan!, this.heartbeat, traits);
     return this.chunks;
   }
@@ -257,7 +264,7 @@ type OnSchedule = (index: number, schedule: Int32Array) => void;
 const SLOW_MS = 0.5;
 
 /** What decides the schedules of a campaign, and how they are judged. */
-type SchedulePlan = Pick<DecidedPlan, "seed" | "regions" | "ops" | "oracles" | "mode">;
+type SchedulePlan = Pick<DecidedPlan, "seed" | "regions" | "ops" | "oracles" | "mode" | "copies" | "generator">;
 
 /** Runs parts of a campaign in this thread. */
 export class ChunkRunner {
@@ -276,7 +283,7 @@ export class ChunkRunner {
   /** @param heartbeat see Runner */
   constructor(
     adapter: PreparedAdapter,
-    { seed, regions, ops, oracles, mode }: SchedulePlan,
+    { seed, regions, ops, oracles, mode, copies, generator }: SchedulePlan,
     heartbeat?: Int32Array,
     traits?: Traits,
   ) {
@@ -291,12 +298,13 @@ export class ChunkRunner {
       traits,
       coverage: new Coverage(),
     });
-    const kinds = possibleKinds(this.runner.world);
+    const kinds = possibleKinds(this.runner.world, copies);
     const { times, ...often } = LONG[adapter.style];
     const events = Math.min(LONGEST, maxEvents * times);
     const long = { ...often, events, lateDuplicateEvents: Math.min(LONGEST, maxEvents * LATE_DUPLICATE_LENGTH_FACTOR) };
     this.generator = new Generator({
       seed,
+      version: generator,
       minEvents,
       maxEvents,
       pools: POOLS,

@@ -14,8 +14,9 @@ import {
 import { isPromise, resume, runTask, type Task, wait } from "../task.ts";
 import { fingerprint } from "../values.ts";
 import { SITUATION } from "./coverage.ts";
-import { broadcast, receiveMessage, sendMessage } from "./messages.ts";
+import { broadcast, canArrive, placeInFlight, receiveMessage, sendMessage } from "./messages.ts";
 import { chooseOperation, performOperation } from "./operation.ts";
+import { chooseOverlap, performOverlapped } from "./overlap.ts";
 import type { Region } from "./region.ts";
 import { refusePromise } from "./replica.ts";
 import type { Knowledge } from "./truth.ts";
@@ -33,11 +34,24 @@ interface EventType {
 /** The frequent events do without a task, which would cost them a tenth of their time. */
 const asTask = (event: (world: World) => Task<boolean>) => (world: World) => runTask(event(world));
 
+const mayOverlap = (event: "operation" | "deliver", { choose, perform }: EventType): EventType => ({
+  choose(world, a, b, c) {
+    const isPossible = choose(world, a, b, c);
+    if (isPossible && world.overlaps) chooseOverlap(world, event, event === "operation" ? a : b);
+    return isPossible;
+  },
+  perform(world) {
+    const { action, mail, regions } = world;
+    if (action.overlap === undefined) return perform(world);
+    return runTask(performOverlapped(world, regions[mail.to[action.overlap.message]!]!, perform));
+  },
+});
+
 const BY_KIND: Readonly<Record<EventKind, EventType>> = {
-  operation: { choose: chooseOperation, perform: performOperation },
+  operation: mayOverlap("operation", { choose: chooseOperation, perform: performOperation }),
   clock: { choose: chooseClockStep, perform: stepClock },
   send: { choose: chooseMessage, perform: send },
-  deliver: { choose: chooseInFlight, perform: deliver },
+  deliver: mayOverlap("deliver", { choose: chooseInFlight, perform: deliver }),
   again: { choose: choosePast, perform: deliverAgain },
   lose: { choose: chooseLost, perform: lose },
   cut: { choose: chooseLink, perform: cut },
@@ -48,6 +62,7 @@ const BY_KIND: Readonly<Record<EventKind, EventType>> = {
   forward: { choose: chooseForwarded, perform: asTask(forward) },
   backup: { choose: chooseRegion, perform: asTask(backUp) },
   restore: { choose: chooseRestore, perform: asTask(restore) },
+  copy: { choose: chooseCopy, perform: asTask(openCopy) },
 };
 
 /** By number of the kind. */
@@ -139,29 +154,6 @@ function delivered(_: unknown, world: World, region: Region, place: number): tru
   if (world.failure !== undefined || world.action.refusal !== undefined) return true;
   if (place >= 0) world.mail.takeOut(place);
   if (world.reportsRights) checkRights(world, region);
-  return true;
-}
-
-function placeInFlight({ mail }: World, message: number): number {
-  for (let place = 0; place < mail.inFlightCount; place++) if (mail.inFlight[place] === message) return place;
-  return -1;
-}
-
-/** Whether a message can arrive now: its link must be up, and the declared order of the network must allow it. */
-export function canArrive(world: World, message: number): boolean {
-  const { mail, truth } = world;
-  const to = mail.to[message]!;
-  if (world.cuts > 0 && !world.reaches(mail.via[message]!, to)) return false;
-  if (world.causal && !truth.covers(to, mail.needs, message * truth.words)) return false;
-  return !world.fifo || isFirstInLine(world, message);
-}
-
-function isFirstInLine({ mail }: World, message: number): boolean {
-  for (let place = 0; place < mail.inFlightCount; place++) {
-    const other = mail.inFlight[place]!;
-    if (other === message) return true;
-    if (mail.to[other] === mail.to[message] && mail.from[other] === mail.from[message]) return false;
-  }
   return true;
 }
 
@@ -400,8 +392,8 @@ function canServerForget(world: World, { known }: Knowledge): boolean {
   return true;
 }
 
-const hasReachedServer = ({ truth, writesLate }: World, operation: number): boolean =>
-  writesLate ? truth.mayHave(0, operation) : truth.knows(0, operation);
+const hasReachedServer = ({ truth, writesLate, sendsInParts }: World, operation: number): boolean =>
+  writesLate || sendsInParts ? truth.mayHave(0, operation) : truth.knows(0, operation);
 
 /** A region comes back from its backup and has forgotten what it received since. Afterwards, the other regions ask it what it has. */
 function* restore(world: World): Task<boolean> {
@@ -462,6 +454,36 @@ function* loseEverything(world: World): Task<boolean> {
   return true;
 }
 
+/** Region a saves itself, and its b-th peer gets the copy. A server is not copied. */
+function chooseCopy({ regions, action, hasServer }: World, a: number, b: number): boolean {
+  const first = hasServer ? 1 : 0;
+  const count = regions.length - first;
+  if (count < 2) return false;
+  action.region = first + (a % count);
+  action.peer = first + ((a + 1 + (b % (count - 1))) % count);
+  return true;
+}
+
+/** Another region loses everything, and opens the save of this one under a new id, as on a second device. The original lives on. */
+function* openCopy(world: World): Task<boolean> {
+  const { regions, action, truth, adapter } = world;
+  const [original, region] = [regions[action.region]!, regions[action.peer]!];
+  if (!canLoseEverything(world, region)) return false;
+  const saved = yield* wait(original.replica.save());
+  // Others may learn its operations from the copy.
+  original.sent++;
+  noteForgotten(world, region);
+  truth.restore(region.index, truth.knowledgeOf(original.index, adapter.persistsPending !== false));
+  if (world.partial && adapter.persistsPending === false) truth.keepOnlyClosed(region.index);
+  region.forget();
+  region.earlierIds++;
+  region.session++;
+  forgetLinks(world, region.index);
+  region.replica = yield* wait(adapter.load(saved, world.renew(region), undefined));
+  if (checkClock(world, region, "load", false, undefined, undefined)) judge(world, region);
+  return true;
+}
+
 /** The region no longer knows what the others have, and they no longer know what it has. */
 function forgetLinks(world: World, region: number): void {
   const count = world.regions.length;
@@ -519,7 +541,7 @@ export function collect(world: World, region: Region): Awaitable<unknown> {
 }
 
 /** The kinds of events that make sense for what the adapter declared and can do. */
-export function possibleKinds(world: World): ReadonlySet<EventKind> {
+export function possibleKinds(world: World, withCopies = false): ReadonlySet<EventKind> {
   const { survivesLoss, survivesDuplicates, sendsState, collects, causal, fifo, regions, restores, hasServer } = world;
   const impossible: Readonly<Partial<Record<EventKind, boolean>>> = {
     // The type needs a network that resends lost messages.
@@ -532,6 +554,7 @@ export function possibleKinds(world: World): ReadonlySet<EventKind> {
     forward: causal || fifo || hasServer || regions.length < 3,
     backup: !restores,
     restore: !restores,
+    copy: !withCopies || !sendsState,
   };
   return new Set(EVENT_KINDS.filter((kind) => !impossible[kind]));
 }

@@ -6,13 +6,13 @@ import type { EndFacts, EndReplica } from "../oracles/oracle.ts";
 import { ReplicaCopies } from "../oracles/replica-copies.ts";
 import { unexpectedKey } from "../oracles/views.ts";
 import { isPromise, runTask, type Task, wait } from "../task.ts";
-import { same, show } from "../values.ts";
-import { canArrive, collect, forgetPeerVersion } from "./events.ts";
+import { fingerprint, same, show } from "../values.ts";
+import { collect, forgetPeerVersion } from "./events.ts";
 import { HEARTBEAT } from "./heartbeat.ts";
-import { broadcast, isUnchanged, receiveMessage, sendMessage } from "./messages.ts";
+import { broadcast, canArrive, isUnchanged, receiveMessage, sendMessage } from "./messages.ts";
 import type { Region } from "./region.ts";
 import { refusePromise } from "./replica.ts";
-import { MAX_LATE_ROUNDS, SERVER_ROUNDS, type World } from "./world.ts";
+import { MAX_LATE_ROUNDS, mostRoundsInParts, SERVER_ROUNDS, type World } from "./world.ts";
 
 /**
  * Besides the deep schedules, those with finish bits below this number have a second round: one random schedule in 16,
@@ -96,10 +96,27 @@ function* exchangeUntilAllKnow(world: World): Task<void> {
     for (const { clock } of world.regions) clock.ms += LATE_ROUND_MS;
     yield* exchange(world, 1);
   }
+  if (world.sendsInParts) yield* exchangeWhileMessagesChange(world);
   if (!world.buffered || !world.sendsState) return;
   for (let more = world.regions.length - 1; more > 0 && world.failure === undefined; more--) {
     if (world.truth.isKnownAlike()) return;
     yield* exchange(world, 1);
+  }
+}
+
+/** A part may change no value, such as writes that lose. So progress shows in the messages, and ends when a round repeats the one before. */
+function* exchangeWhileMessagesChange(world: World): Task<void> {
+  const { mail, truth } = world;
+  let before: number | undefined;
+  for (let round = 0; round < mostRoundsInParts(truth.count) && world.failure === undefined; round++) {
+    const first = mail.count;
+    yield* exchange(world, 1);
+    const sent = fingerprint([
+      mail.payload.slice(first, mail.count),
+      world.regions.map(({ replica }) => replica.value()),
+    ]);
+    if (sent === before) return;
+    before = sent;
   }
 }
 

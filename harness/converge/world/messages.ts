@@ -131,6 +131,29 @@ export function* recoded({ codec }: PreparedAdapter, exported: Awaitable<unknown
   return yield* wait(codec.decode(yield* wait(codec.encode(message))));
 }
 
+export function placeInFlight({ mail }: World, message: number): number {
+  for (let place = 0; place < mail.inFlightCount; place++) if (mail.inFlight[place] === message) return place;
+  return -1;
+}
+
+/** Whether a message can arrive now: its link must be up, and the declared order of the network must allow it. */
+export function canArrive(world: World, message: number): boolean {
+  const { mail, truth } = world;
+  const to = mail.to[message]!;
+  if (world.cuts > 0 && !world.reaches(mail.via[message]!, to)) return false;
+  if (world.causal && !truth.covers(to, mail.needs, message * truth.words)) return false;
+  return !world.fifo || isFirstInLine(world, message);
+}
+
+function isFirstInLine({ mail }: World, message: number): boolean {
+  for (let place = 0; place < mail.inFlightCount; place++) {
+    const other = mail.inFlight[place]!;
+    if (other === message) return true;
+    if (mail.to[other] === mail.to[message] && mail.from[other] === mail.from[message]) return false;
+  }
+  return true;
+}
+
 /**
  * Delivers a message to a region: for the first time, again, forwarded, or in the final exchange. Afterwards, `world.action.refusal` says
  * why it was refused, if it was. A region learns nothing from a refused message.
@@ -168,7 +191,8 @@ function handOver(remote: Stamp | undefined, world: World, region: Region, messa
     : received(refusal, world, region, message, remote, stateBefore);
 }
 
-function received(
+/** Takes note of what `receive` answered. */
+export function received(
   refusal: string | undefined,
   world: World,
   region: Region,
@@ -196,7 +220,7 @@ function received(
     if (world.judgesEachMessage) judge(world, region);
   } else {
     world.coverage.met(refusal === CLOCK_DRIFT ? SITUATION.driftRefusal : SITUATION.otherRefusal);
-    checkUntouched(world, region, stateBefore);
+    if (!world.isOverlapping) checkUntouched(world, region, stateBefore);
   }
 }
 
@@ -238,10 +262,14 @@ function addMask(sum: Int32Array, masks: Int32Array, offset: number): void {
  * Whether the region lacks what a delta builds on. It is then open which operations the region learns: a delta leaves out operations that had
  * no effect, such as a second removal or a write that lost.
  */
-const isVague = ({ truth, mail, partial, encodings }: World, region: Region, message: number): boolean =>
+const lacksBase = ({ truth, mail, partial, encodings }: World, region: Region, message: number): boolean =>
   !partial &&
   encodings[mail.encoding[message]!]!.kind === "delta" &&
   !truth.covers(region.index, mail.needs, message * truth.words);
+
+/** Whether it is open which operations the region learns. Of messages in parts, only those of the whole final exchange surely have all. */
+const isVague = (world: World, region: Region, message: number): boolean =>
+  (world.sendsInParts && world.judgesEachMessage) || lacksBase(world, region, message);
 
 /** Notes which version of the sender the region knows now. */
 function rememberPeer(world: World, region: Region, message: number): void {

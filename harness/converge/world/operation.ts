@@ -6,6 +6,7 @@ import { judge } from "../oracles/judge-values.ts";
 import { checkClaims, checkRights } from "../oracles/rights-and-claims.ts";
 import { asItems, asPairs, pathUp, readView } from "../oracles/views.ts";
 import type { Cell, OperationTemplate } from "../schedule/pool.ts";
+import { SAME_OPERATION } from "../schedule/schedule.ts";
 import { isPromise, recover, resume, runTask, type Task, wait } from "../task.ts";
 import { fingerprint, same, show, valueNumber } from "../values.ts";
 import { SITUATION } from "./coverage.ts";
@@ -17,11 +18,30 @@ import type { World } from "./world.ts";
 export function chooseOperation(world: World, a: number, b: number, c: number): boolean {
   const { action, regions, pool } = world;
   const region = world.hasServer ? regions[1 + (a % (regions.length - 1))]! : regions[a % regions.length]!;
+  if (b === SAME_OPERATION) return chooseSameOperation(world, region, c);
   action.region = region.index;
+  action.author = region.index;
   action.template = pool.templates[b % pool.templates.length]!;
   action.operation = makeOperation(world, region, action.template, c);
   return action.operation !== undefined;
 }
+
+/** Another region does what the last operation did. */
+function chooseSameOperation(world: World, wanted: Region, choice: number): boolean {
+  const { action, regions } = world;
+  const { operation: last, template } = action;
+  const next = regions[wanted.index + 1] ?? regions[world.hasServer ? 1 : 0]!;
+  const region = wanted.index === action.author ? next : wanted;
+  action.region = region.index;
+  action.author = region.index;
+  const own = makeOperation(world, region, template!, choice);
+  action.operation = own && last && canRepeat(world, last) ? { ...last, number: own.number } : own;
+  return action.operation !== undefined;
+}
+
+/** The oracles know items, claims and the writes before an undo by their values, and large amounts must not overflow their sum. */
+const canRepeat = ({ pool }: World, { kind, amount }: Operation): boolean =>
+  kind === "increment" ? Math.abs(amount) < 3 ** MAX_POWER : kind === "own" || (kind === "set" && !pool.hasUndo);
 
 /** Whether the operation in `world.action` makes sense now. In a shorter schedule, its item or its node may be missing. */
 export function isPossible({ action, regions }: World): boolean {

@@ -8,11 +8,14 @@ import { type Task, wait } from "../task.ts";
 import { readValue, same, storeValue } from "../values.ts";
 import { EVENTS } from "./events.ts";
 import { isPossible } from "./operation.ts";
+import { canOverlap } from "./overlap.ts";
 import { REGION_IDS } from "./region.ts";
-import type { World } from "./world.ts";
+import type { Overlap, World } from "./world.ts";
 
 const region = z.enum(REGION_IDS as [string, ...string[]]);
 const message = z.int().nonnegative();
+/** The message that arrives while the call of this step is under way. See `Overlap`. */
+const during = z.strictObject({ message, isFirst: z.boolean(), turns: z.int().min(0).max(100) }).optional();
 const step = <Event extends EventKind, Shape extends z.core.$ZodLooseShape>(event: Event, shape: Shape) =>
   z.strictObject({ event: z.literal(event), ...shape });
 
@@ -48,6 +51,7 @@ const recordedStepSchema = z.discriminatedUnion("event", [
     to: region.optional(),
     /** The replica refused it. */
     refused: z.literal(true).optional(),
+    during,
   }).superRefine((operation, { addIssue }) => {
     for (const property of NEEDED.get(operation.kind) ?? []) {
       if (operation[property] !== undefined) continue;
@@ -63,7 +67,7 @@ const recordedStepSchema = z.discriminatedUnion("event", [
     codec: z.literal(true).optional(),
     message,
   }),
-  step("deliver", { message }),
+  step("deliver", { message, during }),
   step("again", { message }),
   step("lose", { message }),
   step("forward", { message, to: region, as: message }),
@@ -74,6 +78,7 @@ const recordedStepSchema = z.discriminatedUnion("event", [
   step("collect", { region }),
   step("backup", { region }),
   step("restore", { region }),
+  step("copy", { region, to: region }),
 ]);
 
 export type RecordedStep = z.infer<typeof recordedStepSchema>;
@@ -96,6 +101,8 @@ export const recordingSchema = z.object({
   startMs: z.int().nonnegative().optional(),
   /** See `Traits`. */
   writesLate: z.literal(true).optional(),
+  sendsInParts: z.literal(true).optional(),
+  overlaps: z.literal(true).optional(),
   undefinedFields: z.array(z.string()).optional(),
   steps: z.array(recordedStepSchema),
 });
@@ -106,6 +113,7 @@ export type Recording = z.infer<typeof recordingSchema>;
 export function recordStep({ action, encodings }: World, event: EventKind): RecordedStep {
   const at = REGION_IDS[action.region]!;
   const to = REGION_IDS[action.peer]!;
+  const overlap = action.overlap && { during: action.overlap };
   switch (event) {
     case "operation":
       return {
@@ -113,6 +121,7 @@ export function recordStep({ action, encodings }: World, event: EventKind): Reco
         region: at,
         ...recordOperation(action.operation!),
         refused: action.refusal !== undefined || undefined,
+        ...overlap,
       };
     case "clock":
       return { event, region: at, ms: action.stepMs };
@@ -123,6 +132,7 @@ export function recordStep({ action, encodings }: World, event: EventKind): Reco
       return { event, region: at, ...goes, encoding: name, codec, message: action.message };
     }
     case "deliver":
+      return { event, message: action.message, ...overlap };
     case "again":
     case "lose":
       return { event, message: action.message };
@@ -130,6 +140,7 @@ export function recordStep({ action, encodings }: World, event: EventKind): Reco
       return { event, message: action.original, to, as: action.message };
     case "cut":
     case "heal":
+    case "copy":
       return { event, region: at, to };
     case "restart":
       return { event, region: at, without: action.lost };
@@ -188,7 +199,9 @@ export class RecordedSteps {
     const step = this.steps[this.count]!;
     const { world, messages } = this;
     const { action } = world;
-    const did = this.recall(step) && (yield* wait(EVENTS[KIND[step.event]]!.perform(world)));
+    const isRecalled = this.recall(step);
+    action.overlap = isRecalled ? this.recallOverlap(step) : undefined;
+    const did = isRecalled && (yield* wait(EVENTS[KIND[step.event]]!.perform(world)));
     this.count++;
     if (did && step.event === "forward") messages.set(step.as, action.message);
     if (did && step.event === "send") {
@@ -236,6 +249,13 @@ export class RecordedSteps {
       default:
         return true;
     }
+  }
+
+  /** In a shorter schedule, the message may be missing. The step then runs alone. */
+  private recallOverlap(step: RecordedStep): Overlap | undefined {
+    if (!("during" in step) || !step.during || !this.world.overlaps) return undefined;
+    const message = this.messages.get(step.during.message) ?? -1;
+    return message >= 0 && canOverlap(this.world, step.event)(message) ? { ...step.during, message } : undefined;
   }
 
   private recallOperation(step: Extract<RecordedStep, { event: "operation" }>): void {

@@ -1,4 +1,11 @@
-import type { AsyncReplica, Awaitable, Encoding, Loss, OracleFacts } from "../../contracts/crdt-adapter.ts";
+import type {
+  AsyncReplica,
+  Awaitable,
+  Encoding,
+  Loss,
+  OracleFacts,
+  ReplicaContext,
+} from "../../contracts/crdt-adapter.ts";
 import type { Field, Operation } from "../../contracts/crdt-fields.ts";
 import { nearestName } from "../../core/config/nearest.ts";
 import { UsageError } from "../../core/errors.ts";
@@ -35,6 +42,10 @@ export interface WorldOptions {
 export interface Traits {
   /** See `CrdtAdapter.writesLate`. */
   writesLate?: true | undefined;
+  /** A message between a client and its server may have only a part of what the other lacks. */
+  sendsInParts?: true | undefined;
+  /** Its calls return promises, and `--overlap` lets them overlap. */
+  overlaps?: true | undefined;
   /** The registers that show `undefined` while they have no value. */
   undefinedFields?: string[] | undefined;
 }
@@ -43,6 +54,8 @@ export interface Traits {
 export const SERVER_ROUNDS = 3;
 /** A server that writes late gets up to this many rounds to write and pass on everything. */
 export const MAX_LATE_ROUNDS = 20;
+/** Each operation may need a round of its own to the server, and another one back. */
+export const mostRoundsInParts = (operations: number): number => 2 * operations + SERVER_ROUNDS;
 
 /** Everything in a schedule except its events. */
 export interface ScheduleSetup {
@@ -94,6 +107,11 @@ export class World implements ScheduleEnvironment {
   readonly hasServer: boolean;
   /** What the server has received is only possible, until the final exchange: it may forget a write that it has not acknowledged. */
   readonly writesLate: boolean;
+  /** See `Traits`. */
+  readonly sendsInParts: boolean;
+  readonly overlaps: boolean;
+  /** Two calls of a replica have just overlapped, so it is not known which of them changed its clock or its state. */
+  isOverlapping = false;
   /** In the last rounds of the final exchange, clients have seen what their server lacks, and have sent it again. */
   isServerComplete = false;
   /** A region may come back from an old backup. */
@@ -190,7 +208,10 @@ export class World implements ScheduleEnvironment {
     this.encodings = encodingsOf(adapter, options.encodings);
     this.hasServer = adapter.server === true;
     this.writesLate = this.hasServer && (adapter.writesLate ?? options.traits?.writesLate ?? false);
-    this.hasGaps = this.partial || this.hasServer || this.encodings.some(({ kind }) => kind !== "full");
+    this.sendsInParts = this.hasServer && options.traits?.sendsInParts === true;
+    this.overlaps = options.traits?.overlaps === true;
+    this.hasGaps =
+      this.partial || this.hasServer || this.overlaps || this.encodings.some(({ kind }) => kind !== "full");
     this.sendsOperations = this.encodings.some(({ kind }) => kind === "operations");
     this.sendsState = this.encodings.some(({ kind }) => kind !== "operations");
     this.survivesLoss = network.survivesLoss !== false;
@@ -211,7 +232,8 @@ export class World implements ScheduleEnvironment {
     const rounds = (this.writesLate ? MAX_LATE_ROUNDS : SERVER_ROUNDS) + (this.buffered ? regions : 1);
     // In the final exchange of a causal network, each operation may go by itself.
     const sends = this.causal && this.sendsOperations ? 3 : 1;
-    this.mail = new Mailbox(sends * maxEvents * posts + 2 * rounds * regions * regions, maxWords);
+    const inParts = this.sendsInParts ? mostRoundsInParts(maxEvents) * 2 * regions : 0;
+    this.mail = new Mailbox(sends * maxEvents * posts + 2 * rounds * regions * regions + inParts, maxWords);
     this.lists = adapter.fields.some(({ type }) => type === "list") ? new ListOrder(maxEvents) : undefined;
     this.cut = new Uint8Array(regions * regions);
     this.peerVersion = new Array(regions * regions).fill(undefined);
@@ -289,8 +311,13 @@ export class World implements ScheduleEnvironment {
 
   /** Makes an empty replica for a region, with its present id. */
   create(region: Region): Awaitable<void> {
-    const replica = this.adapter.create(region.renew(++this.replicaNumber, this));
+    const replica = this.adapter.create(this.renew(region));
     return isPromise(replica) ? resume(replica, created, this, region) : created(replica, this, region);
+  }
+
+  /** The context for the next replica of a region. */
+  renew(region: Region): ReplicaContext {
+    return region.renew(++this.replicaNumber, this);
   }
 
   /** @param about see `Failure` */
@@ -428,6 +455,9 @@ class Action {
   stepMs = 0;
   template: OperationTemplate | undefined;
   operation: Operation | undefined;
+  /** The region of `operation`. It stays until the next one is chosen. */
+  author = 0;
+  overlap: Overlap | undefined;
   /** What the region loses in a restart. */
   lost: Loss | undefined;
   /** After a loss of everything the region keeps its id. */
@@ -437,6 +467,16 @@ class Action {
   refusal: string | undefined;
   /** How many messages were sent. */
   sent = 0;
+}
+
+/** See overlap.ts. */
+export interface Overlap {
+  /** The message that arrives meanwhile. */
+  message: number;
+  /** True: its `receive` begins first. */
+  isFirst: boolean;
+  /** How much later the second call begins. The first few are microtasks, the others turns of the event loop. */
+  turns: number;
 }
 
 /** An item that was typed into a list, and the items between which it was typed. */

@@ -2,10 +2,10 @@ import { narrowAdapter, probeAdapter, probeWarnings } from "../../../../harness/
 import { ChunkRunner } from "../../../../harness/converge/threads/replica-worker.ts";
 
 /** Probes an adapter, runs short schedules as a thread does, and shrinks the shortest failure. */
-export async function search(adapter, count = 60, stopAt = undefined) {
+export async function search(adapter, count = 60, stopAt = undefined, options = {}) {
   const probed = await probeAdapter(adapter);
-  const { unsupported: _, ...traits } = probed;
-  const plan = { seed: 1, regions: 3, ops: 24, mode: "fuzz" };
+  const { unsupported: _, isAsync: __, ...traits } = probed;
+  const plan = { seed: 1, regions: 3, ops: 24, mode: "fuzz", ...options };
   const chunks = new ChunkRunner(narrowAdapter(adapter, probed), plan, undefined, traits);
   const { found } = chunks.run({ first: 2_000, stride: 1, count, stopAt });
   const failure = found.best[0] && chunks.shrinkAndDescribe(found.best[0]);

@@ -11,7 +11,7 @@ import { documentAdapter, type Mistake } from "../../../../fixtures/converge/doc
 /** Runs schedules until all of these oracles have spoken, or the budget is spent. */
 function search(adapter: CrdtAdapter, schedules: number, until: readonly string[] = ["never"]) {
   const runner = new Runner(adapter, { regions: 3, maxEvents: 60 });
-  const kinds = possibleKinds(runner.world);
+  const kinds = possibleKinds(runner.world, true);
   const generator = new Generator({ seed: 1, minEvents: 20, maxEvents: 60, pools: POOLS, regions: [3], kinds });
   const found = new Map<string, { index: number; expected: string; actual: string }>();
   for (let index = 0; index < schedules && !until.every((oracle) => found.has(oracle)); index++) {

@@ -1,0 +1,100 @@
+// With `--overlap`, a replica receives a message while another of its calls is still under way.
+import { setImmediate } from "node:timers/promises";
+import type { Awaitable } from "../../contracts/crdt-adapter.ts";
+import type { OperationKind } from "../../contracts/crdt-fields.ts";
+import { refusalOfGuard } from "../oracles/clock-oracles.ts";
+import { type Task, wait } from "../task.ts";
+import { canArrive, placeInFlight, received } from "./messages.ts";
+import type { Region } from "./region.ts";
+import { withChanges } from "./replica.ts";
+import type { Overlap, World } from "./world.ts";
+
+const MICROTASKS = 3;
+const TURNS: readonly number[] = [0, 0, 0, 1, 2, 3, 4, 5];
+
+/** These mean the same before and after a message. An index into a list does not. */
+const KINDS: ReadonlySet<OperationKind> = new Set(["set", "delete", "add", "remove", "increment", "reset"]);
+
+/** In half of the cases, lets a message overlap the operation or delivery in `world.action`. @param bits eight random ones */
+export function chooseOverlap(world: World, event: "operation" | "deliver", bits: number): void {
+  const { action, mail } = world;
+  const message =
+    bits < 128 ? mail.inFlight.subarray(0, mail.inFlightCount).findLast(canOverlap(world, event)) : undefined;
+  action.overlap =
+    message === undefined ? undefined : { message, isFirst: (bits & 8) === 0, turns: TURNS[bits >>> 4]! };
+}
+
+/** Of two messages of one sender, the order may matter. It would not be known here. */
+export const canOverlap =
+  (world: World, event: "operation" | "deliver") =>
+  (message: number): boolean => {
+    const { action, mail, pool } = world;
+    if (placeInFlight(world, message) < 0 || !canArrive(world, message)) return false;
+    if (event === "operation")
+      return mail.to[message] === action.region && KINDS.has(action.operation!.kind) && !pool.hasUndo;
+    return mail.to[message] === mail.to[action.message] && mail.from[message] !== mail.from[action.message];
+  };
+
+/**
+ * Does an event, and lets its call of the replica overlap the `receive` of `world.action.overlap`. The replica may take the two in either
+ * order. So for the event the message is only possible, and afterwards it has arrived.
+ */
+export function* performOverlapped(
+  world: World,
+  region: Region,
+  perform: (world: World) => Awaitable<boolean>,
+): Task<boolean> {
+  const { action, mail, truth, adapter } = world;
+  const overlap = action.overlap!;
+  const { message } = overlap;
+  const { replica } = region;
+  const remote = yield* wait(adapter.hlc?.messageStamp(mail.payload[message]));
+  const receive = async () => {
+    try {
+      return await replica.receive(mail.payload[message]);
+    } catch (error) {
+      return refusalOfGuard(error, world, region, remote);
+    }
+  };
+  let refusal: string | undefined;
+  const beside = async <Answer>(call: () => Awaitable<Answer>): Promise<Answer> => {
+    const [own, other] = await runBoth(async () => await call(), receive, overlap);
+    await replica.readAgain?.();
+    if (other.status === "rejected") throw other.reason;
+    refusal = other.value;
+    if (own.status === "rejected") throw own.reason;
+    return own.value;
+  };
+  for (let word = 0; word < truth.words; word++)
+    truth.possible[region.index * truth.words + word]! |= mail.knowledge[message * truth.words + word]!;
+  region.judgeAnew();
+  region.replica = withChanges(replica, {
+    apply: (operation: Parameters<typeof replica.apply>[0]) => beside(() => replica.apply(operation)),
+    receive: (payload: unknown) => beside(() => replica.receive(payload)),
+  });
+  world.isOverlapping = true;
+  try {
+    const did = yield* wait(perform(world));
+    if (!did || world.failure !== undefined) return did;
+    const ofEvent = action.refusal;
+    received(refusal, world, region, message, remote, undefined);
+    if (refusal === undefined) mail.takeOut(placeInFlight(world, message));
+    action.refusal = ofEvent;
+    return true;
+  } finally {
+    world.isOverlapping = false;
+    region.replica = replica;
+  }
+}
+
+/** Waits for both calls, also if one fails, so that none runs on into the next event. */
+function runBoth<Own, Other>(own: () => Promise<Own>, other: () => Promise<Other>, { isFirst, turns }: Overlap) {
+  const later = async <Answer>(call: () => Promise<Answer>): Promise<Answer> => {
+    if (turns > MICROTASKS) for (let turn = MICROTASKS; turn < turns; turn++) await setImmediate();
+    else for (let turn = 0; turn < turns; turn++) await undefined;
+    return await call();
+  };
+  if (!isFirst) return Promise.allSettled([own(), later(other)]);
+  const first = other();
+  return Promise.allSettled([later(own), first]);
+}
