@@ -95,8 +95,10 @@ describe("report", () => {
     expect(stderr).toContain("has version 2 of the result format. This version of Holdfast reads up to version 1");
   });
 
-  test("--json is the stored result", async () => {
-    expect(JSON.parse((await harness("report", "--json")).stdout)).toEqual(JSON.parse(JSON.stringify(lockResult())));
+  test("--json is the stored result, with the table that one of version 0.1 gets", async () => {
+    const { properties, limits, ...stored } = JSON.parse((await harness("report", "--json")).stdout);
+    expect(stored).toEqual(JSON.parse(JSON.stringify(lockResult())));
+    expect([properties[0].state, limits]).toEqual(["held", []]);
   });
 
   test.each([
