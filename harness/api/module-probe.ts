@@ -5,6 +5,7 @@ import type { LockCapabilities } from "../contracts/lock-adapter.ts";
 import { HarnessError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
 import { foreignProcesses, killGroupOf, signalProcess } from "../core/supervisor/process-identity.ts";
+import type { LockDescription } from "./module-probe/describe-lock.ts";
 import type { MadeLock } from "./module-probe/make-lock.ts";
 
 /** How long a module of a user may compute, and how long it may wait. A busy machine does not make these limits stricter. */
@@ -13,8 +14,10 @@ const LIMITS = { processorS: 15, waitMs: 60_000 };
 const BLOCKED_MS = 600_000;
 /** How many modules are probed at the same time. */
 const LANES = 2;
-/** The messages of the probe process: it begins to load the module, the module is loaded, and what createLock returned. */
-export type ProbeMessage = "begins" | "came back" | "still waits" | MadeLock;
+/** The messages of the probe process: it begins to load the module, the module is loaded, and what it has learnt of a lock. */
+export type ProbeMessage = "begins" | "came back" | "still waits" | LockFacts;
+
+type LockFacts = MadeLock & { description?: LockDescription };
 
 /** A signal came while a module of the user was being loaded. */
 class InterruptedLoad extends HarnessError {
@@ -33,6 +36,8 @@ export interface ModuleProbe {
   noLock?: string | undefined;
   /** The capabilities of the lock. Undefined: createLock returns no lock without a Redis. */
   capabilities?: LockCapabilities | undefined;
+  /** What the module of a lock declares, or why it cannot be used. */
+  description?: LockDescription | undefined;
 }
 
 interface ProbeOptions {
@@ -61,8 +66,8 @@ const probes = new Map<string, Promise<ModuleProbe>>();
 const lanes: Promise<unknown>[] = Array.from({ length: LANES }, () => Promise.resolve());
 
 /**
- * Loads a module of a user in a separate process first. The module could end its process, or never finish loading. If the module only throws, this
- * is not reported here, but when it is loaded again. It is also fine if createLock throws or waits, because there is no Redis yet.
+ * Loads a module of a user in a separate process first. The module could end its process, or never finish loading. If a module other than a lock
+ * only throws, this is reported when it is loaded again. It is also fine if createLock throws or waits, because there is no Redis yet.
  */
 export function probeModule(path: string, { limits = LIMITS, lockOptions }: ProbeOptions = {}): Promise<ModuleProbe> {
   const key = JSON.stringify([path, lockOptions]);
@@ -102,7 +107,7 @@ function startProbe(
     });
     let begins = false;
     let cameBack = false;
-    let made: MadeLock = {};
+    let made: LockFacts = {};
     let waitedS: number | undefined;
     let timer: NodeJS.Timeout | undefined;
     const interrupt = (signal: NodeJS.Signals) => {
@@ -127,7 +132,7 @@ function startProbe(
       }
       if (message === "still waits") waitedS = waitMs / 1000;
       cameBack ||= message === "came back";
-      if (typeof message === "object") made = message;
+      if (typeof message === "object") made = { ...made, ...message };
     });
     // If the probe process cannot start, the module is loaded without a probe.
     child.on("error", () => settle(() => resolve({})));
@@ -139,8 +144,8 @@ function startProbe(
         } else if (exitCode === TIME_USED_UP) {
           resolve({ noLock: `createLock of ${path} does not return: ${loop}` });
         } else {
-          const { flaw: noLock, capabilities } = made;
-          resolve({ noLock, capabilities });
+          const { flaw: noLock, capabilities, description } = made;
+          resolve({ noLock, capabilities, description });
         }
       }),
     );

@@ -82,7 +82,7 @@ export interface ExploreRunOptions extends RunOptions, CodeSection<typeof explor
 /** The options of `harness explore FILE`. */
 export interface SimulationRunOptions
   extends RunOptions,
-    Omit<CodeSection<typeof exploreOptions>, "lock" | "skipFaults"> {
+    Omit<CodeSection<typeof exploreOptions>, "lock" | "call" | "skipFaults"> {
   /** The file of a simulation, or the name of a shipped one. */
   readonly simulation: string | URL;
   /** From the test that `harness explore` wrote. It is run first. If it passes, the search follows. */

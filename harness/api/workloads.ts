@@ -17,14 +17,15 @@ import type {
 import type { CrdtRef } from "../converge/plan.ts";
 import type { ReplayFile } from "../converge/replay-file.ts";
 import { didYouMean } from "../core/config/nearest.ts";
-import { splitList } from "../core/config/option.ts";
+import { type Origin, shellLiteral, splitList } from "../core/config/option.ts";
 import { parseDurationMs, UnitError } from "../core/config/units.ts";
 import { messageOf, UnavailableError, UsageError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
 import { exportedFunction, loadModule } from "../core/load-module.ts";
+import { callIn, parseCall } from "../lock/as-written/call.ts";
 import { type MatrixLock, type MatrixWorkloads, plainCapabilities } from "../lock/matrix/cells.ts";
 import { armName } from "../lock/plan/make-lock-plan.ts";
-import { flawOfCapabilities } from "../lock/worker/verify-lock.ts";
+import { describeLock } from "./module-probe/describe-lock.ts";
 import { type ModuleProbe, probeModule } from "./module-probe.ts";
 
 const registries = { lock: lockRegistry, job: jobRegistry, queue: queueRegistry, crdt: crdtRegistry } as const;
@@ -123,29 +124,47 @@ export function controlModule(): ModuleRef {
   return findWorkload("lock", "none", ".").ref;
 }
 
-const WRITE_AN_ADAPTER =
-  " A helper such as `withLock(name, work)` needs a small adapter: a file that exports `defineLock({ using })` (docs/your-lock.md).";
+/**
+ * Puts `--call` among the options of each lock that is a file, unless it has a call of its own. Plans, commands and tests keep it there.
+ * @throws UsageError if the call is wrong, or no lock is a file
+ */
+export function addCall(
+  texts: readonly string[],
+  call: string | undefined,
+  origins: { readonly lock?: Origin; readonly call?: Origin },
+): readonly string[] {
+  if (call === undefined) return texts;
+  const refuse = (problem: string): never => {
+    throw new UsageError(`--call ${shellLiteral(call)}: ${problem}.`, { code: "BAD_VALUE" });
+  };
+  try {
+    parseCall(call);
+  } catch (error) {
+    refuse(messageOf(error));
+  }
+  // The call of a configuration belongs to the lock of this configuration.
+  if (origins.call?.kind === "file" && origins.lock?.kind !== "file") return texts;
+  const locks = texts.map((text) => ({ text, ...readText("lock", text) }));
+  if (!locks.some(({ isFile }) => isFile)) refuse("it needs the file of your lock. Add --lock ./my-lock.js");
+  return locks.map(({ text, place, isFile, options }) => {
+    if (!isFile || callIn(options) !== undefined) return text;
+    if (Object.keys(options).length > 0) refuse(`only an adapter gets options. Write those of ${text} into the call`);
+    return `${place}(call=${call})`;
+  });
+}
 
 /**
- * Loads the module of a lock, to check it, and to learn what the lock can do.
+ * Checks the module of a lock, and learns what the lock can do. A module of the user is never loaded in this process, because it may
+ * connect to a server.
  * @throws UsageError, or UnavailableError if a package must be installed
  */
 export async function loadLock(found: FoundWorkload): Promise<Pick<LockModule, "capabilities" | "changedDefaults">> {
-  const module = await load("lock", found);
-  refuseUnless(() => exportedFunction(module, "createLock", found.ref.path), "lock", WRITE_AN_ADAPTER);
-  const { capabilities, changedDefaults, packages = [] } = module as Partial<LockModule>;
-  refuseMissing("lock", found, packages);
-  if (capabilities !== undefined && typeof capabilities?.nodes !== "number") {
-    throw new UsageError(
-      `--lock ${found.ref.path}: its \`capabilities\` must have renewal, fencing, nodes and client, as LockCapabilities says.`,
-      { code: "BAD_MODULE" },
-    );
-  }
-  const flaw = capabilities === undefined ? undefined : flawOfCapabilities(capabilities);
-  if (flaw !== undefined) {
-    throw new UsageError(`--lock: the \`capabilities\` of ${found.ref.path} say ${flaw}.`, { code: "BAD_MODULE" });
-  }
+  await refuseUnloadable("lock", found);
   const made = await probeOf("lock", found);
+  const description = found.entry ? describeLock(await load("lock", found), found.ref.path) : made.description;
+  const { refusal, capabilities, changedDefaults, packages = [] } = description ?? {};
+  if (refusal !== undefined) throw new UsageError(refusal, { code: "BAD_MODULE" });
+  refuseMissing("lock", found, packages);
   if (made.noLock !== undefined) throw new UsageError(`--lock: ${made.noLock}.`, { code: "BAD_MODULE" });
   return { capabilities: made.capabilities ?? capabilities, changedDefaults };
 }
@@ -251,11 +270,11 @@ function isMissingPackage(error: unknown): boolean {
   return false;
 }
 
-function refuseUnless(check: () => unknown, kind: WorkloadKind, advice = ""): void {
+function refuseUnless(check: () => unknown, kind: WorkloadKind): void {
   try {
     check();
   } catch (error) {
-    throw new UsageError(`--${kind}: ${messageOf(error)}.${advice}`, { code: "BAD_MODULE", cause: error });
+    throw new UsageError(`--${kind}: ${messageOf(error)}.`, { code: "BAD_MODULE", cause: error });
   }
 }
 

@@ -197,6 +197,8 @@ export interface Lock {
   redisKeys(key: string): readonly PhysicalKey[];
   /** Closes every connection and ends every timer. */
   close(): Promise<void>;
+  /** True: the lock came without `close`, so what stays open at the end is no defect. */
+  readonly staysOpen?: boolean;
 }
 
 export type CreateLock = (context: LockContext) => Lock | Promise<Lock>;
@@ -216,8 +218,13 @@ export interface LockModule {
  * Gives a lock module its types: `export default defineLock({ capabilities, createLock })`. For a lock that runs a function while it is
  * held, `defineLock({ using })` is enough.
  */
-export function defineLock(module: LockModule | RoutineLockModule): LockModule {
-  return "using" in module ? lockModuleOf(module) : module;
+export function defineLock(module: LockModule | UnclosedLockModule | RoutineLockModule): LockModule {
+  // A worker adds the missing `close` when it checks the lock.
+  return "using" in module ? lockModuleOf(module) : (module as LockModule);
+}
+
+interface UnclosedLockModule extends Omit<LockModule, "createLock"> {
+  createLock(context: LockContext): Omit<Lock, "close"> | Promise<Omit<Lock, "close">>;
 }
 
 /** The options for `new Redis()` of ioredis: address, login, TLS and database of the node, and its sentinels if it has any. */
@@ -261,8 +268,8 @@ interface RoutineLock {
    * without calling `work`. A lock that notices that it was lost can give `work` a signal, and abort it then.
    */
   run(name: string, work: (signal?: AbortSignal) => Promise<void>, ttlMs: number): Promise<unknown>;
-  /** Closes every connection and ends every timer. */
-  close(): Promise<void> | void;
+  /** Closes every connection and ends every timer. Without it, they may stay open. */
+  close?(): Promise<void> | void;
 }
 
 interface RoutineLockModule {
@@ -311,6 +318,7 @@ function adapt(lock: RoutineLock, capabilities: LockCapabilities): Lock {
   let lostListener: LostListener | undefined;
   return {
     capabilities,
+    staysOpen: lock.close === undefined,
     onLost(listener) {
       lostListener = listener;
     },
@@ -363,7 +371,7 @@ function adapt(lock: RoutineLock, capabilities: LockCapabilities): Lock {
       holds.clear();
       for (const { end } of unreleased) end(new Error("the worker ends"));
       await Promise.allSettled(unreleased.map(({ over }) => over));
-      await lock.close();
+      await lock.close?.();
     },
   };
 }

@@ -108,7 +108,10 @@ function translations(): string | false {
 /** The named exports. A CommonJS module can also export null or a number, and then has none. */
 function exportsOf(loaded: unknown): Record<string, unknown> {
   if (typeof loaded === "function") return { ...loaded, default: loaded };
-  return typeof loaded === "object" && loaded !== null ? (loaded as Record<string, unknown>) : { default: loaded };
+  if (typeof loaded !== "object" || loaded === null) return { default: loaded };
+  // A copy of `module.exports = new Locker()` would lose its methods.
+  const isInstance = ![null, Object.prototype].includes(Object.getPrototypeOf(loaded)) && !("default" in loaded);
+  return isInstance ? { ...loaded, default: loaded } : (loaded as Record<string, unknown>);
 }
 
 /**

@@ -18,6 +18,8 @@ export interface WorkerAssignment {
   startedAtMonotonicNs: string;
   journalFile: string;
   lockNodes: readonly LockNode[];
+  /** The addresses that a client can learn from a sentinel or a cluster. */
+  discoverable?: readonly Pick<LockNode, "host" | "port">[];
   queueNode: LockNode;
   witnessNode: LockNode;
   keyPrefix: string;

@@ -115,6 +115,13 @@ export const lockOptions = {
     examples: ["set-nx", "./my-lock.ts", "my-lock.ts(retries=3)"],
     summary: "The lock to test: a name, or a module of your own",
   }),
+  call: option({
+    group: lock,
+    type: text("CALL"),
+    whenAbsent: "the module is an adapter",
+    examples: ["'withLock(name, ttlMs, work)'", "'token = acquire(name, ttlSeconds); release(name, token)'"],
+    summary: "How to call the exports of your lock, with name, ttlMs, ttlSeconds, work and token",
+  }),
   check: listOption({
     group: lock,
     type: text("FILE"),

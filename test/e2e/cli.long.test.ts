@@ -117,11 +117,7 @@ describe("what is wrong is said, with 64, and nothing is started", () => {
       "must export a function `createLock`, by name or in its default export. It exports null",
     ],
     ["null.ts", "export default null;", "null.ts could not be loaded: its default export is null"],
-    [
-      "made-of-nothing.ts",
-      "export const createLock = () => ({});",
-      "lacks `acquire`, `release`, `redisKeys`, `close`.",
-    ],
+    ["made-of-nothing.ts", "export const createLock = () => ({});", "lacks `acquire`, `release`, `redisKeys`."],
     ["makes-null.mjs", "export const createLock = async () => null;", "returned null; it must return a lock"],
     ["syntax.ts", "export const = 3;", "could not be loaded"],
     ["vague.ts", "export const createLock = () => {}; export const capabilities = {};", "its `capabilities` must have"],

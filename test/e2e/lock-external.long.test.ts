@@ -88,7 +88,6 @@ async function untilOwnKeysAreGone(): Promise<void> {
 test.each([
   ["sends no password", "login=none", /NOAUTH.*Its client sends no password\. Pass on `username` and `password`/],
   ["sends a wrong one", "login=wrong", /WRONGPASS.*Its client sends another login/],
-  ["asks another port", "port=1", /Its client does not reach the server\. Pass on `host`, `port` and `tls`/],
 ])("a lock whose client %s is told so before the load, exit 64", async (_, mistake, said) => {
   const lock = `${resolve("test/fixtures/locks/connects-wrongly.ts")}(${mistake})`;
   const cwd = folderForTest();

@@ -109,6 +109,7 @@ export const exploreOptions = {
     examples: ["set-nx", "./my-lock.ts"],
     summary: "The lock to test: a name, or a module of your own",
   }),
+  call: { ...lockOptions.call, group: "Search" },
   check: { ...lockOptions.check, group: "Search" },
   time: option({
     group: "Search",
@@ -156,6 +157,7 @@ export const matrixOptions = {
     examples: ["set-nx", "./my-lock.ts"],
     summary: "The lock to test: a name, or a module of your own",
   }),
+  call: { ...lockOptions.call, group: tested },
   scenario: listOption({
     group: tested,
     type: text("NAME"),

@@ -44,7 +44,7 @@ import {
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import { searchLine } from "../search-progress.ts";
-import { findMatrixLocks, matrixWorkloads } from "../workloads.ts";
+import { addCall, findMatrixLocks, matrixWorkloads } from "../workloads.ts";
 
 export const exploreTable = { ...exploreOptions, ...commonOptions } as const;
 
@@ -73,7 +73,7 @@ export async function makeExploreRequest(
   given: { schedule?: unknown; defect?: unknown } = {},
 ): Promise<ExploreRequest> {
   const { values, origins } = options;
-  const [lock] = await findMatrixLocks([values.lock], baseFolder(origins.lock, context));
+  const [lock] = await findMatrixLocks(addCall([values.lock], values.call, origins), baseFolder(origins.lock, context));
   if (lock!.queue) {
     throw impossible(
       `${lock!.name} is the lock inside a queue, which cannot be searched yet. \`harness matrix --lock ${lock!.name}\` tests it.`,

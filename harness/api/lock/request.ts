@@ -13,6 +13,7 @@ import { type FaultPlan, type PlanContext, resolveEntries } from "../../faults/p
 import { type FaultEntry, parseEntries } from "../../faults/plan-language/parse.ts";
 import { faultNamed, faultRegistry } from "../../faults/registry.ts";
 import { refuseIfUnable } from "../../faults/toxiproxy-api/toxiproxy-network.ts";
+import { callIn } from "../../lock/as-written/call.ts";
 import { planTrials } from "../../lock/matrix/cell-plan.ts";
 import { countParts, type LockValues, lockOptions, refuseImpossible } from "../../lock/options.ts";
 import { findChecks } from "../../lock/own-checks.ts";
@@ -25,6 +26,7 @@ import { baseFolder, pathOf } from "../config/config-file.ts";
 import { type RequestContext, resolveRequest } from "../request.ts";
 import {
   acknowledgements,
+  addCall,
   controlModule,
   type FoundWorkload,
   findWorkload,
@@ -136,14 +138,16 @@ async function loadWorkloads(
   ack: LockPlan["ack"];
 }> {
   const { values } = options;
-  const found = values.lock.map((text) => findWorkload("lock", text, folderOf("lock")));
+  const texts = addCall(values.lock, values.call, options.origins);
+  const found = texts.map((text) => findWorkload("lock", text, folderOf("lock")));
   refuseSharedKeys(values, found);
+  refuseUnreachable(values, found);
   const job = findWorkload("job", values.job, folderOf("job"));
   const queue = findQueue(options, found, folderOf("queue"));
   const ack = acknowledgement(options, queue);
   const { idempotent = false, needsFencing = false } = await loadJob(job);
   const locks = await Promise.all(
-    found.map(async (lock, index) => ({ text: values.lock[index]!, found: lock, ...(await loadLock(lock)) })),
+    found.map(async (lock, index) => ({ text: texts[index]!, found: lock, ...(await loadLock(lock)) })),
   );
   for (const lock of locks) refuseUnfit(lock, needsFencing ? job.ref.name : undefined, shape);
   await loadQueue(queue);
@@ -196,6 +200,15 @@ function refuseSharedKeys({ keys }: LockValues, locks: readonly FoundWorkload[])
   if (lock === undefined || keys === "per-job") return;
   throw impossible(
     `--lock ${lock.ref.name} locks single jobs, and not keys that several jobs share. Leave out --keys ${keys}, or use another lock.`,
+  );
+}
+
+/** With a call, only the address of the module's client is replaced. It keeps its own login and database. */
+function refuseUnreachable({ redis }: LockValues, locks: readonly FoundWorkload[]): void {
+  const lock = locks.find(({ options }) => callIn(options) !== undefined);
+  if (lock === undefined || !redis.some(({ password, tls, db }) => password || tls || db)) return;
+  throw impossible(
+    `--call cannot give the client of ${lock.ref.path} the login, TLS or database of --redis. Leave out --redis, or write an adapter (docs/your-lock.md).`,
   );
 }
 

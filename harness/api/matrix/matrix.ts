@@ -34,7 +34,7 @@ import { type RequestContext, type ResolvedRequest, resolveRequest } from "../re
 import { type RecordedRun, recordRun } from "../run.ts";
 import { findRunFolder } from "../stored-run.ts";
 import { type Progress, table, wrap } from "../terminal.ts";
-import { findMatrixLocks, matrixWorkloads } from "../workloads.ts";
+import { addCall, findMatrixLocks, matrixWorkloads } from "../workloads.ts";
 
 const { redisBin, virtual } = lockOptions;
 
@@ -96,7 +96,8 @@ export async function makeMatrixRequest(options: MatrixFlags, context: RequestCo
   const expectations = expectationsOfPlan(stored?.selfTest === undefined ? { selfTest: values.selfTest } : stored);
   const tested = expectations && [...new Set(expectations.map(({ lock }) => lock))];
   const scenarios = findScenarios(stored?.scenarios ?? values.scenario);
-  const locks = await findMatrixLocks(stored?.locks ?? tested ?? values.lock, baseFolder(origins.lock, context));
+  const texts = stored?.locks ?? tested ?? addCall(values.lock, values.call, origins);
+  const locks = await findMatrixLocks(texts, baseFolder(origins.lock, context));
   refuseTwice(
     "lock",
     locks.map(({ name }) => name),
@@ -157,7 +158,7 @@ function replayOfPlan({ selfTest, locks, scenarios, repeat, seed, virtual }: Mat
 }
 
 function refuseBesideResume({ origins }: MatrixFlags): void {
-  const beside = (["lock", "scenario", "repeat", "seed", "shard", "selfTest", "virtual"] as const).find((key) =>
+  const beside = (["lock", "call", "scenario", "repeat", "seed", "shard", "selfTest", "virtual"] as const).find((key) =>
     isGiven(origins[key]),
   );
   if (beside === undefined) return;
@@ -167,7 +168,7 @@ function refuseBesideResume({ origins }: MatrixFlags): void {
 }
 
 function refuseBesideSelfTest({ origins }: MatrixFlags): void {
-  const beside = (["lock", "scenario"] as const).find((key) => isGiven(origins[key]));
+  const beside = (["lock", "call", "scenario"] as const).find((key) => isGiven(origins[key]));
   if (beside === undefined) return;
   throw new UsageError(`--self-test has its own locks and scenarios: leave out --${beside}.`, { code: "IMPOSSIBLE" });
 }

@@ -18,16 +18,21 @@ export interface MadeLock {
   capabilities?: LockCapabilities;
 }
 
-/** Lets a module make its lock, with a server that accepts connections but never answers. */
+/**
+ * Lets a module make its lock, with a server that accepts connections but never answers.
+ * @param onListening gets the address of this server
+ */
 export async function tryMakingLock(
   module: Partial<LockModule>,
   path: string,
   options: Readonly<Record<string, unknown>>,
+  onListening: (address: { host: string; port: number }) => void = () => {},
 ): Promise<MadeLock> {
   if (typeof module.createLock !== "function") return {};
   const silent = createServer(() => {}).listen(0, "127.0.0.1");
   await once(silent, "listening");
   const { port } = silent.address() as AddressInfo;
+  onListening({ host: "127.0.0.1", port });
   const count = Math.max(1, Number(module.capabilities?.nodes) || 1);
   try {
     const { createLock } = module;

@@ -8,7 +8,7 @@ import { type RequestContext, type ResolvedRequest, resolveRequest } from "../re
 import { type KnownCounterexample, parseKnown } from "./counterexample.ts";
 import { findSimulation, type NamedSimulation } from "./find.ts";
 
-const { lock: _, ...searchOptions } = exploreOptions;
+const { lock: _, call: __, ...searchOptions } = exploreOptions;
 export const simulationTable = { ...searchOptions, ...commonOptions } as const;
 
 export interface SimulationRequest extends ResolvedRequest {

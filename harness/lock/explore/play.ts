@@ -8,6 +8,7 @@ import type { MatrixLock, MatrixWorkloads } from "../../lock/matrix/cells.ts";
 import { jobOf } from "../../lock/worker/lock-worker.ts";
 import { remembered } from "../../simulation/remembered.ts";
 import type { Property } from "../../verdict/property.ts";
+import { callIn } from "../as-written/call.ts";
 import { type LockRound, lockRoundOf } from "../checks/round.ts";
 import { judgeLock } from "../judge.ts";
 import { loadChecks } from "../own-checks.ts";
@@ -97,7 +98,8 @@ export function createPlayer(subject: Subject, defect?: string): Player {
   const startersByJob = new Map<string, Promise<StartProcess>>();
   // The jobs that ship have no state of their own, so all workers may share one.
   async function starterFor(path: string): Promise<StartProcess> {
-    copies ??= loadCopies({ lock: subject.lock.module.path, job: path, workers: MAX_WORKERS });
+    const { module } = subject.lock;
+    copies ??= loadCopies({ lock: module.path, call: callIn(module.options), job: path, workers: MAX_WORKERS });
     const loaded = await copies;
     const job = jobOf(await loadModule(path), path);
     return async (worker) => ({ ...(await loaded[worker - 1]!()), job });

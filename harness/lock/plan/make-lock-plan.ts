@@ -8,6 +8,7 @@ import { formatDurationMs, formatRate } from "../../core/config/units.ts";
 import { type RandomStream, randomStream } from "../../core/random-stream.ts";
 import { expandFaults, type FaultPlan, type PlanContext } from "../../faults/plan-language/fault-plan.ts";
 import { formatFaults } from "../../faults/plan-language/parse.ts";
+import { callIn } from "../as-written/call.ts";
 import type { LockValues } from "../options.ts";
 import { formatJobTime } from "./job-time.ts";
 import { lockName } from "./lock-name.ts";
@@ -140,7 +141,8 @@ function lockArm({ changedDefaults = [], ttlMs, ...lock }: LockChoice, look: boo
 
 /** The lock's name with its options: `my-lock(retries=3)`. */
 export function armName({ name, options }: LockChoice): string {
-  const pairs = Object.entries(options).map(([key, value]) => `${key}=${value}`);
+  const shown = Object.entries(options).filter(([key]) => key !== "call" || callIn(options) === undefined);
+  const pairs = shown.map(([key, value]) => `${key}=${value}`);
   return pairs.length === 0 ? name : `${name}(${pairs.join(", ")})`;
 }
 

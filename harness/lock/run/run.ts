@@ -442,6 +442,9 @@ function workersFor(
         ? journalPath(folder, round.round, armIndex, `worker${worker}.${incarnation}`)
         : join(temporaryFolder, `${purpose}-${armIndex}-${worker}.ndjson`),
     lockNodes: servers.lockNodes,
+    discoverable: servers.topology.nodes.flatMap(({ address, direct }) =>
+      [address, direct].map(({ host, port }) => ({ host, port })),
+    ),
     queueNode: servers.queueNode,
     witnessNode: servers.witnessNode,
     keyPrefix: keyPrefixOf(runId),

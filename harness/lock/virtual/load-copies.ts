@@ -1,5 +1,5 @@
 import { realpathSync } from "node:fs";
-import { createRequire } from "node:module";
+import { createRequire, syncBuiltinESMExports } from "node:module";
 import { sep } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { UnavailableError } from "../../core/errors.ts";
@@ -10,7 +10,10 @@ import { currentSimulation, setSimulation } from "../../simulation/current-simul
 import { VirtualNetwork } from "../../simulation/network.ts";
 import { remembered } from "../../simulation/remembered.ts";
 import { Loader, type LoaderHost, prepareLoader, SLOW_TO_LOAD } from "../../simulation/scene/loader.ts";
+import { withoutEncryption } from "../../simulation/scene/tls.ts";
+import { SimulatedServer } from "../../simulation/servers.ts";
 import { VirtualProcess, VirtualTime } from "../../simulation/virtual-time.ts";
+import { redirectInNetwork } from "../as-written/redirect-virtual.ts";
 import type { Workloads } from "../worker/connected-worker.ts";
 import { createLockOf, jobOf } from "../worker/lock-worker.ts";
 
@@ -24,6 +27,8 @@ import { createLockOf, jobOf } from "../worker/lock-worker.ts";
 /** The modules that a worker loads. Without `queue`, the worker uses `SimulatedQueue`. */
 interface Paths {
   lock: string;
+  /** How the lock is called, if it is no adapter. */
+  call?: string | undefined;
   job: string;
   queue?: string | undefined;
 }
@@ -71,6 +76,8 @@ export async function loadCopies({ workers, ...paths }: Paths & { workers: numbe
   }
   // `loadModule` names the file in the error.
   for (const file of own) await loadModule(file, async (path) => refuseStandardDecorators(path));
+  withoutEncryption();
+  syncBuiltinESMExports();
   const loaded: LoadWorkloads[] = [];
   while (loaded.length < workers) loaded.push(await loadForWorker(paths, ++copies));
   return loaded;
@@ -118,19 +125,22 @@ async function loadForWorker(paths: Paths, copy: number): Promise<LoadWorkloads>
 /** A module may wait this long in virtual time while it loads, ns. */
 const LONGEST_LOAD_NS = 60e9;
 
-/** Loads in an empty simulation, because a module may wait for a timer. Returns how many timers still wait afterwards. */
+/** Loads in a simulation of its own, because a module may wait for a timer or for Redis. Returns how many timers still wait afterwards. */
 async function countTimers(path: string, copy: number, loadAll: LoadWorkloads): Promise<number> {
   const before = currentSimulation();
   const time = new VirtualTime();
   // Packages make ids while they load, and no two workers may get the same one.
   const random = randomStream(copy, "modules").float;
-  setSimulation({ time, random, network: new VirtualNetwork(time, random) });
+  const network = new VirtualNetwork(time, random);
+  setSimulation({ time, random, network });
+  const loader = new VirtualProcess("loader", time);
+  redirectInNetwork(network, new SimulatedServer("node:1", time, network).port).set(loader, () => {});
   let isLoaded = false;
   const start = async () => {
     await loadAll();
     isLoaded = true;
   };
-  time.at(0, start, new VirtualProcess("loader", time));
+  time.at(0, start, loader);
   await time.run(() => isLoaded || time.nowNs > LONGEST_LOAD_NS).finally(() => setSimulation(before));
   if (isLoaded) return time.pending;
   throw new UnavailableError(
@@ -138,12 +148,12 @@ async function countTimers(path: string, copy: number, loadAll: LoadWorkloads): 
   );
 }
 
-async function load({ lock, job, queue }: Paths, loader: Loader): Promise<Workloads> {
+async function load({ lock, call, job, queue }: Paths, loader: Loader): Promise<Workloads> {
   const loadCopy = (path: string) =>
     builtIns.get(path) ??
     loadModule(path, (file) => loader.load(remembered(realPaths, file, () => realpathSync(file))));
   return {
-    createLock: createLockOf(await loadCopy(lock), lock),
+    createLock: createLockOf(await loadCopy(lock), lock, call),
     createConsumer: queue === undefined ? noQueue : exportedFunction(await loadCopy(queue), "createConsumer", queue),
     job: jobOf(await loadCopy(job), job),
   };

@@ -12,6 +12,7 @@ import { simulatedFault } from "../../simulation/server-faults.ts";
 import { SimulatedServer } from "../../simulation/servers.ts";
 import { VirtualProcess, type VirtualTime } from "../../simulation/virtual-time.ts";
 import { runWorld, startServers, type World } from "../../simulation/world.ts";
+import { redirectInNetwork } from "../as-written/redirect-virtual.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import { runArmRound } from "../run/arm-round.ts";
 import { startMutexServer } from "../run/mutex-server.ts";
@@ -129,7 +130,8 @@ async function runRound(
       incarnation,
     });
   const queue = connectProducer ? undefined : model;
-  const world = { time, network, queue, witness, startProcess, journalOf, addressOf };
+  const redirected = redirectInNetwork(network, lockNodes[0]!.port);
+  const world = { time, network, redirected, queue, witness, startProcess, journalOf, addressOf };
   const workers = createRoundWorkers({
     count: plan.workers,
     assign,

@@ -9,6 +9,7 @@ import { HISTORY_FILE } from "../../history/journal.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { remembered } from "../../simulation/remembered.ts";
 import { sum } from "../../statistics/sums.ts";
+import { callIn } from "../as-written/call.ts";
 import type { LockRunMeta } from "../judge-run.ts";
 import type { CellOutcome } from "../matrix/cells.ts";
 import { judgeCell } from "../matrix/judge-cell.ts";
@@ -108,7 +109,12 @@ export class SimulationServer {
 
   /** Loads only the copies that are missing. The code of the others is already optimized. */
   private async starterFor({ workers, job, queue }: LockPlan, { lock }: PlannedArm): Promise<StartProcess> {
-    const paths = { lock: lock.path, job: job.path, queue: hasModel(queue) ? undefined : queue.path };
+    const paths = {
+      lock: lock.path,
+      call: callIn(lock.options),
+      job: job.path,
+      queue: hasModel(queue) ? undefined : queue.path,
+    };
     const { loaded, startProcess } = remembered(this.copies, JSON.stringify([paths, lock.options]), () => {
       const loaded: LoadWorkloads[] = [];
       return { loaded, startProcess: (worker: number) => loaded[worker - 1]!() };

@@ -3,6 +3,8 @@ import type { Journal } from "../../history/journal.ts";
 import type { VirtualNetwork } from "../../simulation/network.ts";
 import { remembered } from "../../simulation/remembered.ts";
 import { VirtualProcess, type VirtualTime } from "../../simulation/virtual-time.ts";
+import { watchOwnAddresses } from "../as-written/own-address.ts";
+import type { RedirectedProcesses } from "../as-written/redirect-virtual.ts";
 import type { WorkerExit } from "../messages.ts";
 import { type WorkerProcess, type WorkerProcessOptions, WorkerRefusal } from "../run/worker-process.ts";
 import { type KeyTemplate, templatesOf } from "../trace/key-templates.ts";
@@ -18,6 +20,7 @@ export type StartProcess = (worker: number) => Workloads | Promise<Workloads>;
 export interface WorkerWorld {
   time: VirtualTime;
   network: VirtualNetwork;
+  redirected: RedirectedProcesses;
   /** Undefined: workers use the queue that they have loaded. */
   queue: SimulatedQueue | undefined;
   witness: SimulatedWitness;
@@ -43,6 +46,11 @@ export function startSimulatedWorker(
   const orchestrator = time.current;
   const process = new VirtualProcess(`worker:${worker}`, time, world.addressOf(worker));
   process.originsToNote = 50;
+  const breach = (message: string) => time.at(time.nowNs, () => onBreach(new WorkerRefusal(message)), orchestrator);
+  world.redirected.set(
+    process,
+    watchOwnAddresses(assignment.arm.lock.path, (reason) => breach(`${reason}.`)),
+  );
   let connected: ConnectedWorker | undefined;
   let tellExit: (exit: WorkerExit) => void = () => {};
   const exited = new Promise<WorkerExit>((resolve) => {
@@ -80,7 +88,7 @@ export function startSimulatedWorker(
         triggers: stoppingTriggers(process, (line) => time.at(time.nowNs, () => onTrigger(line), orchestrator)),
         connectWitness: () => witness.connect(),
         startSampling: () => () => {},
-        breach: ({ message }) => time.at(time.nowNs, () => onBreach(new WorkerRefusal(message)), orchestrator),
+        breach: ({ message }) => breach(message),
       },
     );
     const { lock } = connected;

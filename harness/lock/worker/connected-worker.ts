@@ -153,7 +153,7 @@ export async function connectWorker(
         journal.record({ op: "sample", phase: "info", detail: { closingForMs: CLOSE_LIMIT_MS } });
       }
       witness.close();
-      const leftOpen = await leftovers(LEFTOVERS_LIMIT_MS);
+      const leftOpen = lock.staysOpen ? [] : await leftovers(LEFTOVERS_LIMIT_MS);
       if (leftOpen.length > 0) journal.record({ op: "sample", phase: "info", detail: { leftOpen } });
       journal.close();
     },

@@ -1,5 +1,6 @@
 import { Socket, type SocketConnectOpts, type TcpSocketConnectOpts } from "node:net";
 import { monitorEventLoopDelay } from "node:perf_hooks";
+import { setImmediate } from "node:timers/promises";
 import { Worker } from "node:worker_threads";
 import type { SampleDetail } from "../../contracts/history.ts";
 import type { Job } from "../../contracts/job.ts";
@@ -7,6 +8,7 @@ import type { AcquireOutcome, CreateLock, Lock, LockModule } from "../../contrac
 import type { QueueModule } from "../../contracts/queue.ts";
 import { Channel, parentProcessPort } from "../../core/channel.ts";
 import { messageOf } from "../../core/errors.ts";
+import { builtFile } from "../../core/folders.ts";
 import { exportedFunction, loadModule } from "../../core/load-module.ts";
 import { keepSecret } from "../../core/secrets.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
@@ -14,6 +16,9 @@ import type { ClockChange } from "../../faults/fault.ts";
 import { type ArmedTrigger, createTriggers, reportToOrchestrator } from "../../faults/triggers.ts";
 import type { WallClock } from "../../faults/wall-clock.ts";
 import { type Journal, openJournal } from "../../history/journal.ts";
+import { adaptByCall, callIn } from "../as-written/call.ts";
+import { watchOwnAddresses } from "../as-written/own-address.ts";
+import { asLock, createAsLock, endRedirection, redirectLock } from "../as-written/redirect-real.ts";
 import { type ClientMark, endWithoutJournal, type OrchestratorFunctions, type WorkerAssignment } from "../messages.ts";
 import { connectWitness } from "../run/witness.ts";
 import { type KeyTemplate, namesOfOneKey, templatesOf } from "../trace/key-templates.ts";
@@ -42,7 +47,9 @@ export class LockWorker {
   private readonly reportBreach: (reason: string) => void;
   private readonly cpuLoad = createCpuLoad();
   private readonly isClean = watchOpenResources();
-  private loaded: { assignment: WorkerAssignment; workloads: Workloads } | undefined;
+  private loaded: { assignment: WorkerAssignment; workloads: Workloads | undefined } | undefined;
+  /** True: the lock has a client for an address of its own. It would outlive this plan. */
+  private hasOwnClient = false;
   private connected: ConnectedWorker | undefined;
   private stopReporting = (): void => {};
   private begun: Promise<void> | undefined;
@@ -52,10 +59,34 @@ export class LockWorker {
     this.reportBreach = reportBreach;
   }
 
-  /** Loads the modules that the plan names, and connects to nothing yet. */
+  /** Loads the modules that the plan names, and connects to nothing yet. A lock of the user may connect as it loads, so it waits. */
   async load(assignment: WorkerAssignment): Promise<void> {
     for (const { password } of [...assignment.lockNodes, assignment.queueNode]) keepSecret(password);
-    this.loaded = { assignment, workloads: await loadWorkloads(assignment) };
+    endRedirection();
+    const workloads = isBuiltIn(assignment.arm.lock) ? await loadWorkloads(assignment) : undefined;
+    this.loaded = { assignment, workloads };
+  }
+
+  /** Loads a lock of the user. Whatever Redis it connects to is that of the run. */
+  private async loadRedirected(assignment: WorkerAssignment): Promise<Workloads> {
+    const { arm, plan, lockNodes, queueNode, witnessNode, discoverable = [] } = assignment;
+    const { host, port, sentinel, cluster } = lockNodes[0]!;
+    const others = [...discoverable, ...(sentinel?.sentinels ?? []), ...(cluster?.nodes ?? [])];
+    const noteAddress = watchOwnAddresses(arm.lock.path, (reason) => this.reportBreach(`${reason}.`));
+    redirectLock({
+      to: { host, port },
+      given: [...lockNodes, queueNode, witnessNode, ...others],
+      isAdapter: callIn(arm.lock.options) === undefined,
+      sharesProcess: !isBuiltIn(plan.job) || !isBuiltIn(plan.queue),
+      onOwnAddress: (...address) => {
+        this.hasOwnClient = true;
+        noteAddress(...address);
+      },
+    });
+    const workloads = await loadWorkloads(assignment);
+    // Modules may open timers and connections right after they load. These must not count as leaks of the lock.
+    await setImmediate();
+    return workloads;
   }
 
   /**
@@ -64,10 +95,11 @@ export class LockWorker {
    */
   async connect(limitMs: number): Promise<readonly KeyTemplate[] | null> {
     if (!this.loaded) throw new Error("The worker was told to connect before it had loaded anything");
-    const { assignment, workloads } = this.loaded;
+    const { assignment } = this.loaded;
     const journal = journalOf(assignment);
     this.stopReporting = reportUnhandled(journal);
     if (assignment.mark) markConnections(assignment.mark);
+    const workloads = this.loaded.workloads ?? (await this.loadRedirected(assignment));
     const connecting = connectWorker(assignment, workloads, {
       clock: this.clock,
       journal,
@@ -137,7 +169,7 @@ export class LockWorker {
     await this.cpuLoad.set(0);
     await this.begun?.catch(() => {});
     await this.close();
-    if (!mayStay || !(await this.isClean())) process.exit(0);
+    if (!mayStay || this.hasOwnClient || !(await this.isClean())) process.exit(0);
     this.stopReporting();
     this.clock.change({ offsetMs: 0, speed: 1 });
     this.loaded = undefined;
@@ -227,21 +259,24 @@ export async function tryLock(lock: Lock, { arm, plan, lockNodes }: WorkerAssign
 }
 
 /** The function that makes the lock. A lock that is for three servers gets three, also if the run has more. */
-export function createLockOf(module: Record<string, unknown>, path: string): CreateLock {
+export function createLockOf(module: Record<string, unknown>, path: string, call?: string): CreateLock {
+  if (call !== undefined) return adaptByCall(module, call, path).createLock;
   const create = exportedFunction<CreateLock>(module, "createLock", path);
   const { nodes = 1 } = (module as Partial<LockModule>).capabilities ?? {};
   return nodes === 1 ? create : (context) => create({ ...context, nodes: context.nodes.slice(0, nodes) });
 }
 
+const isBuiltIn = ({ path }: { path: string }): boolean => path.startsWith(builtFile("workloads"));
+
 /** Loads the lock, the queue and the job of an assignment. */
 async function loadWorkloads({ arm, plan }: WorkerAssignment): Promise<Workloads> {
   const { lock } = arm;
   const { queue, job } = plan;
-  const [lockModule, queueModule, jobModule] = await Promise.all(
-    [lock, queue, job].map(({ path }) => loadModule(path)),
-  );
+  // The lock comes first, because a job may import its client.
+  const lockModule = await asLock(() => loadModule(lock.path));
+  const [queueModule, jobModule] = await Promise.all([queue, job].map(({ path }) => loadModule(path)));
   return {
-    createLock: createLockOf(lockModule!, lock.path),
+    createLock: createAsLock(createLockOf(lockModule, lock.path, callIn(lock.options))),
     createConsumer: exportedFunction<QueueModule["createConsumer"]>(queueModule!, "createConsumer", queue.path),
     job: jobOf(jobModule!, job.path),
   };

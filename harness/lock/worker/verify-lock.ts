@@ -5,7 +5,7 @@ import { messageOf } from "../../core/errors.ts";
 export const PROBE_KEY = "holdfast-key-1";
 
 /**
- * Checks that createLock returned a lock, before anything uses it.
+ * Checks that createLock returned a lock, before anything uses it. A lock without `close` gets one that does nothing.
  * @throws Error that names the missing member, or the wrong value
  */
 export function verifyLock(lock: unknown, path: string): Lock {
@@ -14,6 +14,7 @@ export function verifyLock(lock: unknown, path: string): Lock {
     throw new Error(`createLock of ${path} returned ${given}; it must return a lock, or a promise of one`);
   }
   const made = lock as Partial<Lock>;
+  if (made.close === undefined) Object.assign(made, { staysOpen: true, close: async () => {} });
   const functions = ["acquire", "release", "redisKeys", "close"] as const;
   const missing = functions.filter((name) => typeof made[name] !== "function");
   if (missing.length > 0) {

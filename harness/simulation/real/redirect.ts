@@ -18,7 +18,7 @@ interface Redirection {
 
 type Address = { host?: string; port?: number | string };
 
-function addressIn(args: readonly unknown[]): { host: string; port: number; listeners: unknown[] } {
+export function addressIn(args: readonly unknown[]): { host: string; port: number; listeners: unknown[] } {
   const [first, second] = args;
   const { host, port } = (
     typeof first === "object" && first !== null ? first : { port: first, host: second }

@@ -4,8 +4,8 @@ import { isHttp, isResp, Link, type LinkWatcher } from "./link.ts";
 import type { Accept, Stage, Wire } from "./stage.ts";
 
 export const REDIS_ADDRESS = { host: "localhost", port: 6379 } as const;
-const REDIS_PORTS = new Set([6379, 6380]);
-const LOCAL = /^(localhost|127\.[\d.]+|0\.0\.0\.0|::1?)$/;
+export const REDIS_PORTS = new Set([6379, 6380]);
+export const LOCAL = /^(localhost|127\.[\d.]+|0\.0\.0\.0|::1?)$/;
 
 /** Decides where each connection of a simulation leads. None leads out of it. */
 export class Switchboard {

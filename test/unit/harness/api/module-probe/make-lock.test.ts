@@ -14,7 +14,7 @@ const lock = {
 };
 
 test.each([
-  ["an empty object", () => ({}), "the lock that my.ts makes lacks `acquire`, `release`, `redisKeys`, `close`"],
+  ["an empty object", () => ({}), "the lock that my.ts makes lacks `acquire`, `release`, `redisKeys`"],
   ["null", async () => null, "createLock of my.ts returned null; it must return a lock, or a promise of one"],
   ["nothing", () => {}, "createLock of my.ts returned nothing; it must return a lock, or a promise of one"],
   ["no capabilities", () => ({ ...lock, capabilities: null }), "the lock that my.ts makes has no `capabilities`"],

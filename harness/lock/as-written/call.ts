@@ -1,0 +1,150 @@
+import { randomUUID } from "node:crypto";
+import { defineLock, type LockModule } from "../../contracts/lock-adapter.ts";
+import { didYouMean } from "../../core/config/nearest.ts";
+import { messageOf } from "../../core/errors.ts";
+
+// `--call` is JavaScript. Its names are exports of the module, or placeholders for which each job has a value.
+
+const PLACEHOLDERS = ["name", "ttlMs", "ttlSeconds", "work", "token"] as const;
+const WORDS = new Set(["true", "false", "null", "undefined", "new", "await", "Infinity", "Math"]);
+const STRING = /"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'/g;
+/** A variable with the members that follow it. Neither a member nor the key of an object matches by itself. */
+const REFERENCE = /(?<![\w$.])[A-Za-z_$][\w$]*(?:\.[\w$]+)*(?![\w$.]|\s*:)/g;
+/** `default` is a keyword, so the default export has this name in the compiled code. */
+const DEFAULT = "$default";
+const EXAMPLES = "'withLock(name, ttlMs, work)', or 'token = acquire(name, ttlMs); release(name, token)'";
+
+type Exports = Record<string, unknown>;
+type Step = (scope: Exports) => unknown;
+
+interface Call {
+  acquire: Step;
+  /** Absent: `acquire` takes the work, and releases the lock itself. */
+  release?: Step | undefined;
+  /** The variable that gets the result of `acquire`. */
+  result?: string | undefined;
+  takesTtl: boolean;
+  /** What it needs of the module: `locks.withLock`. */
+  references: { path: string[]; isCalled: boolean }[];
+}
+
+/** The call among the options of a lock. An adapter may have an option of its own with this name. */
+export const callIn = ({ call }: Readonly<Record<string, unknown>>): string | undefined =>
+  typeof call === "string" && call.includes("(") ? call : undefined;
+
+/** @throws Error that says what is wrong, and what to write */
+export function parseCall(text: string): Call {
+  const refuse = (problem: string): never => {
+    throw new Error(`${problem}. Write it like ${EXAMPLES}`);
+  };
+  const [first = "", second, ...more] = text.split(";").filter((step) => step.trim() !== "");
+  const [, result, acquire = first] = /^\s*(?:const\s+|let\s+)?([A-Za-z_$][\w$]*)\s*=(?![=>])(.*)$/s.exec(first) ?? [];
+  const sources = second === undefined ? [acquire] : [acquire, second];
+  if (more.length > 0) refuse("it has more than two steps");
+  if (!sources.every((source) => source.includes("("))) refuse("it lacks the arguments");
+  const [inAcquire = [], inRelease = []] = sources.map(referencesIn);
+  const all = [...inAcquire, ...inRelease];
+  const variables = [...new Set(all.map(({ path }) => path[0]!))];
+  const [acquireStep, release] = sources.map((source) => {
+    try {
+      return compile(source, variables);
+    } catch (error) {
+      return refuse(`it is no JavaScript (${messageOf(error)})`);
+    }
+  });
+  const acquireUses = (variable: string) => inAcquire.some(({ path }) => path[0] === variable);
+  if (!acquireUses("name")) refuse("it does not pass on `name`, the name of the lock");
+  if (!release && !acquireUses("work")) refuse("it has neither `work` nor a second step that releases the lock");
+  if (release && variables.includes("work")) refuse("it has both `work` and a second step");
+  if (variables.includes("token") && result !== "token" && !acquireUses("token"))
+    refuse("the first step neither takes `token` nor assigns it");
+  const given: readonly unknown[] = [...PLACEHOLDERS, result];
+  return {
+    acquire: acquireStep!,
+    release,
+    result,
+    takesTtl: acquireUses("ttlMs") || acquireUses("ttlSeconds"),
+    references: [
+      ...inAcquire.filter(({ path }) => !(PLACEHOLDERS as readonly unknown[]).includes(path[0])),
+      ...inRelease.filter(({ path }) => !given.includes(path[0])),
+    ],
+  };
+}
+
+function referencesIn(source: string): Call["references"] {
+  const code = source.replace(STRING, '""');
+  return [...code.matchAll(REFERENCE)]
+    .map(({ 0: found, index }) => ({
+      path: found.split("."),
+      isCalled: /^\s*\(/.test(code.slice(index + found.length)),
+    }))
+    .filter(({ path }) => !WORDS.has(path[0]!));
+}
+
+function compile(source: string, variables: readonly string[]): Step {
+  const parameters = variables.map((name) => (name === "default" ? `default: ${DEFAULT}` : name));
+  const code = source.replace(/(?<![\w$.'"])default(?=\s*[.(])/g, () => DEFAULT);
+  return new Function(`return async ({ ${parameters.join(", ")} }) => (${code})`)() as Step;
+}
+
+/** The exports that a call needs. A method of the default export keeps its `this`. @throws Error if one is missing */
+function findExports({ references }: Call, module: Exports, file: string): Exports {
+  const inner = Object(module.default) as Exports;
+  const found: Exports = {};
+  for (const { path, isCalled } of references) {
+    const [name = "", ...members] = path;
+    const value = module[name] ?? inner[name];
+    if (value === undefined) {
+      const known = [...Object.keys(module), ...PLACEHOLDERS];
+      throw new Error(
+        `\`${name}\` is neither an export of ${file} (${Object.keys(module).join(", ") || "it has none"}) ` +
+          `nor one of ${PLACEHOLDERS.join(", ")}.${didYouMean(name, known)}`.replace(/\.$/, ""),
+      );
+    }
+    const target = members.reduce<unknown>((owner, member) => (owner as Exports | undefined)?.[member], value);
+    if (isCalled && typeof target !== "function")
+      throw new Error(`\`${path.join(".")}\` of ${file} is no function. Name a function or a method that it exports`);
+    const isMethod = members.length === 0 && typeof value === "function" && value === inner[name];
+    found[name] = isMethod ? value.bind(inner) : value;
+  }
+  return found;
+}
+
+/** An acquire says no with a falsy value, or with an object such as `{ acquired: false }`. */
+function isGrant(result: unknown): boolean {
+  if (typeof result !== "object" || result === null) return Boolean(result);
+  const flags = ["acquired", "granted", "locked", "ok", "success"];
+  return !flags.some((flag) => (result as Exports)[flag] === false);
+}
+
+/** Makes the adapter that a call describes. @throws Error if the call is wrong, or does not fit the module */
+export function adaptByCall(module: Exports, text: string, file: string): LockModule {
+  const call = parseCall(text);
+  const exported = findExports(call, module, file);
+  return defineLock({
+    // The module has one address, and knows nothing of the other servers of a run.
+    capabilities: { sentinel: false, cluster: false },
+    using({ keyPrefix }) {
+      async function run(name: string, work: (signal?: AbortSignal) => Promise<void>, ttlMs: number): Promise<unknown> {
+        const values: Record<(typeof PLACEHOLDERS)[number], unknown> = {
+          name: keyPrefix + name,
+          ttlMs,
+          ttlSeconds: Math.ceil(ttlMs / 1_000),
+          token: randomUUID(),
+          // Some locks hand their work a token or a handle.
+          work: (given?: unknown) => work(given instanceof AbortSignal ? given : undefined),
+        };
+        const scope = { ...exported, ...values };
+        const result = await call.acquire(scope);
+        if (!call.release || !isGrant(result)) return result;
+        try {
+          return await work();
+        } finally {
+          await call.release(call.result === undefined ? scope : { ...scope, [call.result]: result });
+        }
+      }
+      // The number of parameters says whether the lock promises the TTL.
+      return { run: call.takesTtl ? run : (name, work, ...[ttlMs]) => run(name, work, ttlMs) };
+    },
+  });
+}

@@ -1,0 +1,21 @@
+import { LOCAL } from "../../simulation/scene/switchboard.ts";
+
+/**
+ * Returns the function that notes each address of Redis that a module has chosen itself. All lead to one server, and a lock that
+ * counts on several would be judged wrongly.
+ * @param refuse gets a sentence without a full stop, at the second address
+ */
+export function watchOwnAddresses(
+  file: string,
+  refuse: (reason: string) => void,
+): (host: string, port: number) => void {
+  const seen = new Set<string>();
+  return (host, port) => {
+    const address = `${LOCAL.test(host) ? "localhost" : host}:${port}`;
+    if (seen.has(address) || seen.add(address).size !== 2) return;
+    refuse(
+      `${file} connects to several addresses of its own (${[...seen].join(", ")}), and only one can lead to the Redis of the run. ` +
+        "Write an adapter that makes its clients from `nodes` (docs/your-lock.md)",
+    );
+  };
+}

@@ -1,0 +1,98 @@
+import { AsyncLocalStorage } from "node:async_hooks";
+import { syncBuiltinESMExports } from "node:module";
+import net from "node:net";
+import tls from "node:tls";
+import type { CreateLock, LockNode } from "../../contracts/lock-adapter.ts";
+import { addressIn } from "../../simulation/real/redirect.ts";
+import { LOCAL, REDIS_PORTS } from "../../simulation/scene/switchboard.ts";
+import { withoutEncryption } from "../../simulation/scene/tls.ts";
+
+type Address = Pick<LockNode, "host" | "port">;
+
+interface Redirection {
+  to: Address;
+  /** The servers of the run. Connections to them stay as they are. */
+  given: readonly Address[];
+  /** True: an adapter may use other services, so only what looks like a client of Redis is redirected. */
+  isAdapter: boolean;
+  /** True: a job or a queue of the user runs here too, and keeps its servers. Only what `asLock` starts is redirected. */
+  sharesProcess: boolean;
+  onOwnAddress(host: string, port: number): void;
+}
+
+const REDIS_PACKAGE = /node_modules[/\\](@redis|ioredis|iovalkey|redis\d*)[/\\]/;
+
+let current: Redirection | undefined;
+let restore = (): void => {};
+/** It slows every promise of the process, so it is used only with `sharesProcess`. */
+const inLock = new AsyncLocalStorage<true>();
+
+/** Leads the connections of a lock to the run's Redis, whatever address they name. Call it after `markConnections`, which needs the new address. */
+export function redirectLock(redirection: Redirection): void {
+  current = redirection;
+  const { connect } = net.Socket.prototype;
+  net.Socket.prototype.connect = function (this: net.Socket, ...args: unknown[]) {
+    const flat = args.flat();
+    if (!isOwnAddress(flat, redirection)) return Reflect.apply(connect, this, args);
+    const { host, port, listeners } = addressIn(flat);
+    redirection.onOwnAddress(host, port);
+    const options = typeof flat[0] === "object" ? flat[0] : {};
+    const to = { ...options, path: undefined, family: undefined, lookup: undefined, ...redirection.to };
+    return Reflect.apply(connect, this, [to, ...listeners]);
+  };
+  const encrypted = tls.connect;
+  withoutEncryption();
+  const plain = tls.connect;
+  const connectTls = (...args: unknown[]) =>
+    Reflect.apply(isOwnAddress(args, redirection) ? plain : encrypted, tls, args);
+  Object.assign(tls, { connect: connectTls });
+  syncBuiltinESMExports();
+  restore = () => {
+    net.Socket.prototype.connect = connect;
+    Object.assign(tls, { connect: encrypted });
+    syncBuiltinESMExports();
+  };
+}
+
+/** For a process that is used again. */
+export function endRedirection(): void {
+  if (current) restore();
+  current = undefined;
+}
+
+function isOwnAddress(args: readonly unknown[], { to, given, isAdapter, sharesProcess }: Redirection): boolean {
+  if (sharesProcess && !inLock.getStore()) return false;
+  const { host, port } = addressIn(args);
+  // An upgrade to TLS opens no connection.
+  if (port === 0 && (args[0] as tls.ConnectionOptions | undefined)?.socket) return false;
+  const isSame = (other: Address) =>
+    other.port === port && (other.host === host || (LOCAL.test(other.host) && LOCAL.test(host)));
+  if (isSame(to) || given.some(isSame)) return false;
+  return !isAdapter || REDIS_PORTS.has(port) || REDIS_PACKAGE.test(callers());
+}
+
+/** The usual ten frames may end within Node. */
+function callers(): string {
+  const { stackTraceLimit } = Error;
+  Error.stackTraceLimit = 20;
+  const { stack = "" } = new Error();
+  Error.stackTraceLimit = stackTraceLimit;
+  return stack;
+}
+
+/** Runs code of the lock. */
+export const asLock = <Value>(run: () => Value): Value => (current?.sharesProcess ? inLock.run(true, run) : run());
+
+/** Lets `createLock` and the methods of its lock run through `asLock`. */
+export function createAsLock(createLock: CreateLock): CreateLock {
+  if (!current?.sharesProcess) return createLock;
+  return async (context) => {
+    const lock = await asLock(() => createLock(context));
+    return new Proxy(lock, {
+      get(target, name) {
+        const member: unknown = Reflect.get(target, name);
+        return typeof member === "function" ? (...args: unknown[]) => asLock(() => member.apply(target, args)) : member;
+      },
+    });
+  };
+}

@@ -1,0 +1,44 @@
+import type { Listener, VirtualNetwork } from "../../simulation/network.ts";
+import { isResp } from "../../simulation/scene/link.ts";
+import type { VirtualProcess } from "../../simulation/virtual-time.ts";
+
+/** The processes whose connections are redirected, each with the function that is told of its addresses. */
+export type RedirectedProcesses = Map<VirtualProcess, (host: string, port: number) => void>;
+
+/** Leads connections to addresses that the run does not have to its Redis. Call it when all servers listen. */
+export function redirectInNetwork(network: VirtualNetwork, redisPort: number): RedirectedProcesses {
+  const processes: RedirectedProcesses = new Map();
+  // A server that is down keeps its port.
+  const given = new Set(network.listeners.keys());
+  network.listenerAt = (host, port, from) => {
+    const onOwnAddress = processes.get(from);
+    if (!onOwnAddress || given.has(port) || network.listeners.has(port)) return network.listeners.get(port);
+    const redis = network.listeners.get(redisPort);
+    return redis && onlyForRedisClients(redis, network, () => onOwnAddress(host, port));
+  };
+  return processes;
+}
+
+/** Only the first bytes show that a client means Redis. Any other connection is reset. */
+function onlyForRedisClients(redis: Listener, network: VirtualNetwork, onRedisClient: () => void): Listener {
+  return {
+    process: redis.process,
+    accept(client) {
+      const server = redis.accept(client);
+      let speaksResp: boolean | undefined;
+      return {
+        process: server.process,
+        receive(bytes) {
+          if (speaksResp === undefined) {
+            speaksResp = isResp(bytes);
+            if (speaksResp) onRedisClient();
+            else network.send({ lastNs: 0 }, client.process, () => client.lost());
+          }
+          if (speaksResp) server.receive(bytes);
+        },
+        finished: () => server.finished(),
+        lost: () => server.lost(),
+      };
+    },
+  };
+}
