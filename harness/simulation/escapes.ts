@@ -151,7 +151,10 @@ function transfer(name: string, [fd, data, ...rest]: unknown[]): unknown[] {
   return transfer(name, [fd, options.buffer, options]);
 }
 
-/** Replaces asynchronous functions by their synchronous forms, such as `fs.stat` by `fs.statSync`. File streams use them, too. */
+/**
+ * Replaces asynchronous functions by their synchronous forms, such as `fs.stat` by `fs.statSync`. File streams use them, too.
+ * The synchronous form is looked up at each call, because a stage may replace it later.
+ */
 function useSynchronousTwins(): void {
   const use = (owner: object, name: string, twin: Call) => {
     const work = (given: unknown[]) => (name in TRANSFERS ? transfer(name, given) : [twin(...given)]);
@@ -160,10 +163,11 @@ function useSynchronousTwins(): void {
   for (const [path, owner] of Object.entries({ fs, zlib, crypto })) {
     for (const name of Object.keys(owner)) {
       // The callback of `exists` has no parameter for an error. Node answers it with `fs.access`.
-      if (hasTwin(owner, name) && name !== "exists" && !isRefused(path, name)) use(owner, name, twinOf(owner, name));
+      if (hasTwin(owner, name) && name !== "exists" && !isRefused(path, name))
+        use(owner, name, (...args) => twinOf(owner, name)(...args));
     }
   }
-  use(fs.realpath, "native", fs.realpathSync.native as Call);
+  use(fs.realpath, "native", (...args) => (fs.realpathSync.native as Call)(...args));
   for (const name of ["sign", "verify"] as const) use(crypto, name, crypto[name] as Call);
 }
 

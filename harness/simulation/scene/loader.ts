@@ -1,11 +1,12 @@
 import { readFileSync, realpathSync } from "node:fs";
 import Module, { createRequire, isBuiltin } from "node:module";
-import { dirname, join } from "node:path";
+import { dirname, join, resolve as resolvePath } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { compileFunction } from "node:vm";
 import { createJiti, type Jiti } from "jiti";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { typeScriptLoader } from "../../core/load-module.ts";
+import { onDisk } from "../disk.ts";
 import { remembered } from "../remembered.ts";
 
 // Node evaluates a module once in a thread. A simulated process needs its own copy at each start, a thousand times a second. So each file is
@@ -20,6 +21,8 @@ export interface LoaderHost {
   provided: Readonly<Record<string, unknown>>;
   /** What the user's own files see as `globalThis`. */
   global: object;
+  /** Called with each file that is asked for, even if it is not found. It throws to refuse the file. */
+  willLoad?(file: string): void;
 }
 
 interface LoadedModule {
@@ -68,7 +71,7 @@ export function resolveFile(name: string, from: string, way: "import" | "require
     for (const parent of parents) {
       for (const find of TYPESCRIPT.test(from) ? [...ways, byAlias] : ways) {
         try {
-          return find(parent);
+          return onDisk(() => find(parent));
         } catch {
           // The next way may find it.
         }
@@ -188,6 +191,7 @@ export class Loader {
   /** Evaluates the main file of the process, and gives its exports. */
   start(file: string): Promise<unknown> {
     this.mainFile = file;
+    this.host.willLoad?.(file);
     return this.load(file);
   }
 
@@ -206,7 +210,7 @@ export class Loader {
   require(name: string, from: string): unknown {
     const known = this.withoutFile(name);
     if (known !== undefined) return known;
-    const file = resolveFile(name, from, "require");
+    const file = this.find(name, from, "require");
     if (this.isNodes(file)) return this.fromNode(file);
     return (this.modules.get(file) ?? this.evaluate(file, false, [], this.modules.get(from))).exports;
   }
@@ -216,7 +220,7 @@ export class Loader {
     const from = chain.at(-1)!;
     const known = this.withoutFile(name);
     if (known !== undefined) return namespaceOf(known, from);
-    const file = resolveFile(name, from);
+    const file = this.find(name, from, "import");
     if (this.isNodes(file)) {
       try {
         return namespaceOf(this.fromNode(file), from);
@@ -227,6 +231,16 @@ export class Loader {
     const module = this.modules.get(file) ?? this.evaluate(file, true, chain);
     if (!chain.includes(file)) await module.evaluated;
     return module.isEsm ? module.exports : namespaceOf(module.exports, from);
+  }
+
+  private find(name: string, from: string, way: "import" | "require"): string {
+    let file: string | undefined;
+    try {
+      file = resolveFile(name, from, way);
+      return file;
+    } finally {
+      this.host.willLoad?.(file ?? resolvePath(dirname(from), name));
+    }
   }
 
   private isNodes(file: string): boolean {
@@ -259,7 +273,7 @@ export class Loader {
   private evaluate(file: string, isAsync: boolean, chain: readonly string[], parent?: LoadedModule): LoadedModule {
     const { evaluate, isEsm } = remembered(compiled, `${isAsync} ${file}`, () => {
       if (SLOW_TO_LOAD.test(file) || TYPESCRIPT.test(file) || !IN_PACKAGE.test(file)) loadedFiles.add(file);
-      return this.host.outside(() => compile(file, isAsync));
+      return this.host.outside(() => onDisk(() => compile(file, isAsync)));
     });
     const path = dirname(file);
     const module = {

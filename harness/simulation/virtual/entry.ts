@@ -8,6 +8,7 @@ const escapes = {
 await serve({ escapes, watches: "event" }, async () => {
   await (await import("../scene/loader.ts")).prepareLoader();
   (await import("./node-apis.ts")).simulateNodeApis();
+  (await import("./files.ts")).simulateFiles();
   (await import("./process-globals.ts")).separateProcesses();
   return (await import("./runner.ts")).virtualRunner;
 });

@@ -65,7 +65,6 @@ export function separateProcesses(): void {
     print(program, text);
     return Buffer.byteLength(text as string);
   });
-  refuseChangesOfFiles();
   // Node warns only once in a thread, so only the first schedule would print it.
   process.removeAllListeners("warning");
 }
@@ -74,24 +73,6 @@ function calledBack(args: readonly unknown[]): true {
   const done = args.at(-1);
   if (typeof done === "function") process.nextTick(done);
   return true;
-}
-
-const CHANGES =
-  /^(writeFile|appendFile|mkdir|mkdtemp|rm|rmdir|unlink|rename|copyFile|cp|truncate|link|symlink|open)Sync$/;
-
-/** A file would outlive its schedule, and several schedules run at once. The asynchronous functions call these, too (see `escapes.ts`). */
-function refuseChangesOfFiles(): void {
-  for (const name of Object.keys(fs).filter((one) => CHANGES.test(one))) {
-    replace(fs, name, ([path, flags = "r"], real) => {
-      const isRead =
-        name === "openSync" && (typeof flags === "number" ? (flags & 3) === 0 : !/[wa+]/.test(String(flags)));
-      if (isRead || !currentProgram()) return real();
-      return refuseCall(
-        `fs.${name.replace("Sync", "")} on ${path}`,
-        "A file would outlive its schedule: print or send the data instead.",
-      );
-    });
-  }
 }
 
 const separated = new Set<PropertyKey>();

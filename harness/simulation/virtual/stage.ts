@@ -12,6 +12,7 @@ import type { Accept, InjectedWorker, Launch, ProcessEvents, Stage, Wire } from 
 import { TEST } from "../scene/traffic.ts";
 import { SimulatedServer } from "../servers.ts";
 import { VirtualProcess, VirtualTime } from "../virtual-time.ts";
+import { refuseChangedModule, resetFiles } from "./files.ts";
 import { resetAgents } from "./node-apis.ts";
 import { currentProgram, ownGlobals } from "./process-globals.ts";
 import { Program } from "./program.ts";
@@ -72,6 +73,7 @@ export class VirtualStage implements Stage {
       randomForBytes: () => (currentProgram()?.bytes ?? other).fraction(),
     });
     resetAgents();
+    resetFiles();
     const scene = new Scene(this, order);
     this.scene = scene;
     this.server = new SimulatedServer("node:1", time, this.network, { port: 6379, remembers });
@@ -91,6 +93,7 @@ export class VirtualStage implements Stage {
       outside: (work) => time.as(loading, work),
       provided: { holdfast: LIBRARY },
       global: ownGlobals,
+      willLoad: refuseChangedModule,
     };
   }
 

@@ -1,5 +1,5 @@
-import { fork } from "node:child_process";
-import { existsSync } from "node:fs";
+import { execFileSync, fork } from "node:child_process";
+import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { COMMAND_FAULTS, SEARCH_FAULTS, writeFault } from "../../../harness/contracts/command-fault.ts";
@@ -130,10 +130,74 @@ describe("a file as a process", () => {
   });
 });
 
+describe("files", () => {
+  const files = { "data.txt": "real", "old/a": "a", "old/deep/b": "b", "gone/c": "c", "kept/d": "d" };
+  const main = `import fs from "node:fs"; import fsp from "node:fs/promises"; import { finished } from "node:stream/promises";
+    import { text } from "node:stream/consumers"; import { promisify } from "node:util";
+    const at = (path) => new URL(path, import.meta.url);
+    const read = (path) => fs.readFileSync(at(path), "utf8");
+    const list = (path, options) => fs.readdirSync(at(path), options).sort().join();
+    const reader = fs.openSync(at("data.txt"));
+    for (const act of [
+      () => finished(fs.createWriteStream(at("data.txt"), { flags: "a" }).end("+stream")),
+      () => fs.readFileSync(reader, "utf8"),
+      () => finished(fs.createWriteStream(at("data.txt")).end("new")),
+      () => text(fs.createReadStream(at("data.txt"))),
+      () => fs.fchmodSync(reader, 0o600),
+      () => fs.statSync(at("data.txt")).mode.toString(8),
+      () => fs.writeFileSync(at("logs/x"), ""),
+      () => fs.mkdirSync(at("logs")),
+      () => fs.mkdirSync(at("kept")),
+      () => promisify(fs.writeFile)(at("logs/x"), "x"),
+      () => fsp.writeFile(at("kept/d"), "", { flag: "wx" }),
+      async () => { const file = await fsp.open(at("kept/e"), "w"); await file.write("e"); await file.sync(); await file.close(); },
+      () => fs.rmdirSync(at("gone")),
+      () => fsp.rm(at("gone"), { recursive: true }),
+      () => [fs.existsSync(at("gone/c")), fs.mkdirSync(at("gone")), list("gone")],
+      () => fsp.rename(at("old"), at("moved")),
+      () => [read("moved/deep/b"), list("moved", { recursive: true }), fs.existsSync(at("old/a"))],
+      () => fsp.symlink("kept", at("link")),
+      () => [list("link"), fs.appendFileSync(at("link/d"), "+"), read("kept/d")],
+      () => [fs.rmSync(at("link")), list("kept")],
+      () => [fs.copyFileSync(at("kept/d"), at("copy")), fs.truncateSync(at("copy"), 1), read("copy")],
+      () => [fs.cpSync(at("kept"), at("logs/kept"), { recursive: true }), list("logs/kept")],
+      () => [fs.unlinkSync(at("data.txt")), fs.existsSync(at("data.txt"))],
+      () => fs.readdirSync(at("."), { withFileTypes: true }).filter((one) => one.isDirectory()).map(({ name }) => name),
+      () => [fs.writeFileSync("/dev/null", "x"), fs.readFileSync("/dev/null", "utf8")],
+      () => fs.writeFileSync(1, "to the descriptor\\n"),
+    ]) console.log(JSON.stringify(await (async () => act())().catch(({ code }) => code)));`;
+
+  test("they behave as in real Node, and the disk stays as it is", async () => {
+    const real = project({ ...files, "a.mjs": main });
+    const expected = execFileSync(process.execPath, [join(real, "a.mjs")], { encoding: "utf8" });
+    const { lines, folder, gap, violation } = await run('sim.spawn("./a.mjs"); await sim.run("1s");', { ...files, "a.mjs": main });
+    expect({ gap, violation }).toEqual({});
+    expect(lines).toEqual(expected.trimEnd().split("\n"));
+    for (const [path, text] of Object.entries(files)) expect(readFileSync(join(folder, path), "utf8")).toBe(text);
+    expect(readdirSync(folder).join()).toBe("a.mjs,a.sim.mjs,data.txt,gone,kept,node_modules,old");
+    expect(readdirSync(join(folder, "kept"))).toEqual(["d"]);
+    expect(statSync(join(folder, "data.txt")).mode).toBe(statSync(join(folder, "a.mjs")).mode);
+  });
+
+  test("they survive a restart, but not their schedule", async () => {
+    const file = JSON.stringify(join(project({}), "starts"));
+    const code = `const fs = require("fs"); fs.appendFileSync(${file}, "x"); setInterval(() => {}, 99);`;
+    const body = `await sim.run("1s"); group.processes[0].kill(); await sim.run("1s");
+      console.log((await import("node:fs")).readFileSync(${file}, "utf8"));`;
+    expect([await printedBy("a.cjs", code, { body }), await printedBy("a.cjs", code, { body })]).toEqual([
+      ["xx"],
+      ["xx"],
+    ]);
+  });
+});
+
 describe("nothing escapes", () => {
   test.each([
     ['require("node:child_process").execSync("true")', /a\.cjs calls child_process\.execSync/],
-    ['try { require("node:fs").writeFileSync(__dirname + "/made", "") } catch {}', /calls fs\.writeFile on .*made/],
+    ['try { process.report.writeReport(__dirname + "/made") } catch {}', /calls process\.report\.writeReport/],
+    ['require("node:v8").writeHeapSnapshot(__dirname + "/made")', /calls v8\.writeHeapSnapshot/],
+    ['require("node:fs").writeFileSync(__dirname + "/made", ""); require("./made")', /the changed file .*made/],
+    ['require("node:fs").renameSync(__filename, __dirname + "/node_modules")', /fs\.rename onto the folder/],
     ['new (require("ioredis"))(process.env.REDIS_URL).geoadd("a", 1, 2, "b").catch(() => {})', /GEOADD/],
     ['process.dlopen({}, "/fast.node")', /native addon \/fast\.node/],
   ])("%s is refused by name", async (code, message) => {

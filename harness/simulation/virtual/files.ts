@@ -1,0 +1,148 @@
+import fs from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
+import { resolve } from "node:path";
+import { fileURLToPath } from "node:url";
+import { currentSimulation } from "../current-simulation.ts";
+import { isOnDisk, offDisk, onDisk } from "../disk.ts";
+import { refuseCall, replace } from "../escapes.ts";
+import { ORCHESTRATOR } from "../virtual-time.ts";
+import { Overlay } from "./overlay.ts";
+
+// Each schedule reads the real disk and writes into memory. The asynchronous functions and the streams of `node:fs` call the synchronous
+// ones (see `escapes.ts`), so only those are replaced.
+
+const words = (text: string): ReadonlySet<string> => new Set(text.split(" "));
+const READS = words("access exists lstat stat readFile readdir opendir readlink realpath read readv fstat");
+const WITH_TWO_PATHS = words("copyFile cp link rename");
+/** These mean a symbolic link itself, and not its target. */
+const ON_LINKS = words("lstat readlink lchmod lchown lutimes unlink rm rmdir rename link symlink mkdir mkdtemp");
+const ON_TREES = words("rm rename cp");
+const OUTPUTS: Readonly<Record<string, number>> = { "/dev/stdout": 1, "/dev/stderr": 2 };
+/** memfs counts its descriptors down from 2 ** 31. */
+const LEAST_MEMORY_DESCRIPTOR = 2 ** 30;
+const ADVICE =
+  "It would use the real disk, and a simulation keeps its files in memory. Leave it out of the simulation.";
+
+let overlay: Overlay | undefined;
+/** The paths that this schedule has changed. */
+const changed = new Set<string>();
+
+/** Forgets the files of an earlier run. */
+export function resetFiles(): void {
+  overlay = undefined;
+  changed.clear();
+}
+
+/** Modules are translated once for all schedules, so they must be those of the disk. */
+export function refuseChangedModule(file: string): void {
+  if (changed.has(file))
+    refuseCall(
+      `import or require of the changed file ${file}`,
+      "Make the file before the simulation, or read it with fs.",
+    );
+}
+
+const isSimulated = (): boolean => !isOnDisk() && currentSimulation().time.current.name !== ORCHESTRATOR;
+
+export function simulateFiles(): void {
+  const route = (owner: object, key: string, name: string) => {
+    const real = Reflect.get(owner, key) as (...args: unknown[]) => unknown;
+    replace(owner, key, (args, asCalled) => (isSimulated() ? onDisk(() => call(name, args, real)) : asCalled()));
+  };
+  route(fs.realpathSync, "native", "realpath");
+  for (const [key, value] of Object.entries(fs))
+    if (key.endsWith("Sync") && value && key !== "statfsSync") route(fs, key, key.slice(0, -"Sync".length));
+  refuseOtherWriters();
+  syncBuiltinESMExports();
+}
+
+/** These parts of Node write files without `node:fs`. */
+function refuseOtherWriters(): void {
+  const refuse = (owner: object | undefined, called: string, writes = (_args: unknown[]) => true) =>
+    owner &&
+    replace(owner, called.replace(/.*\./, ""), (args, real) =>
+      isSimulated() && writes(args) ? refuseCall(called, ADVICE) : real(),
+    );
+  const builtin = (name: string) => process.getBuiltinModule(`node:${name}`);
+  refuse(process.report, "process.report.writeReport");
+  refuse(builtin("v8"), "v8.writeHeapSnapshot");
+  refuse(builtin("trace_events"), "trace_events.createTracing");
+  refuse(builtin("wasi"), "wasi.WASI", ([options]) => Object.keys(Object(options).preopens ?? {}).length > 0);
+  refuse(builtin("sqlite"), "sqlite.DatabaseSync", ([path]) => path !== ":memory:");
+}
+
+/** Undefined: it is no path, and the function will say so. */
+function toAbsolute(path: unknown): string | undefined {
+  if (path instanceof URL) return fileURLToPath(path);
+  return path && (typeof path === "string" || path instanceof Uint8Array)
+    ? resolve(Buffer.from(path).toString())
+    : undefined;
+}
+
+/** True: the flags of `open` allow a change. */
+function canWrite(flags: unknown): boolean {
+  const { O_WRONLY, O_RDWR, O_CREAT, O_TRUNC } = fs.constants;
+  return typeof flags === "number"
+    ? (flags & (O_WRONLY | O_RDWR | O_CREAT | O_TRUNC)) !== 0
+    : /[wa+]/.test(String(flags ?? "r"));
+}
+
+function isRead(name: string, [, second]: unknown[]): boolean {
+  if (name === "open") return !canWrite(second);
+  return name === "readFile" ? !canWrite(Object(second).flag) : READS.has(name) || name === "glob";
+}
+
+function inMemory(name: string, args: unknown[]): unknown {
+  overlay ??= new Overlay();
+  const { memory } = overlay;
+  // `cp` calls a filter.
+  return offDisk(() => Reflect.apply(Reflect.get(memory, `${name}Sync`), memory, args));
+}
+
+/** Does what the synchronous function of `node:fs` with this name does. */
+function call(name: string, args: unknown[], real: (...args: unknown[]) => unknown): unknown {
+  const [first, second] = args;
+  const reads = isRead(name, args);
+  const descriptor = typeof first === "number" ? first : reads ? undefined : OUTPUTS[String(first)];
+  if (descriptor !== undefined) {
+    if (descriptor >= LEAST_MEMORY_DESCRIPTOR) return inMemory(name, args);
+    if (reads) return real(...args);
+    if (descriptor === 1 || descriptor === 2)
+      return name === "write" ? real(...args) : onOutput(name, descriptor, second);
+    return name === "close" ? real(...args) : refuseCall(`fs.${name} on the descriptor ${descriptor}`, ADVICE);
+  }
+  // An open file must show later changes, so it is in memory even if it is only read.
+  if (reads && name !== "open" && !overlay) return real(...args);
+  overlay ??= new Overlay();
+  if (name === "glob" || !(`${name}Sync` in overlay.memory)) return refuseCall(`fs.${name}`, ADVICE);
+  const path = toAbsolute(name === "symlink" ? second : first);
+  if (path === undefined) return reads ? real(...args) : inMemory(name, args);
+  const located = overlay.locate(path, !ON_LINKS.has(name));
+  const staysOnDisk = name === "open" ? overlay.isOnlyOnDisk(located) : !overlay.covers(located);
+  if (reads && staysOnDisk) return real(located === path ? first : located, ...args.slice(1));
+
+  const isTree = ON_TREES.has(name) || (name !== "mkdir" && Object(second).recursive === true);
+  if (name === "readdir" && !isTree) return overlay.list(located, second as never);
+  const depth = isTree ? Number.POSITIVE_INFINITY : Number(name === "rmdir" || name === "opendir");
+  overlay.copy(located, depth);
+  const secondPath = WITH_TWO_PATHS.has(name) ? toAbsolute(second) : undefined;
+  const target = secondPath === undefined ? located : overlay.locate(secondPath, !ON_LINKS.has(name));
+  if (secondPath !== undefined) overlay.copy(target, depth);
+  if (!reads) changed.add(target);
+
+  // Where memfs differs from a disk: it follows a link that is removed or renamed, and replaces a folder whatever it holds.
+  const isLink = overlay.stat(located)?.isSymbolicLink();
+  if (name === "rm" && isLink) return inMemory("unlink", [first]);
+  if (name === "rename" && (isLink || overlay.stat(target)?.isDirectory()))
+    return refuseCall(`fs.rename ${isLink ? `of the link ${path}` : `onto the folder ${target}`}`);
+  return inMemory(name, name === "open" ? [first, second ?? "r", args[2]] : args);
+}
+
+/** Standard output and standard error. `fs.writeSync` makes output of the process from what it gets for them. */
+function onOutput(name: string, descriptor: number, data: unknown): unknown {
+  if (name === "open") return descriptor;
+  if (name === "writev") return fs.writeSync(descriptor, Buffer.concat(data as Buffer[]));
+  if (name === "writeFile" || name === "appendFile") fs.writeSync(descriptor, data as string);
+  else if (!/^(close|fsync|fdatasync)$/.test(name)) refuseCall(`fs.${name} on the descriptor ${descriptor}`, ADVICE);
+  return undefined;
+}

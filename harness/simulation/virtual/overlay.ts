@@ -1,0 +1,98 @@
+import fs from "node:fs";
+import { createRequire } from "node:module";
+import { devNull } from "node:os";
+import { dirname, join, resolve } from "node:path";
+import { refuseCall } from "../escapes.ts";
+
+const MOST_COPIED_BYTES = 64 * 2 ** 20;
+const MOST_LINKS = 40;
+
+/** Undefined: nothing is there, or the path leads through a file. */
+function lstatIn(files: typeof fs, path: string): fs.Stats | undefined {
+  try {
+    return files.lstatSync(path, { throwIfNoEntry: false });
+  } catch {
+    return undefined;
+  }
+}
+
+const canCopy = (stats: fs.Stats): boolean =>
+  stats.isDirectory() || stats.isSymbolicLink() || (stats.isFile() && stats.size <= MOST_COPIED_BYTES);
+
+/** Files in memory that lie over those of the disk. An entry is copied before it is changed. Use it within `onDisk`. */
+export class Overlay {
+  /** memfs is loaded only here, because most simulations write nothing. */
+  readonly memory: typeof fs = createRequire(import.meta.url)("memfs").memfs({}, process.cwd()).fs;
+  /** What the disk has at these paths no longer counts, even if the copy is removed. */
+  private readonly copied = new Set<string>();
+
+  /** True: the memory answers for this path. */
+  covers(path: string): boolean {
+    return this.copied.has(path) || this.stat(path) !== undefined;
+  }
+
+  stat(path: string): fs.Stats | undefined {
+    return lstatIn(this.memory, path);
+  }
+
+  /** True: the disk has something there that cannot be copied, such as a device. */
+  isOnlyOnDisk(path: string): boolean {
+    const stats = this.covers(path) ? undefined : lstatIn(fs, path);
+    return stats !== undefined && !canCopy(stats);
+  }
+
+  /**
+   * Gives an absolute path without its symbolic links, and copies the folders and links that lead there.
+   * @param follows false: a link at the end of the path is meant itself
+   */
+  locate(path: string, follows: boolean, links = 0): string {
+    const parent = dirname(path);
+    if (parent === path) return path;
+    const folder = this.locate(parent, true, links);
+    this.copy(folder);
+    const entry = join(folder, path.slice(parent.length));
+    if (!follows || links > MOST_LINKS) return entry;
+    const stats = this.covers(entry) ? this.stat(entry) : lstatIn(fs, entry);
+    if (!stats?.isSymbolicLink()) return entry;
+    this.copy(entry);
+    return this.locate(resolve(folder, this.memory.readlinkSync(entry)), true, links + 1);
+  }
+
+  /** Copies what is at a located path, with the entries of a folder down to this depth. */
+  copy(path: string, depth = 0): void {
+    if (path === devNull) this.memory.writeFileSync(path, "");
+    if (!this.covers(path)) this.copyEntry(path);
+    if (depth === 0 || !this.stat(path)?.isDirectory() || !lstatIn(fs, path)?.isDirectory()) return;
+    for (const name of fs.readdirSync(path)) this.copy(join(path, name), depth - 1);
+  }
+
+  private copyEntry(path: string): void {
+    const { memory } = this;
+    const stats = lstatIn(fs, path);
+    if (!stats || !this.stat(dirname(path))?.isDirectory()) return;
+    if (!canCopy(stats))
+      refuseCall(
+        `fs on ${path}`,
+        "Only folders, links and plain files of up to 64 MiB can be changed. Use another path.",
+      );
+    const mode = stats.mode & 0o777;
+    if (stats.isSymbolicLink()) memory.symlinkSync(fs.readlinkSync(path), path);
+    else {
+      // A folder must take the copies of its entries.
+      if (stats.isDirectory()) memory.mkdirSync(path, mode | 0o700);
+      else memory.writeFileSync(path, fs.readFileSync(path), { mode });
+      memory.utimesSync(path, stats.atime, stats.mtime);
+    }
+    this.copied.add(path);
+  }
+
+  /** The entries of a located folder, from the memory and from the disk. */
+  list(folder: string, options: never): unknown[] {
+    const nameOf = (entry: string | fs.Dirent) => String((entry as fs.Dirent).name ?? entry);
+    const inMemory = this.memory.readdirSync(folder, options);
+    const onDisk = lstatIn(fs, folder)?.isDirectory() ? fs.readdirSync(folder, options) : [];
+    return [...inMemory, ...onDisk.filter((entry) => !this.covers(join(folder, nameOf(entry))))].sort((a, b) =>
+      nameOf(a) < nameOf(b) ? -1 : 1,
+    );
+  }
+}
