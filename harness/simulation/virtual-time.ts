@@ -166,9 +166,11 @@ export class VirtualTime {
     return new Promise((resolve) => {
       // This needs an immediate of its own: the queues cannot be emptied from within a promise job.
       const goOnSoon = () => void realSetImmediate(goOn);
+      // After an error, the rest of the queues still belongs to the process of the last event.
+      let hasRest = false;
       const goOn = (): void => {
         for (;;) {
-          if (this.failure || isOver() || !this.step()) {
+          if (!hasRest && (this.failure || isOver() || !this.step())) {
             this.current = orchestrator;
             resolve();
             return;
@@ -176,7 +178,9 @@ export class VirtualTime {
           if (!drainQueues) break;
           try {
             drainQueues();
+            hasRest = false;
           } catch (error) {
+            hasRest = true;
             // Only Node can put its queues in order after an error in a `nextTick`. So it must get the error.
             goOnSoon();
             throw error;

@@ -96,6 +96,16 @@ describe("a file as a process", () => {
     expect(lines).toHaveLength(starts);
   });
 
+  test("after errors in nextTick, the rest of the queue runs in the same process", async () => {
+    const main = `const { HOSTNAME } = process.env;
+      process.on("uncaughtException", ({ message }) => console.log(message, process.env.HOSTNAME));
+      for (let left = 3; left > 0; left -= 1) process.nextTick(() => { throw new Error(HOSTNAME); });`;
+    expect(await printedBy("a.cjs", main, { options: { count: 2 } })).toEqual([
+      ...Array(3).fill("a-1 a-1"),
+      ...Array(3).fill("a-2 a-2"),
+    ]);
+  });
+
   test("nothing runs after process.exit, not even in a catch", async () => {
     const main = `${IOREDIS} await redis.ping(); try { process.exit(0); } catch { console.log("on"); redis.set("a", 1); }`;
     const { timeline } = await run('sim.spawn("./a.mjs"); await sim.run("1s");', { "a.mjs": main });
