@@ -51,7 +51,10 @@ export interface SpawnOptions {
 
 export interface ProcessGroup {
   readonly processes: readonly SimProcess[];
-  /** Sends an HTTP request to the processes in turn, as a load balancer does. It waits until one of them listens. */
+  /**
+   * Sends an HTTP request to the processes in turn, as a load balancer does. It waits until one of them listens, and up to 1 s
+   * more if the one whose turn it is still starts.
+   */
   fetch(path: string, init?: RequestInit): Promise<Response>;
 }
 

@@ -17,7 +17,12 @@ const timelineEntrySchema = z.object({
 });
 
 /** What decides a run of a simulation. */
-export const faultScheduleSchema = z.strictObject({ seed: z.int().nonnegative(), faults: z.array(commandFaultSchema) });
+export const faultScheduleSchema = z.strictObject({
+  seed: z.int().nonnegative(),
+  faults: z.array(commandFaultSchema),
+  /** True: `group.fetch` waits for a starting process whose turn it is. Without it, a replay passes such a process over. */
+  waitsForStarts: z.boolean().optional(),
+});
 
 /** The smallest schedule that violates a property, as a fresh process ran it. */
 const counterexampleSchema = z.object({

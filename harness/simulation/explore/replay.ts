@@ -16,7 +16,7 @@ export async function runOnce(
 ): Promise<VirtualRun> {
   const process = startSimulationProcess(simulation, owner);
   try {
-    return await process.run({ schedule, isFresh: true, keeps: "timeline" });
+    return await process.run({ schedule, isFresh: true, keeps: "timeline", skipsStarting: !schedule.waitsForStarts });
   } finally {
     process.end();
   }

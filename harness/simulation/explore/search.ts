@@ -238,7 +238,8 @@ class Search {
           ? await this.first.run({ schedule, isFresh: this.isFresh, follows: timeline.order })
           : run;
       const needsExactTiming = slower.violation?.property !== violation.property;
-      return { schedule, violation, timeline, foundAfter: this.tally.schedules, needsExactTiming };
+      const stored = run.hasWaitedForStart ? { ...schedule, waitsForStarts: true } : schedule;
+      return { schedule: stored, violation, timeline, foundAfter: this.tally.schedules, needsExactTiming };
     }
     const difference = firstDifference(timeline, (await this.recorded(schedule, this.first)).timeline);
     this.needsFreshPackages = difference === undefined && !this.isFresh;

@@ -23,6 +23,8 @@ export class Actor implements InjectedWorker {
   starts = 0;
   /** True: it runs, and has not listened since its start. */
   isStarting = false;
+  /** When it first listened after its latest start. */
+  readyAtMs = 0;
   private readonly launch: Launch;
   private readonly restarts: boolean;
   private readonly stage: Stage;
@@ -71,6 +73,7 @@ export class Actor implements InjectedWorker {
         sent: (data) => this.events.sent(this, data),
         listens: (port, accept) => {
           if (!isCurrent()) return;
+          if (this.isStarting) this.readyAtMs = this.stage.nowMs();
           this.isStarting = false;
           if (accept) this.ports.set(port, accept);
           else this.ports.delete(port);

@@ -9,6 +9,8 @@ export interface RunOrder {
   schedule: FaultSchedule;
   /** True: every process loads its own copy of every package. */
   isFresh?: boolean | undefined;
+  /** True: `group.fetch` passes a starting process over at once. Stored schedules without `waitsForStarts` need this. */
+  skipsStarting?: boolean | undefined;
   /** `commands`: all commands, and the times of the code. `timeline`: also all that happened. Default: only what guides a search. */
   keeps?: "commands" | "timeline" | undefined;
   /** The commands of an earlier run, which this one follows. In virtual time, packets then take as long as between real processes. */
@@ -34,6 +36,8 @@ export interface Observed {
   /** A hash of who sent which kind of command when. */
   shape: number;
   timeline?: RecordedTimeline | undefined;
+  /** True: `skipsStarting` would have made another run of it. */
+  hasWaitedForStart?: boolean | undefined;
   endMs: number;
 }
 

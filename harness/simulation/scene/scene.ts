@@ -17,6 +17,7 @@ import { TEST, Traffic } from "./traffic.ts";
 /** One run of a simulation: its processes, faults and properties. `sim.ts` gives the user a handle on it. */
 export class Scene {
   readonly stage: Stage;
+  readonly order: RunOrder;
   readonly seed: number;
   readonly switchboard: Switchboard;
   readonly faults: AimedFaults;
@@ -35,13 +36,13 @@ export class Scene {
   runs = 0;
   windowMs = 0;
   hasSettled = false;
+  hasWaitedForStart = false;
   /** How often the simulation has injected faults itself. */
   injections = 0;
   isChecking = false;
   isOver = false;
   /** An error that is not the result of a run, such as a wrong call of `sim`. */
   error: unknown;
-  private readonly order: RunOrder;
   private readonly timeline: Timeline | undefined;
   private readonly crashes = new Set<string>();
   private violation: Violation | undefined;
@@ -182,6 +183,7 @@ export class Scene {
         order: traffic.order,
         starts,
       },
+      hasWaitedForStart: this.hasWaitedForStart,
       endMs: this.stage.nowMs(),
     };
   }

@@ -23,6 +23,8 @@ const MOST_PROCESSES = 1_000;
 /** A simulation that waits this long for something other than `sim` waits for ever. */
 const PATIENCE_MS = 600_000;
 const LISTENS_WITHIN_MS = 60_000;
+/** A process that listens this much later than another of its group is passed over. It may be a standby that never listens. */
+const STARTS_TOGETHER_MS = 1_000;
 /** The longest fault during a function, which takes as long as its faults make it take. */
 const WINDOW_OF_FUNCTION_MS = 60_000;
 
@@ -176,23 +178,35 @@ function spawn(scene: Scene, file: string, options: SpawnOptions): ProcessGroup 
   };
 }
 
-/** Sends a request to the first of these processes that listens. */
+/** Sends a request to the first of these processes that listens, or is about to. */
 async function fetchFrom(scene: Scene, actors: readonly Actor[], path: string, init?: RequestInit): Promise<Response> {
   // A real process takes a while to listen. The request must wait for it, to go where it went in virtual time.
   const first = () => actors.find(({ ports, isStarting }) => ports.size > 0 || (scene.steering && isStarting));
   const listening = () => (first()?.ports.size ? first() : undefined);
-  if (!listening()) {
-    await new Promise<void>((resolve) => {
-      const goOn = () => {
-        cancel();
-        scene.onListening.delete(look);
-        scene.stage.inTest(0, resolve);
-      };
-      const look = () => (listening() || !actors.some(({ isExpected }) => isExpected)) && goOn();
-      const cancel = scene.stage.after(LISTENS_WITHIN_MS, goOn);
-      scene.onListening.add(look);
-      look();
-    });
+  if (!listening())
+    await waitUntil(scene, LISTENS_WITHIN_MS, () => !!listening() || !actors.some(({ isExpected }) => isExpected));
+  // Processes that start together listen one after the other. The fastest must not get all the first requests.
+  const isNextReady = () => !actors.find(({ ports, isStarting }) => ports.size > 0 || isStarting)?.isStarting;
+  const ready = listening();
+  const leftMs = ready ? ready.readyAtMs + STARTS_TOGETHER_MS - scene.stage.nowMs() : 0;
+  if (leftMs > 0 && !isNextReady() && !scene.order.skipsStarting) {
+    scene.hasWaitedForStart = true;
+    await waitUntil(scene, leftMs, isNextReady);
   }
   return await fetch(new URL(path, `http://${(listening() ?? actors[0]!).name}`), init);
+}
+
+/** Waits for a condition that changes when a process begins to listen or ends, but no longer than this. */
+function waitUntil(scene: Scene, mostMs: number, isReached: () => boolean): Promise<void> {
+  return new Promise((resolve) => {
+    const goOn = () => {
+      cancel();
+      scene.onListening.delete(look);
+      scene.stage.inTest(0, resolve);
+    };
+    const look = () => isReached() && goOn();
+    const cancel = scene.stage.after(mostMs, goOn);
+    scene.onListening.add(look);
+    look();
+  });
 }

@@ -12,6 +12,8 @@ export interface FaultSchedule {
   /** Decides the delays of packets, and the random numbers of the code under test. */
   seed: number;
   faults: CommandFault[];
+  /** Only a counterexample has it, if `group.fetch` waited for a starting process while another one listened. */
+  waitsForStarts?: boolean | undefined;
 }
 
 /** A command at which a fault could have struck. */

@@ -15,10 +15,14 @@ const child = fork(resolve("dist/harness/simulation/virtual/entry.js"), {
 const channel = new Channel(childProcessPort(child, "The simulation"), { pulse() {} });
 afterAll(() => child.kill("SIGKILL"));
 
-async function run(body, files = {}, faults = []) {
+async function run(body, files = {}, faults = [], order = {}) {
   const folder = project({ "a.sim.mjs": simulationOf(body), ...files });
   const simulation = { file: join(folder, "a.sim.mjs"), member: "default" };
-  const observed = await channel.call("run", simulation, { schedule: { seed: 1, faults }, keeps: "timeline" });
+  const observed = await channel.call("run", simulation, {
+    schedule: { seed: 1, faults },
+    keeps: "timeline",
+    ...order,
+  });
   const printed = observed.timeline.entries.filter(({ kind }) => kind === "output");
   return {
     ...observed,
@@ -140,6 +144,30 @@ describe("a file as a process", () => {
   });
 });
 
+describe("requests right after spawn", () => {
+  const files = {
+    "a.cjs": `const { HOSTNAME, PORT, STEP_MS } = process.env;
+      const server = require("http").createServer((_, response) => response.end(HOSTNAME));
+      setTimeout(() => server.listen(PORT), STEP_MS * HOSTNAME.at(-1));`,
+  };
+
+  test.each([
+    ["go to the processes in turn", 10, {}, "a-1,a-2,a-3"],
+    ["pass over a process that is much slower", 5_000, {}, "a-1,a-1,a-1"],
+    [
+      "go to the first that listens, for a stored schedule that did not wait",
+      10,
+      { skipsStarting: true },
+      "a-1,a-1,a-1",
+    ],
+  ])("%s", async (_, stepMs, order, names) => {
+    const body = `const group = sim.spawn("./a.cjs", { count: 3, env: { STEP_MS: "${stepMs}" } });
+      console.log(String(await Promise.all([1, 2, 3].map(async () => (await group.fetch("/")).text()))));`;
+    const { lines, hasWaitedForStart } = await run(body, files, [], order);
+    expect([lines, hasWaitedForStart]).toEqual([[names], !order.skipsStarting]);
+  });
+});
+
 describe("files", () => {
   const files = { "data.txt": "real", "old/a": "a", "old/deep/b": "b", "gone/c": "c", "kept/d": "d" };
   const main = `import fs from "node:fs"; import fsp from "node:fs/promises"; import { finished } from "node:stream/promises";
@@ -180,7 +208,10 @@ describe("files", () => {
   test("they behave as in real Node, and the disk stays as it is", async () => {
     const real = project({ ...files, "a.mjs": main });
     const expected = execFileSync(process.execPath, [join(real, "a.mjs")], { encoding: "utf8" });
-    const { lines, folder, gap, violation } = await run('sim.spawn("./a.mjs"); await sim.run("1s");', { ...files, "a.mjs": main });
+    const { lines, folder, gap, violation } = await run('sim.spawn("./a.mjs"); await sim.run("1s");', {
+      ...files,
+      "a.mjs": main,
+    });
     expect({ gap, violation }).toEqual({});
     expect(lines).toEqual(expected.trimEnd().split("\n"));
     for (const [path, text] of Object.entries(files)) expect(readFileSync(join(folder, path), "utf8")).toBe(text);
