@@ -153,12 +153,17 @@ export class VirtualTime {
   /** Runs a function at once as code of another process. */
   as<Value>(process: VirtualProcess, run: () => Value): Value {
     const before = this.current;
-    this.current = process;
+    this.switchTo(process);
     try {
       return run();
     } finally {
-      this.current = before;
+      this.switchTo(before);
     }
+  }
+
+  private switchTo(process: VirtualProcess): void {
+    this.current = process;
+    process.enter();
   }
 
   private runEvents(isOver = () => false): Promise<void> {
@@ -171,7 +176,7 @@ export class VirtualTime {
       const goOn = (): void => {
         for (;;) {
           if (!hasRest && (this.failure || isOver() || !this.step())) {
-            this.current = orchestrator;
+            this.switchTo(orchestrator);
             resolve();
             return;
           }
@@ -205,7 +210,7 @@ export class VirtualTime {
       }
       event.run = undefined;
       this.nowNs = event.atNs;
-      this.current = process;
+      this.switchTo(process);
       pulse(true);
       try {
         run();
@@ -267,6 +272,9 @@ export class VirtualProcess {
     this.time = time;
     this.onCrash = (error) => time.fail(error);
   }
+
+  /** Called before code of this process runs. */
+  enter(): void {}
 
   /** Its wall clock, ms since the epoch. */
   wallMs(): number {

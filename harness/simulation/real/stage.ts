@@ -62,7 +62,7 @@ export async function runReal(
     listens: (port, actual) => (actual === undefined ? ownPorts.delete(port) : ownPorts.set(port, stage.dial(actual))),
   });
   gateway.on("connection", (socket) => takeCall(socket, scene));
-  Object.assign(process.env, ENVIRONMENT);
+  Object.assign(process.env, ENVIRONMENT, { TZ: "UTC" });
   process
     .on("uncaughtException", (error) => scene.threw(error))
     .on("unhandledRejection", (error) => scene.threw(error));

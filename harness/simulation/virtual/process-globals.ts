@@ -15,6 +15,8 @@ const LISTENING = "on once off addListener prependListener prependOnceListener r
 
 /** Gives each program its own `process`: environment, arguments, signals, exit, output and messages. */
 export function separateProcesses(): void {
+  // With the zone of the host, one seed would have several verdicts.
+  delete process.env.TZ;
   for (const name of ["env", "argv"] as const) {
     const ofThread = name === "env" ? { ...process.env } : process.argv;
     Object.defineProperty(process, name, {

@@ -3,6 +3,7 @@ import { messageOf } from "../../core/errors.ts";
 import { Random } from "../../core/random-stream.ts";
 import type { Launch, ProcessEvents, StagedProcess } from "../scene/stage.ts";
 import { VirtualProcess, type VirtualTime } from "../virtual-time.ts";
+import { useTimeZone, watchTimeZone } from "./time-zone.ts";
 
 /** A process with nothing to wait for ends after this time, which is longer than an immediate can take. */
 const IDLE_NS = 1.5e6;
@@ -32,11 +33,15 @@ export class Program extends VirtualProcess implements StagedProcess {
     events: ProcessEvents,
   ) {
     super(name, time);
-    this.env = { ...inherited, ...env };
+    this.env = watchTimeZone({ ...inherited, ...env });
     this.argv = [process.execPath, file, ...args];
     this.numbers = new Random().seed(seed, 1);
     this.bytes = new Random().seed(seed, 2);
     this.events = events;
+  }
+
+  override enter(): void {
+    useTimeZone(this.env.TZ);
   }
 
   override crash(error: unknown, isRejection = false): void {

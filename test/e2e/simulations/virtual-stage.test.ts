@@ -10,6 +10,7 @@ import { IOREDIS, project, simulationOf, usersServer } from "./project.ts";
 const child = fork(resolve("dist/harness/simulation/virtual/entry.js"), {
   serialization: "advanced",
   execArgv: [],
+  env: { ...process.env, TZ: "America/Lima" },
   stdio: "ignore",
 });
 const channel = new Channel(childProcessPort(child, "The simulation"), { pulse() {} });
@@ -108,6 +109,15 @@ describe("a file as a process", () => {
       ...Array(3).fill("a-1 a-1"),
       ...Array(3).fill("a-2 a-2"),
     ]);
+  });
+
+  test("the zone is UTC, and not that of the host, unless TZ of the process names another", async () => {
+    const print = "console.log(new Date().getHours(), Intl.DateTimeFormat().resolvedOptions().timeZone)";
+    const body = `sim.spawn("./a.cjs", { env: { TZ: "Europe/Berlin" } });
+      sim.spawn("./a.cjs", { args: ["Asia/Tokyo"] }); await sim.run("1s"); ${print};`;
+    const main = `if (process.argv[2]) process.env.TZ = process.argv[2]; ${print}; setTimeout(() => ${print}, 9);`;
+    const each = ["0 UTC", "1 Europe/Berlin", "9 Asia/Tokyo"];
+    expect(await printedBy("a.cjs", main, { body })).toEqual([...each, ...each, "0 UTC"]);
   });
 
   test("nothing runs after process.exit, not even in a catch", async () => {

@@ -22,6 +22,7 @@ async function launch({ file, args, env, seed, ...rest }: Launch): Promise<void>
     if (value === undefined) delete process.env[key];
     else process.env[key] = value;
   }
+  process.env.TZ = env.TZ ?? "UTC";
   process.argv = [process.execPath, file, ...args];
   // The same jitter as in virtual time.
   const numbers = new Random().seed(seed, 1);
