@@ -17,6 +17,8 @@ interface ServerOptions {
   address?: string;
   /** True: see `floodDelay`. */
   slowsFloods?: boolean;
+  /** True: it stands for a server of the user, whose login it does not know. */
+  takesAnyLogin?: boolean;
 }
 
 /** A Redis server of the simulation: a model in a process of its own, which can be stopped, killed and started again. */
@@ -44,7 +46,7 @@ export class SimulatedServer implements Listener {
     name: string,
     time: VirtualTime,
     network: VirtualNetwork,
-    { port = network.freePort(), remembers = false, address, slowsFloods }: ServerOptions = {},
+    { port = network.freePort(), remembers = false, address, slowsFloods, takesAnyLogin }: ServerOptions = {},
   ) {
     this.name = name;
     this.time = time;
@@ -64,6 +66,7 @@ export class SimulatedServer implements Listener {
       },
       onKeysLost: () => this.onKeysLost(),
       remembers,
+      takesAnyLogin,
     });
     this.model.refusal = (command, isQueued) => this.refusal(command, isQueued);
     network.listeners.set(this.port, this);

@@ -31,6 +31,8 @@ export interface RedisModelOptions {
   remembers?: boolean;
   /** With it, clients must log in. */
   login?: Login | undefined;
+  /** True: without `login`, any user and password are right. */
+  takesAnyLogin?: boolean | undefined;
 }
 
 export interface CommandLine {
@@ -111,6 +113,7 @@ export class RedisModel {
       databases: this.#databases,
       clients: this.#clients,
       login: options.login,
+      takesAnyLogin: options.takesAnyLogin ?? false,
       scripts: new Map(),
       libraries: new Map(),
       statistics: new Statistics(),

@@ -76,7 +76,7 @@ export class VirtualStage implements Stage {
     resetFiles();
     const scene = new Scene(this, order);
     this.scene = scene;
-    this.server = new SimulatedServer("node:1", time, this.network, { port: 6379, remembers });
+    this.server = new SimulatedServer("node:1", time, this.network, { port: 6379, remembers, takesAnyLogin: true });
     this.server.onCommand = (line) => scene.traffic.executed(line);
     this.test = new Program({ name: TEST, file, args: [], env: ENVIRONMENT, seed }, this.inherited, time, {
       printed: (text) => scene.note(TEST, "output", text.trimEnd()),

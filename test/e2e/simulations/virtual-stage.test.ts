@@ -134,6 +134,15 @@ describe("a file as a process", () => {
     expect([await printedBy("a.mjs", main), server.connections]).toEqual([["1"], 0]);
   });
 
+  test("any login is accepted", async () => {
+    const main = `import { Redis } from "ioredis"; import { createClient } from "redis";
+      for (const url of ["redis://:secret@localhost", "rediss://app:secret@localhost:6380"]) {
+        console.log(await new Redis(url).ping());
+        for (const RESP of [2, 3]) console.log(await (await createClient({ url, RESP }).connect()).ping());
+      }`;
+    expect(await printedBy("a.mjs", main)).toEqual(Array(6).fill("PONG"));
+  });
+
   test("MessageChannel and WebAssembly answer, and a week passes", async () => {
     const main = `const { port1, port2 } = new MessageChannel(); port2.onmessage = ({ data }) => console.log(data); port1.postMessage("over");
       await WebAssembly.instantiate(Uint8Array.of(0, 97, 115, 109, 1, 0, 0, 0));

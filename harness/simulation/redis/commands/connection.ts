@@ -68,16 +68,20 @@ function setName(client: Client, name: string): void {
 const asBytes = (text: string): string => Buffer.from(text).toString("latin1");
 
 /** There is one user. Without a login it is `default`, which takes any password. */
-function authenticate({ args, client, server: { login } }: Pick<ServerCall, "args" | "client" | "server">): Reply {
+function authenticate({
+  args,
+  client,
+  server: { login, takesAnyLogin },
+}: Pick<ServerCall, "args" | "client" | "server">): Reply {
   if (args.length > 3) failSyntax();
-  if (args.length === 2 && !login)
+  if (args.length === 2 && !login && !takesAnyLogin)
     fail(
       "AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?",
     );
   const user = args.length === 2 ? "default" : args[1];
   const isRight = login
     ? user === asBytes(login.username) && args.at(-1) === asBytes(login.password)
-    : user === "default";
+    : takesAnyLogin || user === "default";
   if (!isRight) throw new ErrorReply("WRONGPASS invalid username-password pair or user is disabled.");
   client.user = user;
   return OK;

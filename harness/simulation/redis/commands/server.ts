@@ -38,6 +38,7 @@ export interface Server extends Readonly<Call["server"]> {
   readonly clients: ReadonlySet<Client>;
   /** Undefined: clients need not log in. */
   readonly login: Login | undefined;
+  readonly takesAnyLogin: boolean;
   /** By their SHA-1. */
   readonly scripts: Map<string, string>;
   /** By their names. Only `setLibraries` changes it. */
