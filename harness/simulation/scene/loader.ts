@@ -3,11 +3,13 @@ import Module, { createRequire, isBuiltin } from "node:module";
 import { dirname, join, resolve as resolvePath } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { compileFunction } from "node:vm";
-import { createJiti, type Jiti } from "jiti";
+import { createJiti, type Jiti, type TransformOptions } from "jiti";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { typeScriptLoader } from "../../core/load-module.ts";
 import { onDisk } from "../disk.ts";
 import { remembered } from "../remembered.ts";
+import { classFieldsPlugin } from "./class-fields.ts";
+import { assignsFields } from "./tsconfig.ts";
 
 // Node evaluates a module once in a thread. A simulated process needs its own copy at each start, a thousand times a second. So each file is
 // translated and compiled once, and this loader calls the compiled function anew.
@@ -104,7 +106,12 @@ function compile(file: string, isAsync: boolean): { evaluate: Evaluate; isEsm: b
     }
   }
   try {
-    const code = jiti.transform({ source, filename: file, ts, async: isAsync, retainLines: true });
+    const code = jiti.transform({
+      filename: file,
+      async: isAsync,
+      retainLines: true,
+      ...(ts ? asTypeScript(source, file) : { source }),
+    });
     const problem = /^exports\.__JITI_ERROR__ = (.*)/s.exec(code)?.[1];
     if (problem) throw new Error(syntaxErrorOf(problem));
     const isEsm = code.includes('"__esModule"') || !/\b(module\.)?exports\b/.test(source);
@@ -112,6 +119,13 @@ function compile(file: string, isAsync: boolean): { evaluate: Evaluate; isEsm: b
   } catch (error) {
     throw new UsageError(`${file} could not be loaded: ${messageOf(error)}`, { code: "BAD_SIMULATION" });
   }
+}
+
+function asTypeScript(source: string, file: string): TransformOptions {
+  const assigns = assignsFields(file);
+  // jiti finds a stored translation by the source alone. So the source must name what else decides it.
+  const marked = `${source}\n// class fields 1: ${assigns ? "assigned" : "defined"}`;
+  return { source: marked, ts: true, babel: { plugins: [classFieldsPlugin(assigns)] } };
 }
 
 /** A call of `import`, but not a method of this name. */

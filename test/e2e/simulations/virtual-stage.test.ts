@@ -1,6 +1,8 @@
 import { execFileSync, fork } from "node:child_process";
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { runInNewContext } from "node:vm";
+import ts from "typescript";
 import { afterAll, describe, expect, test } from "vitest";
 import { COMMAND_FAULTS, SEARCH_FAULTS, writeFault } from "../../../harness/contracts/command-fault.ts";
 import { Channel, childProcessPort } from "../../../harness/core/channel.ts";
@@ -58,6 +60,36 @@ describe("a file as a process", () => {
       console.log(greet(), Kind.A, old.isMain, (await old.later()).default);`;
     expect(await printedBy("main.ts", main, { files, options: { args: ["ada"] } })).toEqual(["hello ada 3 false 7"]);
   });
+
+  test.each([{ target: "ES2022" }, { target: "ES2021" }, { target: "ESNext", useDefineForClassFields: false }])(
+    "decorated fields are as with tsc and %o",
+    async (options) => {
+      const compilerOptions = { experimentalDecorators: true, emitDecoratorMetadata: true, ...options };
+      const main = `(Reflect as any).metadata = (name, type) => (_, key) => { if (name === "design:type") console.log(key, type.name); };
+        const Seen = (): any => (_, key, descriptor) => { console.log(key, typeof descriptor); };
+        const Doubled = (): any => (target, key) => { Object.defineProperty(target, key, { set(value) { this.twice = 2 * value; } }); };
+        class Base { kept = "base"; }
+        class Order extends Base {
+          @Seen() amount: number;
+          @Seen() name!: string;
+          @Doubled() count: number = 2;
+          kept: string;
+          #own = this.count;
+          "with space" = () => this.#own;
+          early = (this as any).id ?? 0;
+          constructor(${options.target === "ES2022" ? "" : "public "}id: number) { super(); console.log(this.early); }
+        }
+        console.log(JSON.stringify(Object.entries(new Order(7))));`;
+      const expected = [];
+      const { outputText } = ts.transpileModule(main, { compilerOptions });
+      runInNewContext(outputText, { console: { log: (...words) => expected.push(words.join(" ")) } });
+      const files = {
+        "tsconfig.json": '{ "extends": "./base", /* a comment */ }',
+        "base.json": JSON.stringify({ compilerOptions }),
+      };
+      expect(await printedBy("main.ts", main, { files })).toEqual(expected);
+    },
+  );
 
   test("no module, package, global or variable of the environment outlives a process, or is seen by another", async () => {
     const files = { "node_modules/state/index.js": "exports.count = 0;" };

@@ -1,0 +1,91 @@
+// jiti translates TypeScript with Babel, whose older decorators leave a call that throws in place of each decorated field. This plugin
+// gives fields the meaning that they have with tsc.
+
+/** The parts of Babel's syntax tree that are used here. jiti has no types for them. */
+interface Node {
+  type: string;
+  kind?: string;
+  key?: Node;
+  value?: Node | null;
+  decorators?: { expression: Node }[] | null;
+  static?: boolean;
+  declare?: boolean;
+  definite?: boolean;
+  computed?: boolean;
+  body?: { body: Node[] };
+  expression?: Node;
+  callee?: Node;
+}
+
+interface Path<Held = Node> {
+  node: Held;
+  scope: { generateUid(name: string): string };
+  remove(): void;
+  traverse(visitor: object): void;
+}
+
+interface Babel {
+  types: Record<"classPrivateMethod" | "classPrivateProperty" | "privateName" | "identifier", Build> &
+    Record<"blockStatement" | "memberExpression" | "thisExpression" | "cloneNode", Build>;
+  template: Record<"statement" | "expression", { ast(code: TemplateStringsArray, ...nodes: unknown[]): Node }>;
+}
+
+type Build = (...parts: unknown[]) => Node;
+
+const isField = (node: Node): boolean => /^Class(Private)?Property$/.test(node.type) && !node.static;
+
+/** @param assigns true: `useDefineForClassFields` is off */
+export const classFieldsPlugin =
+  (assigns: boolean) =>
+  ({ types, template }: Babel): object => {
+    const decoratorHolders = new Set<Node>();
+
+    /** Splits a decorated field into one that only holds the decorators, and a plain one. */
+    const split = (member: Node): Node[] => {
+      if (!isField(member) || !member.decorators?.length) return [member];
+      const plain = { ...member, key: types.cloneNode(member.key), decorators: null };
+      // tsc gives the decorator of a field no descriptor. NestJS tells fields from parameters by that.
+      for (const decorator of member.decorators)
+        decorator.expression = template.expression
+          .ast`((decorate) => (target, key, found) => decorate(target, key, "initializer" in found ? void 0 : found))(${decorator.expression})`;
+      decoratorHolders.add(Object.assign(member, { value: null, declare: false, definite: false }));
+      return [member, plain];
+    };
+
+    /** Moves the values of fields into a method, which runs after `super` and the properties of the parameters. */
+    const assignInConstructor = (members: Node[], name: string): Node[] => {
+      const fields = members.filter((member) => isField(member) && !decoratorHolders.has(member));
+      const assignments = fields.flatMap((field) => {
+        const { key, value, computed } = field;
+        field.value = null;
+        const isComputed = computed || key!.type.endsWith("Literal");
+        const target = types.memberExpression(types.thisExpression(), types.cloneNode(key), isComputed);
+        return value ? [template.statement.ast`${target} = ${value};`] : [];
+      });
+      const rest = members.filter((member) => !fields.includes(member) || member.type === "ClassPrivateProperty");
+      if (assignments.length === 0) return rest;
+      const own = (suffix = "") => types.privateName(types.identifier(name + suffix));
+      const method = types.classPrivateMethod("method", own(), [], types.blockStatement(assignments));
+      const callee = types.memberExpression(types.thisExpression(), own());
+      const statements = members.find(({ kind, body }) => kind === "constructor" && body)?.body!.body;
+      if (!statements)
+        return [...rest, method, types.classPrivateProperty(own("Done"), template.expression.ast`${callee}()`)];
+      const afterSuper = statements.findIndex(({ expression }) => expression?.callee?.type === "Super") + 1;
+      statements.splice(afterSuper, 0, template.statement.ast`${callee}();`);
+      return [...rest, method];
+    };
+
+    const prepare = ({ node, scope }: Path<{ body: Node[] }>) => {
+      node.body = node.body.flatMap(split);
+      if (assigns) node.body = assignInConstructor(node.body, scope.generateUid("fields"));
+    };
+    const dropHolder = (path: Path) => void (decoratorHolders.has(path.node) && path.remove());
+    return {
+      visitor: {
+        Program: {
+          enter: (path: Path) => path.traverse({ ClassBody: prepare }),
+          exit: (path: Path) => path.traverse({ ClassProperty: dropHolder }),
+        },
+      },
+    };
+  };

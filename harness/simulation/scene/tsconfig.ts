@@ -1,0 +1,57 @@
+import { existsSync } from "node:fs";
+import { createRequire } from "node:module";
+import { dirname, join } from "node:path";
+import { z } from "zod";
+import { messageOf } from "../../core/errors.ts";
+import { parseJson, readTextFile } from "../../core/text-file.ts";
+import { remembered } from "../remembered.ts";
+
+const optionsSchema = z.object({ target: z.string().nullish(), useDefineForClassFields: z.boolean().nullish() });
+const configSchema = z.object({
+  extends: z.union([z.string(), z.array(z.string())]).default([]),
+  compilerOptions: optionsSchema.default({}),
+});
+type CompilerOptions = z.infer<typeof optionsSchema>;
+
+const BEFORE_ES2022 = /^es([356]|201\d|202[01])$/i;
+const byFolder = new Map<string, CompilerOptions>();
+
+/** True: by the nearest tsconfig.json, the fields of a class are assigned in its constructor, and those without a value do not exist. */
+export function assignsFields(file: string): boolean {
+  const { target, useDefineForClassFields } = findOptions(dirname(file));
+  return !(useDefineForClassFields ?? !BEFORE_ES2022.test(target ?? ""));
+}
+
+function findOptions(folder: string): CompilerOptions {
+  return remembered(byFolder, folder, () => {
+    const path = join(folder, "tsconfig.json");
+    if (existsSync(path)) return readOptions(path, []);
+    return dirname(folder) === folder ? {} : findOptions(dirname(folder));
+  });
+}
+
+/** @param chain the files that extend this one */
+function readOptions(path: string, chain: readonly string[]): CompilerOptions {
+  if (chain.includes(path)) return {};
+  let config: z.infer<typeof configSchema>;
+  try {
+    config = configSchema.parse(parseJson(readTextFile(path).trim() || "{}"));
+  } catch (error) {
+    throw new Error(`${path} cannot be read: ${messageOf(error)}`);
+  }
+  const bases = [config.extends].flat().flatMap((name) => findBase(name, path) ?? []);
+  return Object.assign({}, ...bases.map((base) => readOptions(base, [...chain, path])), config.compilerOptions);
+}
+
+/** Undefined: it is missing, as a development dependency may be. */
+function findBase(name: string, from: string): string | undefined {
+  for (const candidate of [name, `${name}.json`, `${name}/tsconfig.json`]) {
+    try {
+      const path = createRequire(from).resolve(candidate);
+      if (path.endsWith(".json")) return path;
+    } catch {
+      // The next form may be the right one.
+    }
+  }
+  return undefined;
+}
