@@ -9,6 +9,8 @@ export interface Simulation {
   random(): number;
   /** The same for `node:crypto`. Default: `random`. */
   randomForBytes?(): number;
+  /** The names that `dns.lookup` finds on this machine, beside `localhost`. */
+  localNames?: ReadonlySet<string>;
 }
 
 let current: Simulation | undefined;

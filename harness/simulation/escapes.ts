@@ -222,10 +222,11 @@ async function digest(algorithm: string | { name: string }, data: ArrayBuffer | 
   return new Uint8Array(crypto.createHash(name.replace("-", "")).update(bytes).digest()).buffer;
 }
 
-/** `localhost` and addresses need no name server. Other names stay refused. */
+/** Local names and addresses need no name server. Other names stay refused. */
 function lookUpLocalNames(): void {
   const lookUp = ([host, options]: unknown[]) => {
-    const address = host === "localhost" ? "127.0.0.1" : String(host);
+    const isLocal = host === "localhost" || currentSimulation().localNames?.has(String(host));
+    const address = isLocal ? "127.0.0.1" : String(host);
     const found = { address, family: isIP(address) };
     if (found.family === 0) return undefined;
     return (options as dns.LookupOptions | undefined)?.all ? [found] : found;

@@ -14,6 +14,8 @@ export class Switchboard {
   readonly ownPorts = new Map<number, Accept>();
   /** The stand-ins for other services, by their host. */
   readonly services = new Map<string, Accept>();
+  /** The hosts that were dialled, and can only mean Redis. */
+  readonly redisHosts = new Set<string>();
   /** The open connections of processes. */
   readonly links = new Set<Link>();
   /** While this is above 0, processes cannot connect to Redis. */
@@ -43,6 +45,7 @@ export class Switchboard {
     const isLocal = LOCAL.test(host);
     const local = isLocal ? this.listenerAt(port, from) : undefined;
     if (local) return to(local);
+    this.redisHosts.add(host);
     if (REDIS_PORTS.has(port))
       return from && this.redisOutages > 0 ? undefined : (client) => this.toRedis(client, from);
     return (client) => this.byFirstBytes(client, from, isLocal ? undefined : `${host}:${port}`, port);

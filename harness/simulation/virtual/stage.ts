@@ -1,6 +1,6 @@
 import { createRequire } from "node:module";
 import { Random } from "../../core/random-stream.ts";
-import { setSimulation } from "../current-simulation.ts";
+import { type Simulation, setSimulation } from "../current-simulation.ts";
 import { type Listener, type Side, VirtualNetwork } from "../network.ts";
 import { NotSimulatedError } from "../redis/commands/server.ts";
 import { LIBRARY } from "../scene/definition.ts";
@@ -66,16 +66,19 @@ export class VirtualStage implements Stage {
     const [delays, other] = [new Random().seed(seed, 3), new Random().seed(seed, 4)];
     this.network = new StageNetwork(time, () => delays.fraction() * (order.follows ? AS_SLOW_AS_REAL : 1));
     this.network.stage = this;
-    setSimulation({
+    const simulation: Simulation = {
       time,
       network: this.network,
       random: () => (currentProgram()?.numbers ?? other).fraction(),
       randomForBytes: () => (currentProgram()?.bytes ?? other).fraction(),
-    });
+    };
+    setSimulation(simulation);
     resetAgents();
     resetFiles();
     const scene = new Scene(this, order);
     this.scene = scene;
+    // In its handshake, node-redis looks up the host that it has connected to.
+    simulation.localNames = scene.switchboard.redisHosts;
     this.server = new SimulatedServer("node:1", time, this.network, { port: 6379, remembers, takesAnyLogin: true });
     this.server.onCommand = (line) => scene.traffic.executed(line);
     this.test = new Program({ name: TEST, file, args: [], env: ENVIRONMENT, seed }, this.inherited, time, {

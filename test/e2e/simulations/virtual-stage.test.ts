@@ -168,7 +168,7 @@ describe("a file as a process", () => {
 
   test("any login is accepted", async () => {
     const main = `import { Redis } from "ioredis"; import { createClient } from "redis";
-      for (const url of ["redis://:secret@localhost", "rediss://app:secret@localhost:6380"]) {
+      for (const url of ["redis://:secret@cache.example", "rediss://app:secret@cache.example:6380"]) {
         console.log(await new Redis(url).ping());
         for (const RESP of [2, 3]) console.log(await (await createClient({ url, RESP }).connect()).ping());
       }`;
@@ -291,6 +291,7 @@ describe("nothing escapes", () => {
     ['require("node:fs").writeFileSync(__dirname + "/made", ""); require("./made")', /the changed file .*made/],
     ['require("node:fs").renameSync(__filename, __dirname + "/node_modules")', /fs\.rename onto the folder/],
     ['new (require("ioredis"))(process.env.REDIS_URL).geoadd("a", 1, 2, "b").catch(() => {})', /GEOADD/],
+    ['require("node:dns").lookup("other.example", () => {})', /calls dns\.lookup/],
     ['process.dlopen({}, "/fast.node")', /native addon \/fast\.node/],
   ])("%s is refused by name", async (code, message) => {
     const { gap, violation, folder } = await run('sim.spawn("./a.cjs"); await sim.run("1s");', { "a.cjs": code });
