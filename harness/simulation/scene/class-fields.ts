@@ -67,7 +67,7 @@ export const classFieldsPlugin =
       const own = (suffix = "") => types.privateName(types.identifier(name + suffix));
       const method = types.classPrivateMethod("method", own(), [], types.blockStatement(assignments));
       const callee = types.memberExpression(types.thisExpression(), own());
-      const statements = members.find(({ kind, body }) => kind === "constructor" && body)?.body!.body;
+      const statements = members.find(({ kind, body }) => kind === "constructor" && body)?.body?.body;
       if (!statements)
         return [...rest, method, types.classPrivateProperty(own("Done"), template.expression.ast`${callee}()`)];
       const afterSuper = statements.findIndex(({ expression }) => expression?.callee?.type === "Super") + 1;
