@@ -31,14 +31,21 @@ export function isSecretName(name: string): boolean {
 const STANDS_FOR_SOMETHING = /^\*\*\*|^\$\{?[A-Z_]\w*\b[^\w]*$|\{(secret:\w+|[a-z]+)\}/;
 /** As in `--effect 'password=(\S+)'`. */
 const STARTS_A_PATTERN = /^([([\\]|\.[*+])/;
-const IS_SETTING = /^(true|false|yes|no|on|off|none|null|undefined|\d{1,3})$/i;
+const IS_SETTING = /^(true|false|yes|no|on|off|enabled|disabled|none|null|undefined|\d{1,3})$/i;
 
 /** Whether the value of this name is a secret. A bare `key` or `token` is mostly that of Redis or of a lock, so it must be long. */
 export function isSecretValue(name: string, value: string, { isInUrl = false } = {}): boolean {
   if (value === "" || STANDS_FOR_SOMETHING.test(value) || IS_SETTING.test(value) || !isSecretName(name)) return false;
+  if (isKeyOfRedis(name, value)) return false;
   const isAmbiguous = /^key$/i.test(name) || (name === "token" && !isInUrl);
   return !isAmbiguous || /^[\w.-]{16,}$/.test(value);
 }
+
+/** As in `LEADER_KEY=leader:main`. A report with blanks for its keys could not be read. */
+const isKeyOfRedis = (name: string, value: string): boolean =>
+  /key$/i.test(name) &&
+  !/api|access|auth|private|secret|sign|crypt/i.test(name) &&
+  /^[a-z][a-z_-]*(:([a-z_-]+|v?\d{1,4}))+$/.test(value);
 
 interface Shape {
   /** Has the groups `name` and `value`. The value stands at the end of the match. */

@@ -39,6 +39,9 @@ export function keepSecret(value: string | undefined, name = "password", label =
   const spelled = [...value].map(spellings).join("");
   const pattern = new RegExp(ORDINARY.test(value) ? asCredential(spelled, labels) : spelled, "gu");
   secrets = new Map([...known.set(value, { variable, labels, pattern })].sort(([a], [b]) => b.length - a.length));
+  // A program takes cookies apart before it prints them.
+  const cookies = /^cookie$/i.test(name) ? [...value.matchAll(/([\w-]+)=([^;\s]{8,})/g)] : [];
+  for (const [, cookie = "", part] of cookies) keepSecret(part, `${cookie} cookie`, cookie);
 }
 
 /** A variable that has another value here would give a repeated run the wrong secret, perhaps that of production. */

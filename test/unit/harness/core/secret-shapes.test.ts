@@ -20,6 +20,8 @@ test.each([
   [["--header", "Cookie: a=s3kret; b=2"], '--header "Cookie: $COOKIE"'],
   [["--env", "STRIPE_KEY=s3kret"], '--env "STRIPE_KEY=$STRIPE_KEY"'],
   [["--env", "SECRET_KEY_BASE=(s3 k,ret"], '--env "SECRET_KEY_BASE=$SECRET_KEY_BASE"'],
+  [["--env", "API_KEY=ann:word"], '--env "API_KEY=$API_KEY"'],
+  [["--env", "BOT_KEY=bot:Zx81kk"], '--env "BOT_KEY=$BOT_KEY"'],
   [["--env", "PGPASSWORD=postgres"], '--env "PGPASSWORD=$PGPASSWORD"'],
   [["--env", "DB=postgres://u:postgres@db/postgres"], '--env "DB=postgres://u:$POSTGRES_PASSWORD@db/postgres"'],
   [["--redis=redis://:s3%40kret@host"], '"--redis=redis://:$REDIS_PASSWORD@host"'],
@@ -41,6 +43,8 @@ test.each([
   [["--header", "Idempotency-Key: order-7"]],
   [["--header", "X-Api-Key: customer-{id}"]],
   [["--env", "CACHE_KEY=orders:v1"]],
+  [["--env", "LEADER_KEY=leader:main"]],
+  [["--env", "USE_AUTH=disabled"]],
   [["--env", "KEY_PREFIX=orders1"]],
   [["--env", "PASSWORD_FILE=/run/p1"]],
   [["--env", "REQUIRE_AUTH=true"]],
@@ -63,6 +67,11 @@ test.each([
   ["http://host:3000/a@b", undefined],
 ])("a secret that nobody named is known by its shape: %s", (text, blanked) => {
   expect(secrets.blankSecrets(text)).toBe(blanked ?? text);
+});
+
+test("a cookie is also known by itself", () => {
+  secrets.learnSecrets(["Cookie: sid=Zq81kkT11; theme=dark"], "header");
+  expect(secrets.blankSecrets("session Zq81kkT11, dark")).toBe("session ***, dark");
 });
 
 test("two jobs whose names only look like secrets stay two jobs", () => {
