@@ -181,6 +181,13 @@ describe("the guarantee", () => {
     expect(verdictOf(judgeApp({ ...plan, ...oneByOne }, given).properties)).toBe("failed");
   });
 
+  test.each([
+    ["before the second effect", "5 0 fault redis-failover node:1 10;; 30 2 does 7", "passed"],
+    ["after it", "30 2 does 7;; 31 0 fault redis-failover node:1 10", "failed"],
+  ])("a loss of writes %s", (_, rest, verdict) => {
+    expect(judge(`1 0 adds 7;; 2 1 does 7;; ${rest}`).verdict).toBe(verdict);
+  });
+
   test("more different effects than jobs is never a pass", () => {
     expect(judge("1 0 adds 7;; 1 0 fault worker-kill worker:3;; 2 1 does 7,a;; 3 2 does 7,b").verdict).toBe("unknown");
   });
@@ -333,6 +340,12 @@ describe("what the user states", () => {
       "producer",
     ]);
     expect(violated('30 3 is crashed {"code":0}')).toEqual([]);
+  });
+
+  test("a worker that dies by a signal has crashed, unless the test killed it", () => {
+    const names = (story) => violated(story).map(({ name }) => name);
+    expect(names('30 3 is crashed {"code":null,"signal":"SIGSEGV"}')).toEqual(["no crash"]);
+    expect(names("30 0 fault worker-kill worker:3;; 30 3 is killed")).toEqual([]);
   });
 
   test("a late answer counts, unless the test paused its worker or the machine stalled", () => {
