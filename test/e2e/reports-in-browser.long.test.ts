@@ -197,7 +197,7 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
 
   it("goes through a timeline by keys: the event, its line in the list and a note light up together; it zooms", async () => {
     const { page, troubles } = await open("lock-failed", exampleResults["lock-failed"]?.() as Result);
-    const timeline = page.locator(".timeline").first();
+    const timeline = page.locator(".timeline:visible").first();
     const note = timeline.locator(".event-note");
     const mark = timeline.locator('use[data-n="3"]');
     const placeOf = async () => Number.parseFloat((await mark.getAttribute("x")) ?? "");
@@ -220,7 +220,7 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
 
   it("zooms a timeline by the wheel and moves it by dragging, and tells of what is under the pointer", async () => {
     const { page } = await open("lock-passed", exampleResults["lock-passed"]?.() as Result);
-    const timeline = page.locator(".timeline").first();
+    const timeline = page.locator(".timeline:visible").first();
     const drawing = timeline.locator(":scope > svg");
     await drawing.scrollIntoViewIfNeeded();
     await drawing.hover();
@@ -245,7 +245,7 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
 
   it("goes through the steps of a counterexample by keys", async () => {
     const { page } = await open("converge-failed", exampleResults["converge-failed"]?.() as Result);
-    const steps = page.locator(".steps").first();
+    const steps = page.locator(".steps:visible").first();
     await steps.focus();
     for (let presses = 0; presses < 2; presses++) await page.keyboard.press("ArrowDown");
     expect(await steps.locator("li.lit").textContent()).toContain("fra sets price of mug to 120");
