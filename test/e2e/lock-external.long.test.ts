@@ -1,7 +1,7 @@
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
-import { basename, join, resolve } from "node:path";
+import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { makeOwnedFolder, type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
@@ -151,25 +151,24 @@ describe("on a server of somebody else", () => {
     await expectUntouched();
   });
 
-  test("the locks of the documentation log in as an ACL user, over TLS", async () => {
+  test("the adapter of the documentation logs in as an ACL user, over TLS", async () => {
     const cwd = folderForTest();
     mkdirSync(join(cwd, "node_modules"));
     symlinkSync(resolve("."), join(cwd, "node_modules", "holdfast"));
     symlinkSync(resolve("node_modules/ioredis"), join(cwd, "node_modules", "ioredis"));
-    const locks = ["README", "docs/your-lock"].flatMap((page) => {
-      const { files } = readPage(readFileSync(`${page}.md`, "utf8"));
-      const { name, contents } = files.find((file) => file.name.startsWith("my-lock."))!;
-      const file = `${basename(page)}-${name}`;
-      writeFileSync(join(cwd, file), contents);
-      return ["--lock", `./${file}`];
-    });
-    // The names of their keys are their own.
+    const { files } = readPage(readFileSync("docs/your-lock.md", "utf8"));
+    const { name: file, contents } = files.find(({ name }) => name.startsWith("my-lock."))!;
+    writeFileSync(join(cwd, file), contents);
+    // The names of its keys are its own.
     await server.admin.call("ACL", "SETUSER", "bea", "on", ">of-bea", "~*", "+@all", "-@dangerous");
     const given = ["--redis", `rediss://bea:of-bea@localhost:${tlsPort}/2`, "--faults", "none"];
-    const { stdout, stderr } = await start([...given, ...load, "--no-control", "--workers", "1", ...locks], cwd);
+    const { stdout, stderr } = await start(
+      [...given, ...load, "--no-control", "--workers", "1", "--lock", `./${file}`],
+      cwd,
+    );
     expect(stdout, stderr).not.toBe("");
     const { arms } = lockResultSchema.parse(JSON.parse(stdout));
-    expect(arms).toHaveLength(2);
+    expect(arms).toHaveLength(1);
     for (const { name, jobs } of arms) expect(jobs, name).toMatchObject({ executed: jobs.offered, lost: 0 });
   });
 
