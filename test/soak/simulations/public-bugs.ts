@@ -1,4 +1,4 @@
-import { copyFileSync, existsSync, mkdirSync, writeFileSync } from "node:fs";
+import { copyFileSync, cpSync, existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { execa } from "execa";
@@ -6,29 +6,47 @@ import { happensForReal, harness, RESULTS } from "./explore.ts";
 
 const SOURCES = "test/soak/simulations/public-bugs";
 
+interface Bug {
+  name: string;
+  affected: string;
+  fixed?: string;
+  beside: readonly string[];
+  /** A folder with a `sim.mjs` of its own. Otherwise `recovers.sim.mjs` runs `NAME.cjs`. */
+  simulation?: string;
+}
+
 /** The bugs that docs/defects.md lists for simulations. */
-const BUGS = [
+const BUGS: readonly Bug[] = [
   { name: "rate-limit-redis", affected: "3.0.2", fixed: "3.1.0", beside: ["ioredis@4"] },
   { name: "ioredis", affected: "4.28.3", fixed: "4.28.5", beside: [] },
   { name: "redis", affected: "4.0.0", fixed: "4.0.1", beside: [] },
   { name: "bullmq", affected: "5.7.8", fixed: "5.7.15", beside: [] },
   { name: "bullmq", affected: "6.1.2", fixed: "6.9.0", beside: ["ioredis@5"] },
+  { name: "bee-queue", affected: "2.0.0", beside: [], simulation: "bee-queue" },
+  { name: "bentocache", affected: "1.6.1", beside: ["ioredis@5"], simulation: "bentocache" },
+  {
+    name: "@socket.io/redis-streams-adapter",
+    affected: "0.3.1",
+    beside: ["ioredis@5", "socket.io@4", "socket.io-client@4"],
+    simulation: "redis-streams-adapter",
+  },
 ];
 
-/** Searches old versions of packages from the registry, with the default options. A bug counts if the fixed version passes. */
+/** Searches packages from the registry, with the default options. A fixed version must pass. */
 export async function soakPublicBugs(args: string[]): Promise<number> {
   const { values, positionals: only } = parseArgs({
     args,
     allowPositionals: true,
     options: { real: { type: "boolean" } },
   });
-  const isChosen = ({ name, affected }: (typeof BUGS)[number]) =>
+  const isChosen = ({ name, affected }: Bug) =>
     only.length === 0 || only.some((word) => `${name}@${affected}`.startsWith(word));
   let missed = 0;
-  for (const { name, affected, fixed, beside } of BUGS.filter(isChosen)) {
-    for (const version of [affected, fixed]) {
-      const folder = await projectWith(name, version, beside);
-      const result = await harness(["explore", "recovers.sim.mjs", "--seed", "1"], folder);
+  for (const bug of BUGS.filter(isChosen)) {
+    const { name, affected, fixed } = bug;
+    for (const version of fixed ? [affected, fixed] : [affected]) {
+      const folder = await projectWith(bug, version);
+      const result = await harness(["explore", "sim.mjs", "--seed", "1"], folder);
       const { status, schedules, counterexample, statusReason } = result;
       if (status !== (version === affected ? "failed" : "passed")) missed += 1;
       const real = values.real && counterexample ? ` On real processes: ${await happensForReal(result, folder)}.` : "";
@@ -40,11 +58,15 @@ export async function soakPublicBugs(args: string[]): Promise<number> {
   return missed > 0 ? 1 : 0;
 }
 
-async function projectWith(name: string, version: string, beside: readonly string[]): Promise<string> {
+async function projectWith({ name, beside, simulation }: Bug, version: string): Promise<string> {
   const folder = join(RESULTS, `${name}@${version}`);
   mkdirSync(folder, { recursive: true });
-  copyFileSync(join(SOURCES, "recovers.sim.mjs"), join(folder, "recovers.sim.mjs"));
-  copyFileSync(join(SOURCES, `${name}.cjs`), join(folder, "program.cjs"));
+  if (simulation) {
+    cpSync(join(SOURCES, simulation), folder, { recursive: true });
+  } else {
+    copyFileSync(join(SOURCES, "recovers.sim.mjs"), join(folder, "sim.mjs"));
+    copyFileSync(join(SOURCES, `${name}.cjs`), join(folder, "program.cjs"));
+  }
   if (existsSync(join(folder, "node_modules", name))) return folder;
   writeFileSync(join(folder, "package.json"), '{ "private": true }');
   // Without --before, an old package would get its dependencies with later fixes.
