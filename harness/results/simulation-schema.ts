@@ -22,6 +22,8 @@ export const faultScheduleSchema = z.strictObject({
   faults: z.array(commandFaultSchema),
   /** True: `group.fetch` waits for a starting process whose turn it is. Without it, a replay passes such a process over. */
   waitsForStarts: z.boolean().optional(),
+  /** True: HTTP clients keep their connections, as in Node. Without it, a replay makes one for each request. */
+  keepsHttpAlive: z.boolean().optional(),
 });
 
 /** The smallest schedule that violates a property, as a fresh process ran it. */

@@ -6,8 +6,7 @@ import { buffer } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import zlib from "node:zlib";
 import { UnavailableError } from "../core/errors.ts";
-import { currentSimulation } from "./current-simulation.ts";
-import { ORCHESTRATOR } from "./virtual-time.ts";
+import { confinement } from "./confinement.ts";
 
 type Call = (...args: unknown[]) => unknown;
 
@@ -21,6 +20,8 @@ export function closeEscapes(options?: EscapeOptions): void {
   refuseWaits();
   useSynchronousTwins();
   useSynchronousFilePromises();
+  useSynchronousZlibStreams();
+  useSynchronousWebAssembly();
   replace(crypto.webcrypto.subtle, "digest", (args) => (digest as Call)(...args));
   lookUpLocalNames();
 }
@@ -49,7 +50,7 @@ const DNS_QUERIES = /^(lookup|resolve|reverse|Resolver)/;
 const REFUSED: Readonly<Record<string, RegExp>> = {
   globalThis: /^fetch$/,
   // The ids of simulated processes may be those of real ones.
-  process: /^kill$/,
+  process: /^(kill|execve)$/,
   child_process: /^(spawn|exec|fork|ChildProcess)/,
   worker_threads: /^Worker$/,
   dgram: /^(createSocket|Socket)$/,
@@ -61,7 +62,6 @@ const REFUSED: Readonly<Record<string, RegExp>> = {
   "dns.promises": DNS_QUERIES,
   fs: /^(watch|watchFile|opendir|openAsBlob)$/,
   "fs.promises": /^(watch|opendir|glob)$/,
-  zlib: /^create/,
   crypto: /^generate/,
   "crypto.subtle": /./,
 };
@@ -90,7 +90,7 @@ function refuseWaits(): void {
 }
 
 function onlyForHarness(called: string, real: () => unknown): unknown {
-  return currentSimulation().time.current.name === ORCHESTRATOR ? real() : refuseCall(called);
+  return confinement.isHarness() ? real() : refuseCall(called);
 }
 
 /** Ends the simulation, because its code calls something that cannot be simulated. */
@@ -101,7 +101,7 @@ export function refuseCall(called: string, advice = usualAdvice): never {
   Error.stackTraceLimit -= 20;
   const error = new UnavailableError(`${callerIn(stack)} calls ${called}, which cannot be simulated. ${advice}`);
   // The simulation ends even if the caller catches the error.
-  currentSimulation().time.fail(error);
+  confinement.giveUp(error);
   throw error;
 }
 
@@ -216,6 +216,51 @@ function fileHandle(fd: number): object {
   return handle;
 }
 
+/** The native half of a zlib stream. */
+interface ZlibHandle {
+  init: Call;
+  write: Call;
+  writeSync: Call;
+  close(): void;
+  /** What Node calls when the thread pool has done a `write`. */
+  written?: () => void;
+}
+
+function useSynchronousZlibStreams(): void {
+  for (const name of ["Gzip", "BrotliCompress", "BrotliDecompress", "ZstdCompress", "ZstdDecompress"]) {
+    if (!(name in zlib)) continue;
+    const { _handle: sample } = Reflect.construct(Reflect.get(zlib, name), []) as { _handle: ZlibHandle };
+    const prototype = Object.getPrototypeOf(sample) as ZlibHandle;
+    const { init } = prototype;
+    sample.close();
+    prototype.init = function (...args) {
+      this.written = args.find((arg) => typeof arg === "function") as () => void;
+      return init.apply(this, args);
+    };
+    prototype.write = function (...args) {
+      this.writeSync(...args);
+      process.nextTick(() => this.written!());
+    };
+  }
+}
+
+interface Wasm {
+  Module: new (bytes: unknown) => object;
+  Instance: new (module: object, imports: unknown) => object;
+  compile(bytes: unknown): Promise<object>;
+  instantiate(source: unknown, imports: unknown): Promise<object>;
+}
+
+function useSynchronousWebAssembly(): void {
+  const { WebAssembly: wasm } = globalThis as unknown as { WebAssembly: Wasm };
+  wasm.compile = async (bytes) => new wasm.Module(bytes);
+  wasm.instantiate = async (source, imports) => {
+    if (source instanceof wasm.Module) return new wasm.Instance(source, imports);
+    const module = new wasm.Module(source);
+    return { module, instance: new wasm.Instance(module, imports) };
+  };
+}
+
 async function digest(algorithm: string | { name: string }, data: ArrayBuffer | NodeJS.ArrayBufferView) {
   const name = typeof algorithm === "string" ? algorithm : algorithm.name;
   const bytes = ArrayBuffer.isView(data) ? data : new Uint8Array(data);
@@ -225,7 +270,7 @@ async function digest(algorithm: string | { name: string }, data: ArrayBuffer | 
 /** Local names and addresses need no name server. Other names stay refused. */
 function lookUpLocalNames(): void {
   const lookUp = ([host, options]: unknown[]) => {
-    const isLocal = host === "localhost" || currentSimulation().localNames?.has(String(host));
+    const isLocal = host === "localhost" || confinement.isLocalName(String(host));
     const address = isLocal ? "127.0.0.1" : String(host);
     const found = { address, family: isIP(address) };
     if (found.family === 0) return undefined;

@@ -24,6 +24,8 @@ export class VirtualNetwork {
   readonly listeners = new Map<number, Listener>();
   /** The local port of the last connection that a client made. */
   lastClientPort = 40_000;
+  /** The port that a server last saw of a client whose own port it does not learn. */
+  lastUnnamedPort = 50_000;
   private lastPort = 20_000;
   private readonly time: VirtualTime;
   private readonly random: () => number;
@@ -34,7 +36,7 @@ export class VirtualNetwork {
   }
 
   /** Who takes a connection to this address. Undefined: it is refused. */
-  listenerAt(_host: string, port: number, _from: VirtualProcess): Listener | undefined {
+  listenerAt(_host: string, port: number, _from: VirtualProcess, _speaksHttp = false): Listener | undefined {
     return this.listeners.get(port);
   }
 

@@ -119,6 +119,8 @@ class VirtualTimer {
   private readonly id = ++lastTimerId;
   private holdsOpen = true;
   private readonly origin: Caller | undefined;
+  /** True: it is a timeout of Node itself, and says nothing about the code under test. */
+  isOfNode = false;
   private isCleared = false;
   private readonly call: () => void;
   private readonly repeats: boolean;
@@ -160,7 +162,7 @@ class VirtualTimer {
   }
 
   clear(): void {
-    if (this.event && !this.repeats) this.process.onTimeout?.(this.delayNs / 1e6);
+    if (this.event && !this.repeats && !this.isOfNode) this.process.onTimeout?.(this.delayNs / 1e6);
     this.isCleared = true;
     this.disarm();
   }
@@ -217,6 +219,8 @@ function replaceTimers(): void {
     function startTimer(callback: (...args: unknown[]) => void, delayMs?: number, ...args: unknown[]): VirtualTimer {
       if (typeof callback !== "function") realSetTimeout(callback);
       const timer: VirtualTimer = new VirtualTimer(() => callback.apply(timer, args), delayMs, repeats, startTimer);
+      // With this function, `fetch` closes an idle connection.
+      timer.isOfNode = callback.name === "onParserTimeout";
       return timer;
     };
   const clear = (timer: unknown) => {

@@ -1,6 +1,7 @@
 import { messageOf } from "../core/errors.ts";
 import type { EscapeOptions } from "./escapes.ts";
 import { prepareThread } from "./replace-globals.ts";
+import { simulateFiles } from "./virtual/files.ts";
 import { setPulse } from "./virtual-time.ts";
 
 /** What the child process tells its parent, beside the results of calls. */
@@ -34,6 +35,7 @@ export async function serve({ escapes, watches }: ServeOptions, load: () => Prom
   const trueExit = process.exit.bind(process);
   const trueSend = process.send!.bind(process);
   await prepareThread(escapes);
+  simulateFiles();
 
   const { Channel, parentProcessPort } = await import("../core/channel.ts");
   const send = (message: unknown) => void trueSend(message, undefined, undefined, () => {});

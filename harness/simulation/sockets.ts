@@ -3,6 +3,7 @@ import type { AddressInfo, OnReadOpts } from "node:net";
 import { Duplex } from "node:stream";
 import { currentSimulation } from "./current-simulation.ts";
 import type { Listener, Side, VirtualNetwork, Way } from "./network.ts";
+import { remembered } from "./remembered.ts";
 import type { VirtualProcess } from "./virtual-time.ts";
 
 interface SocketOptions {
@@ -20,6 +21,14 @@ export class VirtualSocket extends Duplex implements Side {
   remotePort: number | undefined;
   localAddress: string | undefined;
   localPort: number | undefined;
+  bytesRead = 0;
+  bytesWritten = 0;
+  /** True: bytes have come since it last sent some. */
+  hasAnswer = false;
+  /** True: it belongs to an HTTP client, so it does not mean Redis. */
+  speaksHttp = false;
+  /** True: Node chooses its timeouts, and not the code under test. */
+  isTimeoutOfNode = false;
   readonly process: VirtualProcess;
   private readonly network: VirtualNetwork;
   private readonly way: Way = { lastNs: 0 };
@@ -63,7 +72,8 @@ export class VirtualSocket extends Duplex implements Side {
   join(peer: Side): this {
     this.peer = peer;
     this.remoteAddress = peer.process.address;
-    this.remotePort = 0;
+    this.remotePort = peer.localPort ?? ++this.network.lastUnnamedPort;
+    this.isTimeoutOfNode = true;
     this.hold();
     return this;
   }
@@ -71,10 +81,11 @@ export class VirtualSocket extends Duplex implements Side {
   private reach(): void {
     if (this.destroyed) return;
     this.connecting = false;
-    const listener = this.network.listenerAt(this.remoteAddress!, this.remotePort!, this.process);
+    const listener = this.network.listenerAt(this.remoteAddress!, this.remotePort!, this.process, this.speaksHttp);
     if (!listener || listener.process.state === "ended") {
-      const error = new Error(`connect ECONNREFUSED ${this.remoteAddress}:${this.remotePort}`);
-      this.destroy(Object.assign(error, { code: "ECONNREFUSED", syscall: "connect" }));
+      const { remoteAddress: address, remotePort: port } = this;
+      const error = new Error(`connect ECONNREFUSED ${address}:${port}`);
+      this.destroy(Object.assign(error, { code: "ECONNREFUSED", syscall: "connect", address, port }));
       return;
     }
     this.peer = listener.accept(this);
@@ -85,6 +96,8 @@ export class VirtualSocket extends Duplex implements Side {
   receive(bytes: Buffer): void {
     if (this.destroyed) return;
     this.idle?.refresh();
+    this.bytesRead += bytes.length;
+    this.hasAnswer = true;
     if (this.onread) readInto(this.onread, bytes);
     else this.push(bytes);
   }
@@ -121,6 +134,8 @@ export class VirtualSocket extends Duplex implements Side {
     this.idle?.refresh();
     // The sender may use the memory of these bytes again at once.
     const copy = Buffer.from(bytes as string, encoding);
+    this.bytesWritten += copy.length;
+    this.hasAnswer = false;
     this.send((peer) => peer.receive(copy));
     done();
   }
@@ -177,7 +192,10 @@ export class VirtualSocket extends Duplex implements Side {
     if (this.destroyed) return this;
     clearTimeout(this.idle);
     // As in Node, this timer keeps no process alive.
-    if (ms > 0) this.idle = setTimeout(() => this.emit("timeout"), ms).unref();
+    if (ms > 0) {
+      const timer = setTimeout(() => this.emit("timeout"), ms).unref();
+      this.idle = Object.assign(timer, { isOfNode: this.isTimeoutOfNode });
+    }
     if (listener) this[ms > 0 ? "once" : "off"]("timeout", listener);
     return this;
   }
@@ -220,12 +238,18 @@ function readInto({ buffer: given, callback }: OnReadOpts, bytes: Buffer): void 
   }
 }
 
+const EVERY_ADDRESS = /^(0\.0\.0\.0|::)$/;
+/** Each process is a machine of its own, so only its own servers take a port from each other. */
+const listeningIn = new WeakMap<VirtualProcess, Set<VirtualServer>>();
+
 /** A `net.Server` of the simulation. */
 export class VirtualServer extends EventEmitter implements Listener {
   declare process: VirtualProcess;
   declare private network: VirtualNetwork;
   declare private options: SocketOptions;
   declare private port: number;
+  /** Undefined: every address. */
+  declare private host: string | undefined;
   declare private sockets: number;
   declare private freePort: (() => void) | undefined;
 
@@ -249,13 +273,28 @@ export class VirtualServer extends EventEmitter implements Listener {
   /** Takes what `server.listen` takes: options, or a port and a host, and a listener. */
   listen(...args: unknown[]): this {
     const [first] = args;
-    const { port } = (typeof first === "object" && first !== null ? first : { port: first }) as SocketOptions;
+    const { port, host } = (
+      typeof first === "object" && first !== null ? first : { port: first, host: args[1] }
+    ) as SocketOptions;
     const listener = args.find((arg) => typeof arg === "function");
     if (listener) this.once("listening", listener as () => void);
     this.port = Number(port) || this.network.freePort();
+    this.host = typeof host === "string" && !EVERY_ADDRESS.test(host) ? host : undefined;
+    const servers = remembered(listeningIn, this.process, () => new Set());
+    if ([...servers].some((other) => this.collidesWith(other))) {
+      const error = new Error(`listen EADDRINUSE: address already in use ${this.host ?? "::"}:${this.port}`);
+      Object.assign(error, { code: "EADDRINUSE", syscall: "listen", address: this.host ?? "::", port: this.port });
+      process.nextTick(() => this.emit("error", error));
+      return this;
+    }
+    servers.add(this);
     this.freePort = this.network.listen(this.port, this);
     process.nextTick(() => this.emit("listening"));
     return this;
+  }
+
+  private collidesWith({ port, host }: VirtualServer): boolean {
+    return port === this.port && (host === undefined || this.host === undefined || host === this.host);
   }
 
   accept(client: Side): Side {
@@ -276,6 +315,7 @@ export class VirtualServer extends EventEmitter implements Listener {
 
   /** As in Node, the server is closed when its last connection is. */
   close(done?: () => void): this {
+    listeningIn.get(this.process)?.delete(this);
     this.freePort?.();
     this.freePort = undefined;
     if (done) this.once("close", done);

@@ -10,6 +10,7 @@ import { SimulatedProxy } from "./proxy.ts";
 import { ReplicatingNode } from "./replication.ts";
 import { startSentinels } from "./sentinels.ts";
 import { SimulatedNode, SimulatedServer } from "./servers.ts";
+import { resetFiles } from "./virtual/files.ts";
 import { VirtualProcess, VirtualTime } from "./virtual-time.ts";
 
 /** True: after this fault, the server has the keys of an earlier moment. */
@@ -39,6 +40,7 @@ export async function runWorld(
   if (areTimersExact) time.timerLateNs = 0;
   const network = new VirtualNetwork(time, random);
   setSimulation({ time, network, random });
+  resetFiles();
   let over = false;
   time.at(0, () => {
     main({ time, network }).then(

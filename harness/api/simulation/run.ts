@@ -23,7 +23,8 @@ export function recordSimulationRun(request: SimulationRequest, io: CommandIo): 
   const { simulation, search, known } = request;
   return recordExplored({ ...request, seed: search.seed, mode: "search" }, io, async (owner, run, soFar) => {
     if (known) {
-      const schedule = { seed: known.seed, faults: known.faults, waitsForStarts: known.waitsForStarts };
+      const { seed, faults, waitsForStarts, keepsHttpAlive } = known;
+      const schedule = { seed, faults, waitsForStarts, keepsHttpAlive };
       const observed = await runOnce(simulation, schedule, owner);
       if (observed.violation) return judgeReplay(schedule, observed, known.property);
     }

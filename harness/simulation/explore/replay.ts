@@ -16,7 +16,8 @@ export async function runOnce(
 ): Promise<VirtualRun> {
   const process = startSimulationProcess(simulation, owner);
   try {
-    return await process.run({ schedule, isFresh: true, keeps: "timeline", skipsStarting: !schedule.waitsForStarts });
+    const asStored = { skipsStarting: !schedule.waitsForStarts, closesHttp: !schedule.keepsHttpAlive };
+    return await process.run({ schedule, isFresh: true, keeps: "timeline", ...asStored });
   } finally {
     process.end();
   }

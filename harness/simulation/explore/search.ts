@@ -238,7 +238,9 @@ class Search {
           ? await this.first.run({ schedule, isFresh: this.isFresh, follows: timeline.order })
           : run;
       const needsExactTiming = slower.violation?.property !== violation.property;
-      const stored = run.hasWaitedForStart ? { ...schedule, waitsForStarts: true } : schedule;
+      const stored = { ...schedule };
+      if (run.hasWaitedForStart) stored.waitsForStarts = true;
+      if (run.hasKeptHttpAlive) stored.keepsHttpAlive = true;
       return { schedule: stored, violation, timeline, foundAfter: this.tally.schedules, needsExactTiming };
     }
     const difference = firstDifference(timeline, (await this.recorded(schedule, this.first)).timeline);

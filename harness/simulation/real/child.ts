@@ -1,11 +1,14 @@
 import type { ChildProcess } from "node:child_process";
 import { createInterface } from "node:readline";
-import type { Readable } from "node:stream";
+import type { Duplex, Readable } from "node:stream";
+import { UnavailableError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
 import { type Supervisor, spawnForeign } from "../../core/supervisor/parent.ts";
 import type { ClockChange } from "../../faults/fault.ts";
+import { confinement } from "../confinement.ts";
 import type { Accept, Launch, ProcessEvents, StagedProcess } from "../scene/stage.ts";
-import { NOTICES, type Notice, type Order } from "./program/messages.ts";
+import { FILES, NOTICES, type Notice, type Order } from "./program/messages.ts";
+import { serveFiles } from "./shared-files.ts";
 
 /** A real process that waits for its file. */
 export class RealProcess implements StagedProcess {
@@ -17,9 +20,10 @@ export class RealProcess implements StagedProcess {
   constructor(supervisor: Supervisor, gatewayPort: number, files: readonly string[]) {
     const entry = builtFile("harness/simulation/real/program/entry.js");
     this.child = spawnForeign(supervisor, process.execPath, ["--no-warnings", entry], {
-      stdio: ["pipe", "pipe", "pipe", "pipe", "ipc"],
+      stdio: ["pipe", "pipe", "pipe", "pipe", "pipe", "ipc"],
     });
     this.child.stdin!.on("error", () => {});
+    serveFiles(this.child.stdio[FILES] as Duplex);
     this.ready = new Promise((resolve) => {
       this.child.on("exit", () => resolve()).on("error", () => resolve());
       createInterface({ input: this.child.stdio[NOTICES] as Readable })
@@ -39,6 +43,7 @@ export class RealProcess implements StagedProcess {
     this.onNotice = (notice) => {
       if (notice.type === "listens")
         events.listens(notice.port, notice.actual === undefined ? undefined : dial(notice.actual));
+      if (notice.type === "refused") confinement.giveUp(new UnavailableError(notice.message));
       if (notice.type === "crashed") error = Object.assign(new Error(), notice);
     };
     child.stdout!.setEncoding("utf8").on("data", events.printed);

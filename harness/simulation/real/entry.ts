@@ -1,6 +1,7 @@
 // The process in which the code of a simulation runs in real time. Its own supervisor ends the processes that it starts.
 import { Channel, parentProcessPort } from "../../core/channel.ts";
 import { startSupervisor } from "../../core/supervisor/parent.ts";
+import { asStage } from "./confine.ts";
 import { type RealOrder, runReal } from "./stage.ts";
 
 async function run(order: RealOrder) {
@@ -10,5 +11,5 @@ async function run(order: RealOrder) {
 
 export type RealRunner = { run: typeof run };
 
-new Channel<Record<never, never>, RealRunner>(parentProcessPort(), { run });
+new Channel<Record<never, never>, RealRunner>(parentProcessPort(), { run: (order) => asStage(() => run(order)) });
 process.on("disconnect", () => process.exit());

@@ -4,6 +4,9 @@ import { withoutEncryption } from "../scene/tls.ts";
 
 export const LOOPBACK = "127.0.0.1";
 
+/** The hosts that this process has dialled. */
+export const dialledHosts = new Set<string>();
+
 /** The first line of each connection to the gateway: who connects, and where to. */
 export type Greeting = [from: string, host: string, port: number];
 
@@ -34,6 +37,7 @@ export function redirectSockets({ gatewayPort, name, isDirect, listens }: Redire
   net.Socket.prototype.connect = function (this: net.Socket, ...args: unknown[]) {
     const { host, port, listeners } = addressIn(args.flat());
     if (isDirect(host, port)) return Reflect.apply(connect, this, args);
+    dialledHosts.add(host);
     Reflect.apply(connect, this, [{ host: LOOPBACK, port: gatewayPort }, ...listeners]);
     this.setNoDelay().write(`${JSON.stringify([name(), host, port] satisfies Greeting)}\n`);
     return this;

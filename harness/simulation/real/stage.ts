@@ -14,7 +14,9 @@ import type { Accept, InjectedWorker, Launch, ProcessEvents, Stage, Wire } from 
 import { TEST } from "../scene/traffic.ts";
 import type { FaultSchedule } from "../search/strategy.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
+import { withAnyLogin } from "./any-login.ts";
 import { RealProcess } from "./child.ts";
+import { asSimulation, asStage, confineProcess, isStageWork, withOwnWork } from "./confine.ts";
 import { realHost, warmUp } from "./host.ts";
 import { type Greeting, LOOPBACK, redirectSockets } from "./redirect.ts";
 
@@ -52,7 +54,7 @@ export async function runReal(
   };
   const hasAddresses = network !== undefined && (await canComeFrom([sourceAddress("client:1")]));
   const stage = new RealStage({ nodes, topology, network }, () => spares.shift() ?? startProcess(), hasAddresses);
-  const scene = new Scene(stage, { schedule, keeps: "timeline", follows: virtual.timeline!.order });
+  const scene = new Scene(withOwnWork(stage), { schedule, keeps: "timeline", follows: virtual.timeline!.order });
   stage.scene = scene;
   const { ownPorts } = scene.switchboard;
   redirectSockets({
@@ -62,17 +64,18 @@ export async function runReal(
     listens: (port, actual) => (actual === undefined ? ownPorts.delete(port) : ownPorts.set(port, stage.dial(actual))),
   });
   gateway.on("connection", (socket) => takeCall(socket, scene));
+  confineProcess({ isHarness: isStageWork, giveUp: ({ message }) => scene.giveUp(message) });
   Object.assign(process.env, ENVIRONMENT, { TZ: "UTC" });
   process
     .on("uncaughtException", (error) => scene.threw(error))
     .on("unhandledRejection", (error) => scene.threw(error));
   await Promise.all([warmUp(files), ...spares.map(({ ready }) => ready)]);
-  const definition = await loadDefinition(simulation, scene, realHost);
+  const definition = await asSimulation(() => loadDefinition(simulation, scene, realHost));
   stage.startMs = performance.now();
-  void perform(scene, simulation.file, definition);
+  void asSimulation(() => perform(scene, simulation.file, definition));
   while (!scene.isOver) {
     await new Promise((resolve) => setTimeout(resolve, CHECK_EVERY_MS));
-    scene.check();
+    asSimulation(() => scene.check());
   }
   return scene.observed();
 }
@@ -162,8 +165,10 @@ class RealStage implements Stage {
 
   dialRedis(client: Wire, from: number): Wire {
     const { direct, address } = this.target.nodes[0]!;
-    if (from === 0) return this.dial(direct.port)(client);
-    return this.dial(address.port, this.hasAddresses ? sourceAddress(`client:${from}`) : LOOPBACK)(client);
+    if (from === 0) return withAnyLogin(this.dial(direct.port)(client));
+    return withAnyLogin(
+      this.dial(address.port, this.hasAddresses ? sourceAddress(`client:${from}`) : LOOPBACK)(client),
+    );
   }
 
   async flushScripts(): Promise<void> {
@@ -177,8 +182,9 @@ class RealStage implements Stage {
     return async () => void (await admin.call("EVAL", RESTORE_KEYS, 0, copiedMs, ...copy));
   }
 
-  inject(faults: string, workers: readonly InjectedWorker[]): Promise<() => Promise<void>> {
-    return injectFaults(faults, workers, this.target, this.scene!);
+  async inject(faults: string, workers: readonly InjectedWorker[]): Promise<() => Promise<void>> {
+    const heal = await injectFaults(faults, workers, this.target, this.scene!);
+    return () => asStage(heal);
   }
 }
 

@@ -6,6 +6,7 @@ import { HarnessError, messageOf, UsageError } from "../../core/errors.ts";
 import { Loader, type LoaderHost } from "./loader.ts";
 import { assertionAt, placeIn, watchedAssert } from "./properties.ts";
 import type { Scene } from "./scene.ts";
+import { watchedVitest } from "./vitest.ts";
 
 /** A simulation: a file, and the name of one of its exports. */
 export interface SimulationRef {
@@ -21,18 +22,24 @@ const optionsSchema = z.strictObject({
 /** What the code of a simulation gets from `import "holdfast"`. The other functions start real processes. */
 export const LIBRARY = { defineSimulation };
 
-let watched: { scene: Scene; provided: LoaderHost["provided"] } | undefined;
+let watched: Scene | undefined;
+const wantsPlace = () => !watched!.isChecking;
+const called = (place: string) => watched!.checked.add(assertionAt(place));
+const ASSERT = {
+  assert: watchedAssert(assert, wantsPlace, called),
+  "assert/strict": watchedAssert(assert.strict, wantsPlace, called),
+};
 
-/** The modules of the simulation's own code. Its `node:assert` makes a property of each assertion. */
-function providedTo(scene: Scene): LoaderHost["provided"] {
-  const wantsPlace = () => !watched!.scene.isChecking;
-  const called = (place: string) => watched!.scene.checked.add(assertionAt(place));
-  const provided = watched?.provided ?? {
-    assert: watchedAssert(assert, wantsPlace, called),
-    "assert/strict": watchedAssert(assert.strict, wantsPlace, called),
+/** The modules of the simulation's own code. Its `node:assert` and its vitest make a property of each assertion. */
+function providedTo(scene: Scene, file: string, host: LoaderHost): LoaderHost["provided"] {
+  watched = scene;
+  return {
+    ...host.provided,
+    ...ASSERT,
+    get vitest() {
+      return watchedVitest(file, host, wantsPlace, called);
+    },
   };
-  watched = { scene, provided };
-  return provided;
 }
 
 /** Evaluates the file of a simulation anew. @throws UsageError if it is none */
@@ -44,7 +51,7 @@ export async function loadDefinition(
   const refused = (message: string) => new UsageError(`${file} ${message}`, { code: "BAD_SIMULATION" });
   let exports: Record<string, SimulationDefinition | undefined>;
   try {
-    const provided = { ...host.provided, ...providedTo(scene) };
+    const provided = providedTo(scene, file, host);
     exports = Object(await new Loader({ ...host, provided }).start(file));
   } catch (error) {
     if (error instanceof HarnessError) throw error;

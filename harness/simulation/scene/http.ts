@@ -1,7 +1,7 @@
 import type { RequestListener } from "node:http";
 import { isAssertion } from "./properties.ts";
 
-export function bodyOf(stream: NodeJS.ReadableStream): Promise<Buffer> {
+function bodyOf(stream: NodeJS.ReadableStream): Promise<Buffer> {
   const chunks: Buffer[] = [];
   return new Promise((resolve, reject) => {
     stream.on("data", (chunk: Buffer) => chunks.push(chunk));
@@ -9,7 +9,7 @@ export function bodyOf(stream: NodeJS.ReadableStream): Promise<Buffer> {
   });
 }
 
-export const pairsOf = (raw: readonly string[]): [string, string][] =>
+const pairsOf = (raw: readonly string[]): [string, string][] =>
   raw.flatMap((name, index) => (index % 2 === 0 ? [[name, raw[index + 1]!] as [string, string]] : []));
 
 /** Makes a listener for `node:http` of a stand-in. @param failed gets the assertions that fail in the handler */
@@ -26,8 +26,16 @@ export function answerWith(
         body: body.length > 0 ? body : null,
       });
       const response = await handler(request);
-      const bytes = Buffer.from(await response.arrayBuffer());
-      outgoing.writeHead(response.status, [...response.headers].flat()).end(bytes);
+      // What is there at once leaves in one packet.
+      const { socket } = incoming;
+      socket.cork();
+      process.nextTick(() => socket.uncork());
+      outgoing.writeHead(response.status, [...response.headers].flat()).flushHeaders();
+      for await (const chunk of response.body ?? []) {
+        if (outgoing.destroyed) break;
+        outgoing.write(chunk);
+      }
+      outgoing.end();
     } catch (error) {
       // Any other error is how a stand-in fails, unless it is a mistake in its code.
       if (isAssertion(error) || error instanceof TypeError || error instanceof ReferenceError) failed(error);

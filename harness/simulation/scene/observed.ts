@@ -11,6 +11,8 @@ export interface RunOrder {
   isFresh?: boolean | undefined;
   /** True: `group.fetch` passes a starting process over at once. Stored schedules without `waitsForStarts` need this. */
   skipsStarting?: boolean | undefined;
+  /** True: each HTTP request has a connection of its own, and a closed port resets it. Stored schedules without `keepsHttpAlive` need this. */
+  closesHttp?: boolean | undefined;
   /** `commands`: all commands, and the times of the code. `timeline`: also all that happened. Default: only what guides a search. */
   keeps?: "commands" | "timeline" | undefined;
   /** The commands of an earlier run, which this one follows. In virtual time, packets then take as long as between real processes. */

@@ -193,7 +193,10 @@ async function fetchFrom(scene: Scene, actors: readonly Actor[], path: string, i
     scene.hasWaitedForStart = true;
     await waitUntil(scene, leftMs, isNextReady);
   }
-  return await fetch(new URL(path, `http://${(listening() ?? actors[0]!).name}`), init);
+  // A kept connection could break by a fault that has struck its process before this request.
+  const headers = new Headers(init?.headers);
+  if (!headers.has("connection")) headers.set("connection", "close");
+  return await fetch(new URL(path, `http://${(listening() ?? actors[0]!).name}`), { ...init, headers });
 }
 
 /** Waits for a condition that changes when a process begins to listen or ends, but no longer than this. */

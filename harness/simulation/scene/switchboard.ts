@@ -34,8 +34,12 @@ export class Switchboard {
     this.escaped = escaped;
   }
 
-  /** Undefined: the connection is refused. @param from undefined: the simulation itself */
-  route(from: Actor | undefined, host: string, port: number): Accept | undefined {
+  /**
+   * Undefined: the connection is refused.
+   * @param from undefined: the simulation itself
+   * @param isNoRedis true: the client does not mean Redis, so a closed port can refuse it before it has said anything
+   */
+  route(from: Actor | undefined, host: string, port: number, isNoRedis = false): Accept | undefined {
     const to = (accept: Accept | undefined): Accept | undefined =>
       accept && ((client) => this.link(client, accept, { actor: from, host }));
     const service = this.services.get(`${host}:${port}`) ?? this.services.get(host);
@@ -44,7 +48,7 @@ export class Switchboard {
     if (named.length > 0) return to(this.inTurn(host, named, port));
     const isLocal = LOCAL.test(host);
     const local = isLocal ? this.listenerAt(port, from) : undefined;
-    if (local) return to(local);
+    if (local || (isLocal && isNoRedis)) return to(local);
     this.redisHosts.add(host);
     if (REDIS_PORTS.has(port))
       return from && this.redisOutages > 0 ? undefined : (client) => this.toRedis(client, from);

@@ -14,6 +14,8 @@ export interface FaultSchedule {
   faults: CommandFault[];
   /** Only a counterexample has it, if `group.fetch` waited for a starting process while another one listened. */
   waitsForStarts?: boolean | undefined;
+  /** Only a counterexample has it, if it made an HTTP connection. */
+  keepsHttpAlive?: boolean | undefined;
 }
 
 /** A command at which a fault could have struck. */

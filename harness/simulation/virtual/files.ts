@@ -2,10 +2,9 @@ import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import { resolve } from "node:path";
 import { fileURLToPath } from "node:url";
-import { currentSimulation } from "../current-simulation.ts";
+import { confinement } from "../confinement.ts";
 import { isOnDisk, offDisk, onDisk } from "../disk.ts";
 import { refuseCall, replace } from "../escapes.ts";
-import { ORCHESTRATOR } from "../virtual-time.ts";
 import { Overlay } from "./overlay.ts";
 
 // Each schedule reads the real disk and writes into memory. The asynchronous functions and the streams of `node:fs` call the synchronous
@@ -42,9 +41,12 @@ export function refuseChangedModule(file: string): void {
     );
 }
 
-const isSimulated = (): boolean => !isOnDisk() && currentSimulation().time.current.name !== ORCHESTRATOR;
+const isSimulated = (): boolean => !isOnDisk() && !confinement.isHarness();
 
-export function simulateFiles(): void {
+/** Does what the synchronous function of `node:fs` with this name does. @param real the true function */
+export type FileCalls = (name: string, args: unknown[], real: (...args: unknown[]) => unknown) => unknown;
+
+export function simulateFiles(call: FileCalls = callInOverlay): void {
   const route = (owner: object, key: string, name: string) => {
     const real = Reflect.get(owner, key) as (...args: unknown[]) => unknown;
     replace(owner, key, (args, asCalled) => (isSimulated() ? onDisk(() => call(name, args, real)) : asCalled()));
@@ -99,11 +101,20 @@ function inMemory(name: string, args: unknown[]): unknown {
   return offDisk(() => Reflect.apply(Reflect.get(memory, `${name}Sync`), memory, args));
 }
 
-/** Does what the synchronous function of `node:fs` with this name does. */
-function call(name: string, args: unknown[], real: (...args: unknown[]) => unknown): unknown {
+function toDescriptor(name: string, args: unknown[]): number | undefined {
+  const [first] = args;
+  return typeof first === "number" ? first : isRead(name, args) ? undefined : OUTPUTS[String(first)];
+}
+
+/** True: the call means something that the process itself has open, such as its output. */
+export const isAboutRealDescriptor = (name: string, args: unknown[]): boolean =>
+  (toDescriptor(name, args) ?? LEAST_MEMORY_DESCRIPTOR) < LEAST_MEMORY_DESCRIPTOR;
+
+/** The `FileCalls` of this thread's memory. Use it within `onDisk`. It calls `real` last, and only to read. */
+export function callInOverlay(name: string, args: unknown[], real: (...args: unknown[]) => unknown): unknown {
   const [first, second] = args;
   const reads = isRead(name, args);
-  const descriptor = typeof first === "number" ? first : reads ? undefined : OUTPUTS[String(first)];
+  const descriptor = toDescriptor(name, args);
   if (descriptor !== undefined) {
     if (descriptor >= LEAST_MEMORY_DESCRIPTOR) return inMemory(name, args);
     if (reads) return real(...args);

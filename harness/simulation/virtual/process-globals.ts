@@ -1,6 +1,9 @@
 import fs from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
+import os from "node:os";
 import { currentSimulation } from "../current-simulation.ts";
-import { refuseCall, replace } from "../escapes.ts";
+import { replace } from "../escapes.ts";
+import { isTransportWriting } from "../scene/transports.ts";
 import { asMessage, Program } from "./program.ts";
 
 /** The program whose code runs now. */
@@ -49,9 +52,9 @@ export function separateProcesses(): void {
     return calledBack(rest);
   });
   route(process, "disconnect", (program) => void program.listeners.removeAllListeners("message"));
-  route(process, "chdir", () => refuseCall("process.chdir"));
+  route(os, "hostname", (program) => program.hostname);
   const print = (program: Program, text: unknown) => {
-    if (program.state !== "ended")
+    if (program.state !== "ended" || isTransportWriting())
       program.events.printed(typeof text === "string" ? text : Buffer.from(text as Buffer).toString());
   };
   for (const stream of [process.stdout, process.stderr]) {
@@ -69,6 +72,7 @@ export function separateProcesses(): void {
   });
   // Node warns only once in a thread, so only the first schedule would print it.
   process.removeAllListeners("warning");
+  syncBuiltinESMExports();
 }
 
 function calledBack(args: readonly unknown[]): true {

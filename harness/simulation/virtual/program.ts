@@ -3,6 +3,7 @@ import { messageOf } from "../../core/errors.ts";
 import { Random } from "../../core/random-stream.ts";
 import type { Launch, ProcessEvents, StagedProcess } from "../scene/stage.ts";
 import { VirtualProcess, type VirtualTime } from "../virtual-time.ts";
+import { useDispatchers } from "./dispatchers.ts";
 import { useTimeZone, watchTimeZone } from "./time-zone.ts";
 
 /** A process with nothing to wait for ends after this time, which is longer than an immediate can take. */
@@ -12,6 +13,7 @@ const IDLE_NS = 1.5e6;
 export class Program extends VirtualProcess implements StagedProcess {
   readonly env: Record<string, string | undefined>;
   readonly argv: string[];
+  readonly hostname: string;
   /** The listeners of its `process`. */
   readonly listeners = new EventEmitter().setMaxListeners(0);
   /** What it has added to `globalThis`. */
@@ -35,6 +37,7 @@ export class Program extends VirtualProcess implements StagedProcess {
     super(name, time);
     this.env = watchTimeZone({ ...inherited, ...env });
     this.argv = [process.execPath, file, ...args];
+    this.hostname = env.HOSTNAME ?? name;
     this.numbers = new Random().seed(seed, 1);
     this.bytes = new Random().seed(seed, 2);
     this.events = events;
@@ -42,6 +45,7 @@ export class Program extends VirtualProcess implements StagedProcess {
 
   override enter(): void {
     useTimeZone(this.env.TZ);
+    useDispatchers(this.globals);
   }
 
   override crash(error: unknown, isRejection = false): void {

@@ -5,6 +5,7 @@ import { filesLoaded } from "../scene/loader.ts";
 import type { Observed, RunOrder } from "../scene/observed.ts";
 import { perform } from "../scene/sim.ts";
 import { withCpuMs } from "../search/pool.ts";
+import { hasKeptHttpAlive } from "./http-client.ts";
 import { NEEDS_INJECTOR, VirtualStage } from "./stage.ts";
 
 export interface VirtualRun extends Observed {
@@ -14,6 +15,8 @@ export interface VirtualRun extends Observed {
   files?: string[] | undefined;
   /** True: the simulation injects faults itself. */
   injects: boolean;
+  /** True: `closesHttp` may make another run of it. */
+  hasKeptHttpAlive?: boolean | undefined;
 }
 
 /** The functions of a process that runs simulations. */
@@ -48,5 +51,5 @@ async function attempt(
   await stage.run();
   if (!scene.isOver)
     throw new UsageError(`${simulation.file} never finishes loading. Move its top-level await into the simulation.`);
-  return { options, injects, ...scene.observed() };
+  return { options, injects, hasKeptHttpAlive: hasKeptHttpAlive(), ...scene.observed() };
 }

@@ -10,10 +10,11 @@ import { Scene } from "../scene/scene.ts";
 import { ENVIRONMENT } from "../scene/sim.ts";
 import type { Accept, InjectedWorker, Launch, ProcessEvents, Stage, Wire } from "../scene/stage.ts";
 import { TEST } from "../scene/traffic.ts";
+import { withTransports } from "../scene/transports.ts";
 import { SimulatedServer } from "../servers.ts";
 import { VirtualProcess, VirtualTime } from "../virtual-time.ts";
 import { refuseChangedModule, resetFiles } from "./files.ts";
-import { resetAgents } from "./node-apis.ts";
+import { resetHttpClients } from "./http-client.ts";
 import { currentProgram, ownGlobals } from "./process-globals.ts";
 import { Program } from "./program.ts";
 
@@ -26,8 +27,10 @@ const AS_SLOW_AS_REAL = 20;
 class StageNetwork extends VirtualNetwork {
   stage: VirtualStage | undefined;
 
-  override listenerAt(host: string, port: number, from: VirtualProcess): Listener | undefined {
-    return from instanceof Program ? this.stage!.route(from, host, port) : super.listenerAt(host, port, from);
+  override listenerAt(host: string, port: number, from: VirtualProcess, speaksHttp = false): Listener | undefined {
+    return from instanceof Program
+      ? this.stage!.route(from, host, port, speaksHttp)
+      : super.listenerAt(host, port, from);
   }
 
   override listen(port: number, listener: Listener): () => void {
@@ -57,6 +60,8 @@ export class VirtualStage implements Stage {
   /** No fault reaches it. It carries the bytes of all links. */
   private readonly outside = new VirtualProcess("outside", this.time);
   private readonly test: Program;
+  /** The ports on which a process has listened. */
+  private readonly usedPorts = new Set<number>();
   private readonly inherited = process.env;
 
   /** @param remembers true: Redis can go back to the keys of an earlier moment */
@@ -73,7 +78,7 @@ export class VirtualStage implements Stage {
       randomForBytes: () => (currentProgram()?.bytes ?? other).fraction(),
     };
     setSimulation(simulation);
-    resetAgents();
+    resetHttpClients(order.closesHttp);
     resetFiles();
     const scene = new Scene(this, order);
     this.scene = scene;
@@ -91,13 +96,13 @@ export class VirtualStage implements Stage {
     });
     // A shared package loads only once in a thread. It must not take timers or random numbers from a process.
     const loading = new VirtualProcess("loader", time);
-    this.host = {
+    this.host = withTransports({
       isShared: (path) => !order.isFresh && (path in cache || SLOW_TO_LOAD.test(path)),
       outside: (work) => time.as(loading, work),
       provided: { holdfast: LIBRARY },
       global: ownGlobals,
       willLoad: refuseChangedModule,
-    };
+    });
   }
 
   /** Runs events until the scene is over. */
@@ -138,10 +143,10 @@ export class VirtualStage implements Stage {
     return program;
   }
 
-  route(from: Program, host: string, port: number): Listener | undefined {
+  route(from: Program, host: string, port: number, speaksHttp: boolean): Listener | undefined {
     const { switchboard } = this.scene;
     const actor = switchboard.actors.find(({ name }) => name === from.name);
-    const accept = switchboard.route(actor, host, port);
+    const accept = switchboard.route(actor, host, port, speaksHttp || this.usedPorts.has(port));
     if (!accept) return undefined;
     return { process: this.outside, accept: (client) => sideOf(accept(this.wireOf(client)), this.outside) };
   }
@@ -149,6 +154,7 @@ export class VirtualStage implements Stage {
   listen(program: Program, port: number, listener: Listener): () => void {
     const accept: Accept = (client) => this.wireOf(listener.accept(sideOf(client, this.outside)));
     program.servers += 1;
+    if (!this.scene.order.closesHttp) this.usedPorts.add(port);
     program.events.listens(port, accept);
     return () => {
       program.servers -= 1;

@@ -1,17 +1,22 @@
 // A process of a simulation in a real run. It is started early, and waits until the stage says which file it runs.
 import { writeSync } from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
 import type { Socket } from "node:net";
+import os from "node:os";
 import { createInterface } from "node:readline";
-import { messageOf } from "../../../core/errors.ts";
+import { messageOf, UnavailableError } from "../../../core/errors.ts";
 import { Random } from "../../../core/random-stream.ts";
 import { installWallClock } from "../../../faults/wall-clock.ts";
+import { onDisk } from "../../disk.ts";
 import { Loader } from "../../scene/loader.ts";
 import type { Launch } from "../../scene/stage.ts";
+import { confineProcess } from "../confine.ts";
 import { realHost, warmUp } from "../host.ts";
 import { redirectSockets } from "../redirect.ts";
-import { NOTICES, type Notice, type Order } from "./messages.ts";
+import { filesOfStage } from "../shared-files.ts";
+import { FILES, NOTICES, type Notice, type Order } from "./messages.ts";
 
-const tell = (notice: Notice) => void writeSync(NOTICES, `${JSON.stringify(notice)}\n`);
+const tell = (notice: Notice) => void onDisk(() => writeSync(NOTICES, `${JSON.stringify(notice)}\n`));
 let name = "";
 
 const clock = installWallClock({ shiftsTimeOrigin: false });
@@ -24,12 +29,15 @@ async function launch({ file, args, env, seed, ...rest }: Launch): Promise<void>
   }
   process.env.TZ = env.TZ ?? "UTC";
   process.argv = [process.execPath, file, ...args];
+  os.hostname = () => env.HOSTNAME ?? name;
+  syncBuiltinESMExports();
   // The same jitter as in virtual time.
   const numbers = new Random().seed(seed, 1);
   Math.random = () => numbers.fraction();
   process.on("uncaughtExceptionMonitor", (error) => {
-    if (process.listenerCount("uncaughtException") === 0)
-      tell({ type: "crashed", name: error?.name, message: messageOf(error), stack: error?.stack });
+    if (process.listenerCount("uncaughtException") > 0) return;
+    if (error instanceof UnavailableError) tell({ type: "refused", message: error.message });
+    else tell({ type: "crashed", name: error?.name, message: messageOf(error), stack: error?.stack });
   });
   (process.stdin as Socket).unref();
   await new Loader(realHost).start(file);
@@ -41,6 +49,8 @@ createInterface({ input: process.stdin }).on("line", async (line) => {
   else if (order.type === "launch") await launch(order.launch);
   else {
     const listens = (port: number, actual?: number) => tell({ type: "listens", port, actual });
+    const giveUp = ({ message }: Error) => tell({ type: "refused", message });
+    confineProcess({ isHarness: () => name === "", giveUp }, filesOfStage(FILES));
     redirectSockets({ gatewayPort: order.gatewayPort, name: () => name, isDirect: () => false, listens });
     await warmUp(order.files);
     tell({ type: "ready" });

@@ -13,6 +13,10 @@ export type Order =
 export type Notice =
   | { type: "ready" }
   | { type: "listens"; port: number; actual?: number | undefined }
+  | { type: "refused"; message: string }
   | { type: "crashed"; name: string; message: string; stack: string | undefined };
 
 export const NOTICES = 3;
+
+/** The descriptor for the calls of `node:fs`. See `shared-files.ts`. */
+export const FILES = 4;

@@ -1,0 +1,119 @@
+import { readSync, writeSync } from "node:fs";
+import type { Duplex } from "node:stream";
+import { fileURLToPath } from "node:url";
+import { deserialize, serialize } from "node:v8";
+import { HarnessError } from "../../core/errors.ts";
+import { onDisk } from "../disk.ts";
+import { refuseCall } from "../escapes.ts";
+import { callInOverlay, type FileCalls, isAboutRealDescriptor } from "../virtual/files.ts";
+
+// The files of a real run are in the memory of the stage, so that all processes share them. A process sends each call of `node:fs` there, and
+// blocks until the answer comes.
+
+type Call = [name: string, args: unknown[]];
+
+interface Answer {
+  /** The call changes nothing, and the process makes it itself, with these arguments. */
+  onDisk?: unknown[];
+  value?: unknown;
+  /** The memory that a `read` has filled. */
+  filled?: unknown;
+  error?: { name: string; message: string };
+}
+
+const LENGTH_BYTES = 4;
+const KINDS = ["File", "Directory", "SymbolicLink", "BlockDevice", "CharacterDevice", "FIFO", "Socket"].map(
+  (kind) => `is${kind}`,
+);
+
+function frame(message: Call | Answer): Buffer {
+  const bytes = Buffer.concat([Buffer.alloc(LENGTH_BYTES), serialize(message)]);
+  bytes.writeUInt32BE(bytes.length - LENGTH_BYTES);
+  return bytes;
+}
+
+/** Answers the calls of one process. */
+export function serveFiles(channel: Duplex): void {
+  let length: number | undefined;
+  channel.on("error", () => {});
+  channel.on("readable", () => {
+    for (;;) {
+      const bytes = channel.read(length ?? LENGTH_BYTES) as Buffer | null;
+      // A process may be killed in the middle of a call.
+      if (!bytes || bytes.length < (length ?? LENGTH_BYTES)) return;
+      if (length !== undefined) channel.write(frame(answer(deserialize(bytes))));
+      length = length === undefined ? bytes.readUInt32BE() : undefined;
+    }
+  });
+}
+
+function answer([name, args]: Call): Answer {
+  const result: Answer = {};
+  try {
+    const leave = (...own: unknown[]) => {
+      result.onDisk = own;
+    };
+    result.value = pack(onDisk(() => callInOverlay(name, args, leave)));
+    if (name === "read" || name === "readv") result.filled = args[1];
+  } catch (error) {
+    const { name, message } = error as Error;
+    result.error = { ...(error instanceof HarnessError ? {} : (error as object)), name, message };
+  }
+  return result;
+}
+
+/** The methods of `Stats` and `Dirent` do not travel, so their kind does. */
+function pack(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(pack);
+  const entry = value as Record<string, () => boolean> | undefined;
+  return entry?.isFile ? { ...entry, kind: KINDS.find((kind) => entry[kind]!()) } : value;
+}
+
+function unpack(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(unpack);
+  if (!(value instanceof Object && "kind" in value)) return value;
+  const { kind, ...fields } = value;
+  return Object.assign(Object.create(Object.fromEntries(KINDS.map((one) => [one, () => one === kind]))), fields);
+}
+
+const bytesOf = (view: unknown): Uint8Array => {
+  const { buffer, byteOffset, byteLength } = view as Uint8Array;
+  return new Uint8Array(buffer, byteOffset, byteLength);
+};
+
+/** The calls of a process whose stage listens at this descriptor. */
+export function filesOfStage(descriptor: number): FileCalls {
+  const read = (length: number) => {
+    const bytes = Buffer.alloc(length);
+    for (let at = 0; at < length; ) {
+      const count = readSync(descriptor, bytes, at, length - at, null);
+      // The run is over.
+      if (count === 0) process.exit(1);
+      at += count;
+    }
+    return bytes;
+  };
+  const ask = (call: Call): Answer => {
+    const bytes = frame(call);
+    for (let at = 0; at < bytes.length; ) at += writeSync(descriptor, bytes, at);
+    return deserialize(read(read(LENGTH_BYTES).readUInt32BE()));
+  };
+  return (name, args, real) => {
+    if (isAboutRealDescriptor(name, args)) return callInOverlay(name, args, real);
+    if (name === "opendir" || (name === "cp" && Object(args[2]).filter))
+      return refuseCall(name === "cp" ? "fs.cp with a filter" : "fs.opendirSync", "Only virtual time has it.");
+    const { onDisk, value, filled, error } = ask([name, args.map(toPlain)]);
+    if (error) throw Object.assign(new Error(), error);
+    if (onDisk) return real(...onDisk);
+    const buffers = [args[1]].flat();
+    if (filled) for (const [index, one] of [filled].flat().entries()) bytesOf(buffers[index]).set(bytesOf(one));
+    return unpack(value);
+  };
+}
+
+/** What of an argument can travel. Options may hold a signal, or the functions of their caller. */
+function toPlain(arg: unknown): unknown {
+  if (arg instanceof URL) return fileURLToPath(arg);
+  if (Object(arg) !== arg || ArrayBuffer.isView(arg) || Array.isArray(arg) || arg instanceof Date) return arg;
+  return Object.fromEntries(Object.entries(arg as object).filter(([, value]) => Object(value) !== value));
+}

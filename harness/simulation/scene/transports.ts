@@ -1,0 +1,131 @@
+import { EventEmitter } from "node:events";
+import fs from "node:fs";
+import Module from "node:module";
+import type { Writable } from "node:stream";
+import { fileURLToPath } from "node:url";
+import workerThreads from "node:worker_threads";
+import { replace } from "../escapes.ts";
+import { Loader, type LoaderHost } from "./loader.ts";
+
+// pino runs its transports in a worker thread, through the package thread-stream. Here the same transports run on the thread of their process.
+
+const PACKAGE = "thread-stream";
+let host: LoaderHost | undefined;
+let isWriting = false;
+
+/** True: a transport writes now. It may still print when its process has called `process.exit`, which waits for a true one. */
+export const isTransportWriting = (): boolean => isWriting;
+
+/** The same host, whose modules get the replacement of thread-stream. So do the packages that Node loads. */
+export function withTransports(given: LoaderHost): LoaderHost {
+  if (!host) replace(Module, "_load", ([name], real) => (name === PACKAGE ? TransportStream : real()));
+  host = given;
+  return { ...given, provided: { ...given.provided, [PACKAGE]: TransportStream } };
+}
+
+interface TransportOptions {
+  filename: string;
+  workerData?: object;
+  workerOpts?: { autoEnd?: boolean };
+}
+
+type Build = (options: unknown) => Writable | Promise<Writable>;
+
+class TransportStream extends EventEmitter {
+  ready = false;
+  closed = false;
+  writableEnded = false;
+  private readonly parentPort = Object.assign(new EventEmitter(), {
+    postMessage: ({ code, name, args }: { code?: string; name: string; args?: unknown }) =>
+      code === "EVENT" && this.emit(name, ...[args].flat()),
+  });
+  private destination: Writable | undefined;
+  private readonly waiting: ((destination: Writable) => void)[] = [];
+
+  constructor({ filename, workerData, workerOpts = {} }: TransportOptions) {
+    super();
+    // There is no thread that pino would have to wait for at the end of the process.
+    workerOpts.autoEnd = false;
+    process.once("exit", () => {
+      this.closed = true;
+    });
+    this.on("message", (message) => this.whenReady(() => this.parentPort.emit("message", message)));
+    this.start(filename, structuredClone(workerData ?? {})).catch((error: unknown) => this.emit("error", error));
+  }
+
+  private async start(filename: string, options: object): Promise<void> {
+    // As a thread does, it begins after the code that has started it, and has its own copy of each module.
+    await undefined;
+    const realImport = (url: string) => loader.load(toPath(url));
+    const loader: Loader = new Loader({
+      ...host!,
+      isShared: () => false,
+      provided: {
+        [PACKAGE]: TransportStream,
+        "real-require": { realImport, realRequire: (file: string) => loader.require(file, file) },
+        fs: { ...fs, write: asTransport("write"), writeSync: asTransport("writeSync") },
+        worker_threads: {
+          ...workerThreads,
+          isMainThread: false,
+          parentPort: this.parentPort,
+          workerData: { workerData: options },
+        },
+      },
+    });
+    let build = await realImport(filename);
+    while (typeof build === "object") build = (build as { default?: unknown }).default;
+    const destination = await (build as Build)(options);
+    destination.on("error", (error) => this.emit("error", error));
+    destination.on("close", () => {
+      this.closed = true;
+      this.emit("finish");
+      this.emit("close");
+    });
+    this.destination = destination;
+    this.ready = true;
+    for (const act of this.waiting.splice(0)) act(destination);
+    this.emit("ready");
+  }
+
+  private whenReady(act: (destination: Writable) => void): void {
+    if (this.destination) act(this.destination);
+    else this.waiting.push(act);
+  }
+
+  get writable(): boolean {
+    return !this.writableEnded;
+  }
+
+  write(text: string): boolean {
+    this.whenReady((destination) => destination.write(text));
+    return true;
+  }
+
+  end(): void {
+    if (!this.writableEnded) this.whenReady((destination) => destination.end());
+    this.writableEnded = true;
+  }
+
+  /** Files and output take no time, so a turn of the event loop is enough. */
+  flush(done?: () => void): void {
+    if (done) this.whenReady(() => setImmediate(done));
+  }
+
+  flushSync(): void {}
+  ref(): void {}
+  unref(): void {}
+}
+
+const toPath = (url: string): string => (url.startsWith("file:") ? fileURLToPath(url) : url);
+
+const asTransport =
+  (name: "write" | "writeSync") =>
+  (...args: unknown[]): unknown => {
+    const before = isWriting;
+    isWriting = true;
+    try {
+      return Reflect.apply(fs[name], fs, args);
+    } finally {
+      isWriting = before;
+    }
+  };

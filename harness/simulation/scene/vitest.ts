@@ -1,0 +1,43 @@
+import { createRequire } from "node:module";
+import { UsageError } from "../../core/errors.ts";
+import { callerOf } from "../caller.ts";
+import { onDisk } from "../disk.ts";
+import { remembered } from "../remembered.ts";
+import { type LoaderHost, resolveFile } from "./loader.ts";
+import { placeIn } from "./properties.ts";
+
+type Expect = (...args: unknown[]) => unknown;
+
+const loaded = new Map<string, object>();
+
+/**
+ * The vitest of a simulation's file, whose `expect` tells where it is called. It is loaded once in a thread, because it is slow to load and
+ * is not under test. @param wantsPlace false: the call is part of another property
+ */
+export function watchedVitest(
+  from: string,
+  host: LoaderHost,
+  wantsPlace: () => boolean,
+  called: (place: string) => void,
+): object {
+  return remembered(loaded, resolveFile("vitest", from), (file) => {
+    const vitest = host.outside(() => onDisk(() => createRequire(from)(file))) as { expect: Expect };
+    const apply = (target: Expect, _: unknown, args: unknown[]) => {
+      const place = wantsPlace() && placeIn(callerOf(apply).stack);
+      if (place) called(place);
+      return target(...args);
+    };
+    // vitest has these two only within a test. The first violation ends a schedule, so a soft one is like any other.
+    const expect: Expect = new Proxy(vitest.expect, {
+      apply,
+      get: (target, name) => (name === "soft" ? expect : name === "poll" ? refusePoll : Reflect.get(target, name)),
+    });
+    return { ...vitest, expect };
+  });
+}
+
+function refusePoll(): never {
+  throw new UsageError("expect.poll needs a test of vitest. In a simulation, await sim.sleep, and then call expect.", {
+    code: "BAD_SIMULATION",
+  });
+}

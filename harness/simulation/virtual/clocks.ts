@@ -1,0 +1,97 @@
+import type { PerformanceEntry } from "node:perf_hooks";
+import { replace } from "../escapes.ts";
+import { remembered } from "../remembered.ts";
+import { currentProgram } from "./process-globals.ts";
+
+/** These parts of Node read a true clock themselves, without `Date.now` or `performance.now`. */
+export function simulateInnerClocks(): void {
+  simulateIntl();
+  simulateMarks();
+  simulateEventTimes();
+}
+
+function simulateIntl(): void {
+  const { prototype } = Intl.DateTimeFormat;
+  const trueFormat = Object.getOwnPropertyDescriptor(prototype, "format")!.get!;
+  const trueParts = prototype.formatToParts;
+  const orNow = (date: Date | number | undefined) => (date === undefined ? Date.now() : date);
+  Object.defineProperty(prototype, "format", {
+    get() {
+      const format = trueFormat.call(this);
+      return (date?: Date | number) => format(orNow(date));
+    },
+  });
+  prototype.formatToParts = function (date) {
+    return trueParts.call(this, orNow(date));
+  };
+}
+
+const ENTRIES = Symbol("performance entries");
+
+/** The marks and measures of the present process. Node has one list for the thread, which stays empty. */
+const entries = () => remembered(currentProgram()?.globals ?? new Map(), ENTRIES, () => []) as PerformanceEntry[];
+
+interface Span {
+  start?: string | number | undefined;
+  end?: string | number | undefined;
+  duration?: number;
+}
+
+function simulateMarks(): void {
+  const [mark, measure, clearMeasures] = [
+    PerformanceMark,
+    performance.measure.bind(performance),
+    performance.clearMeasures.bind(performance),
+  ];
+  const find = (name?: string, type?: string) =>
+    entries()
+      .filter((entry) => (name ?? entry.name) === entry.name && (type ?? entry.entryType) === entry.entryType)
+      .sort((a, b) => a.startTime - b.startTime);
+  const keep = (entry: PerformanceEntry) => {
+    entries().push(entry);
+    return entry;
+  };
+  const clear = (type: string) => (name?: string) => {
+    const gone = new Set(find(name, type));
+    currentProgram()?.globals.set(
+      ENTRIES,
+      entries().filter((entry) => !gone.has(entry)),
+    );
+  };
+  // An unknown name goes to Node, which throws its error.
+  const toMs = (at: Span["start"]) => (typeof at === "string" ? (find(at, "mark").at(-1)?.startTime ?? at) : at);
+  Object.assign(performance, {
+    mark: (name: string, options?: object) =>
+      keep(Reflect.construct(mark, [name, { startTime: performance.now(), ...options }])),
+    measure(name: string, from?: string | Span, to?: string) {
+      const span: Span = typeof from === "object" ? { end: to, ...from } : { start: from, end: to };
+      const end = toMs(span.end) ?? (span.duration === undefined ? performance.now() : undefined);
+      const entry = measure(name, { ...span, start: toMs(span.start), end } as object);
+      clearMeasures(name);
+      return keep(entry);
+    },
+    getEntries: () => find(),
+    getEntriesByName: find,
+    getEntriesByType: (type: string) => find(undefined, type),
+    clearMarks: clear("mark"),
+    clearMeasures: clear("measure"),
+  });
+}
+
+/** An event that Node itself makes gets the time at which it is first asked for it. */
+function simulateEventTimes(): void {
+  const timesMs = new WeakMap<object, number>();
+  const stamp = (event: object) => remembered(timesMs, event, () => performance.now());
+  Object.defineProperty(Event.prototype, "timeStamp", {
+    get() {
+      return stamp(this);
+    },
+  });
+  for (const name of ["Event", "CustomEvent"]) {
+    replace(globalThis, name, (_, real) => {
+      const event = real() as object;
+      stamp(event);
+      return event;
+    });
+  }
+}

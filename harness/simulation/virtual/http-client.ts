@@ -1,0 +1,100 @@
+import http from "node:http";
+import https from "node:https";
+import type { Socket } from "node:net";
+import { replace } from "../escapes.ts";
+import { remembered } from "../remembered.ts";
+import { VirtualSocket } from "../sockets.ts";
+import { DISPATCHERS } from "./dispatchers.ts";
+import { currentProgram } from "./process-globals.ts";
+
+// `fetch` and `node:http` are Node's own, on simulated sockets. Node has one pool of connections for a thread. Here each process has its own.
+
+/** Without a byte from the server for this long, `fetch` gives up. */
+const FETCH_TIMEOUT_MS = 300_000;
+
+let keepsAlive = true;
+let wasUsed = false;
+
+/** Begins a run. @param closes true: see `RunOrder.closesHttp` */
+export function resetHttpClients(closes = false): void {
+  keepsAlive = !closes;
+  wasUsed = false;
+}
+
+/** True: this run has made an HTTP connection, and `closesHttp` may make another run of it. */
+export const hasKeptHttpAlive = (): boolean => keepsAlive && wasUsed;
+
+export function simulateHttpClients(): void {
+  simulateAgents();
+  simulateFetch();
+}
+
+function asHttp(socket: VirtualSocket): VirtualSocket {
+  wasUsed = true;
+  socket.speaksHttp = keepsAlive;
+  return socket;
+}
+
+function simulateAgents(): void {
+  // `node:http` may have loaded before `node:net` was replaced.
+  Object.assign(http.Agent.prototype, {
+    createConnection: (options: object) => asHttp(new VirtualSocket().connect(options)),
+  });
+  replace(https.Agent.prototype, "createConnection", (_, real) => asHttp(real() as VirtualSocket));
+  // `http.globalAgent` only leads to the first of these.
+  for (const module of [process.getBuiltinModule("_http_agent") as typeof http, https]) {
+    const ofThread = module.globalAgent;
+    const { options } = ofThread as unknown as { options: http.AgentOptions };
+    const key = Symbol("globalAgent");
+    const create = () => new module.Agent(keepsAlive ? options : {});
+    Object.defineProperty(module, "globalAgent", {
+      get() {
+        const program = currentProgram();
+        return program ? remembered(program.globals, key, create) : ofThread;
+      },
+      set: (agent) => currentProgram()?.globals.set(key, agent),
+    });
+  }
+}
+
+type Dispatcher = new (options: object) => object;
+
+function simulateFetch(): void {
+  // Its buffer belongs to the thread, and is emptied by a true timer.
+  Object.assign(performance, { markResourceTiming() {} });
+  // This loads undici, which installs its default dispatcher.
+  void Response;
+  const key = DISPATCHERS.findLast((one) => Reflect.get(globalThis, one) !== undefined)!;
+  const Agent = Reflect.get(globalThis, key).constructor as Dispatcher;
+  // The long timeouts of undici hang on one timer of the thread. So they are off, and each socket has a timer.
+  const create = () => new Agent({ connect, headersTimeout: 0, bodyTimeout: 0, pipelining: Number(keepsAlive) });
+  replace(globalThis, "fetch", (_, real) => {
+    if (Reflect.get(globalThis, key) === undefined) Reflect.set(globalThis, key, create());
+    return real();
+  });
+}
+
+interface Origin {
+  protocol: string;
+  hostname: string;
+  port: string;
+}
+
+function connect({ protocol, hostname, port }: Origin, done: (error: Error | null, socket?: Socket) => void): void {
+  const socket = asHttp(
+    new VirtualSocket().connect({ host: hostname, port: port || (protocol === "https:" ? 443 : 80) }),
+  );
+  socket.isTimeoutOfNode = true;
+  socket.setTimeout(FETCH_TIMEOUT_MS).on("timeout", () => {
+    // If the caller does not read, the server is not to blame.
+    if (socket.readableLength > 0) socket.setTimeout(FETCH_TIMEOUT_MS);
+    else socket.destroy(timeoutError(socket.hasAnswer ? "Body" : "Headers"));
+  });
+  socket.once("error", done).once("connect", () => done(null, socket.off("error", done) as unknown as Socket));
+}
+
+const timeoutError = (part: string): Error =>
+  Object.assign(new Error(`${part} Timeout Error`), {
+    name: `${part}TimeoutError`,
+    code: `UND_ERR_${part.toUpperCase()}_TIMEOUT`,
+  });
