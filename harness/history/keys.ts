@@ -38,6 +38,8 @@ export interface Change {
   ttlMs: number | null;
   /** True: the command set this TTL. */
   setsTtl: boolean;
+  /** The earlier command whose TTL the key keeps, also under a new name. Undefined: this one counted it anew, or there is none. */
+  ttlFrom?: Change | undefined;
   /** True: it depends on what the key held, in one step: by a condition, in a script that read the key, or under WATCH. */
   isChecked: boolean;
 }
@@ -69,6 +71,12 @@ export function replayKeys(trace: readonly TraceEvent[], timeOf = (event: TraceE
 export const lastChangeOf = ({ written, changes }: Entry, atNs = Number.POSITIVE_INFINITY): Change =>
   changes.findLast((change) => change.atNs <= atNs) ?? written;
 
+/** The command from which the lease of an entry counts at a moment. A member of a set may have its lease in its score, so each write counts. */
+export function lastLeaseOf(entry: Entry, atNs?: number): Change {
+  const last = lastChangeOf(entry, atNs);
+  return entry.type === "set" ? last : (last.ttlFrom ?? last);
+}
+
 /** When the key would expire after this change, ns. */
 export const expiryNsOf = ({ atNs, ttlMs }: Change): number => atNs + (ttlMs ?? Number.POSITIVE_INFINITY) * 1e6;
 
@@ -79,6 +87,8 @@ interface Key {
   /** By the clock of the server, which decides. */
   expiresMs: number;
   expiresNs: number;
+  /** The command that set this expiry. */
+  ttlFrom?: Change | undefined;
   /** Set while the state is not known. */
   unknown?: Span | undefined;
   /** The entries that expired last, until the server has given notice of it. */
@@ -187,7 +197,9 @@ export class ServerReplay {
     const { detail } = event;
     const ttlMs = Number.isFinite(key.expiresMs) ? Math.round(key.expiresMs - detail.serverMs) : null;
     const isChecked = hasCondition || this.isGuarded(detail);
-    return { event, atNs: this.nowNs, worker: detail.worker, ttlMs, setsTtl, isChecked };
+    const change = { event, atNs: this.nowNs, worker: detail.worker, ttlMs, setsTtl, isChecked, ttlFrom: key.ttlFrom };
+    if (setsTtl && ttlMs !== null) key.ttlFrom ??= change;
+    return change;
   }
 
   private change(key: Key, change: KeyChange, event: CommandEvent): void {
@@ -270,17 +282,18 @@ export class ServerReplay {
     }
     const moved = [...from.entries.values()];
     if (onlyIf === "absent" && to.entries.size > 0) return;
-    const { expiresMs, expiresNs } = from;
+    const { expiresMs, expiresNs, ttlFrom } = from;
     const by = this.changeBy(event, from, { hasCondition: onlyIf === "absent", setsTtl: true });
     this.clear(from, { how: "deleted", event, by });
     this.clear(to, { how: "replaced", event, by });
-    Object.assign(to, { expiresMs, expiresNs });
+    Object.assign(to, { expiresMs, expiresNs, ttlFrom });
     for (const entry of moved) this.begin(to, entry, by);
   }
 
   private setTtl(key: Key, ttlMs: number | null, serverMs: number): void {
     key.expiresMs = serverMs + (ttlMs ?? Number.POSITIVE_INFINITY);
     key.expiresNs = this.nowNs + (ttlMs ?? Number.POSITIVE_INFINITY) * 1e6;
+    key.ttlFrom = undefined;
     this.longestTtlMs = Math.max(this.longestTtlMs, ttlMs ?? 0);
   }
 

@@ -11,7 +11,7 @@ import {
   workerPauseAt,
   workerPauses,
 } from "../../history/fault-windows.ts";
-import { lastChangeOf } from "../../history/keys.ts";
+import { lastLeaseOf } from "../../history/keys.ts";
 import { SAMPLE_EVERY_NS } from "../../history/round-index.ts";
 import { type Case, type Checker, NEVER_GRANTED, type Note, worker } from "./checker.ts";
 import { effectsByJob } from "./effects.ts";
@@ -276,7 +276,7 @@ function renewalStoppedBy(round: LockRound, hold: Hold, atNs: number): FaultWind
     effects.server !== "gone" &&
     key.endNs - endNs > 0.6 * round.ttlMs * 1e6;
   const sinceNs = key
-    ? Math.min(lastChangeOf(key).atNs, key.endNs - round.ttlMs * 1e6) - round.errorNs
+    ? Math.min(lastLeaseOf(key).atNs, key.endNs - round.ttlMs * 1e6) - round.errorNs
     : (hold.acquire.invoke?.atNs ?? hold.startNs);
   return round
     .faultsDuring({ startNs: sinceNs, endNs: key?.end?.how === "expired" ? key.endNs : atNs }, number)
@@ -322,7 +322,7 @@ function starvedMs(round: LockRound, { earlier, startNs }: Overlap): number | un
   if (key.endNs > startNs + round.errorNs) return undefined;
   const next = round.renewalsOf(earlier).find((event) => round.timeOf(event) > key.endNs);
   const actedNs = next ? round.timeOf(next) : earlier.endedBy === "release" ? Number.POSITIVE_INFINITY : earlier.endNs;
-  const longestMs = longestWaitMs(round, earlier, lastChangeOf(key).atNs, Math.min(actedNs, earlier.endNs));
+  const longestMs = longestWaitMs(round, earlier, lastLeaseOf(key).atNs, Math.min(actedNs, earlier.endNs));
   return Math.min(actedNs, earlier.endNs) - key.endNs <= longestMs * 1e6 ? longestMs : undefined;
 }
 

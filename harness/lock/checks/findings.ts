@@ -73,7 +73,8 @@ function linkOf(found: SortedCase, cases: readonly SortedCase[]): Link | undefin
   );
   const isEarlier = (other: SortedCase) => other.atNs <= atNs + round.errorNs;
   const sharing = candidates.filter((other) => other.executions.some((execution) => executions.includes(execution)));
-  const proof = sharing.find(isEarlier);
+  // What only looks wrong explains less than a violation.
+  const proof = sharing.find((other) => isEarlier(other) && other.kind !== "warning") ?? sharing.find(isEarlier);
   if (proof) return { reason: proof, isProven: true };
   const isOfSameLock = (other: SortedCase) => other.executions[0]?.key === executions[0]?.key && isEarlier(other);
   const hasOwnCause = found.diagnosis?.()?.certainty === "proven" || text.fix !== undefined;

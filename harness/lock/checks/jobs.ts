@@ -42,6 +42,7 @@ export const jobs: Checker = {
         "orphan lock",
         "hygiene: forgotten script",
         "renewal: given up",
+        "renewal: ran out",
         "fencing",
       ],
       timed: true,

@@ -258,6 +258,7 @@ function tokensUsedAgain(round: LockRound): Case[] {
       const { hold, token, isInRedis } = first!;
       const second = others.find((other) => !isInRedis || other.hold.execution.worker !== hold.execution.worker)?.hold;
       if (!second) return [];
+      const release = round.decidingKeyOf(hold)?.end?.by;
       return [
         {
           tag: "hygiene: token used again",
@@ -267,6 +268,7 @@ function tokensUsedAgain(round: LockRound): Case[] {
             `Two holds of ${hold.key}, by ${worker(hold.execution)} and by ${worker(second.execution)}, had the same token, ${token}.`,
           notes: () => [
             [hold.acquire.end, "a hold is granted"],
+            [release?.event, "if this came late, it would fit the key of the next holder"],
             [second.acquire.end, "another hold has the same token"],
             [second.endEvent, "it ends"],
           ],

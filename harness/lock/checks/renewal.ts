@@ -1,6 +1,6 @@
 import { duration } from "../../core/words.ts";
 import { faultWindows, intersects, workerPauseAt } from "../../history/fault-windows.ts";
-import { type Entry, expiryNsOf, lastChangeOf } from "../../history/keys.ts";
+import { type Entry, expiryNsOf, lastLeaseOf } from "../../history/keys.ts";
 import { loopDelayMs } from "../../history/round-index.ts";
 import { isRequest } from "../../history/trace-events.ts";
 import {
@@ -26,7 +26,7 @@ export const renewal: Checker = {
   classes: {
     "renewal: ran out": {
       title: "The key of a lock that renews itself expired while its job ran",
-      why: "No renewal reached Redis before the end of the lease.",
+      why: "No renewal extended the key before the end of its lease.",
       followsFrom: ["renewal: shortened lease"],
       timed: true,
     },
@@ -100,7 +100,7 @@ const DUE_PART = 0.75;
 function lostKey(round: LockRound, hold: Hold): Case | undefined {
   const key = round.decidingKeyOf(hold);
   if (round.renewal !== "auto" || round.capabilities.lease !== "ttl" || !key) return undefined;
-  const last = lastChangeOf(key, hold.endNs);
+  const last = lastLeaseOf(key, hold.endNs);
   if (last.ttlMs === null || last.worker !== hold.execution.worker) return undefined;
   const ttlNs = last.ttlMs * 1e6;
   const who = worker(hold.execution);
@@ -114,18 +114,37 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
     .find((event) => round.timeOf(event) > last.atNs + 1e6 && event.detail.node === key.node);
   const isCalm = (sinceNs = last.atNs - ttlNs) =>
     !isDisturbed(round, hold, sinceNs, Math.min(hold.endNs, expiryNsOf(last)));
+  const afterNs = hold.endNs - key.endNs;
+  const found = { tag: "renewal: ran out", atNs: key.endNs, weight: afterNs };
+  const expired = `The key of ${hold.key} expired on node ${key.node}`;
+  const idle = round.idleRenewalOf(hold, key);
+  if (
+    idle &&
+    key.end?.how === "expired" &&
+    afterNs >= (hold.endedBy === "lost" ? 0 : 2 * round.errorNs) &&
+    isCalm(last.atNs)
+  ) {
+    const message = () => `${expired} while ${who} held it, although its renewals reached the server in time.`;
+    const diagnosis = () =>
+      proven(
+        `The renewal, ${commandOf(idle)}, found the key and left its old TTL.`,
+        "Give the key its whole TTL anew at each renewal: PEXPIRE, or SET with PX.",
+      );
+    const leftNs = key.endNs - round.timeOf(idle);
+    return caseOf(hold, { ...found, message, diagnosis }, ...notes, [
+      idle,
+      `after this renewal, it still has only ${duration(leftNs)}`,
+    ]);
+  }
   if (hold.endedBy === "lost" && hold.endNs <= key.endNs + NOTICES_WITHIN_NS) {
     const isUnderWay = key.changes.some(({ setsTtl, atNs }) => setsTtl && atNs > last.atNs);
-    if (next || isUnderWay || hold.endNs - last.atNs <= DUE_PART * ttlNs || !isCalm()) return undefined;
+    if (next || idle || isUnderWay || hold.endNs - last.atNs <= DUE_PART * ttlNs || !isCalm()) return undefined;
     const message = () =>
       `${who} was told that it had lost ${hold.key}. The lock had sent no renewal for ${duration(hold.endNs - last.atNs)}, although node ${key.node} answered all the time.`;
     return caseOf(hold, { tag: "renewal: given up", atNs: hold.endNs, message }, ...notes);
   }
-  const afterNs = hold.endNs - key.endNs;
   if (key.end?.how !== "expired" || key.endNs < hold.startNs || afterNs <= NOTICES_WITHIN_NS + 2 * round.errorNs)
     return undefined;
-  const found = { tag: "renewal: ran out", atNs: key.endNs, weight: afterNs };
-  const expired = `The key of ${hold.key} expired on node ${key.node}`;
   // A real server may be slow without a fault.
   const lateNs = (next ? round.timeOf(next) : hold.endNs) - key.endNs;
   // After a fault of the network, the lock may still wait for the reply to its last renewal.
@@ -168,8 +187,8 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
       "The lock waits for an answer to a renewal, or counts its lease from the reply.",
       "Abort the job by a timer before the lease ends. Count the lease by a monotonic clock from the moment at which the last successful renewal was sent.",
     );
-  // With several servers, a majority that is counted wrongly leaves the same events.
-  return caseOf(hold, { ...found, message, ...(round.capabilities.nodes === 1 && { diagnosis }) }, ...notes);
+  // With several servers, a majority that is counted wrongly leaves the same events. So does a renewal that sets no TTL.
+  return caseOf(hold, { ...found, message, ...(round.capabilities.nodes === 1 && !idle && { diagnosis }) }, ...notes);
 }
 
 /** The server lost the key. A whole lease after its last renewal, the lock has still not told the job. */

@@ -4,7 +4,16 @@ import type { HistoryEvent } from "../../contracts/history.ts";
 import { type LockPlan, otherTimesMs } from "../../contracts/lock-plan.ts";
 import { groupBy, oncePerObject } from "../../core/collections.ts";
 import { type FaultWindow, faultWindows, intersects, reachesWorker, type Span } from "../../history/fault-windows.ts";
-import { type Change, type Entry, expiryNsOf, type KeyStates, lastChangeOf, replayKeys } from "../../history/keys.ts";
+import { keyChangeOf } from "../../history/key-changes.ts";
+import {
+  type Change,
+  type Entry,
+  expiryNsOf,
+  type KeyStates,
+  lastChangeOf,
+  lastLeaseOf,
+  replayKeys,
+} from "../../history/keys.ts";
 import { capabilitiesOf, type Execution, indexRound, type RoundIndex } from "../../history/round-index.ts";
 import { type CommandEvent, isCommand, isRequest, isSameToken, type TraceEvent } from "../../history/trace-events.ts";
 import { carriedOutNs, isTimeKnown, timeErrorNs } from "../../history/trace-times.ts";
@@ -130,6 +139,15 @@ export class LockRound {
     return this.keysOf(hold)[this.quorum - 1];
   }
 
+  /** A key may get its TTL before the command that makes it the lock, as under another name. Then this earlier command of the acquire counts. */
+  leaseStartOf({ acquire, startNs, errorNs, execution }: Hold, change: Change): Change {
+    const { ttlFrom } = change;
+    const calledNs = (acquire.invoke?.atNs ?? startNs) - errorNs;
+    return ttlFrom && ttlFrom.atNs >= calledNs && (ttlFrom.worker ?? execution.worker) === execution.worker
+      ? ttlFrom
+      : change;
+  }
+
   /** True if the state of the lock's keys was not known for some of this time, on this server or on any. */
   isUnknown(name: string, { startNs, endNs }: Span, node?: number): boolean {
     return [...(this.unknown.get(name) ?? []), ...(this.unknown.get("") ?? [])].some(
@@ -148,6 +166,21 @@ export class LockRound {
       if (!isRequest(event) || event.detail.worker !== execution.worker || !isTimeKnown(this.index)(event))
         return false;
       return !this.hasOtherCall(execution, this.timeOf(event));
+    });
+  }
+
+  /** A command of the holder that was to change its key after the last TTL was set, and before the key expired. So it set none. */
+  idleRenewalOf(hold: Hold, key: Entry): CommandEvent | undefined {
+    const startNs = Math.max(lastLeaseOf(key).atNs, hold.startNs) + SAME_CALL_NS + this.errorNs;
+    const endNs = Math.min(key.endNs, hold.endNs) - SAME_CALL_NS - this.errorNs;
+    return this.commandsOn(hold.key, { startNs, endNs }).find(({ detail }) => {
+      if (detail.worker !== hold.execution.worker || detail.node !== key.node || detail.physicalKey !== key.physicalKey)
+        return false;
+      const change = keyChangeOf(detail);
+      // A write of an absent key is the acquire of another job, and a member of a set may have its lease in its score.
+      return (
+        change.kind === "expire" || (change.kind === "write" && change.type !== "set" && change.onlyIf !== "absent")
+      );
     });
   }
 
@@ -188,7 +221,7 @@ export class LockRound {
   /** What the lock had promised to a holder at a moment, if it does not renew itself. */
   promiseOf(hold: Hold, atNs: number): LeasePromise {
     const key = this.decidingKeyOf(hold);
-    const given = key && lastChangeOf(key, Math.min(atNs, hold.endNs));
+    const given = key && this.leaseStartOf(hold, lastChangeOf(key, Math.min(atNs, hold.endNs)));
     const { choosesTtl, keepsTtl } = this.capabilities;
     // A key may outlive the lease that the lock was asked for.
     const ttlMs =
@@ -201,7 +234,7 @@ export class LockRound {
     const asking = { startNs: promise.from.atNs, endNs: hold.startNs };
     const hadFault = faultWindows(this.index).some((fault) => intersects(fault, asking.startNs, asking.endNs));
     const isUndisturbed = this.capabilities.isSimulated && !hadFault;
-    const first = Math.min(...this.keysOf(hold).map(({ startNs }) => startNs));
+    const first = Math.min(...this.keysOf(hold).map(({ written }) => this.leaseStartOf(hold, written).atNs));
     const begunNs = key ? first - 2 * this.errorNs : isUndisturbed ? asking.endNs - SAME_CALL_NS : asking.startNs;
     // If a fault delayed the call, the lock may not have waited at all. Then the lease is only moved up to the expiry of its key.
     const mostNs = hadFault && key?.end?.how === "expired" ? key.endNs - promise.endNs : Number.POSITIVE_INFINITY;

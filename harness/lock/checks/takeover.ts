@@ -1,10 +1,12 @@
 import { duration } from "../../core/words.ts";
 import { type FaultWindow, faultWindows, intersects } from "../../history/fault-windows.ts";
-import { type Entry, lastChangeOf } from "../../history/keys.ts";
-import { isCommand, wordsOf } from "../../history/trace-events.ts";
+import { keyChangeOf } from "../../history/key-changes.ts";
+import { type Entry, lastLeaseOf } from "../../history/keys.ts";
+import { type CommandEvent, isCommand, wordsOf } from "../../history/trace-events.ts";
+import { readExpiry } from "../../redis/commands.ts";
 import { type Case, commandOf, likely, type Note, worker } from "./checker.ts";
 import type { Hold } from "./holds.ts";
-import type { LockRound } from "./round.ts";
+import { type LockRound, nameOf } from "./round.ts";
 
 /** What is known of an overlap beside the holds themselves. */
 export interface Explanation extends Pick<Case, "tag" | "limit" | "diagnosis"> {
@@ -37,7 +39,7 @@ export function explainTakeover(round: LockRound, overlap: Holders): Explanation
   const who = worker(hold.execution);
   notes.push([event, `the key of ${who} is ${how}`]);
   if (!by) {
-    const last = lastChangeOf(key);
+    const last = lastLeaseOf(key);
     notes.push([last.event, `the key of ${who} gets its TTL for the last time`]);
     return {
       ...plain,
@@ -135,10 +137,10 @@ function trustedClock(
       );
   }
   if (gone?.key.end?.how !== "expired" || round.renewal !== "auto") return undefined;
-  const silence = { startNs: lastChangeOf(gone.key).atNs, endNs: gone.key.endNs };
+  const silence = { startNs: lastLeaseOf(gone.key).atNs, endNs: gone.key.endNs };
   const step = moved(gone.hold, silence.startNs, silence.endNs);
   const others = round.faultsDuring(silence, gone.hold.execution.worker).filter(({ effects }) => !effects.clock);
-  if (!step || others.length > 0) return undefined;
+  if (!step || others.length > 0 || round.idleRenewalOf(gone.hold, gone.key)) return undefined;
   return {
     ...explained(`the key of ${worker(gone.hold.execution)} was not renewed after its wall clock had stepped`, step),
     diagnosis: () =>
@@ -150,22 +152,39 @@ function trustedClock(
 }
 
 /** The fault of a clock, if an entry has a time of day, and the worker that wrote it or the one that took it away had a wrong clock. */
-export function clockBehind(
-  round: LockRound,
-  { written, value, end }: Entry,
-  taking = end?.event,
-): FaultWindow | undefined {
+export function clockBehind(round: LockRound, entry: Entry, taking = entry.end?.event): FaultWindow | undefined {
+  const { written, value } = entry;
   if (!taking || !isCommand(taking)) return undefined;
   const hasTime = (words: readonly string[]) => words.some((word) => /(?<!\d)(\d{13}|\d{10})(?!\d)/.test(word));
   // A script that gets no time of day has asked Redis for it.
   const sent = [written.event, taking].map(({ detail }) => detail.scriptArgs ?? detail.args);
-  if (!hasTime([value]) || !sent.some(hasTime)) return undefined;
+  if (!hasTime([value]) || !sent.some(hasTime) || isBlind(round, entry, taking)) return undefined;
   // A worker that names its own value uses it as a token.
   if (taking.detail.worker === written.worker && wordsOf(taking.detail).includes(value)) return undefined;
   const faults = [written.worker, taking.detail.worker].flatMap((number) => clockFaults(round, number));
   return faults.find(
     (fault) => intersects(fault, written.atNs, round.timeOf(taking)) || (!fault.healed && fault.startNs <= taking.atNs),
   );
+}
+
+/** True if the command would have done the same whatever time the entry had, so that no clock can have decided. */
+function isBlind(round: LockRound, entry: Entry, taking: CommandEvent): boolean {
+  const { detail } = taking;
+  const change = [entry.end?.by, ...entry.changes].find((one) => one?.event === taking);
+  const does = keyChangeOf(detail);
+  const namesTime =
+    does.kind === "remove"
+      ? !does.isByName
+      : does.kind === "expire" && readExpiry(detail.command, detail.args)?.isAbsolute;
+  if (!change || change.isChecked || namesTime) return false;
+  // A worker that wants the lock may read the time first. A release must ask whose key it is, whatever the time.
+  const hasRead = round
+    .commandsOn(nameOf(entry), { startNs: entry.startNs, endNs: change.atNs })
+    .some(
+      ({ detail: other }) =>
+        other.worker === detail.worker && other.node === entry.node && keyChangeOf(other).kind === "read",
+    );
+  return !hasRead || round.isOfRelease(nameOf(entry), change);
 }
 
 const clockFaults = ({ index }: LockRound, number: number | undefined): FaultWindow[] =>

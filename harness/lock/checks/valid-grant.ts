@@ -1,7 +1,7 @@
 import { duration } from "../../core/words.ts";
 import { faultWindows, intersects, serverClockStep, workerPauses } from "../../history/fault-windows.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
-import { type Change, type Entry, expiryNsOf, lastChangeOf } from "../../history/keys.ts";
+import { type Change, type Entry, expiryNsOf, lastChangeOf, lastLeaseOf } from "../../history/keys.ts";
 import { containsWord, isCommand } from "../../history/trace-events.ts";
 import { isTimeKnown } from "../../history/trace-times.ts";
 import { readExpiry } from "../../redis/commands.ts";
@@ -174,7 +174,7 @@ function lateGrant(round: LockRound, hold: Hold): Case | undefined {
       message: () =>
         `${worker(hold.execution)} was granted ${hold.key} when its lease on node ${key.node} had been over for ${duration(byNs)}.`,
     },
-    [lastChangeOf(key).event, `the lease on node ${key.node} counts from here`],
+    [lastLeaseOf(key).event, `the lease on node ${key.node} counts from here`],
     [hold.acquire.end, "the grant returns after the end of the lease"],
   );
 }
@@ -188,7 +188,7 @@ const DEADLINE_ERROR_NS = 10e6;
 function shortLease(round: LockRound, hold: Hold): Case | undefined {
   const given = round
     .keysOf(hold)
-    .map((key) => lastChangeOf(key, hold.startNs + round.errorNs))
+    .map((key) => round.leaseStartOf(hold, lastChangeOf(key, hold.startNs + round.errorNs)))
     .filter((change) => isTimeKnown(round.index)(change.event))
     .sort((a, b) => expiryNsOf(b) - expiryNsOf(a))[round.quorum - 1];
   if (!given || given.ttlMs === null || round.renewal === "auto") return undefined;

@@ -447,6 +447,7 @@ describe("how the second worker got in", () => {
     (faults) => said(stepped(faults), auto),
     [clock(1, 1_100), CLOCK],
     [clock(1, 1_101), BROKEN],
+    [[clock(1, 500), sent(1, 800, "SET k1 t1 XX KEEPTTL")], BROKEN],
     [clock(1, 99), BROKEN],
     [[clock(1, 500), during("partition", "worker:1", 600, 700)], BROKEN],
     [[clock(1, 500), during("partition", "worker:3", 600, 700)], CLOCK],

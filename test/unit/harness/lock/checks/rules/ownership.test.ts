@@ -165,6 +165,22 @@ describe("the cause of a theft", () => {
     checked(1, "1700000009000", "DEL k1"),
     during("worker-clock", "worker:1", 2_200, 2_800),
   ];
+  const CLOCKS = has("the clocks of the two workers differed");
+  const releasing = hold(1, 100, 0, { keeps: true, release: [2_300, 2_510] });
+  rule(
+    "is a clock only if the command could depend on the time of day in the key",
+    (events) =>
+      cause([victim(2_900, { value: "1700000003000" }), events, during("worker-clock", "worker:1", 2_200, 2_800)]),
+    [del(), BLIND],
+    [script(1, 2_500, "1700000009000", "DEL k1"), BLIND],
+    [sent(1, 2_500, "SET k1 1700000009000 PX 1000"), "proven: SET does not check whose key it is."],
+    [[get(1_999), del()], has("changed hands")],
+    [[get(2_400, {}, 3), del()], BLIND],
+    [[releasing, get(2_400), del()], `likely: ${TWO_STEPS}`],
+    [[get(2_400), del()], CLOCKS],
+    [[get(2_400), sent(1, 2_500, "GETSET k1 1700000009000")], CLOCKS],
+    [checked(1, "1700000009000", "DEL k1"), CLOCKS],
+  );
   test("the stories", () => {
     const thefts = [
       [first(1, "t1"), victim(), get(1_999), del()],

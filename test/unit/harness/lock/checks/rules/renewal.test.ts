@@ -119,6 +119,17 @@ describe("a key that runs out", () => {
     [[pause(2_500, 3_500)], UNTOLD],
     [[pause(2_500, 3_500), [1, 2, 3]], ""],
   );
+  const KEPT = has("left its old TTL");
+  const keeping = (atMs) => script(1, atMs, "t1", "GET k1", "SET k1 t1 XX KEEPTTL");
+  rule(
+    "or a renewal that came in time and set no TTL",
+    (more) => cause([until(4_000), more]),
+    [[keeping(2_300), keeping(2_600), keeping(2_900), keeping(3_200)], KEPT],
+    [sent(1, 2_300, "PEXPIRE k1 1000 NX"), KEPT],
+    [keeping(3_200), has("the next renewal came after 1.2 s")],
+    [[keeping(2_300), renew(2_300)], NO_RENEWAL],
+    [[keeping(2_300), pause(2_301, 3_500)], ""],
+  );
   rule(
     "that notice is excused by a pause of the worker, or a server's clock",
     (more) => said([until(4_000), pause(2_500, 3_500), more]),

@@ -136,6 +136,21 @@ describe("a lease that is shorter than promised", () => {
   const [SHORT, LONG] = ["short lease", "long promise"];
   const given = (ttlMs, grant = {}) => hold(1, 100, 200, { ttlMs, grant });
   const until = (validUntilMs) => ({ wallMs: 0, validUntilMs });
+  const moved = (writtenMs, ttlMs) => [
+    hold(1, 500, 600, { asked: 100, nodes: [] }),
+    sent(1, writtenMs, `SET draft t1 PX ${ttlMs}`, { key: null }),
+    {
+      ...sent(1, 500, "RENAMENX draft k1"),
+      detail: { ...sent(1, 500, "RENAMENX draft k1").detail, physicalKey: "k1" },
+    },
+  ];
+  rule(
+    "counts from the command of the acquire that set the TTL, also under another name of the key",
+    ([writtenMs, ttlMs]) => said(moved(writtenMs, ttlMs)),
+    [[100, 1_000], ""],
+    [[100, 899], SHORT],
+    [[99, 1_000], SHORT],
+  );
   rule("lacks more than 5 % and 50 ms", (ttlMs) => said(given(ttlMs)), [900, ""], [899, SHORT]);
   rule(
     "of a lock that promises the TTL",
