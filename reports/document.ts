@@ -1,5 +1,5 @@
 import type { Reporter, ReporterContext, ReporterOutput } from "../harness/contracts/reporter.ts";
-import type { Cause } from "../harness/results/causes.ts";
+import type { Cause, ShownFinding } from "../harness/results/causes.ts";
 import type { Status } from "../harness/results/common-schema.ts";
 import type { Result } from "../harness/results/result-schema.ts";
 import type { FaultSpan } from "./evidence/lanes.ts";
@@ -56,6 +56,8 @@ export interface ShownCause extends Cause {
   faults?: readonly FaultSpan[];
   /** The steps that lead to the failure, as sentences. */
   steps?: readonly string[];
+  /** What the same mistake did in other schedules of a search. */
+  consequences?: readonly ShownFinding[];
   /** A counterexample, which is shown instead of the events. */
   example?: { picture: () => Markup; lines: (paint: Paint, width: number) => readonly string[] };
   /** The command that reproduces the failure. */

@@ -11,6 +11,7 @@ import {
   type Table,
 } from "./document.ts";
 import { documentOf } from "./documents/registry.ts";
+import { listConsequences } from "./evidence/describe.ts";
 import { escapeMarkdown, formatNumber, visible } from "./format.ts";
 import { type PropertyTable, propertyTableOf, stateMarks } from "./summary/properties.ts";
 import { spokenVerdict } from "./summary/verdict.ts";
@@ -143,6 +144,7 @@ function renderCause(cause: ShownCause, isInVerdict: boolean): string {
     `${inline(why, 1000)}${limit}`,
     ...(fix === undefined ? [] : [`Fix: ${inline(fix, 1000)}`]),
   ];
+  const consequences = listConsequences(cause, cause.consequences);
   const proof = proofLines(cause, createPaint(false), 120);
   const evidence = [
     inline(shown.message, 1000),
@@ -153,6 +155,7 @@ function renderCause(cause: ShownCause, isInVerdict: boolean): string {
   return [
     ...(isInVerdict ? [] : said),
     ...(steps.length === 0 ? [] : [renderList(steps)]),
+    ...(consequences.length === 0 ? [] : [renderList(consequences)]),
     renderDetails("Evidence", evidence.join("\n\n")),
   ].join("\n\n");
 }

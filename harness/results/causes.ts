@@ -58,10 +58,12 @@ function rootOf(finding: ShownFinding, all: readonly ShownFinding[], classOf: Cl
   const reasons = finding.kind ? [finding.causedBy ?? ""] : (classOf(finding)?.followsFrom ?? []);
   // A limit of all locks and a mistake of this lock never have the same cause.
   const isAlike = (other: ShownFinding) => other.arm === finding.arm && !other.inherent === !finding.inherent;
-  const [root] = all
+  // The findings of different schedules may name each other.
+  const others = all.filter((other) => other !== finding);
+  const [root] = others
     .filter((other) => isAlike(other) && reasons.some((reason) => isOf(other, reason)))
     .toSorted((a, b) => b.count - a.count);
-  return root === undefined ? finding : rootOf(root, all, classOf);
+  return root === undefined ? finding : rootOf(root, others, classOf);
 }
 
 const isOf = (finding: ShownFinding, name: string): boolean => finding.check === name || tagOf(finding) === name;

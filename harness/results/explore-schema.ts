@@ -10,6 +10,8 @@ const defectSchema = z.object({
   inherent: z.boolean(),
   /** Its findings, as indexes into the findings of the result. */
   findings: z.array(z.int()),
+  /** What else the same mistake did in other schedules, as such indexes. */
+  consequences: z.array(z.int()).optional(),
   /** What had to go wrong before the mistake happened, one sentence each. */
   steps: z.array(z.string()),
   /** When these faults lasted, for the picture. */

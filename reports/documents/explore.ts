@@ -1,7 +1,7 @@
 import type { Finding } from "../../harness/contracts/check.ts";
 import type { ExploredDefect, ExploreResult } from "../../harness/results/explore-schema.ts";
 import type { ReportDocument, ShownCause } from "../document.ts";
-import { causesOf, textOfFinding } from "../evidence/describe.ts";
+import { causesOf, textOfFinding, titleOfFinding } from "../evidence/describe.ts";
 import { cellFaultsNear } from "../evidence/lanes.ts";
 import { causeInSchedule } from "../evidence/schedule-cause.ts";
 import { formatDuration, formatNumber, interruptedHeadline, plural, visible } from "../format.ts";
@@ -65,8 +65,15 @@ function warningOf({ tag, message }: { tag: string; message: string }): string {
 /** The causes of the defects, and of the findings that belong to no defect. */
 function causesOfSearch(result: ExploreResult): ShownCause[] {
   const { defects, findings } = result;
-  const further = findings.filter((_, place) => !defects.some((defect) => defect.findings.includes(place)));
-  return [...defects.map((defect) => causeOfDefect(result, defect)), ...causesOf(further)];
+  const told = defects.flatMap((defect) => [...defect.findings, ...(defect.consequences ?? [])]);
+  const ofDefects = defects.flatMap((defect) => {
+    const cause = causeOfDefect(result, defect);
+    // A consequence has the evidence of its own schedule.
+    const consequences = (defect.consequences ?? []).flatMap((place) => causesOf([findings[place]!]));
+    const why = `It follows from another violation. ${titleOfFinding(cause.root)}.`;
+    return [cause, ...consequences.map((one) => ({ ...one, why, explanation: why, fix: cause.fix }))];
+  });
+  return [...ofDefects, ...causesOf(findings.filter((_, place) => !told.includes(place)))];
 }
 
 export function exploreHeadline(result: ExploreResult): string {
@@ -105,6 +112,7 @@ export function causeOfDefect(result: ExploreResult, defect: ExploredDefect): Sh
     ...cause,
     fix: fix && defect === worstDefect(result) ? `${fix} ${SEARCH_AGAIN}` : fix,
     steps: [...steps, foundSentence(defect)],
+    consequences: (defect.consequences ?? []).map((place) => result.findings[place]!),
     faults: cellFaultsNear(faults, cause.findings[0]),
     replay,
     test: inherent ? undefined : test,

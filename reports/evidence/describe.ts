@@ -3,7 +3,7 @@ import type { Evidence, FindingClass } from "../../harness/contracts/check.ts";
 import { commandText, type TraceDetail } from "../../harness/contracts/history.ts";
 import { ORACLES } from "../../harness/converge/oracles/registry.ts";
 import { checkRegistry, classOf } from "../../harness/lock/checks/registry.ts";
-import { type Cause, capital, groupByCause, type ShownFinding, sentence } from "../../harness/results/causes.ts";
+import { type Cause, capital, groupByCause, type ShownFinding, sentence, tagOf } from "../../harness/results/causes.ts";
 import { formatDuration, visible } from "../format.ts";
 import { type Classified, olderTextOf } from "./older-classes.ts";
 
@@ -22,6 +22,26 @@ export function textOfFinding(finding: Classified): FindingClass | undefined {
   const text = classOf(finding);
   // A class without a proven cause has no fix, and then a cause has none.
   return text ? { ...text, ...olderTextOf(finding) } : (appFindingTexts[finding.class] as FindingClass | undefined);
+}
+
+export const titleOfFinding = (finding: ShownFinding): string =>
+  finding.title ?? textOfFinding(finding)?.title ?? tagOf(finding);
+
+/** The first finding of a cause, and below it those that the judge found to follow from it, a line each. Empty if nothing follows. */
+export function listConsequences({ root, findings }: Cause, ofOtherSchedules: readonly ShownFinding[] = []): string[] {
+  const countLinks = (finding: ShownFinding, left = findings.length): number => {
+    const reason = findings.find((other) => tagOf(other) === finding.causedBy);
+    return reason && left > 0 ? 1 + countLinks(reason, left - 1) : 0;
+  };
+  const later = findings
+    .filter((one) => one !== root && one.causedBy !== undefined)
+    .sort((a, b) => countLinks(a) - countLinks(b));
+  if (later.length + ofOtherSchedules.length === 0) return [];
+  const line = (lead: string) => (one: ShownFinding) =>
+    `${lead}: ${titleOfFinding(one)} (${one.property ?? one.check}).`;
+  return [
+    ...new Set([line("First")(root), ...later.map(line("Then")), ...ofOtherSchedules.map(line("In another schedule"))]),
+  ];
 }
 
 /** Explains the name of a check in a report: its rule, and the title of the finding. */

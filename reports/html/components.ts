@@ -3,7 +3,7 @@ import { capital, tagOf, timesText } from "../../harness/results/causes.ts";
 import type { Status } from "../../harness/results/common-schema.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
 import { type ShownCause, type SpokenVerdict, says } from "../document.ts";
-import { describeEvidence, meaningOf } from "../evidence/describe.ts";
+import { describeEvidence, listConsequences, meaningOf } from "../evidence/describe.ts";
 import { formatMs, formatNumber, plural, unbroken } from "../format.ts";
 import { type PropertyRow, type PropertyTable, stateMarks } from "../summary/properties.ts";
 import { eventTimeline } from "./charts/timeline.ts";
@@ -86,7 +86,7 @@ function causeInRow(cause: ShownCause, alreadySaid: string): Markup {
  * @param alreadySaid the text that the reader has seen; it is not repeated
  */
 export function causePicture(cause: ShownCause, open: boolean, alreadySaid: string): Markup {
-  const { findings, steps = [], replay, test } = cause;
+  const { findings, steps = [], consequences, replay, test } = cause;
   const [{ message }] = findings;
   const tags = findings.map((found) =>
     tag(
@@ -94,7 +94,7 @@ export function causePicture(cause: ShownCause, open: boolean, alreadySaid: stri
       html`${name(tagOf(found), 100)}${found.count > 1 && html` <small>${formatNumber(found.count)} ×</small>`}`,
     ),
   );
-  return html`${!says(alreadySaid, message) && html`<p class="case">${capital(message)}</p>`}${sentences(steps)}${proof(cause, open)}<ul class="tags" aria-label="Seen by these checks">${tags}</ul>${replay !== undefined && command(replay)}${test !== undefined && html`<p class="small">A regression test with these steps: <a href="${test}">${test}</a></p>`}`;
+  return html`${!says(alreadySaid, message) && html`<p class="case">${capital(message)}</p>`}${sentences(steps)}${proof(cause, open)}${sentences(listConsequences(cause, consequences))}<ul class="tags" aria-label="Seen by these checks">${tags}</ul>${replay !== undefined && command(replay)}${test !== undefined && html`<p class="small">A regression test with these steps: <a href="${test}">${test}</a></p>`}`;
 }
 
 function proof({ title, findings, faults, example }: ShownCause, open: boolean): Markup {

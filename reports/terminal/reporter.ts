@@ -12,7 +12,7 @@ import {
   says,
 } from "../document.ts";
 import { documentOf } from "../documents/registry.ts";
-import { describeEvidence } from "../evidence/describe.ts";
+import { describeEvidence, listConsequences } from "../evidence/describe.ts";
 import { formatMs, formatNumber, shownFolder, visible } from "../format.ts";
 import { propertyTableOf } from "../summary/properties.ts";
 import { spokenVerdict } from "../summary/verdict.ts";
@@ -122,7 +122,7 @@ export function renderCauses(causes: readonly ShownCause[], paint: Paint, width:
 }
 
 function renderCause(cause: ShownCause, paint: Paint, width: number, { verdictText, brief = false }: Shown): string {
-  const { arm, why, fix, inherent, findings, steps, example, replay, test } = cause;
+  const { arm, why, fix, inherent, findings, steps, consequences, example, replay, test } = cause;
   const [{ message }] = findings;
   const sign = inherent ? paint.quiet("•") : paint.tone("bad", "✗");
   const limit = inherent ? " This is a limit of leases, and it does not fail the run." : "";
@@ -147,6 +147,7 @@ function renderCause(cause: ShownCause, paint: Paint, width: number, { verdictTe
     ...said.map((sentence) => paragraph(visible(sentence, 1500), width, "  ")),
     // If several defects have steps, only the first defect also shows its events.
     ...(brief ? [] : proofLines(cause, paint, width, verdictText !== undefined)),
+    ...listConsequences(cause, consequences).map((line) => paragraph(visible(line, 300), width, "    ", "  ")),
     paint.quiet(paragraph(`Seen by ${findings.map((found) => visible(tagOf(found))).join(", ")}`, width, "  ")),
     ...again,
   ].join("\n");

@@ -2,6 +2,7 @@ import { mkdirSync, readdirSync, readFileSync, realpathSync, symlinkSync, writeF
 import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
+import { tagOf } from "../../harness/results/causes.ts";
 import { exploreResultSchema } from "../../harness/results/explore-schema.ts";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
 import { bin, folderForTest, latestRun, startHarness } from "./run-harness.ts";
@@ -120,6 +121,30 @@ test("a semaphore that trusts the clocks fails, and passes if the user leaves th
   const options = ["--seed", "1", "--schedules", "300", "--skip-faults", "worker-clock"];
   const { status, leftOut } = await exploreFixture("trusts-its-clock.mjs", ...options);
   expect([status, leftOut[0]]).toEqual(["passed", "worker-clock (--skip-faults)"]);
+});
+
+test.each([
+  ["DEL in the retry", "DEL does not check"],
+  ["script without a check in the retry", "DEL does not check"],
+  ["DEL in the retry under a long lease", "DEL does not check"],
+  ["counted tokens", "Both had the same token"],
+])("the search builds the schedule in which a warning does harm: %s", async (mistake, cause) => {
+  expect(await aimedDefects(`one-mistake.mjs(mistake=${mistake})`)).toMatchObject([
+    { tag: "ownership: deleted", needsExactTiming: false, diagnosis: { cause: expect.stringContaining(cause) } },
+  ]);
+});
+
+test.each([
+  ["one token", "ownership: deleted", "Both had the same token", "exclusion: broken promise"],
+  ["renewal without a TTL", "renewal: ran out", "left its old TTL", "exclusion: broken promise"],
+])("%s is one defect, with what follows from it", async (mistake, tag, cause, consequence) => {
+  const file = `one-mistake.mjs(mistake=${mistake})`;
+  const { defects, findings, suspicions } = await exploreFixture(file, "--seed", "1", "--schedules", "200");
+  const [defect, ...others] = defects.filter(({ inherent }) => !inherent);
+  expect([defect.tag, others]).toEqual([tag, []]);
+  expect(findings[defect.findings[0]].diagnosis.cause).toContain(cause);
+  expect([...defect.findings, ...defect.consequences].map((place) => tagOf(findings[place]))).toContain(consequence);
+  expect(suspicions.map((one) => one.tag)).not.toContain("hygiene: token used again");
 });
 
 test("only a defect of a search can be compared with a real run", async () => {

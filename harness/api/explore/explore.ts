@@ -228,7 +228,7 @@ function storeDefects(
 ): Pick<ExploreResult, "defects" | "findings"> {
   const isAsked = ({ tag, inherent }: Defect) => Number(!inherent && tag === request.defect?.tag);
   const inOrder = gravestDefectsFirst(defects).toSorted((a, b) => isAsked(b) - isAsked(a));
-  const findings = inOrder.flatMap((defect) => defect.findings);
+  const findings = inOrder.flatMap((defect) => [...defect.findings, ...defect.consequences]);
   return {
     defects: inOrder.map((defect, index) => store(defect, { number: index + 1, findings, request, run, cwd })),
     findings: findings.map(storedFinding),
@@ -242,7 +242,7 @@ export const storedFinding = (finding: Finding) => ({
 
 /** Writes the plan of the smallest schedule into the run's folder, and a test that plays it. */
 function store(
-  { findings, schedule, ...defect }: Defect,
+  { findings, consequences, schedule, ...defect }: Defect,
   {
     number,
     findings: all,
@@ -276,6 +276,7 @@ function store(
     file,
     test: testFiles[0]?.name,
     findings: findings.map((finding) => all.indexOf(finding)),
+    consequences: consequences.map((finding) => all.indexOf(finding)),
     steps: stepsOf(schedule),
     replay: storePlan(file, planOf(schedule, subject), run, cwd),
   };

@@ -107,7 +107,9 @@ function tableOf({ properties, defects, further, limits }: Explored): Pick<Explo
   });
   const findings = [
     ...defects.flatMap(({ findings, schedule }) => findings.map((finding) => stored(finding, stepsOf(schedule)))),
-    ...[...further, ...limits].map((finding) => stored(finding)),
+    ...[...defects.flatMap(({ consequences }) => consequences), ...further, ...limits].map((finding) =>
+      stored(finding),
+    ),
   ];
   return {
     findings,

@@ -3,9 +3,10 @@ import type { RandomStream } from "../../core/random-stream.ts";
 import { groupByCause, tagOf } from "../../results/causes.ts";
 import type { CellFault } from "../../results/matrix-schema.ts";
 import { classOf } from "../checks/registry.ts";
+import { aimAtWarning } from "./aimed-at-warnings.ts";
 import type { Outcome } from "./observe.ts";
 import { provoke } from "./random-schedules.ts";
-import { isSameMistake, mayHaveReason, outlivedLease, type Seen } from "./same-mistake.ts";
+import { hasSameFix, isSameMistake, mayHaveReason, outlivedLease, type Seen } from "./same-mistake.ts";
 import { type Schedule, stepsOf } from "./schedule.ts";
 import { type FindAgain, hasFewSteps, isReliable, shrinkForReplay, shrinkSchedule } from "./shrink.ts";
 
@@ -23,6 +24,8 @@ export interface Defect extends Example {
   shrunkInMs: number;
   /** True: with slightly other timing, the schedule did not always show the defect. So a real run may miss it. */
   needsExactTiming: boolean;
+  /** What else the same mistake did in other schedules, one finding of each kind. No fresh process has confirmed these. */
+  consequences: readonly Finding[];
 }
 
 /** Findings of one cause, and a schedule that has them. */
@@ -33,7 +36,7 @@ export interface DefectsOptions {
   /** Runs a schedule in a fresh process. */
   confirm(schedule: Schedule): Promise<Outcome | undefined>;
   cpuMs(): number;
-  /** Called with all defects so far, when there is a new one, which is the last, or one gets a better schedule. */
+  /** Called with all defects so far, when there is a new one, which is the last, or one gets a better schedule or a consequence. */
   onDefects?(defects: readonly Defect[]): void;
   /** True: no examples of limits and warnings are wanted. */
   isBrief?: boolean | undefined;
@@ -45,6 +48,8 @@ export interface DefectsOptions {
 
 /** At most this many schedules test whether one warning leads to harm. */
 const MAX_PROVOCATIONS = 60;
+/** Of the schedules that show one command as a warning, so many are continued to its harm. */
+const MAX_AIMS = 3;
 /** For a defect that needs exact timing or many steps, at most this many later schedules are tested as a replacement. A long schedule is tested only in the first quarter of these tries. */
 const MAX_CANDIDATES = 20;
 
@@ -73,7 +78,7 @@ const nameOf = ({ kind, tag }: Pick<Cause, "kind" | "tag">): string => `${kind} 
 /** What a search has found so far: one small example of each mistake. */
 export class Defects {
   /** Schedules that are still to show whether a warning or a limit leads to a violation, or whether a defect has a better schedule. */
-  readonly provocations = { warnings: [] as Schedule[], limits: [] as Schedule[] };
+  readonly provocations = { aimed: [] as Schedule[], warnings: [] as Schedule[], limits: [] as Schedule[] };
   private readonly options: DefectsOptions;
   private readonly reported = new Map<string, Defect>();
   /** Harm without a known reason waits for the end of the aimed schedules, since one of them may show the reason. Undefined after the last one. */
@@ -82,6 +87,7 @@ export class Defects {
   private readonly unconfirmed = new Set<string>();
   /** How many provocations each cause has had, and how many schedules were tested as its replacement. */
   private readonly provoked = new Map<string, number>();
+  private readonly aims = new Map<string, number>();
   private readonly candidates = new Map<string, number>();
 
   constructor(options: DefectsOptions) {
@@ -116,14 +122,9 @@ export class Defects {
     const name = nameOf(seen);
     const inherent = seen.kind === "limit";
     const known = this.reported.get(name);
-    const isAlreadyReported = (one: Seen) =>
-      this.all.some(
-        (other) =>
-          other !== known &&
-          other.inherent === inherent &&
-          (inherent ? outlivedLease(one) && outlivedLease(other) : isSameMistake(one, other)),
-      );
-    if ((known && (inherent || !isWeak(known))) || this.unconfirmed.has(seen.tag) || isAlreadyReported(seen)) return;
+    const joinOther = (one: Seen) => this.joinOtherDefect(one, inherent, name);
+    if (known && !inherent) this.addConsequences(known, seen);
+    if ((known && (inherent || !isWeak(known))) || this.unconfirmed.has(seen.tag) || joinOther(seen)) return;
     const findAgain = this.finderOf(seen);
     if (known) {
       const tries = this.candidates.get(name) ?? 0;
@@ -142,18 +143,47 @@ export class Defects {
         ? { ...(keepsSchedules ? seen : await shrinkSchedule(seen, findSmaller)), needsExactTiming: false }
         : await shrinkForReplay(seen, findSmaller);
     const defect = {
-      ...(known ?? { inherent, foundAfter, foundAfterMs }),
+      ...(this.reported.get(name) ?? { inherent, foundAfter, foundAfterMs, consequences: [] }),
       ...small,
       faultsBefore: seen.schedule.faults.length,
       shrunkInMs: cpuMs() - startedMs,
     };
-    if (known ? !isBetter(defect, known) : isAlreadyReported(defect)) return;
+    if (known ? !isBetter(defect, known) : joinOther(defect)) return;
     if (!inherent && !(await this.finderOf(seen, this.options.confirm)(defect.schedule))) {
       this.unconfirmed.add(seen.tag);
       return;
     }
-    this.reported.set(name, defect);
+    const isShown = (one: Finding) => defect.findings.some((other) => tagOf(other) === tagOf(one));
+    const shrunk = { ...defect, consequences: defect.consequences.filter((one) => !isShown(one)) };
+    this.reported.set(name, inherent ? shrunk : withConsequences(shrunk, seen));
     onDefects?.(this.all);
+  }
+
+  /** Adds findings to the defect whose mistake they show. False: there is no such defect. */
+  private joinOtherDefect(seen: Seen, inherent: boolean, ownName: string): boolean {
+    const others = this.all.filter((other) => other !== this.reported.get(ownName) && other.inherent === inherent);
+    if (inherent) return outlivedLease(seen) && others.some(outlivedLease);
+    const defect = others.find((other) => isSameMistake(seen, other));
+    if (defect) this.addConsequences(defect, seen);
+    return defect !== undefined;
+  }
+
+  private addConsequences(defect: Defect, seen: Seen): void {
+    const longer = withConsequences(defect, seen);
+    if (longer === defect) return;
+    this.reported.set(nameOf({ kind: "violation", tag: defect.tag }), longer);
+    this.options.onDefects?.(this.all);
+  }
+
+  /** Plans the schedules in which the command of each warning would do harm. A provocation repeats the warnings that it came from. */
+  aimAtWarnings(schedule: Schedule, { targets }: Outcome, isProvocation: boolean): void {
+    for (const [tag, target] of Object.entries(targets)) {
+      const name = `${tag} ${target?.name}`;
+      const count = this.aims.get(name) ?? 0;
+      if (!target || count >= (isProvocation ? 1 : MAX_AIMS)) continue;
+      this.aims.set(name, count + 1);
+      this.provocations.aimed.unshift(...aimAtWarning(schedule, target).reverse());
+    }
   }
 
   /** Plans schedules in which another worker asks for the key at a suspicious moment. The lock might let it in. */
@@ -171,12 +201,13 @@ export class Defects {
     }
   }
 
-  /** One small example of each warning. A defect says more than a warning of the same check. */
+  /** One small example of each warning. A defect says more than a warning of the same check, or with the same fix. */
   async suspicions(): Promise<Example[]> {
     const checks = this.all.flatMap(({ inherent, findings }) => (inherent ? [] : findings.map(({ check }) => check)));
     const examples: Example[] = [];
     for (const seen of this.warnings.values()) {
       if (seen.findings.some(({ check }) => checks.includes(check))) continue;
+      if (this.all.some((defect) => !defect.inherent && hasSameFix(seen, defect))) continue;
       const { tag, schedule, findings } = this.options.keepsSchedules
         ? seen
         : await shrinkSchedule(seen, this.finderOf(seen));
@@ -200,6 +231,20 @@ export class Defects {
       return outcome && causesOf(schedule, outcome).find((cause) => nameOf(cause) === nameOf(wanted));
     };
   }
+}
+
+/** The defect, with the violations of another schedule that it does not have yet. */
+function withConsequences(defect: Defect, { findings, schedule }: Seen): Defect {
+  const told = [...defect.findings, ...defect.consequences].map(tagOf);
+  const news = findings.filter((one) => one.kind !== "warning" && !told.includes(tagOf(one)));
+  const asConsequence = (finding: Finding): Finding => ({
+    ...finding,
+    message: [finding.message, ...stepsOf(schedule)].join(" "),
+    causedBy: defect.tag,
+    // Its own schedule may not have shown the reason.
+    diagnosis: undefined,
+  });
+  return news.length === 0 ? defect : { ...defect, consequences: [...defect.consequences, ...news.map(asConsequence)] };
 }
 
 /** Two holders of one key show a late grant better than a late write does. So such a schedule is kept, unless the smaller one has fewer steps. */

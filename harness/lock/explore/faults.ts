@@ -61,9 +61,11 @@ export function written(fault: Fault): WrittenFault {
     return { plan: planOf(plan), told: `${told}, ${happened}.` };
   }
   const { names, nth, fromMs } = fault.command;
+  // A delay ends with its fault.
+  const waitsMs = fault.forMs < WAITS_MS ? WAITS_MS : WAITS_MS + fault.forMs;
   const command = `its ${ordinal(nth)} ${names.replace(/\|(\w+)$/, " or $1").replaceAll("|", ", ")}`;
   return {
-    plan: planOf(`at=${fromMs}ms, nth=${nth}, command='${names}', target=client:${fault.worker}, for=${WAITS_MS}ms`),
+    plan: planOf(`at=${fromMs}ms, nth=${nth}, command='${names}', target=client:${fault.worker}, for=${waitsMs}ms`),
     told: `Worker ${fault.worker} sent ${command}${fromMs === 0 ? "" : ` after ${secondsOfMs(fromMs)}`}, and ${happened}.`,
   };
 }

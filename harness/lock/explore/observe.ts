@@ -3,13 +3,15 @@ import type { HistoryEvent } from "../../contracts/history.ts";
 import type { LockCapabilities } from "../../contracts/lock-adapter.ts";
 import type { ScenarioLock } from "../../contracts/scenario.ts";
 import { loadStartNs } from "../../history/fault-windows.ts";
-import { indexRound } from "../../history/round-index.ts";
+import { expiryNsOf, lastChangeOf } from "../../history/keys.ts";
+import { type Execution, indexRound } from "../../history/round-index.ts";
 import { type CommandEvent, isCommand, isRequest } from "../../history/trace-events.ts";
 import { findKeys, readTtlMs } from "../../redis/commands.ts";
 import { tagOf } from "../../results/causes.ts";
 import type { CellFault } from "../../results/matrix-schema.ts";
 import type { LockRound } from "../checks/round.ts";
 import { faultsToShow } from "../matrix/judge-cell.ts";
+import type { Target } from "./aimed-at-warnings.ts";
 import { contention } from "./aimed-schedules.ts";
 import type { Holder } from "./faults-at-commands.ts";
 import type { PlayedSchedule, Player } from "./play.ts";
@@ -25,6 +27,8 @@ export interface Outcome extends Omit<PlayedSchedule, "round"> {
   commands: string[];
   /** For the tag of each finding and warning: when another worker should ask for the key. */
   moments: Record<string, SuspiciousMoment[]>;
+  /** For the tag of each warning: its command, if it has one. */
+  targets: Record<string, Target | undefined>;
   /** When the faults lasted, for the picture of a finding. */
   faults: CellFault[];
 }
@@ -36,6 +40,7 @@ export function outcomeOf({ round, ...judged }: PlayedSchedule): Outcome {
     order: takeOverOrder(armRound),
     commands: [...new Set(commandsOf(round).map(nameOfCommand))],
     moments: Object.fromEntries([...findings, ...warnings].map((one) => [tagOf(one), momentsOf(one, armRound)])),
+    targets: Object.fromEntries(warnings.map((one) => [tagOf(one), targetOf(one, round)])),
     faults: findings.length === 0 ? [] : faultsToShow([armRound], Number.POSITIVE_INFINITY),
     ...judged,
   };
@@ -126,6 +131,38 @@ function momentsOf({ evidence }: Finding, round: ArmRound): SuspiciousMoment[] {
     return { atMs: Math.max(0, Math.floor((atNs - startNs) / 1e6)), holders: [...holders], sent };
   });
 }
+
+/** The last command that the evidence points at, or else its last command, as the request that brought it to Redis. */
+function targetOf({ evidence }: Finding, round: LockRound): Target | undefined {
+  const commands = evidence.filter(({ detail }) => detail?.kind === "command" && detail.worker !== undefined);
+  const shown = commands.findLast(({ note }) => note !== undefined) ?? commands.at(-1);
+  const worker = shown?.detail?.worker as number;
+  const own = commandsOf(round).filter(({ detail }) => detail.worker === worker);
+  const request = shown && own.findLast(({ atNs, detail }) => atNs <= shown.atNs && detail.node === shown.detail?.node);
+  const asking = [...round.index.executions.values()].find(({ key }) => key === shown?.key);
+  if (!request || !asking) return undefined;
+  const { atNs } = request;
+  const msOf = (ns: number) => Math.max(0, Math.floor((ns - loadStartNs(round.index)) / 1e6));
+  const name = nameOfCommand(request);
+  const before = round.entriesNamed(shown.key ?? "").filter(({ startNs }) => startNs < atNs);
+  const endsNs = before.map((entry) => (entry.endNs < atNs ? entry.endNs : expiryNsOf(lastChangeOf(entry, atNs - 1))));
+  const jobNumbers = round.holds.flatMap(({ startNs, execution }) => (startNs <= atNs ? numberOfJob(execution) : []));
+  return {
+    name,
+    worker,
+    job: numberOfJob(asking),
+    atMs: msOf(atNs),
+    earlierMs: own
+      .filter((other) => other.atNs < atNs && nameOfCommand(other) === name)
+      .map((other) => msOf(other.atNs)),
+    freeAtMs: msOf(Math.max(0, ...endsNs)),
+    lastGrantedJob: Math.max(0, ...jobNumbers),
+    leaseMs: round.ttlMs,
+  };
+}
+
+/** `j1` is the first job of a schedule. */
+const numberOfJob = ({ job }: Execution): number => Number(job?.slice(1));
 
 /** The commands that the lock sent, without those inside scripts. The trace has a command once for each of its keys. */
 const commandsOf = ({ trace }: LockRound): CommandEvent[] =>

@@ -16,6 +16,7 @@ export interface Seen {
 /** True if `seen` shows nothing but the mistake of a defect that is known. */
 export const isSameMistake = (seen: Seen, known: Seen): boolean =>
   isConsequence(seen, known) ||
+  hasSameFix(seen, known) ||
   (waitsForServers(known) && waitsForServers(seen)) ||
   MISTAKES.some(({ tags, explains }) => hasRoot(known, ...tags) && explains(seen, known));
 
@@ -24,14 +25,23 @@ export const outlivedLease = (seen: Seen): boolean =>
   classOf(rootOf(seen))?.outlivedLease === true || HARM.includes(seen.tag);
 
 /** True if the finding may be a consequence, so that another schedule may show its reason. */
-export const mayHaveReason = (seen: Seen): boolean => reasonsOf(seen).length > 0;
+export const mayHaveReason = (seen: Seen): boolean => reasonsOf(seen).length > 0 || rootOf(seen).kind === "warning";
+
+/** True if the events prove a cause for both, and one change of the lock mends both. */
+export function hasSameFix(seen: Seen, known: Seen): boolean {
+  const [one, other] = [seen, known].map((each) => rootOf(each).diagnosis);
+  return one?.certainty === "proven" && other?.certainty === "proven" && one.fix !== undefined && one.fix === other.fix;
+}
 
 function isConsequence(seen: Seen, known: Seen): boolean {
   // A lock can have several reasons for two holders of one key.
   if (hasRoot(seen, "exclusion")) return false;
   // What happens without any fault does not follow from a mistake that needs one.
   if (seen.schedule.faults.length === 0 && known.schedule.faults.length > 0) return false;
-  return hasFinding(known, seen.tag, ...reasonsOf(seen));
+  if (hasFinding(known, seen.tag, ...reasonsOf(seen))) return true;
+  // Harm that a mistake does without any fault comes in other schedules too, beside whatever looks wrong there.
+  const harm = seen.findings.filter(({ kind }) => kind !== "warning");
+  return known.schedule.faults.length === 0 && harm.every((finding) => hasFinding(known, tagOf(finding)));
 }
 
 const WITHOUT_KEY = ["validity: no key", "validity: no majority", "validity: another's key"];

@@ -21,7 +21,7 @@ export const LONGEST_WITHIN_LEASE_MS = 1_100;
 /** A refused job comes again after this time. The time is raised to the longest job, so that no running job is delivered again. */
 const VISIBILITY_MS = 350;
 /** Long enough for the last job to come again after the last fault. */
-const ROUND_MS = 5_000;
+export const ROUND_MS = 5_000;
 /** How often a user renews a lock that does not renew itself, ms. */
 export const RENEW_EVERY_MS = 300;
 export const MAX_WORKERS = 3;

@@ -64,14 +64,15 @@ export async function search(options: SearchOptions, accepts?: DefectsOptions["a
   const aimed = [calm, ...(holder ? aimedAt(holder, calm, lock) : [])].filter(({ faults }) =>
     faults.every(run.isWanted),
   );
-  await run.all(() => (aimed.length > 0 ? { schedule: aimed.shift()!, role: "aimed" } : run.provocation("warnings")));
+  const ofWarning = () => run.provocation("aimed") ?? run.provocation("warnings");
+  await run.all(() => (aimed.length > 0 ? { schedule: aimed.shift()!, role: "aimed" } : ofWarning()));
   await defects.reportWaiting();
 
   const isOver = () => ("timeMs" in budget ? run.cpuMs >= budget.timeMs : tried.schedules >= budget.schedules);
   let draws = 0;
   const next = (): Planned => {
     const random = randomStream(seed, "schedule", ++draws);
-    const provocation = draws % 2 === 0 ? (run.provocation("warnings") ?? run.provocation("limits")) : undefined;
+    const provocation = draws % 2 === 0 ? (ofWarning() ?? run.provocation("limits")) : undefined;
     if (provocation) return provocation;
     const known = { capabilities: lock.capabilities, commands: [...commands] };
     const varies = kept.length > 0 && draws % 3 === 0;
@@ -79,6 +80,8 @@ export async function search(options: SearchOptions, accepts?: DefectsOptions["a
     return { schedule, role: "random" };
   };
   if (!isOver()) await run.all(next, isOver);
+  // No warning is called harmless before the schedules that aim at it have run, also if it came with the last schedule.
+  await run.all(() => run.provocation("aimed"));
   return await run.result();
 }
 
@@ -180,6 +183,7 @@ class Search {
     this.table.add(schedule, outcome, this.accepts);
     for (const command of outcome.commands) this.commands.add(command);
     await defects.collect(schedule, outcome, tried.schedules);
+    defects.aimAtWarnings(schedule, outcome, role === "provocation");
     // A provocation adds many jobs. If it were provoked or varied again, schedules would keep growing.
     if (role === "provocation") return;
     defects.planProvocations(schedule, outcome, randomStream(schedule.seed, "provocation", tried.schedules));

@@ -39,11 +39,13 @@ export class SearchTable {
   }
 
   /**
-   * A defect has the smallest schedule of one mistake. In other schedules, the same mistake may violate further properties. These
-   * come as `further` findings, and count only beside a defect, because no fresh process has confirmed them.
+   * A violated property that no defect or consequence shows comes as a `further` finding. It counts only beside a defect, because no
+   * fresh process has confirmed it.
    */
   result(defects: readonly Defect[]): { properties: Property[]; leftOut: string[]; further: Finding[] } {
-    const confirmed = defects.flatMap(({ findings }) => findings).filter(isViolation);
+    const confirmed = defects
+      .flatMap(({ findings, consequences }) => [...findings, ...consequences])
+      .filter(isViolation);
     const isShown = (name: string) => confirmed.length === 0 || confirmed.some((one) => propertyOf(one) === name);
     const further = [...this.violations].flatMap(([name, finding]) => (isShown(name) ? [] : [finding]));
     const violated = [...confirmed, ...further].map(

@@ -2,6 +2,8 @@ import { expect, test } from "vitest";
 import type { Evidence, Finding } from "../../../../harness/contracts/check.ts";
 import { causeOfDefect } from "../../../../reports/documents/explore.ts";
 import { causeInSchedule } from "../../../../reports/evidence/schedule-cause.ts";
+import { builtInReporters } from "../../../../reports/registry.ts";
+import { context } from "../../../fixtures/results/context.ts";
 import { exploreResult } from "../../../fixtures/results/explore-result.ts";
 
 test.each([
@@ -106,3 +108,30 @@ test("the fix of the gravest defect asks for a new search, because one mistake c
     false,
   ]);
 });
+
+test.each(["terminal", "markdown", "html", "junit"])(
+  "%s tells the first violation, and below it what follows",
+  async (name) => {
+    const base = exploreResult();
+    const [overlap, deleted] = base.findings;
+    const judged = (one, property, causedBy) => ({ ...one, kind: "violation", property, causedBy });
+    const findings = [
+      judged(overlap, "mutual exclusion", "ownership: deleted"),
+      judged(deleted, "ownership"),
+      judged({ ...overlap, check: "duplicates", class: "concurrent" }, "jobs", "ownership: deleted"),
+    ];
+    const properties = [
+      { arm: "my-lock", name: "ownership", state: "violated", message: "Gone.", findings: ["ownership: deleted"] },
+    ];
+    const result = {
+      ...base,
+      findings,
+      properties,
+      defects: [{ ...base.defects[1], findings: [0, 1], consequences: [2] }],
+    };
+    const { stdout = "", files = {} } = builtInReporters.find((one) => one.name === name).onResult(result, context);
+    expect([stdout, ...Object.values(files)].join()).toMatch(
+      /First: A worker deleted the lock.*Then: Two workers held the same lock.*In another schedule: The same job ran twice/s,
+    );
+  },
+);

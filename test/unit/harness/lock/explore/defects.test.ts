@@ -162,3 +162,24 @@ test.each([
   for (let count = 0; count < 40; count++) await see(scheduleWith(0));
   expect([defects.provocations.warnings.length, defects.provocations.limits.length]).toEqual([warnings, limits]);
 });
+
+const withFix = (one, fix) => ({ ...one, diagnosis: { cause: "", certainty: "proven", fix } });
+
+test("findings with the same proven fix are one defect, and those with another fix are two", async () => {
+  const ofFault = {
+    "redis-pause": withFix(finding("ownership", "deleted"), "A new token."),
+    reset: withFix(finding("ownership", "extended"), "A new token."),
+    latency: withFix(finding("validity", "short lease"), "The whole TTL."),
+  };
+  const warnings = [withFix(finding("hygiene", "token used again"), "A new token.")];
+  const { defects, see } = collection(({ faults }) => ({
+    findings: faults.map(({ name }) => ofFault[name]),
+    warnings,
+  }));
+  for (const name of Object.keys(ofFault)) await see(scheduleWith(1, name));
+  expect(defects.all).toMatchObject([
+    { tag: "ownership: deleted", consequences: [{ class: "extended", causedBy: "ownership: deleted" }] },
+    { tag: "validity: short lease", consequences: [] },
+  ]);
+  expect(await defects.suspicions()).toEqual([]);
+});

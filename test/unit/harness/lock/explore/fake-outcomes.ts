@@ -25,6 +25,7 @@ export const outcomeWith = (over = {}) => ({
   findings: [],
   warnings: [],
   moments: {},
+  targets: {},
   commands: [],
   properties: [],
   leftOut: [],

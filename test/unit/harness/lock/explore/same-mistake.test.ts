@@ -91,3 +91,10 @@ test("an early release explains UNLINK too, and no crash after any error of Redi
     expect(isSameMistake(seen(["hygiene: unplanned exit"], [name]), known)).toBe(false);
   expect(isSameMistake(seen(["hygiene: unplanned exit"], [], { commandTimeoutMs: 50 }), known)).toBe(false);
 });
+
+test("harm that a mistake does without any fault is not blamed on a warning of another schedule", () => {
+  const beside = seen(["liveness: left by a refusal", "lost work: never executed"], ["reset"]);
+  beside.findings[0].kind = "warning";
+  const tags = ["renewal: ran out", "lost work: never executed"];
+  expect([[], ["reset"]].map((faults) => isSameMistake(beside, seen(tags, faults)))).toEqual([true, false]);
+});

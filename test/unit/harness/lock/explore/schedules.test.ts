@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { randomStream } from "../../../../../harness/core/random-stream.ts";
+import { aimAtWarning } from "../../../../../harness/lock/explore/aimed-at-warnings.ts";
 import { aimedAt, contention } from "../../../../../harness/lock/explore/aimed-schedules.ts";
 import { written } from "../../../../../harness/lock/explore/faults.ts";
 import { drawSchedule, provoke, varySchedule } from "../../../../../harness/lock/explore/random-schedules.ts";
@@ -89,6 +90,44 @@ test("a provocation keeps the holder inside, sends rivals, and adds a death or a
   });
   expect(stepsOf(late)).toEqual(["Worker 2 sent its first DEL after 0.299 s, and it reached Redis 1.3 s late."]);
   expect(provoke(calm, { ...moment, sent: undefined }, randomStream(1, "test"))).toHaveLength(2);
+});
+
+const target = {
+  name: "DEL",
+  worker: 1,
+  job: 1,
+  atMs: 400,
+  earlierMs: [10, 390],
+  freeAtMs: 1_200,
+  lastGrantedJob: 1,
+  leaseMs: 1_200,
+};
+const aimedWith = (over) => aimAtWarning(calm, { ...target, ...over });
+
+test("the command of a warning arrives while the next holder has the key, or its sender dies", () => {
+  const [late, paused, asked, death, ...withRefusedJobs] = aimedWith({});
+  expect(late.jobs).toEqual([job(0), job(1_220, 300), job(1_240, 300)]);
+  expect([late, paused, asked, death].map(stepsOf)).toEqual([
+    ["Worker 1 sent its second DEL after 0.38 s, and it reached Redis 1 s late."],
+    ["After 0.38 s, worker 1 paused for 1.02 s."],
+    [],
+    ["After 0.42 s, worker 1 died."],
+  ]);
+  expect(death.jobs.map(({ atMs }) => atMs)).toEqual([0, 420, 1_900]);
+  expect(withRefusedJobs.map(({ jobs }) => jobs[1])).toEqual(Array(4).fill(job(100)));
+});
+
+test("the delay and the round are as long as the lease that the lock chose", () => {
+  const [{ faults, roundMs }] = aimedWith({ freeAtMs: 30_000, leaseMs: 30_000 });
+  expect([written(faults[0]).plan, roundMs]).toEqual([expect.stringMatching(/for=32800ms, delay=29800ms/), 33_040]);
+  expect(aimedWith({ freeAtMs: Infinity }).flatMap(({ faults }) => faults.map(({ name }) => name))).toEqual([
+    "worker-kill",
+    "worker-kill",
+  ]);
+});
+
+test("a command for a key that is free needs only a rival", () => {
+  expect(aimedWith({ freeAtMs: 100 })[0]).toMatchObject({ faults: [], jobs: [job(0), job(300, 300), job(320, 300)] });
 });
 
 const when = { atMs: 0 };

@@ -28,7 +28,8 @@ function fakeSearch(findingsOf: (schedule: Schedule) => Finding[], more = {}) {
     ...{ lock, holder: undefined, seed: 1, budget: { timeMs: 150 }, runners: [run] },
     confirm: async (schedule: Schedule) => outcomeOf(schedule),
     onProgress: ({ schedules }) => seen.counts.push(schedules),
-    onDefects: (all) => seen.defects.push(all.find((one) => !seen.defects.includes(one))),
+    onDefects: (all) =>
+      seen.defects.push(...all.filter((one) => !seen.defects.some(({ schedule }) => schedule === one.schedule))),
     ...more,
   };
   return { seen, options, run };
@@ -238,6 +239,31 @@ test.each([1, 2, 3])(
     expect(defects.map(({ tag, schedule }) => [tag, schedule.faults.length])).toEqual([["validity: no key", 1]]);
   },
 );
+
+test("a warning of the very last schedule is still aimed at", async () => {
+  const target = {
+    name: "DEL",
+    worker: 1,
+    job: 1,
+    atMs: 2_000,
+    earlierMs: [],
+    freeAtMs: 2_900,
+    lastGrantedJob: 1,
+    leaseMs: 1_200,
+  };
+  const isLate = ({ faults }) =>
+    faults.some(({ name, command }) => name === "delay-request" && command.fromMs === 1_980);
+  let played = 0;
+  const play = async (schedule) =>
+    outcomeWith(
+      isLate(schedule)
+        ? { findings: [finding("ownership", "deleted")] }
+        : { targets: ++played === 20 ? { "ownership: unguarded": target } : {} },
+    );
+  const runners = [async (schedule) => ({ outcome: await play(schedule), cpuMs: 1 })];
+  const { defects } = await searched(() => [], { runners, confirm: play, budget: { schedules: 20 }, isBrief: true });
+  expect(defects.map(({ tag }) => tag)).toEqual(["ownership: deleted"]);
+});
 
 test("a violation that a fresh process does not show is a doubt", async () => {
   const { defects, doubt } = await searched(() => [finding("exclusion", "broken promise")], {

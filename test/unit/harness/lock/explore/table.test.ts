@@ -5,7 +5,7 @@ import { finding, held, notTested, outcomeWith } from "./fake-outcomes.ts";
 const schedule = { workers: 2, jobs: [], faults: [], jobsThrow: true, seed: 0 };
 const twoHolders = { ...finding("exclusion", "broken promise"), property: "mutual exclusion", message: "Two." };
 const stuck = { ...finding("liveness", "no grant"), message: "Stuck." };
-const defect = (...findings) => ({ findings });
+const defect = (...findings) => ({ findings, consequences: [] });
 
 function tableOf(outcomes, counts) {
   const table = new SearchTable();
