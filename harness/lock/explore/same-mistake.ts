@@ -36,8 +36,9 @@ export function hasSameFix(seen: Seen, known: Seen): boolean {
 function isConsequence(seen: Seen, known: Seen): boolean {
   // A lock can have several reasons for two holders of one key.
   if (hasRoot(seen, "exclusion")) return false;
-  // What happens without any fault does not follow from a mistake that needs one.
+  // What happens without any fault does not follow from a mistake that needs one. The same goes for a wrong clock.
   if (seen.schedule.faults.length === 0 && known.schedule.faults.length > 0) return false;
+  if (hasRoot(known, "exclusion: worker's clock") && !hasFault(seen, "worker-clock")) return false;
   if (hasFinding(known, seen.tag, ...reasonsOf(seen))) return true;
   // Harm that a mistake does without any fault comes in other schedules too, beside whatever looks wrong there.
   const harm = seen.findings.filter(({ kind }) => kind !== "warning");

@@ -82,6 +82,12 @@ test("a clock explains what a step of a clock did, but no bad token, hang or cra
     expect(isSameMistake(seen([tag], ["worker-clock"]), known)).toBe(false);
 });
 
+test("a theft while all clocks agree is a mistake of its own", () => {
+  const known = seen(["exclusion: worker's clock", "ownership: deleted"], ["worker-clock"]);
+  const thefts = ["worker-clock", "delay-request"].map((name) => seen(["ownership: deleted"], [name]));
+  expect(thefts.map((theft) => isSameMistake(theft, known))).toEqual([true, false]);
+});
+
 test("an early release explains UNLINK too, and no crash after any error of Redis", () => {
   const known = seen(["exclusion: released early"], []);
   const events = [keyspace(1, "expired"), { atNs: 2 }, command(5, "UNLINK k1")];
