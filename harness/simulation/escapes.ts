@@ -222,6 +222,7 @@ interface ZlibHandle {
   write: Call;
   writeSync: Call;
   close(): void;
+  isClosed?: boolean;
   /** What Node calls when the thread pool has done a `write`. */
   written?: () => void;
 }
@@ -231,15 +232,22 @@ function useSynchronousZlibStreams(): void {
     if (!(name in zlib)) continue;
     const { _handle: sample } = Reflect.construct(Reflect.get(zlib, name), []) as { _handle: ZlibHandle };
     const prototype = Object.getPrototypeOf(sample) as ZlibHandle;
-    const { init } = prototype;
+    const { init, close } = prototype;
     sample.close();
+    prototype.close = function () {
+      this.isClosed = true;
+      close.call(this);
+    };
     prototype.init = function (...args) {
       this.written = args.find((arg) => typeof arg === "function") as () => void;
       return init.apply(this, args);
     };
     prototype.write = function (...args) {
-      this.writeSync(...args);
-      process.nextTick(() => this.written!());
+      // `fetch` misses an error that comes within the same turn.
+      setImmediate(() => {
+        if (!this.isClosed) this.writeSync(...args);
+        this.written!();
+      });
     };
   }
 }

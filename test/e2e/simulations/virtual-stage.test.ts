@@ -1,5 +1,6 @@
 import { execFileSync, fork } from "node:child_process";
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
+import { createRequire } from "node:module";
 import { join, resolve } from "node:path";
 import { runInNewContext } from "node:vm";
 import ts from "typescript";
@@ -19,7 +20,7 @@ const channel = new Channel(childProcessPort(child, "The simulation"), { pulse()
 afterAll(() => child.kill("SIGKILL"));
 
 async function run(body, files = {}, faults = [], order = {}) {
-  const folder = project({ "a.sim.mjs": simulationOf(body), ...files });
+  const folder = project({ "a.sim.mjs": simulationOf(body), ...files }, ["vitest"]);
   const simulation = { file: join(folder, "a.sim.mjs"), member: "default" };
   const observed = await channel.call("run", simulation, {
     schedule: { seed: 1, faults },
@@ -192,6 +193,100 @@ describe("a file as a process", () => {
       console.log(await (await answer).text());
       console.log(await group.fetch("/b", { signal: AbortSignal.timeout(1_000) }).catch(({ name }) => name));`;
     expect(await printedBy("a.mjs", main, { body })).toEqual(["/a", "TimeoutError"]);
+  });
+});
+
+describe("Node as it behaves", () => {
+  const probes = resolve("test/fixtures/simulation/node-probes.mjs");
+  const body = `sim.spawn(${JSON.stringify(probes)}); await sim.run("9s");`;
+
+  test("the probes print the same as in real Node, and a schedule repeats to the byte", async () => {
+    const expected = execFileSync(process.execPath, [probes], { encoding: "utf8" });
+    const [first, second] = [await run(body), await run(body)];
+    expect(first.lines).toEqual(expected.trimEnd().split("\n"));
+    expect(second.timeline).toEqual(first.timeline);
+  });
+
+  const server = `require("http").createServer((request, response) => response.end(request.headers.connection)).listen(80);`;
+  const client = `const text = (response) => response.text ? response.text() : require("stream/consumers").text(response);
+    setTimeout(async () => console.log(
+      await text(await fetch("http://server")),
+      await text(await new Promise((resolve) => require("http").get("http://server", resolve))),
+      await fetch("http://localhost:81").catch(({ cause }) => cause.code)), 9);`;
+
+  test.each([
+    [{}, "keep-alive keep-alive ECONNREFUSED"],
+    [{ closesHttp: true }, "close close ECONNRESET"],
+  ])("HTTP clients with %o, whose idle connections keep no process", async (order, line) => {
+    const body =
+      'sim.spawn("./server.cjs"); sim.spawn("./client.cjs"); await sim.run("1s"); console.log(sim.exits.length);';
+    const { lines, hasKeptHttpAlive, timeline } = await run(
+      body,
+      { "server.cjs": server, "client.cjs": client },
+      [],
+      order,
+    );
+    expect([lines, hasKeptHttpAlive]).toEqual([[line, "1"], !order.closesHttp]);
+    expect(timeline.entries.filter(({ kind }) => kind === "command")).toHaveLength(2);
+  });
+
+  test("each process has its own host name, agent and dispatcher", async () => {
+    const main = `const http = require("http"); const key = Symbol.for("undici.globalDispatcher.1");
+      const name = require("os").hostname();
+      console.log(http.globalAgent.owner, globalThis[key]);
+      http.globalAgent.owner = name;
+      Object.defineProperty(globalThis, key, { value: name, writable: true, configurable: false });
+      setTimeout(() => console.log(http.globalAgent.owner, globalThis[key]), 9);`;
+    expect(await printedBy("a.cjs", main, { options: { count: 2 } })).toEqual([
+      ...Array(2).fill("undefined undefined"),
+      "a-1 a-1",
+      "a-2 a-2",
+    ]);
+  });
+
+  test("fetch gives up after five minutes without a byte, and a stand-in can stream", async () => {
+    const body = `sim.service("silent.example", () => new Promise(() => {}));
+      sim.service("slow.example", () => new Response(new ReadableStream()));
+      const show = ({ cause }) => console.log(cause.code);
+      await fetch("https://silent.example").catch(show); await sim.sleep(0);
+      await (await fetch("https://slow.example")).text().catch(show);`;
+    const { lines, times } = await run(body);
+    expect([lines, times]).toEqual([
+      ["UND_ERR_HEADERS_TIMEOUT", "UND_ERR_BODY_TIMEOUT"],
+      [300, 600],
+    ]);
+  });
+});
+
+describe("packages", () => {
+  const linked = (name) => JSON.stringify(createRequire(import.meta.url).resolve(name));
+
+  test("the transports of pino print and write, also right before process.exit", async () => {
+    const main = `const pino = require(${linked("pino")}); const options = { base: null, timestamp: false };
+      const pretty = { target: ${linked("pino-pretty")}, options: { colorize: false } };
+      const file = { target: "pino/file", level: "warn", options: { destination: process.argv[2], mkdir: true } };
+      const one = pino({ ...options, transport: pretty });
+      const several = pino(options, pino.transport({ targets: [pretty, file] }));
+      one.info("a");
+      setTimeout(() => { several.info("b"); several.warn("c"); several.error("d"); process.exit(0); }, 9);`;
+    const log = join(project({}), "logs/all");
+    const body = `await sim.run("1s"); console.log((await import("node:fs")).readFileSync(${JSON.stringify(log)}, "utf8").match(/"msg":"."/g).join());`;
+    const lines = ["INFO: a", "INFO: b", "WARN: c", "ERROR: d", '"msg":"c","msg":"d"'];
+    expect(await printedBy("a.cjs", main, { body, options: { args: [log] } })).toEqual(lines);
+    expect(existsSync(log)).toBe(false);
+  });
+
+  test("each expect of vitest is a property, and a failed one is a violation with its message", async () => {
+    const body = `const { expect } = await import("vitest");
+      expect([1]).toEqual([expect.any(Number)]);
+      await expect(Promise.resolve(2)).resolves.toBe(2);
+      expect.soft({ sent: 2 }, "mails").toEqual({ sent: 1 });`;
+    const { checked, violation } = await run(body);
+    expect(violation).toMatchObject({
+      property: 'expect.soft({ sent: 2 }, "mails").toEqual({ sent: 1 })',
+      message: "mails: expected { sent: 2 } to deeply equal { sent: 1 }",
+    });
+    expect(checked).toContain("expect([1]).toEqual([expect.any(Number)])");
   });
 });
 

@@ -85,12 +85,6 @@ test.each<[string, () => unknown, unknown]>([
   ["fs.stat of no file", () => promisify(fs.stat)(join(folder, "none")).catch(({ code }) => code), "ENOENT"],
   ["fs.exists", () => promisify(fs.exists)(folder), true],
   ["zlib.gzip", () => promisify(zlib.gzip)("a"), zlib.gzipSync("a")],
-  ["a stream of zlib", () => text(zlib.createGunzip().end(zlib.gzipSync("a".repeat(99_999)))), "a".repeat(99_999)],
-  [
-    "a stream of zlib with wrong data",
-    () => text(zlib.createGunzip().end("plain")).catch(({ code }) => code),
-    "Z_DATA_ERROR",
-  ],
   ["crypto.pbkdf2", () => promisify(crypto.pbkdf2)("a", "b", 1, 8, "sha1"), crypto.pbkdf2Sync("a", "b", 1, 8, "sha1")],
   ["crypto.randomFill", () => promisify(crypto.randomFill)(Buffer.alloc(1)), Buffer.of(128)],
   ["crypto.subtle.digest", async () => (await crypto.subtle.digest("SHA-1", Buffer.of(1))).byteLength, 20],
@@ -98,6 +92,17 @@ test.each<[string, () => unknown, unknown]>([
   ["dns.promises.lookup", () => dns.promises.lookup("::1", { all: true }), [{ address: "::1", family: 6 }]],
 ])("%s answers at once", async (_, act, expected) => {
   expect(await inWorker(act)).toEqual(expected);
+});
+
+test("a stream of zlib takes no virtual time, and can be destroyed while it works", async () => {
+  const unzip = (bytes: Buffer) => text(zlib.createGunzip().end(bytes)).catch(({ code }) => code);
+  const results = inWorker(() => {
+    const destroyed = zlib.createGzip();
+    destroyed.write("a");
+    destroyed.destroy();
+    return Promise.all([unzip(zlib.gzipSync("a".repeat(99_999))), unzip(Buffer.from("plain"))]);
+  });
+  expect(await results).toEqual(["a".repeat(99_999), "Z_DATA_ERROR"]);
 });
 
 test.each<[string, () => unknown]>([
