@@ -44,6 +44,8 @@ interface ProbeOptions {
   limits?: typeof LIMITS;
   /** If this is given, createLock is called too, with these options. */
   lockOptions?: Readonly<Record<string, unknown>>;
+  /** True: the module writes its files into memory. */
+  isVirtual?: boolean;
 }
 
 /**
@@ -69,12 +71,15 @@ const lanes: Promise<unknown>[] = Array.from({ length: LANES }, () => Promise.re
  * Loads a module of a user in a separate process first. The module could end its process, or never finish loading. If a module other than a lock
  * only throws, this is reported when it is loaded again. It is also fine if createLock throws or waits, because there is no Redis yet.
  */
-export function probeModule(path: string, { limits = LIMITS, lockOptions }: ProbeOptions = {}): Promise<ModuleProbe> {
-  const key = JSON.stringify([path, lockOptions]);
+export function probeModule(
+  path: string,
+  { limits = LIMITS, lockOptions, isVirtual = false }: ProbeOptions = {},
+): Promise<ModuleProbe> {
+  const key = JSON.stringify([path, lockOptions, isVirtual]);
   let probe = probes.get(key);
   if (!probe) {
     const lane = probes.size % LANES;
-    probe = (lanes[lane] as Promise<unknown>).then(() => startProbe(path, limits, lockOptions));
+    probe = (lanes[lane] as Promise<unknown>).then(() => startProbe(path, limits, lockOptions, isVirtual));
     lanes[lane] = probe;
     probes.set(key, probe);
   }
@@ -90,10 +95,17 @@ function startProbe(
   path: string,
   { processorS, waitMs }: typeof LIMITS,
   lockOptions: ProbeOptions["lockOptions"],
+  isVirtual: boolean,
 ): Promise<ModuleProbe> {
   return new Promise((resolve, reject) => {
     const mark = randomUUID();
-    const args = [builtFile("harness/api/module-probe/entry.js"), path, mark, String(waitMs)];
+    const args = [
+      builtFile("harness/api/module-probe/entry.js"),
+      path,
+      mark,
+      String(waitMs),
+      isVirtual ? "memory" : "disk",
+    ];
     if (lockOptions !== undefined) args.push(JSON.stringify(lockOptions));
     const child = spawn("/bin/sh", ["-c", LEADER, "sh", String(processorS), process.execPath, ...args], {
       stdio: ["pipe", "pipe", "ignore", "ipc"],

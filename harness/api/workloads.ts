@@ -156,11 +156,15 @@ export function addCall(
 /**
  * Checks the module of a lock, and learns what the lock can do. A module of the user is never loaded in this process, because it may
  * connect to a server.
+ * @param isVirtual true: the lock will run only in virtual time, so it writes no files here either
  * @throws UsageError, or UnavailableError if a package must be installed
  */
-export async function loadLock(found: FoundWorkload): Promise<Pick<LockModule, "capabilities" | "changedDefaults">> {
-  await refuseUnloadable("lock", found);
-  const made = await probeOf("lock", found);
+export async function loadLock(
+  found: FoundWorkload,
+  isVirtual = false,
+): Promise<Pick<LockModule, "capabilities" | "changedDefaults">> {
+  await refuseUnloadable("lock", found, isVirtual);
+  const made = await probeOf("lock", found, isVirtual);
   const description = found.entry ? describeLock(await load("lock", found), found.ref.path) : made.description;
   const { refusal, capabilities, changedDefaults, packages = [] } = description ?? {};
   if (refusal !== undefined) throw new UsageError(refusal, { code: "BAD_MODULE" });
@@ -221,15 +225,19 @@ function exportsOf(module: Record<string, unknown>): string {
 }
 
 /** Refuses a module of the user that never finishes loading, or ends the process. @throws UsageError */
-export async function refuseUnloadable(kind: WorkloadKind, found: FoundWorkload): Promise<void> {
-  const { cannotLoad } = await probeOf(kind, found);
+export async function refuseUnloadable(kind: WorkloadKind, found: FoundWorkload, isVirtual = false): Promise<void> {
+  const { cannotLoad } = await probeOf(kind, found, isVirtual);
   if (cannotLoad !== undefined) throw new UsageError(`--${kind}: ${cannotLoad}`, { code: "BAD_MODULE" });
 }
 
 /** Loads a user's module in a separate process first. Built-in modules need this only if the lock has options. */
-async function probeOf(kind: WorkloadKind, { ref, options, entry }: FoundWorkload): Promise<ModuleProbe> {
+async function probeOf(
+  kind: WorkloadKind,
+  { ref, options, entry }: FoundWorkload,
+  isVirtual: boolean,
+): Promise<ModuleProbe> {
   if (entry !== undefined && (kind !== "lock" || Object.keys(options).length === 0)) return {};
-  return probeModule(ref.path, kind === "lock" ? { lockOptions: options } : {});
+  return probeModule(ref.path, kind === "lock" ? { lockOptions: options, isVirtual } : {});
 }
 
 async function load(kind: WorkloadKind, found: FoundWorkload): Promise<Record<string, unknown>> {
@@ -351,16 +359,20 @@ export async function matrixWorkloads(): Promise<MatrixWorkloads> {
  * The locks of a matrix, with what each can do. Without names, these are all built-in locks. If the package of a lock is not installed, the lock is left
  * out with a message. But if the user named the lock, this is an error.
  */
-export async function findMatrixLocks(texts: readonly string[], folder: string): Promise<MatrixLock[]> {
+export async function findMatrixLocks(
+  texts: readonly string[],
+  folder: string,
+  isVirtual = false,
+): Promise<MatrixLock[]> {
   const named = texts.length > 0;
   const all = lockRegistry.filter(({ family }) => family !== "control").map(({ name }) => name);
-  return await Promise.all((named ? texts : all).map((text) => findMatrixLock(text, folder, named)));
+  return await Promise.all((named ? texts : all).map((text) => findMatrixLock(text, folder, named, isVirtual)));
 }
 
-async function findMatrixLock(text: string, folder: string, named: boolean): Promise<MatrixLock> {
+async function findMatrixLock(text: string, folder: string, named: boolean, isVirtual: boolean): Promise<MatrixLock> {
   const found = findWorkload("lock", text, folder);
   try {
-    return matrixLockOf({ text, found, ...(await loadLock(found)) });
+    return matrixLockOf({ text, found, ...(await loadLock(found, isVirtual)) });
   } catch (error) {
     if (named || !(error instanceof UnavailableError)) throw error;
     const needed = found.entry?.needsPackage ?? "a package that is not installed";

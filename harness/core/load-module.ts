@@ -100,7 +100,7 @@ async function importTypeScript(path: string): Promise<unknown> {
  * The folder for translated files. Without it, each process would need 140 ms to translate a file again. The default of jiti is a folder in the
  * temporary folder, which is never removed, and which another user could have made.
  */
-function translations(): string | false {
+export function translations(): string | false {
   const cache = lastingCacheFolder();
   return cache === undefined ? false : join(cache, "modules");
 }

@@ -155,7 +155,7 @@ function transfer(name: string, [fd, data, ...rest]: unknown[]): unknown[] {
  * Replaces asynchronous functions by their synchronous forms, such as `fs.stat` by `fs.statSync`. File streams use them, too.
  * The synchronous form is looked up at each call, because a stage may replace it later.
  */
-function useSynchronousTwins(): void {
+export function useSynchronousTwins(): void {
   const use = (owner: object, name: string, twin: Call) => {
     const work = (given: unknown[]) => (name in TRANSFERS ? transfer(name, given) : [twin(...given)]);
     replace(owner, name, (args, real) => (typeof args.at(-1) === "function" ? callBack(args, work) : real()));
@@ -171,7 +171,7 @@ function useSynchronousTwins(): void {
   for (const name of ["sign", "verify"] as const) use(crypto, name, crypto[name] as Call);
 }
 
-function useSynchronousFilePromises(): void {
+export function useSynchronousFilePromises(): void {
   for (const name of Object.keys(fs.promises)) {
     if (!hasTwin(fs, name) || isRefused("fs.promises", name)) continue;
     replace(fs.promises, name, (args) => onFile(name, args));

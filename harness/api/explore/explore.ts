@@ -73,7 +73,11 @@ export async function makeExploreRequest(
   given: { schedule?: unknown; defect?: unknown } = {},
 ): Promise<ExploreRequest> {
   const { values, origins } = options;
-  const [lock] = await findMatrixLocks(addCall([values.lock], values.call, origins), baseFolder(origins.lock, context));
+  const [lock] = await findMatrixLocks(
+    addCall([values.lock], values.call, origins),
+    baseFolder(origins.lock, context),
+    true,
+  );
   if (lock!.queue) {
     throw impossible(
       `${lock!.name} is the lock inside a queue, which cannot be searched yet. \`harness matrix --lock ${lock!.name}\` tests it.`,

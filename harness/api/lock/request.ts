@@ -147,7 +147,7 @@ async function loadWorkloads(
   const ack = acknowledgement(options, queue);
   const { idempotent = false, needsFencing = false } = await loadJob(job);
   const locks = await Promise.all(
-    found.map(async (lock, index) => ({ text: texts[index]!, found: lock, ...(await loadLock(lock)) })),
+    found.map(async (lock, index) => ({ text: texts[index]!, found: lock, ...(await loadLock(lock, values.virtual)) })),
   );
   for (const lock of locks) refuseUnfit(lock, needsFencing ? job.ref.name : undefined, shape);
   await loadQueue(queue);

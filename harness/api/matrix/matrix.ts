@@ -97,7 +97,7 @@ export async function makeMatrixRequest(options: MatrixFlags, context: RequestCo
   const tested = expectations && [...new Set(expectations.map(({ lock }) => lock))];
   const scenarios = findScenarios(stored?.scenarios ?? values.scenario);
   const texts = stored?.locks ?? tested ?? addCall(values.lock, values.call, origins);
-  const locks = await findMatrixLocks(texts, baseFolder(origins.lock, context));
+  const locks = await findMatrixLocks(texts, baseFolder(origins.lock, context), values.virtual);
   refuseTwice(
     "lock",
     locks.map(({ name }) => name),

@@ -13,7 +13,7 @@ import { describeLock } from "./describe-lock.ts";
 import { tryMakingLock } from "./make-lock.ts";
 import { startStandIn } from "./stand-in.ts";
 
-const [path = "", mark = "", waitMs, lockOptions] = process.argv.slice(2);
+const [path = "", mark = "", waitMs, files, lockOptions] = process.argv.slice(2);
 const options: Record<string, unknown> | undefined = lockOptions === undefined ? undefined : JSON.parse(lockOptions);
 const call = options && callIn(options);
 const say = (message: ProbeMessage) => new Promise((resolve) => process.send?.(message, resolve));
@@ -29,6 +29,7 @@ if (options) {
     onOwnAddress: watchOwnAddresses(path, (flaw) => void say({ flaw })),
   });
 }
+if (files === "memory") (await import("./files-in-memory.ts")).keepFilesInMemory();
 await say("begins");
 const module = await withinWait(
   Number(waitMs),

@@ -26,7 +26,7 @@ export async function readLockPlan(path: string, servers: ServerValues): Promise
   refuseWrongFaults(plan);
   refuseUnfitServers(plan, servers);
   if (servers.virtual) refuseNotSimulated(plan);
-  for (const { lock } of plan.arms) await loadLock({ ref: lock, options: lock.options });
+  for (const { lock } of plan.arms) await loadLock({ ref: lock, options: lock.options }, servers.virtual);
   if (plan.load.kind === "open") await loadJob({ ref: plan.job, options: {} });
   return plan;
 }
