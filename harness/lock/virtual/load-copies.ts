@@ -7,6 +7,7 @@ import { builtFile } from "../../core/folders.ts";
 import { exportedFunction, loadModule, refuseStandardDecorators } from "../../core/load-module.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { currentSimulation, setSimulation } from "../../simulation/current-simulation.ts";
+import { onDisk } from "../../simulation/disk.ts";
 import { VirtualNetwork } from "../../simulation/network.ts";
 import { remembered } from "../../simulation/remembered.ts";
 import { Loader, type LoaderHost, prepareLoader, SLOW_TO_LOAD } from "../../simulation/scene/loader.ts";
@@ -46,11 +47,12 @@ const ALSO_SHARED = /[/\\]node_modules[/\\](holdfast|redis3|msgpackr)[/\\]/;
 
 const host: LoaderHost = {
   isShared: (file) => isBuiltIn(file) || SLOW_TO_LOAD.test(file) || ALSO_SHARED.test(file),
-  outside: (work) => work(),
+  // Node reads ES modules past `node:fs`, so it cannot use a descriptor of the files in memory.
+  outside: onDisk,
   provided: {
     // It takes long to load, and few locks import it.
     get holdfast(): unknown {
-      return createRequire(import.meta.url)(builtFile("harness/api/library.js"));
+      return onDisk(() => createRequire(import.meta.url)(builtFile("harness/api/library.js")));
     },
   },
   global: globalThis,
