@@ -65,7 +65,14 @@ function refuseOtherWriters(): void {
     replace(owner, called.replace(/.*\./, ""), (args, real) =>
       isSimulated() && writes(args) ? refuseCall(called, ADVICE) : real(),
     );
-  const builtin = (name: string) => process.getBuiltinModule(`node:${name}`);
+  // Some warn that they are experimental when they load, although the user has not asked for them.
+  const builtin = (name: string) => {
+    const { emitWarning } = process;
+    process.emitWarning = () => {};
+    const module = process.getBuiltinModule(`node:${name}`);
+    process.emitWarning = emitWarning;
+    return module;
+  };
   refuse(process.report, "process.report.writeReport");
   refuse(builtin("v8"), "v8.writeHeapSnapshot");
   refuse(builtin("trace_events"), "trace_events.createTracing");
