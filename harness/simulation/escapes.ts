@@ -7,6 +7,7 @@ import { fileURLToPath } from "node:url";
 import zlib from "node:zlib";
 import { UnavailableError } from "../core/errors.ts";
 import { confinement } from "./confinement.ts";
+import { useSynchronousWebAssembly, useSynchronousZlibStreams } from "./native-work.ts";
 
 type Call = (...args: unknown[]) => unknown;
 
@@ -214,59 +215,6 @@ function fileHandle(fd: number): object {
     };
   }
   return handle;
-}
-
-/** The native half of a zlib stream. */
-interface ZlibHandle {
-  init: Call;
-  write: Call;
-  writeSync: Call;
-  close(): void;
-  isClosed?: boolean;
-  /** What Node calls when the thread pool has done a `write`. */
-  written?: () => void;
-}
-
-function useSynchronousZlibStreams(): void {
-  for (const name of ["Gzip", "BrotliCompress", "BrotliDecompress", "ZstdCompress", "ZstdDecompress"]) {
-    if (!(name in zlib)) continue;
-    const { _handle: sample } = Reflect.construct(Reflect.get(zlib, name), []) as { _handle: ZlibHandle };
-    const prototype = Object.getPrototypeOf(sample) as ZlibHandle;
-    const { init, close } = prototype;
-    sample.close();
-    prototype.close = function () {
-      this.isClosed = true;
-      close.call(this);
-    };
-    prototype.init = function (...args) {
-      this.written = args.find((arg) => typeof arg === "function") as () => void;
-      return init.apply(this, args);
-    };
-    prototype.write = function (...args) {
-      // `fetch` misses an error that comes within the same turn.
-      setImmediate(() => {
-        if (!this.isClosed) this.writeSync(...args);
-        this.written!();
-      });
-    };
-  }
-}
-
-interface Wasm {
-  Module: new (bytes: unknown) => object;
-  Instance: new (module: object, imports: unknown) => object;
-  compile(bytes: unknown): Promise<object>;
-  instantiate(source: unknown, imports: unknown): Promise<object>;
-}
-
-function useSynchronousWebAssembly(): void {
-  const { WebAssembly: wasm } = globalThis as unknown as { WebAssembly: Wasm };
-  wasm.compile = async (bytes) => new wasm.Module(bytes);
-  wasm.instantiate = async (source, imports) => {
-    if (source instanceof wasm.Module) return new wasm.Instance(source, imports);
-    const module = new wasm.Module(source);
-    return { module, instance: new wasm.Instance(module, imports) };
-  };
 }
 
 async function digest(algorithm: string | { name: string }, data: ArrayBuffer | NodeJS.ArrayBufferView) {
