@@ -51,7 +51,7 @@ export function simulatedRedisPage(): string {
       "## Where it differs",
       [
         "- A script ends before the next command is read, so no script makes the server answer `BUSY`.",
-        "- It counts no bytes. With a `maxmemory` below 1 MB it is full, and otherwise never.",
+        "- It estimates its memory: 1 MB, and the bytes of the keys and values with a little overhead. Beyond `maxmemory` it evicts by `maxmemory-policy`, or refuses with OOM. It compares all keys, where Redis takes a sample.",
         "- `REPLICAOF` makes it refuse writes. It copies nothing.",
         "- There is one user: `default` without a password, or the one that `testRedis()` is given.",
         "- The order of members and keys, the pages of `SCAN` and random draws are its own, within what Redis documents.",

@@ -5,10 +5,18 @@ export const DOWN_MS = 100;
 /** After SIGTERM, a process has this long before SIGKILL, as in Docker. */
 export const GRACE_MS = 10_000;
 
+/**
+ * What a command is: one for Redis, a write, a write that needs memory, a call of a script by its hash, or a write to a server that has
+ * replicas.
+ */
+export type CommandTrait = "redis" | "write" | "memory" | "hash" | "replicated";
+
 /** A fault of a simulation's search. */
 export interface SearchFault {
-  /** What the search tries: each of its lengths, the longest one forward and back, or both sides of the command. Absent: one variant. */
-  varies?: "length" | "direction" | "side";
+  /** What the search tries: each of its lengths, the shortest and the longest, the longest forward and back, or both sides of the command. Absent: one variant. */
+  varies?: "length" | "extremes" | "direction" | "side";
+  /** The search aims it only at such commands. Absent: at all, also at HTTP requests. */
+  needs?: CommandTrait;
   /** What becomes of the command. In each case its connection breaks. Absent: it passes. */
   command?: "lost" | "lost if for Redis" | "unanswered";
   /** True: Redis loses a write that it has acknowledged. No code can prevent that, so a violation is only a limit. */
@@ -73,6 +81,40 @@ const table = {
     varies: "direction",
     effect: ({ length, isBack }) => `its clock stepped ${isBack ? "back" : "forward"} by ${length}`,
     written: { ms: "step" },
+  },
+  "redis-oom": {
+    varies: "extremes",
+    needs: "memory",
+    effect: ({ length }) => `Redis was out of memory (OOM) for ${length}`,
+    written: { ms: "for" },
+  },
+  "redis-read-only": {
+    varies: "extremes",
+    needs: "write",
+    effect: ({ length }) => `Redis was a replica (READONLY) for ${length}`,
+    written: { ms: "for" },
+  },
+  "redis-loading": {
+    varies: "extremes",
+    needs: "redis",
+    command: "lost",
+    effect: ({ length }) => `Redis restarted before the command arrived, and loaded its keys (LOADING) for ${length}`,
+    written: { ms: "for" },
+  },
+  "redis-script-flush": { needs: "hash", effect: () => "Redis had forgotten its scripts (NOSCRIPT)", written: {} },
+  "reset-handshake": {
+    needs: "redis",
+    command: "lost",
+    effect: () => "its connections broke before the command arrived, and the next ones were reset in their handshake",
+    written: { parameters: [`for=${DOWN_MS}ms`] },
+    differs: "The search resets one new connection for each that it broke, however late it comes.",
+  },
+  "replica-lag": {
+    varies: "length",
+    needs: "replicated",
+    effect: ({ length }) => `the replicas fell behind for ${length}`,
+    written: { name: "partition", parameters: ["target=node:2-node:1"], ms: "for" },
+    differs: "The search holds back every replica of the server that gets the command.",
   },
 } satisfies Record<string, SearchFault>;
 

@@ -5,7 +5,7 @@ export type SimDuration = string | number;
 
 /** What a simulation controls. Its own code and connections are outside the faults of the search. */
 export interface Sim {
-  /** The simulated Redis. Every other host name and port reaches it, too, also with TLS. */
+  /** The simulated Redis. Every address that the option `redis` does not declare reaches it, too, also with TLS. */
   readonly redis: { readonly url: string; readonly host: string; readonly port: number };
   /** The lines that the processes have printed. */
   readonly output: readonly OutputLine[];
@@ -92,7 +92,21 @@ export interface ProcessExit {
   error?: string | undefined;
 }
 
+/** An address of Redis that a program uses. Without `replicaOf` and `sameAs`, it is a server of its own. */
+export interface RedisDeclaration {
+  /** `host:port`, a host alone for port 6379, or a URL. */
+  address: string;
+  /** The address of its primary. */
+  replicaOf?: string | undefined;
+  /** Another address of the same server. */
+  sameAs?: string | undefined;
+}
+
 export interface SimulationOptions {
+  /** Further servers and replicas, beside that of `sim.redis`. */
+  redis?: readonly RedisDeclaration[] | undefined;
+  /** The wall clock at the start: `"2026-03-29T00:59:00Z"`. Default: 2026-01-01 at 00:00 UTC, and the search also tries moments before midnight. */
+  start?: string | Date | undefined;
   /** The faults that the search tries. Default: all. */
   faults?: readonly CommandFaultName[] | "none" | undefined;
   /** How many schedules the search runs. 1: one plain run. Default: as many as fit into `--time`. */

@@ -13,7 +13,7 @@ import { VirtualNetwork } from "./network.ts";
 import { speedUpNodeRedis } from "./node-redis.ts";
 import { loadLua } from "./redis/lua.ts";
 import { VirtualServer, VirtualSocket } from "./sockets.ts";
-import { EPOCH_MS, ORCHESTRATOR, type VirtualEvent, VirtualTime } from "./virtual-time.ts";
+import { ORCHESTRATOR, type VirtualEvent, VirtualTime } from "./virtual-time.ts";
 
 const virtualTime = () => currentSimulation().time;
 
@@ -53,7 +53,7 @@ function replaceDate(): void {
 function replaceMonotonicClocks(): void {
   const { performance } = perfHooks;
   Object.defineProperty(performance, "now", { configurable: true, value: () => virtualTime().nowMs });
-  Object.defineProperty(performance, "timeOrigin", { configurable: true, value: EPOCH_MS });
+  Object.defineProperty(performance, "timeOrigin", { configurable: true, get: () => virtualTime().epochMs });
   // Code takes no virtual time, so the event loop is always idle.
   const utilization = (since?: { idle: number }) => ({
     idle: virtualTime().nowMs - (since?.idle ?? 0),

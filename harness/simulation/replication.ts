@@ -2,6 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
 import { commandHasFlag, parseInteger, READ_ONLY, Wait } from "./redis/commands/command.ts";
 import { infoOf, NotSimulatedError, type ServerCommand } from "./redis/commands/server.ts";
+import { COMMANDS } from "./redis/commands/table.ts";
 import type { Change } from "./redis/model.ts";
 import { MapReply, OK, type Reply } from "./redis/resp.ts";
 import type { SimulatedServer } from "./servers.ts";
@@ -31,6 +32,8 @@ export class ReplicatingNode {
   private copied: { log: Log; count: number } | undefined;
   private link: Redis | undefined;
   private readOnly = "yes";
+  /** While there is one, this replica applies no changes. */
+  private readonly lags = new Set<Promise<void>>();
 
   constructor(server: SimulatedServer, port: number, primary?: ReplicatingNode) {
     this.server = server;
@@ -41,11 +44,7 @@ export class ReplicatingNode {
       this.primary && this.readOnly === "yes" && commandHasFlag(command, "write")
         ? READ_ONLY
         : server.refusal(command, isQueued);
-    model.onChange = (change) => {
-      if (this.primary) return;
-      this.log.changes.push(change);
-      this.soon(() => model.retryWaits());
-    };
+    model.onChange = (change) => this.passOn(change);
     server.onStart = () => this.follow(this.primary);
     this.follow(primary);
   }
@@ -53,6 +52,26 @@ export class ReplicatingNode {
   /** How many changes of its primary a replica has. */
   get offset(): number {
     return this.copied?.count ?? 0;
+  }
+
+  /** Gives a change to the replicas of this node. */
+  passOn(change: Change): void {
+    if (this.primary) return;
+    this.log.changes.push(change);
+    this.soon(() => this.server.model.retryWaits());
+  }
+
+  /** This replica falls behind. Returns the function that lets it catch up. */
+  lag(): () => void {
+    let end = () => {};
+    const lag = new Promise<void>((resolve) => {
+      end = resolve;
+    });
+    this.lags.add(lag);
+    return () => {
+      this.lags.delete(lag);
+      this.soon(end);
+    };
   }
 
   /** Makes this node a replica of `primary`. With undefined, the node becomes a primary. */
@@ -74,9 +93,11 @@ export class ReplicatingNode {
       const { log } = primary;
       const from = this.copied?.log === log ? this.copied.count : -1;
       const count = await link.call("PSYNC", name, from).catch(() => sleep(RETRY_MS));
+      for (const lag of this.lags) await lag;
       if (typeof count !== "number" || primary.log !== log || this.link !== link) continue;
       if (from < 0) model.startEmpty();
       model.apply(log.changes.slice(Math.max(0, from), count));
+      model.serveClients();
       this.copied = { log, count };
     }
   }
@@ -88,7 +109,10 @@ export class ReplicatingNode {
   }
 
   private readonly commands: Record<string, ServerCommand> = {
-    info: { arity: -1, run: () => infoOf(this.primary ? "slave" : "master", this.log.confirmed.size) },
+    info: {
+      arity: -1,
+      run: ({ server }) => infoOf(server, this.primary ? "slave" : "master", this.log.confirmed.size),
+    },
     role: {
       arity: 1,
       run: () =>
@@ -129,8 +153,11 @@ export class ReplicatingNode {
     // Faults that write to a replica need this directive.
     config: {
       arity: -3,
-      run: ({ args: [, , directive, value] }) => {
-        if (directive !== "replica-read-only") throw new NotSimulatedError("CONFIG");
+      run: (call) => {
+        const [, action = "", directive, value] = call.args;
+        const usual = COMMANDS.get(`config ${action.toLowerCase()}`);
+        if (!usual) throw new NotSimulatedError("CONFIG");
+        if (directive !== "replica-read-only") return usual.run(call);
         if (value === undefined) return new MapReply([directive, this.readOnly]);
         this.readOnly = value;
         return OK;

@@ -3,7 +3,7 @@ import type { LockPlan } from "../contracts/lock-plan.ts";
 import { UsageError } from "../core/errors.ts";
 import type { FaultDefinition } from "../faults/fault.ts";
 import { faultNamed, type ServerFaultName } from "../faults/registry.ts";
-import { commandHasFlag, READ_ONLY } from "./redis/commands/command.ts";
+import { commandHasFlag, LOADING, OUT_OF_MEMORY, READ_ONLY } from "./redis/commands/command.ts";
 import type { SimulatedServer } from "./servers.ts";
 
 /** Injects a fault into one server. For a lasting fault, it returns the function that heals it. */
@@ -35,7 +35,7 @@ const injections: Readonly<Record<ServerFaultName, Inject | "as on a real server
     later(server, Number(fault.parameters.loses), () => server.kill());
     return () => server.start(syncedMs);
   },
-  "redis-loading": refusing(() => "LOADING Redis is loading the dataset in memory"),
+  "redis-loading": refusing(() => LOADING),
   "redis-busy": refusing(
     () => "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.",
   ),
@@ -90,7 +90,6 @@ const injections: Readonly<Record<ServerFaultName, Inject | "as on a real server
   },
 };
 
-const OUT_OF_MEMORY = "OOM command not allowed when used memory > 'maxmemory'.";
 const MISCONF =
   "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that may modify " +
   "the data set are disabled.";

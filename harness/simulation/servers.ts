@@ -72,7 +72,8 @@ export class SimulatedServer implements Listener {
     network.listeners.set(this.port, this);
   }
 
-  accept(client: Side): Side {
+  /** @param isSpared see `RedisModel.connect` */
+  accept(client: Side, isSpared = false): Side {
     const { network, process } = this;
     const way: Way = { lastNs: 0 };
     const send = (bytes: Buffer) => {
@@ -89,7 +90,7 @@ export class SimulatedServer implements Listener {
     // The trace recognises the orchestrator's commands by this name. Each other connection has its address as its name, as on a
     // real server.
     const name = client.process.name === ORCHESTRATOR ? ORCHESTRATOR : `${client.process.address}:${client.localPort}`;
-    const connection = this.model.connect(send, finish, name);
+    const connection = this.model.connect(send, finish, name, isSpared);
     return {
       process,
       receive: (bytes) => connection.receive(bytes),

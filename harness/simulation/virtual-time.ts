@@ -3,7 +3,7 @@ import TinyQueue from "tinyqueue";
 import type { ClockChange } from "../faults/fault.ts";
 import type { Caller } from "./caller.ts";
 
-/** Wall clock of every simulated process when virtual time begins: 2026-01-01T00:00:00Z, ms since the epoch. */
+/** The usual wall clock of every simulated process when virtual time begins: 2026-01-01T00:00:00Z, ms since the epoch. */
 export const EPOCH_MS = 1_767_225_600_000;
 
 /** The process of the harness itself. */
@@ -43,6 +43,8 @@ export function setPulse(listener: typeof pulse): void {
  */
 export class VirtualTime {
   nowNs: number;
+  /** The wall clock at the time 0. With a fraction of a ms, midnight can come between a command and its reply. */
+  epochMs = EPOCH_MS;
   /** A Node timer is up to 1 ms late. With this delay, a lock that renews its key exactly when the lease ends is too late. */
   timerLateNs = 1e6;
   /** The process whose code runs now. */
@@ -278,7 +280,7 @@ export class VirtualProcess {
 
   /** Its wall clock, ms since the epoch. */
   wallMs(): number {
-    return Math.floor(EPOCH_MS + this.time.nowMs + this.distanceMs());
+    return Math.floor(this.time.epochMs + this.time.nowMs + this.distanceMs());
   }
 
   changeClock({ offsetMs, stepMs = 0, speed }: ClockChange): void {

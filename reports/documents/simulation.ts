@@ -1,4 +1,4 @@
-import { COMMAND_FAULTS, nameFault, writeFault } from "../../harness/contracts/command-fault.ts";
+import { COMMAND_FAULTS, nameFault, SEARCH_FAULTS, writeFault } from "../../harness/contracts/command-fault.ts";
 import type {
   SimulationCounterexample,
   SimulationResult,
@@ -32,6 +32,8 @@ export function simulationVerdict(result: SimulationResult): SpokenVerdict {
 
 export function counterexampleBlocks({ schedule, steps, timeline, place }: SimulationCounterexample): Block[] {
   const faults = steps.length === 0 ? ["The search needed no fault for this."] : steps.map((step) => `Fault: ${step}`);
+  if (schedule.startMs !== undefined)
+    faults.push(`Start: the clocks began at ${new Date(schedule.startMs).toISOString()}.`);
   if (schedule.faults.some((fault) => writeFault(fault) !== fault.name))
     faults.push(`The schedule in the fault language: ${schedule.faults.map(writeFault).join(", ")}`);
   return [{ list: faults }, { table: lanesOf(timeline, place) }];
@@ -58,10 +60,11 @@ function coveredSentence({ covered }: SimulationResult): string | undefined {
       ? "left out no kind of command"
       : `did not finish ${plural(kinds - kindsCovered, "kind")} of command`;
   const some = commandsCovered === 1 ? "one of them" : `each of ${plural(commandsCovered, "command")}`;
+  const isAimed = COMMAND_FAULTS.some((name) => faults?.includes(name) && SEARCH_FAULTS[name].needs);
   const all = commands === 1 ? "it" : "each of them";
   return [
     `Without faults, the processes send ${plural(commands, "command")} during sim.run.`,
-    `The search tried ${plural(variants, "fault")} at ${commandsCovered === commands ? all : `${some}, and ${ofKinds}`}.`,
+    `The search tried ${isAimed ? "up to " : ""}${plural(variants, "fault")} at ${commandsCovered === commands ? all : `${some}, and ${ofKinds}`}.`,
     `It reached ${plural(branches, "different pair")} of successive commands.`,
     ...(faults ? [`The kinds of faults: ${faults.map(nameKind).join(", ")}.`] : []),
   ].join(" ");

@@ -23,10 +23,9 @@ export function recordSimulationRun(request: SimulationRequest, io: CommandIo): 
   const { simulation, search, known } = request;
   return recordExplored({ ...request, seed: search.seed, mode: "search" }, io, async (owner, run, soFar) => {
     if (known) {
-      const { seed, faults, waitsForStarts, keepsHttpAlive } = known;
-      const schedule = { seed, faults, waitsForStarts, keepsHttpAlive };
+      const { property, ...schedule } = known;
       const observed = await runOnce(simulation, schedule, owner);
-      if (observed.violation) return judgeReplay(schedule, observed, known.property);
+      if (observed.violation) return judgeReplay(schedule, observed, property);
     }
     const startedMs = performance.now();
     return await searchSimulation(simulation, {

@@ -1,4 +1,4 @@
-import { LOCAL } from "../../simulation/scene/switchboard.ts";
+import { LOCAL } from "../../simulation/scene/redis-layout.ts";
 
 /**
  * Returns the function that notes each address of Redis that a module has chosen itself. All lead to one server, and a lock that

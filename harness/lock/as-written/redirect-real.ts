@@ -4,7 +4,8 @@ import net from "node:net";
 import tls from "node:tls";
 import type { CreateLock, LockNode } from "../../contracts/lock-adapter.ts";
 import { addressIn } from "../../simulation/real/redirect.ts";
-import { LOCAL, REDIS_PORTS } from "../../simulation/scene/switchboard.ts";
+import { LOCAL } from "../../simulation/scene/redis-layout.ts";
+import { REDIS_PORTS } from "../../simulation/scene/switchboard.ts";
 import { withoutEncryption } from "../../simulation/scene/tls.ts";
 
 type Address = Pick<LockNode, "host" | "port">;

@@ -132,13 +132,14 @@ class Search {
     if (schedules === 1 || names.length === 0) this.leftOut.push("faults at commands");
     if (schedules === 1 || plain.gap !== undefined) return undefined;
     if (names.length > 0 && plain.commands.length === 0) return void tally.doubt(FIRST_PASS, NO_COMMANDS);
-    const strategy = new Strategy(seed, plain.commands, variantsOf(names, lengthsOf(plain.times!)));
+    const variants = variantsOf(names, lengthsOf(plain.times!));
+    const strategy = new Strategy(seed, plain.commands, variants, plain.options?.start === undefined);
+    if (names.length > 0 && strategy.covered.variants === 0) return void tally.doubt(FIRST_PASS, noPlaceFor(names));
     this.strategy = names.length > 0 ? strategy : undefined;
-    const isFirstPassOver = () => names.length === 0 || strategy.covered.kindsCovered === strategy.covered.kinds;
     const isTimeOver = (cpuMs: number) =>
       isTimeGiven
         ? cpuMs >= timeMs
-        : schedules === undefined && cpuMs >= (isFirstPassOver() ? timeMs : LONGEST_FIRST_PASS_MS);
+        : schedules === undefined && cpuMs >= (strategy.isFirstPassOver ? timeMs : LONGEST_FIRST_PASS_MS);
     const { runners, addCores } = this.runners({ seed, faults: [] });
     const budget = schedules === undefined ? { timeMs } : { schedules };
     let [drawn, cpuMs] = [1, 0];
@@ -150,7 +151,7 @@ class Search {
         cpuMs += run.cpuMs;
         if (cpuMs >= MORE_CORES_AFTER_MS) addCores();
         options.onProgress?.({ phase: "searching", schedules: tally.schedules, cpuMs, budget });
-        const struck = { seed: schedule.seed, faults: run.struck };
+        const struck = { ...schedule, faults: run.struck };
         const isLimit = chosen === undefined && losesWrites(struck);
         const isSound = !run.violation && !isLimit && run.struck.length === schedule.faults.length;
         strategy.learn(schedule, isSound ? run.commands : []);
@@ -161,7 +162,7 @@ class Search {
         return found !== undefined || isTimeOver(cpuMs);
       },
     });
-    if (found || isFirstPassOver()) return found;
+    if (found || strategy.isFirstPassOver) return found;
     const { kinds, kindsCovered } = strategy.covered;
     const missed = `${kinds - kindsCovered} of ${kinds} kinds of commands did not get each fault`;
     if (tally.schedules === schedules) this.leftOut.push(`with ${schedules} schedules, ${missed}`);
@@ -193,12 +194,15 @@ class Search {
 
   /** No code can keep a write that Redis has acknowledged and lost. The first violation that needs such a loss is noted as a limit. */
   private async unlessLimit(found: Found): Promise<Found | undefined> {
-    const { seed, faults } = found.schedule;
-    const others = faults.filter((fault) => !losesWrite(fault));
+    const { schedule } = found;
+    const others = schedule.faults.filter((fault) => !losesWrite(fault));
     // The other faults may be enough, also if the loss alone breaks the same property.
     if (others.length > 0) {
-      const { violation, struck } = await this.first.run({ schedule: { seed, faults: others }, isFresh: this.isFresh });
-      if (violation) return { schedule: { seed, faults: struck }, violation };
+      const { violation, struck } = await this.first.run({
+        schedule: { ...schedule, faults: others },
+        isFresh: this.isFresh,
+      });
+      if (violation) return { schedule: { ...schedule, faults: struck }, violation };
     }
     const { property } = found.violation;
     if (this.limits.some((limit) => limit.property === property)) return undefined;
@@ -216,13 +220,9 @@ class Search {
     const findAgain = onceEach(async (schedule: FaultSchedule): Promise<Found | undefined> => {
       const { violation, struck } = await this.first.run({ schedule, isFresh: this.isFresh });
       const isSame = violation?.property === found.violation.property;
-      return isSame ? { schedule: { seed: schedule.seed, faults: struck }, violation } : undefined;
+      return isSame ? { schedule: { ...schedule, faults: struck }, violation } : undefined;
     });
-    return shrink(
-      found,
-      ({ seed, faults }) => [...smallerFaults(faults)].map((fewer) => ({ seed, faults: fewer })),
-      findAgain,
-    );
+    return shrink(found, smallerSchedules, findAgain);
   }
 
   private async confirm(found: Found): Promise<Confirmed | undefined> {
@@ -234,11 +234,12 @@ class Search {
     if (violation) {
       // Without faults, the run may be a long one.
       const slower =
-        schedule.faults.length > 0
+        schedule.faults.length > 0 || schedule.startMs !== undefined
           ? await this.first.run({ schedule, isFresh: this.isFresh, follows: timeline.order })
           : run;
       const needsExactTiming = slower.violation?.property !== violation.property;
       const stored = { ...schedule };
+      if (run.options?.start) stored.startMs ??= run.options.start.getTime();
       if (run.hasWaitedForStart) stored.waitsForStarts = true;
       if (run.hasKeptHttpAlive) stored.keepsHttpAlive = true;
       return { schedule: stored, violation, timeline, foundAfter: this.tally.schedules, needsExactTiming };
@@ -272,8 +273,16 @@ class Search {
 
 const NO_COMMANDS =
   'No process sent a command during sim.run, so no fault could strike. For a run without faults, give defineSimulation { faults: "none" }.';
+const noPlaceFor = (names: readonly CommandFaultName[]): string =>
+  `No process sent a command during sim.run at which ${names.join(" or ")} could strike. Choose other faults.`;
 const KEEPS_STATE =
   "The code keeps state from one schedule to the next, such as in a module of Node or a built-in object.";
+
+function* smallerSchedules(schedule: FaultSchedule): Generator<FaultSchedule> {
+  const { startMs, ...atUsualStart } = schedule;
+  if (startMs !== undefined) yield atUsualStart;
+  for (const faults of smallerFaults(schedule.faults)) yield { ...schedule, faults };
+}
 
 const losesWrite = ({ name }: CommandFault): boolean => SEARCH_FAULTS[name].losesWrite === true;
 const losesWrites = ({ faults }: FaultSchedule): boolean => faults.some(losesWrite);

@@ -1,16 +1,22 @@
 import { once } from "node:events";
 import net from "node:net";
 import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
+import type { ClockChange } from "../../faults/fault.ts";
 import { startFaultProxy } from "../../faults/proxy/fault-proxy.ts";
 import { canComeFrom, sourceAddress } from "../../faults/proxy/sources.ts";
+import { faultNamed } from "../../faults/registry.ts";
+import { installWallClock } from "../../faults/wall-clock.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
+import { arrangeReplication } from "../../redis/node-handle.ts";
 import { startNodes } from "../../redis/topologies/topology.ts";
+import type { Trouble } from "../redis/commands/server.ts";
 import { loadDefinition, type SimulationRef } from "../scene/definition.ts";
 import { type InjectionTarget, injectFaults } from "../scene/injection.ts";
 import type { Observed } from "../scene/observed.ts";
+import { findReplicas, ONE_SERVER, type RedisLayout } from "../scene/redis-layout.ts";
 import { Scene } from "../scene/scene.ts";
 import { ENVIRONMENT, perform } from "../scene/sim.ts";
-import type { Accept, InjectedWorker, Launch, ProcessEvents, Stage, Wire } from "../scene/stage.ts";
+import type { Accept, InjectedWorker, Launch, ProcessEvents, Stage, StagedProcess, Wire } from "../scene/stage.ts";
 import { TEST } from "../scene/traffic.ts";
 import type { FaultSchedule } from "../search/strategy.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
@@ -44,7 +50,13 @@ export async function runReal(
   const startProcess = () => new RealProcess(supervisor, gatewayPort, files);
   const spares = Array.from({ length: Math.min(virtual.timeline!.starts, MOST_STARTED_EARLY) }, startProcess);
   const network = virtual.injects ? await startFaultProxy({ supervisor, seed: schedule.seed }) : undefined;
-  const nodes = await startNodes({ redis, supervisor, folder: makeOwnedFolder(supervisor), network }, 1);
+  const { redis: layout = ONE_SERVER, start } = virtual.options ?? {};
+  const folder = makeOwnedFolder(supervisor);
+  const nodes = await startNodes({ redis, supervisor, folder, network }, layout.servers.length);
+  for (const [index, node] of nodes.entries()) {
+    const replicas = findReplicas(layout, index).map((replica) => nodes[replica]!);
+    if (replicas.length > 0) await arrangeReplication(node, replicas);
+  }
   const topology = {
     nodes,
     clientNodes: nodes,
@@ -53,7 +65,12 @@ export async function runReal(
     async stop() {},
   };
   const hasAddresses = network !== undefined && (await canComeFrom([sourceAddress("client:1")]));
-  const stage = new RealStage({ nodes, topology, network }, () => spares.shift() ?? startProcess(), hasAddresses);
+  const stage = new RealStage(
+    layout,
+    { nodes, topology, network },
+    () => spares.shift() ?? startProcess(),
+    hasAddresses,
+  );
   const scene = new Scene(withOwnWork(stage), { schedule, keeps: "timeline", follows: virtual.timeline!.order });
   stage.scene = scene;
   const { ownPorts } = scene.switchboard;
@@ -70,6 +87,11 @@ export async function runReal(
     .on("uncaughtException", (error) => scene.threw(error))
     .on("unhandledRejection", (error) => scene.threw(error));
   await Promise.all([warmUp(files), ...spares.map(({ ready }) => ready)]);
+  const startMs = schedule.startMs ?? start?.getTime();
+  if (startMs !== undefined) {
+    stage.clockOffsetMs = startMs - Date.now();
+    installWallClock({ shiftsTimeOrigin: false }).change({ offsetMs: stage.clockOffsetMs });
+  }
   const definition = await asSimulation(() => loadDefinition(simulation, scene, realHost));
   stage.startMs = performance.now();
   void asSimulation(() => perform(scene, simulation.file, definition));
@@ -120,7 +142,10 @@ function pipe(socket: net.Socket, to: Wire): void {
 
 class RealStage implements Stage {
   scene: Scene | undefined;
+  readonly layout: RedisLayout;
   startMs = 0;
+  /** How far the wall clocks of the simulation and its processes are from the true one, which Redis keeps. */
+  clockOffsetMs = 0;
   /** The ports of the run's own servers. */
   readonly directPorts = new Set<number>();
   private readonly target: InjectionTarget;
@@ -128,11 +153,12 @@ class RealStage implements Stage {
   private readonly hasAddresses: boolean;
 
   /** @param hasAddresses true: the fault proxy can tell the processes apart by their addresses */
-  constructor(target: InjectionTarget, nextProcess: () => RealProcess, hasAddresses: boolean) {
+  constructor(layout: RedisLayout, target: InjectionTarget, nextProcess: () => RealProcess, hasAddresses: boolean) {
+    this.layout = layout;
     this.target = target;
     this.nextProcess = nextProcess;
     this.hasAddresses = hasAddresses;
-    this.directPorts.add(target.nodes[0]!.direct.port);
+    for (const { direct } of target.nodes) this.directPorts.add(direct.port);
   }
 
   nowMs(): number {
@@ -148,10 +174,13 @@ class RealStage implements Stage {
     this.after(ms, act);
   }
 
-  start(launch: Launch, events: ProcessEvents): RealProcess {
+  start(launch: Launch, events: ProcessEvents): StagedProcess {
     const process = this.nextProcess();
+    const changeClock = ({ offsetMs, ...rest }: ClockChange) =>
+      process.changeClock(offsetMs === undefined ? rest : { offsetMs: offsetMs + this.clockOffsetMs, ...rest });
+    changeClock({ offsetMs: 0 });
     process.launch(launch, events, (port) => this.dial(port));
-    return process;
+    return { signal: (signal) => process.signal(signal), send: (data) => process.send(data), changeClock };
   }
 
   dial(port: number, localAddress = LOOPBACK): Accept {
@@ -163,22 +192,36 @@ class RealStage implements Stage {
     };
   }
 
-  dialRedis(client: Wire, from: number): Wire {
-    const { direct, address } = this.target.nodes[0]!;
+  dialRedis(client: Wire, from: number, server: number): Wire {
+    const { direct, address } = this.target.nodes[server]!;
     if (from === 0) return withAnyLogin(this.dial(direct.port)(client));
     return withAnyLogin(
       this.dial(address.port, this.hasAddresses ? sourceAddress(`client:${from}`) : LOOPBACK)(client),
     );
   }
 
-  async flushScripts(): Promise<void> {
-    await this.target.nodes[0]!.admin.script("FLUSH");
+  async flushScripts(server: number): Promise<void> {
+    await this.target.nodes[server]!.admin.script("FLUSH");
   }
 
-  async snapshot(): Promise<() => Promise<void>> {
-    const { admin } = this.target.nodes[0]!;
+  async trouble(server: number, name: Trouble, forMs: number): Promise<() => unknown> {
+    const targets = [this.target.nodes[server]!.name];
+    const fault = { id: name, name, targets, parameters: {}, trigger: { kind: "at", atMs: 0 }, forMs } as const;
+    const injection = await faultNamed(name)!.inject({ ...this.target, workers: [] }, fault);
+    return () => asStage(() => injection.heal?.());
+  }
+
+  /** The pause also holds back the writes that come from the primary. */
+  async lag(server: number): Promise<() => unknown> {
+    const { admin } = this.target.nodes[server]!;
+    await admin.call("CLIENT", "PAUSE", 86_400_000, "WRITE");
+    return () => asStage(() => admin.call("CLIENT", "UNPAUSE"));
+  }
+
+  async snapshot(server: number): Promise<() => Promise<void>> {
+    const { admin } = this.target.nodes[server]!;
     const copy = (await admin.callBuffer("EVAL", COPY_KEYS, 0)) as Buffer[];
-    const copiedMs = Date.now();
+    const copiedMs = Math.round(Date.now() - this.clockOffsetMs);
     return async () => void (await admin.call("EVAL", RESTORE_KEYS, 0, copiedMs, ...copy));
   }
 

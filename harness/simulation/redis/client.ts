@@ -29,6 +29,8 @@ export class Client {
   readonly channels = new Set<string>();
   readonly patterns = new Set<string>();
   readonly shardChannels = new Set<string>();
+  /** True: the `troubles` of the server do not concern this client. */
+  isSpared = false;
   /** True: the client has sent MONITOR, and gets a line for every command. */
   isMonitor = false;
   /** How many of the next commands get no reply, as CLIENT REPLY has asked. */

@@ -20,6 +20,16 @@ export interface StoredEntry {
   expiresAtMs: number;
 }
 
+/** How a key was used. The eviction policies choose by it. */
+export interface Use {
+  uses: number;
+  usedAtMs: number;
+  /** Orders the uses within one millisecond, too. */
+  usedInTurn: number;
+}
+
+let lastTurn = 0;
+
 export const NEVER = Number.POSITIVE_INFINITY;
 
 /** What a database needs from its server. */
@@ -33,7 +43,7 @@ export interface KeyspaceHost {
 
 /** The keys of one database. An expired key is deleted at the next access. An `event` is that of a keyspace notification. */
 export class Keyspace {
-  #entries = new Map<string, StoredEntry>();
+  #entries = new Map<string, StoredEntry & Use>();
   readonly index: number;
   readonly #host: KeyspaceHost;
 
@@ -42,8 +52,17 @@ export class Keyspace {
     this.#host = host;
   }
 
+  /** All entries, also those that have expired. To look at them is no use of a key. */
+  get stored(): ReadonlyMap<string, StoredEntry & Use> {
+    return this.#entries;
+  }
+
   get(key: string): Value | undefined {
-    return this.#entry(key)?.value;
+    const entry = this.#entry(key);
+    if (!entry) return undefined;
+    entry.uses += 1;
+    this.#touch(entry);
+    return entry.value;
   }
 
   has(key: string): boolean {
@@ -60,8 +79,10 @@ export class Keyspace {
   /** Gives a key a new value and a new expiry. An empty collection deletes the key. */
   put(key: string, value: Value, expiresAtMs: number, event?: string): void {
     if (isEmpty(value)) return void this.delete(key);
-    if (!this.has(key)) this.notify("new", key);
-    this.#entries.set(key, { value, expiresAtMs });
+    const before = this.#entry(key);
+    if (!before) this.notify("new", key);
+    const uses = before ? before.uses + 1 : 0;
+    this.#entries.set(key, { value, expiresAtMs, uses, usedAtMs: this.#host.nowMs(), usedInTurn: ++lastTurn });
     this.#host.changed(this.index, key, true);
     if (event) this.notify(event, key);
   }
@@ -113,6 +134,7 @@ export class Keyspace {
     if (!entry || (entry.expiresAtMs === NEVER && atMs === NEVER)) return;
     if (atMs <= this.#host.nowMs()) return void this.delete(key);
     entry.expiresAtMs = atMs;
+    this.#touch(entry);
     this.#host.changed(this.index, key, true);
     this.notify(atMs === NEVER ? "persist" : "expire", key);
   }
@@ -122,14 +144,24 @@ export class Keyspace {
     return this.#entries.size === 0 ? [] : [...this.#entries.keys()].filter((key) => this.has(key));
   }
 
+  dropExpired(): void {
+    const nowMs = this.#host.nowMs();
+    for (const [key, { expiresAtMs }] of this.#entries) if (expiresAtMs < nowMs) this.#entry(key);
+  }
+
   /** A copy of a key's entry. Later commands do not change it. Undefined: there is no such key. */
   copy(key: string): StoredEntry | undefined {
     const entry = this.#entry(key);
     return entry && { value: cloneValue(entry.value), expiresAtMs: entry.expiresAtMs };
   }
 
+  #touch(entry: Use): void {
+    entry.usedAtMs = this.#host.nowMs();
+    entry.usedInTurn = ++lastTurn;
+  }
+
   /** Redis keeps a key to the end of the millisecond in which it expires. */
-  #entry(key: string): StoredEntry | undefined {
+  #entry(key: string): (StoredEntry & Use) | undefined {
     const entry = this.#entries.get(key);
     if (!entry || entry.expiresAtMs >= this.#host.nowMs()) return entry;
     this.#entries.delete(key);

@@ -1,5 +1,5 @@
 import { Client } from "./client.ts";
-import { commandHasFlag, OUT_OF_MEMORY, READ_ONLY, Wait } from "./commands/command.ts";
+import { commandHasFlag, LOADING, OUT_OF_MEMORY, READ_ONLY, Wait } from "./commands/command.ts";
 import { publish } from "./commands/pubsub.ts";
 import {
   DATABASES,
@@ -8,11 +8,13 @@ import {
   type Server,
   type ServerCommand,
   Statistics,
+  type Trouble,
 } from "./commands/server.ts";
 import { parseRead } from "./commands/streams.ts";
 import { COMMANDS, type CommandTable, findCommand, rowName } from "./commands/table.ts";
 import { NotSimulatedError, refuseLackingOption } from "./gaps.ts";
 import { cloneValue, Keyspace, type KeyspaceHost, NEVER, type StoredEntry } from "./keyspace.ts";
+import { Memory } from "./memory.ts";
 import { ErrorReply, type Reply, Status } from "./resp.ts";
 import { DIRECTIVES, isNotified } from "./settings.ts";
 
@@ -51,8 +53,8 @@ export interface KeyChange {
   entry: StoredEntry | undefined;
 }
 
-/** What a replica repeats: the change of a key, or all functions after a change of them. */
-export type Change = KeyChange | Pick<Server, "libraries">;
+/** What a replica repeats: the change of a key, all functions after a change of them, or a message. */
+export type Change = KeyChange | Pick<Server, "libraries"> | { channel: string; message: string };
 
 /** One connection, as the server sees it. */
 export interface Connection {
@@ -61,8 +63,6 @@ export interface Connection {
   close(): void;
 }
 
-/** An empty Redis needs about this much. The model counts no bytes: under a lower `maxmemory` it is full, and otherwise never. */
-const EMPTY_SERVER_BYTES = 1_000_000;
 /** How often Redis looks for expired keys. The model does so only if their notifications are wanted. */
 const SWEEP_EVERY_MS = 100;
 
@@ -85,6 +85,13 @@ export class RedisModel {
   readonly #settings = new Map<string, string>();
   /** The time at which the present command began. */
   #commandMs: number | undefined;
+  /** The client that has sent the present command. */
+  #sender: Client | undefined;
+  /** Only a server with a `maxmemory` counts its bytes. */
+  #memory: Memory | undefined;
+  /** True: the keys did not fit when the present command began. */
+  #isFull = false;
+  readonly #troubles: Trouble[] = [];
   #pause: { onlyWrites: boolean; cancel: () => void } | undefined;
   #cancelSweep: (() => void) | undefined;
   #lastClient = 0;
@@ -118,6 +125,7 @@ export class RedisModel {
       libraries: new Map(),
       statistics: new Statistics(),
       primary: undefined,
+      hasTrouble: (trouble) => this.#hasTrouble(trouble),
       exactNowMs: options.nowMs,
       random: (limit) => this.#random(limit),
       setting: (name) => this.#setting(name),
@@ -142,10 +150,12 @@ export class RedisModel {
    * @param reply gets what the server sends
    * @param closed is called when the server closes the connection
    * @param name stands for this client in `onCommand`
+   * @param isSpared true: `beginTrouble` does not concern this client
    */
-  connect(reply: (bytes: Buffer) => void, closed: () => void, name?: string): Connection {
+  connect(reply: (bytes: Buffer) => void, closed: () => void, name?: string, isSpared = false): Connection {
     this.#lastClient += 1;
     const client = new Client(this.#lastClient, name ?? `client:${this.#lastClient}`, reply, closed);
+    client.isSpared = isSpared;
     this.#clients.add(client);
     if (this.#clients.size > Number(this.#setting("maxclients")))
       this.#drop(client, new ErrorReply("ERR max number of clients reached"));
@@ -174,6 +184,7 @@ export class RedisModel {
   resetSettings(): void {
     this.#configure("notify-keyspace-events", "");
     this.#settings.clear();
+    this.#evictToFit();
   }
 
   disconnectClients(): void {
@@ -192,14 +203,29 @@ export class RedisModel {
     for (const client of [...this.#waiting]) if (primary) this.#drop(client, new ErrorReply(DEMOTED));
   }
 
+  /** From now on, the server refuses the commands that a real one refuses in this state. Returns the function that ends it. */
+  beginTrouble(trouble: Trouble): () => void {
+    this.#troubles.push(trouble);
+    for (const client of [...this.#waiting])
+      if (trouble === "redis-read-only" && !client.isSpared) this.#drop(client, new ErrorReply(DEMOTED));
+    return () => void this.#troubles.splice(this.#troubles.indexOf(trouble), 1);
+  }
+
   /** Repeats the changes of another server. */
   apply(changes: readonly Change[]): void {
     for (const change of changes) {
       // A copy of a library has Lua variables of its own.
       if ("libraries" in change) this.#server.libraries = structuredClone(change.libraries);
+      else if ("channel" in change) publish(this.#clients, change.channel, change.message);
       else if (!change.entry) this.#databases[change.db]!.delete(change.key);
       else this.#databases[change.db]!.put(change.key, cloneValue(change.entry.value), change.entry.expiresAtMs);
     }
+  }
+
+  /** Answers the clients that wait for what `apply` has brought. */
+  serveClients(): void {
+    this.#serveWaiting();
+    this.#serve();
   }
 
   /** The changes that give an empty server the data of this one. */
@@ -235,11 +261,10 @@ export class RedisModel {
   }
 
   /** Deletes every key that has an expiry, as a server with too little memory does under a `volatile-*` policy. */
-  evict(policy = "volatile"): void {
+  evict(): void {
     let evicted = 0;
     for (const db of this.#databases)
-      for (const key of db.keys())
-        if (policy.startsWith("allkeys") || db.expiresAtMs(key) !== NEVER) evicted += Number(db.delete(key, "evicted"));
+      for (const key of db.keys()) if (db.expiresAtMs(key) !== NEVER) evicted += Number(db.delete(key, "evicted"));
     if (evicted > 0) this.#options.onKeysLost?.();
   }
 
@@ -276,7 +301,7 @@ export class RedisModel {
 
   #configure(name: string, value: string): void {
     this.#settings.set(name, value);
-    if (name === "maxmemory") this.#isFull();
+    if (name === "maxmemory") this.#evictToFit();
     if (name !== "notify-keyspace-events") return;
     const sweepLater = () =>
       this.#options.schedule(this.#nowMs() + SWEEP_EVERY_MS, () => {
@@ -304,6 +329,7 @@ export class RedisModel {
 
   #changed(db: number, key: string, isValue: boolean): void {
     this.#server.statistics.changes += 1;
+    this.#memory?.changed(db, key);
     for (const client of this.#clients)
       if (isValue && client.watched.size > 0 && client.watched.has(`${db}:${key}`)) client.isDirty = true;
     if (this.#waiting.size > 0) this.#ready.push({ db, key });
@@ -315,7 +341,10 @@ export class RedisModel {
   }
 
   #notify(db: number, event: string, key: string): void {
-    if (event === "expired") this.#server.statistics.expiredKeys += 1;
+    if (event === "expired") {
+      this.#server.statistics.expiredKeys += 1;
+      this.#memory?.changed(db, key);
+    } else if (event === "evicted") this.#server.statistics.evictedKeys += 1;
     const wanted = this.#settings.get("notify-keyspace-events");
     if (!wanted || !isNotified(wanted, event)) return;
     if (wanted.includes("K")) publish(this.#clients, `__keyspace@${db}__:${key}`, event);
@@ -361,6 +390,9 @@ export class RedisModel {
   }
 
   #answer(client: Client, args: readonly string[]): void {
+    this.#sender = client;
+    // Redis evicts before a command, and never within a script or a transaction.
+    if (this.#memory) this.#evictToFit();
     const reply = this.#execute(client, args);
     if (reply instanceof Wait) {
       client.wait = reply;
@@ -498,22 +530,30 @@ export class RedisModel {
   #refusalOf(name: string, isQueued: boolean): string | undefined {
     const { primary } = this.#server;
     const refusal = this.refusal(name, isQueued);
-    if (refusal !== undefined || (this.#settings.size === 0 && !primary)) return refusal;
-    if (this.#isFull() && (isQueued || commandHasFlag(name, "denyoom"))) return OUT_OF_MEMORY;
+    if (refusal !== undefined || (this.#settings.size + this.#troubles.length === 0 && !primary)) return refusal;
+    if (this.#hasTrouble("redis-loading") && !commandHasFlag(name, "loading")) return LOADING;
+    const isFull = this.#isFull || this.#hasTrouble("redis-oom");
+    if (isFull && (isQueued || commandHasFlag(name, "denyoom"))) return OUT_OF_MEMORY;
     if (!commandHasFlag(name, "write")) return undefined;
+    if (this.#hasTrouble("redis-read-only")) return READ_ONLY;
     if (primary) return this.#setting("replica-read-only") === "yes" ? READ_ONLY : undefined;
     return Number(this.#setting("min-replicas-to-write")) > 0
       ? "NOREPLICAS Not enough good replicas to write."
       : undefined;
   }
 
-  /** A full server evicts what its policy allows, and stays full. */
-  #isFull(): boolean {
-    const limit = Number(this.#setting("maxmemory"));
-    const policy = this.#setting("maxmemory-policy");
-    if (limit === 0 || limit >= EMPTY_SERVER_BYTES) return false;
-    if (policy !== "noeviction") this.evict(policy);
-    return true;
+  #hasTrouble(trouble: Trouble): boolean {
+    return this.#troubles.includes(trouble) && !this.#sender?.isSpared;
+  }
+
+  #evictToFit(): void {
+    const limitBytes = Number(this.#setting("maxmemory"));
+    const { statistics } = this.#server;
+    const { evictedKeys } = statistics;
+    if (limitBytes === 0) this.#memory = undefined;
+    else this.#memory ??= new Memory(this.#databases, (limit) => this.#random(limit));
+    this.#isFull = this.#memory?.fitInto(limitBytes, this.#setting("maxmemory-policy"), this.#nowMs()) === false;
+    if (statistics.evictedKeys > evictedKeys) this.#options.onKeysLost?.();
   }
 
   #reject(name: string, text: string): ErrorReply {

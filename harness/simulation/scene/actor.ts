@@ -49,6 +49,10 @@ export class Actor implements InjectedWorker {
     this.events = events;
   }
 
+  get timeZone(): string | undefined {
+    return this.launch.env.TZ;
+  }
+
   /** True: it runs, or is about to start again. */
   get isExpected(): boolean {
     return this.process !== undefined || this.cancelRestart !== undefined;

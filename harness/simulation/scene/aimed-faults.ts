@@ -1,8 +1,16 @@
 import { type CommandFault, DOWN_MS, GRACE_MS } from "../../contracts/command-fault.ts";
+import type { Trouble } from "../redis/commands/server.ts";
 import type { Actor } from "./actor.ts";
 import type { Link } from "./link.ts";
+import { findReplicas } from "./redis-layout.ts";
 import type { Stage } from "./stage.ts";
 import type { Switchboard } from "./switchboard.ts";
+
+interface FaultEvents {
+  fail(error: unknown): void;
+  /** A fault has a later effect, which belongs into the timeline. */
+  note(actor: Actor, text: string): void;
+}
 
 /**
  * Carries out the faults that strike at commands, and heals them. `Link` drops the command itself where `SEARCH_FAULTS` says so. Redis fails only for
@@ -10,18 +18,20 @@ import type { Switchboard } from "./switchboard.ts";
  */
 export class AimedFaults {
   private readonly heals = new Set<() => void>();
-  /** For each process that is cut off: what must be done to a new connection of it. */
-  private readonly partitions = new Set<(link: Link) => void>();
+  /** What the present faults do to a new connection. */
+  private readonly onLink = new Set<(link: Link) => void>();
   private readonly stage: Stage;
   private readonly switchboard: Switchboard;
-  private readonly fail: (error: unknown) => void;
+  private readonly fail: FaultEvents["fail"];
+  private readonly note: FaultEvents["note"];
 
-  constructor(stage: Stage, switchboard: Switchboard, fail: (error: unknown) => void) {
+  constructor(stage: Stage, switchboard: Switchboard, { fail, note }: FaultEvents) {
     this.stage = stage;
     this.switchboard = switchboard;
     this.fail = fail;
+    this.note = note;
     switchboard.onLink = (link) => {
-      for (const hold of this.partitions) hold(link);
+      for (const act of this.onLink) act(link);
     };
   }
 
@@ -32,6 +42,10 @@ export class AimedFaults {
         healed();
         heal();
       });
+    const { stage } = this;
+    const server = link.redisServer;
+    const trouble = (kind: Trouble, begun = link.up.hold()) =>
+      this.once(stage.trouble(server, kind, ms), begun, lasting);
     const strikes: Record<CommandFault["name"], () => void> = {
       "worker-kill": () => actor.kill(),
       "worker-terminate": () => actor.terminate(GRACE_MS),
@@ -45,9 +59,19 @@ export class AimedFaults {
       "lose-reply"() {},
       reset() {},
       partition: () => lasting(this.cutOff(actor)),
-      "redis-kill": () => lasting(this.takeRedisDown()),
-      "redis-restart": () => this.afterReply(link, () => this.until(DOWN_MS, this.takeRedisDown())),
+      "redis-kill": () => lasting(this.takeRedisDown(server)),
+      "redis-restart": () => this.afterReply(link, () => this.until(DOWN_MS, this.takeRedisDown(server))),
       "redis-failover": () => this.failOver(link),
+      "redis-oom": () => trouble("redis-oom"),
+      "redis-read-only": () => trouble("redis-read-only"),
+      "redis-loading": () => trouble("redis-loading", this.takeRedisDown(server)),
+      "redis-script-flush": () => void stage.flushScripts(server).then(link.up.hold(), this.fail),
+      "reset-handshake": () => this.resetHandshakes(link, actor),
+      "replica-lag": () => {
+        const lags = Promise.all(findReplicas(stage.layout, server).map((replica) => stage.lag(replica)));
+        const begins = lags.then((heals) => () => Promise.all(heals.map((heal) => heal())));
+        this.once(begins, link.up.hold(), lasting);
+      },
     };
     strikes[name]();
   }
@@ -67,6 +91,35 @@ export class AimedFaults {
     this.heals.add(once);
   }
 
+  /** A real server takes a while to get into a state. The length of the fault counts from then on. */
+  private once(begins: Promise<() => unknown>, begun: () => void, lasting: (heal: () => void) => void): void {
+    const waiting = () => {};
+    this.heals.add(waiting);
+    begins.then((end) => {
+      const heal = () => void Promise.resolve(end()).catch(this.fail);
+      if (this.heals.delete(waiting)) lasting(heal);
+      else heal();
+      begun();
+    }, this.fail);
+  }
+
+  /** Breaks the connections of a process to a server. As many new ones are reset when the client sends its first bytes. */
+  private resetHandshakes(struck: Link, actor: Actor): void {
+    const isHit = (link: Link) => link.actor === actor && link.isToRedis && link.redisServer === struck.redisServer;
+    const open = [...this.switchboard.links].filter(isHit);
+    let left = open.length;
+    const reset = (link: Link) => {
+      if (!isHit(link) || left-- <= 0) return;
+      link.onFirstBytes = () => {
+        this.note(actor, "a new connection was reset in its handshake");
+        link.cut();
+      };
+    };
+    for (const link of open) link.cut();
+    this.onLink.add(reset);
+    this.heals.add(() => this.onLink.delete(reset));
+  }
+
   private afterReply(link: Link, act: () => void): void {
     link.afterReply = () => this.stage.after(0, act);
     this.heals.add(() => {
@@ -80,30 +133,32 @@ export class AimedFaults {
       if (link.actor === actor) releases.push(link.up.hold(), link.down.hold());
     };
     for (const link of this.switchboard.links) hold(link);
-    this.partitions.add(hold);
+    this.onLink.add(hold);
     return () => {
-      this.partitions.delete(hold);
+      this.onLink.delete(hold);
       for (const release of releases) release();
     };
   }
 
   /** Redis keeps its keys, and forgets its scripts. Returns the function that brings it back. */
-  private takeRedisDown(): () => void {
+  private takeRedisDown(server: number): () => void {
     const { switchboard } = this;
-    switchboard.redisOutages += 1;
-    for (const link of [...switchboard.links]) if (link.isToRedis) link.hangUp();
-    this.stage.flushScripts().catch(this.fail);
-    return () => {
-      switchboard.redisOutages -= 1;
-    };
+    switchboard.redisOutages.push(server);
+    for (const link of [...switchboard.links]) if (link.isToRedis && link.redisServer === server) link.hangUp();
+    this.stage.flushScripts(server).catch(this.fail);
+    return () => void switchboard.redisOutages.splice(switchboard.redisOutages.indexOf(server), 1);
   }
 
   /** The replica has all that happened before this command. */
   private failOver(link: Link): void {
     const release = link.up.hold();
-    const prepared = this.stage.snapshot().then((restore) => {
+    const server = link.redisServer;
+    // A replica has no writes of its own to lose.
+    const isReplica = this.stage.layout.servers[server]!.primary !== undefined;
+    const snapshot = isReplica ? Promise.resolve(async () => {}) : this.stage.snapshot(server);
+    const prepared = snapshot.then((restore) => {
       this.afterReply(link, () => {
-        const bringBack = this.takeRedisDown();
+        const bringBack = this.takeRedisDown(server);
         restore().then(() => this.until(DOWN_MS, bringBack), this.fail);
       });
       release();

@@ -5,6 +5,7 @@ import { defineSimulation, type SimulationDefinition } from "../../contracts/sim
 import { HarnessError, messageOf, UsageError } from "../../core/errors.ts";
 import { Loader, type LoaderHost } from "./loader.ts";
 import { assertionAt, placeIn, watchedAssert } from "./properties.ts";
+import { redisLayoutSchema } from "./redis-layout.ts";
 import type { Scene } from "./scene.ts";
 import { watchedVitest } from "./vitest.ts";
 
@@ -14,10 +15,22 @@ export interface SimulationRef {
   member: string;
 }
 
+/** A time without a zone is in UTC. */
+const startSchema = z
+  .union([z.date(), z.iso.datetime({ offset: true, local: true }), z.iso.date()], {
+    error: ({ input }) => `${JSON.stringify(input)} is no time such as "2026-03-29T00:59:00Z"`,
+  })
+  .transform((start) => new Date(typeof start === "string" && /T[\d:.]+$/.test(start) ? `${start}Z` : start))
+  .refine((start) => start.getTime() >= 0, "the time is before 1970");
+
 const optionsSchema = z.strictObject({
+  redis: redisLayoutSchema.optional(),
+  start: startSchema.optional(),
   faults: z.union([z.literal("none"), z.array(z.enum(COMMAND_FAULTS))]).optional(),
   schedules: z.int().positive().optional(),
 });
+
+export type CheckedOptions = z.infer<typeof optionsSchema>;
 
 /** What the code of a simulation gets from `import "holdfast"`. The other functions start real processes. */
 export const LIBRARY = { defineSimulation };
@@ -68,14 +81,11 @@ export async function loadDefinition(
 }
 
 /** @throws UsageError */
-export function optionsOf(
-  { simulate: _, ...options }: SimulationDefinition,
-  { file }: SimulationRef,
-): z.infer<typeof optionsSchema> {
+export function optionsOf({ simulate: _, ...options }: SimulationDefinition, { file }: SimulationRef): CheckedOptions {
   const parsed = optionsSchema.safeParse(options);
   if (parsed.success) return parsed.data;
   throw new UsageError(
-    `${file}: the options of defineSimulation are wrong: ${messageOf(parsed.error)}. They are schedules (a number) and faults ("none", or a list of ${COMMAND_FAULTS.join(", ")}).`,
+    `${file}: the options of defineSimulation are wrong: ${messageOf(parsed.error)}. They are redis (a list of { address, replicaOf, sameAs }), start (a time), schedules (a number) and faults ("none", or a list of ${COMMAND_FAULTS.join(", ")}).`,
     { code: "BAD_SIMULATION" },
   );
 }

@@ -26,7 +26,7 @@ export async function injectFaults(
 ): Promise<() => Promise<void>> {
   const context = {
     faults: faultRegistry.filter(({ name }) => !NEED_A_THREAD.has(name)),
-    counts: { nodes: 1, workers: workers.length },
+    counts: { nodes: system.nodes.length, workers: workers.length },
     topology: "single",
     roundMs: LONGEST_MS,
     rounds: 1,

@@ -36,12 +36,19 @@ export interface Request {
   words?: readonly string[];
 }
 
+/** Who connects, and to what: the host of an HTTP server, or the index of a Redis server. */
+export interface LinkEnds {
+  actor: Actor | undefined;
+  host?: string;
+  server?: number;
+}
+
 /** What a link asks and tells. */
 export interface LinkWatcher {
   /** Calls `go` when the request may be looked at. */
   admit(link: Link, kind: string, go: () => void): void;
   /** The client sends the request now. Returns the fault that has struck at it. */
-  sending(link: Link, kind: string): CommandFault | undefined;
+  sending(link: Link, kind: string, name?: string): CommandFault | undefined;
   /** The server gets the request now. */
   arriving(link: Link, kind: string): void;
   /** Undefined: the run keeps no timeline. */
@@ -57,6 +64,10 @@ export const isResp = (bytes: Buffer): boolean => bytes[0] === 0x2a;
 export class Link implements Wire {
   /** Undefined: the client is the simulation itself. */
   readonly actor: Actor | undefined;
+  /** The index of its Redis server. That of the first one for HTTP. */
+  readonly redisServer: number;
+  /** Called once, in place of passing on what the client sends next. */
+  onFirstBytes: (() => void) | undefined;
   readonly up = new Gate();
   readonly down = new Gate();
   /** Called once, when the next reply has passed. */
@@ -76,10 +87,11 @@ export class Link implements Wire {
   private framer: ReplyFramer | undefined;
   private isSubscribed = false;
 
-  constructor(client: Wire, accept: Accept, to: { actor: Actor | undefined; host?: string }, watcher: LinkWatcher) {
+  constructor(client: Wire, accept: Accept, to: LinkEnds, watcher: LinkWatcher) {
     this.actor = to.actor;
     this.start = to.actor?.starts;
     this.host = to.host;
+    this.redisServer = to.server ?? 0;
     this.client = client;
     this.watcher = watcher;
     this.server = accept({
@@ -94,6 +106,9 @@ export class Link implements Wire {
   }
 
   receive(bytes: Buffer): void {
+    const { onFirstBytes } = this;
+    this.onFirstBytes = undefined;
+    if (onFirstBytes) return void onFirstBytes();
     for (const request of this.isToRedis ? this.commandsIn(bytes) : [this.httpRequestIn(bytes)]) {
       const { kind } = request;
       this.incoming.pass(() => {
@@ -110,7 +125,7 @@ export class Link implements Wire {
 
   private send(request: Request, kind: string): void {
     if (this.isCut || this.actor?.starts !== this.start) return;
-    const fault = this.watcher.sending(this, kind);
+    const fault = this.watcher.sending(this, kind, request.words?.[0]);
     const fate = fault && fateOfCommand(fault, this.isToRedis);
     if (fate !== "lost") this.forward(request);
     if (fate) this.cut();

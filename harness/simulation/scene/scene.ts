@@ -59,6 +59,7 @@ export class Scene {
       faults: order.schedule.faults,
       timeline: this.timeline,
       nowMs: () => stage.nowMs(),
+      hasReplicas: (server) => stage.layout.servers.some(({ primary }) => primary === server),
       // On real processes, a command may come a little before the `sim.run` in which it came in virtual time.
       isOpen: () => this.runs > 0 || (steering !== undefined && !this.hasSettled),
       strike: (...args) => this.faults.strike(...args),
@@ -66,7 +67,10 @@ export class Scene {
       admit: steering && ((place, go) => steering.admit(place, go)),
     });
     this.switchboard = new Switchboard(stage, this.traffic, (message) => this.giveUp(message));
-    this.faults = new AimedFaults(stage, this.switchboard, (error) => this.fail(error));
+    this.faults = new AimedFaults(stage, this.switchboard, {
+      fail: (error) => this.fail(error),
+      note: ({ name }, text) => this.note(name, "fault", text),
+    });
   }
 
   note(process: string, kind: TimelineEntry["kind"], text: string): void {

@@ -11,8 +11,8 @@ import { Actor } from "./actor.ts";
 import { answerWith } from "./http.ts";
 import { resolveFile } from "./loader.ts";
 import { ENDS } from "./properties.ts";
+import { REDIS_ADDRESS } from "./redis-layout.ts";
 import type { Scene } from "./scene.ts";
-import { REDIS_ADDRESS } from "./switchboard.ts";
 import { TEST } from "./traffic.ts";
 
 const REDIS_URL = `redis://${REDIS_ADDRESS.host}:${REDIS_ADDRESS.port}`;

@@ -1,5 +1,7 @@
 import type { ProcessExit } from "../../contracts/simulation.ts";
 import type { ClockChange } from "../../faults/fault.ts";
+import type { Trouble } from "../redis/commands/server.ts";
+import type { RedisLayout } from "./redis-layout.ts";
 
 /** One end of a connection. The other end calls these functions. */
 export interface Wire {
@@ -36,6 +38,8 @@ export interface StagedProcess {
 
 /** Where a simulation takes place: in virtual time, or on real processes and a real Redis. Everything in this folder works on both. */
 export interface Stage {
+  /** Each `server` below is an index into its servers. */
+  readonly layout: RedisLayout;
   nowMs(): number;
   /** Runs a function later, outside all processes. Returns a function that cancels it. */
   after(ms: number, act: () => void): () => void;
@@ -43,10 +47,14 @@ export interface Stage {
   inTest(ms: number, act: () => void): void;
   start(launch: Launch, events: ProcessEvents): StagedProcess;
   /** @param from the number of the process. 0: the simulation itself */
-  dialRedis(client: Wire, from: number): Wire;
-  flushScripts(): Promise<void>;
+  dialRedis(client: Wire, from: number, server: number): Wire;
+  flushScripts(server: number): Promise<void>;
+  /** Makes a server refuse commands, for about this long. Returns the function that ends it. */
+  trouble(server: number, trouble: Trouble, ms: number): Promise<() => unknown>;
+  /** Makes a replica fall behind. Returns the function that lets it catch up. */
+  lag(server: number): Promise<() => unknown>;
   /** Copies all keys. Returns a function that brings them back. */
-  snapshot(): Promise<() => Promise<void>>;
+  snapshot(server: number): Promise<() => Promise<void>>;
   /** Injects faults that are written in the fault language. Returns a function that heals them. */
   inject(faults: string, workers: readonly InjectedWorker[]): Promise<() => Promise<void>>;
 }

@@ -1,11 +1,10 @@
 import { remembered } from "../remembered.ts";
 import type { Actor } from "./actor.ts";
-import { isHttp, isResp, Link, type LinkWatcher } from "./link.ts";
+import { isHttp, isResp, Link, type LinkEnds, type LinkWatcher } from "./link.ts";
+import { FIRST_ADDRESS, LOCAL, nameAddress } from "./redis-layout.ts";
 import type { Accept, Stage, Wire } from "./stage.ts";
 
-export const REDIS_ADDRESS = { host: "localhost", port: 6379 } as const;
 export const REDIS_PORTS = new Set([6379, 6380]);
-export const LOCAL = /^(localhost|127\.[\d.]+|0\.0\.0\.0|::1?)$/;
 
 /** Decides where each connection of a simulation leads. None leads out of it. */
 export class Switchboard {
@@ -18,11 +17,13 @@ export class Switchboard {
   readonly redisHosts = new Set<string>();
   /** The open connections of processes. */
   readonly links = new Set<Link>();
-  /** While this is above 0, processes cannot connect to Redis. */
-  redisOutages = 0;
+  /** The Redis servers to which processes cannot connect, once for each fault. */
+  readonly redisOutages: number[] = [];
   /** Called for each new connection of a process. */
   onLink: (link: Link) => void = () => {};
   private readonly turns = new Map<string, number>();
+  /** The address by which each process has reached the first server. */
+  private readonly firstAddresses = new Map<Actor | undefined, string>();
   private readonly stage: Stage;
   private readonly watcher: LinkWatcher;
   private readonly escaped: (message: string) => void;
@@ -44,15 +45,28 @@ export class Switchboard {
       accept && ((client) => this.link(client, accept, { actor: from, host }));
     const service = this.services.get(`${host}:${port}`) ?? this.services.get(host);
     if (service) return to(service);
+    const { servers, aliases } = this.stage.layout;
+    const dialled = nameAddress(host, port);
+    const address = aliases[dialled] ?? dialled;
+    const declared = servers.findIndex((server) => server.address === address);
+    const toRedis = () => {
+      const server = Math.max(0, declared);
+      return from && this.redisOutages.includes(server)
+        ? undefined
+        : (client: Wire) => this.toRedis(client, from, server, address);
+    };
+    if (declared > 0 || address !== dialled) {
+      this.redisHosts.add(host);
+      return toRedis();
+    }
     const named = this.actors.filter(({ name, group }) => name === host || group === host);
     if (named.length > 0) return to(this.inTurn(host, named, port));
     const isLocal = LOCAL.test(host);
     const local = isLocal ? this.listenerAt(port, from) : undefined;
     if (local || (isLocal && isNoRedis)) return to(local);
     this.redisHosts.add(host);
-    if (REDIS_PORTS.has(port))
-      return from && this.redisOutages > 0 ? undefined : (client) => this.toRedis(client, from);
-    return (client) => this.byFirstBytes(client, from, isLocal ? undefined : `${host}:${port}`, port);
+    if (REDIS_PORTS.has(port)) return toRedis();
+    return (client) => this.byFirstBytes(client, from, isLocal ? undefined : `${host}:${port}`, port, toRedis);
   }
 
   private listenerAt(port: number, from: Actor | undefined): Accept | undefined {
@@ -69,11 +83,13 @@ export class Switchboard {
     return ports && (ports.get(port) ?? ports.values().next().value);
   }
 
-  private toRedis(client: Wire, actor: Actor | undefined): Wire {
-    return this.link(client, (wire) => this.stage.dialRedis(wire, actor?.number ?? 0), { actor });
+  private toRedis(client: Wire, actor: Actor | undefined, server: number, address: string): Wire {
+    const first = server === 0 ? remembered(this.firstAddresses, actor, () => address) : address;
+    if (first !== address) this.escaped(undeclared(actor, first, address));
+    return this.link(client, (wire) => this.stage.dialRedis(wire, actor?.number ?? 0, server), { actor, server });
   }
 
-  private link(client: Wire, accept: Accept, to: { actor: Actor | undefined; host?: string }): Link {
+  private link(client: Wire, accept: Accept, to: LinkEnds): Link {
     const link = new Link(client, accept, to, this.watcher);
     if (to.actor) {
       this.links.add(link);
@@ -83,7 +99,13 @@ export class Switchboard {
   }
 
   /** A project names its Redis as it likes. Only what the client says first shows that it means Redis. */
-  private byFirstBytes(client: Wire, from: Actor | undefined, remote: string | undefined, port: number): Wire {
+  private byFirstBytes(
+    client: Wire,
+    from: Actor | undefined,
+    remote: string | undefined,
+    port: number,
+    toRedis: () => Accept | undefined,
+  ): Wire {
     let server: Wire | undefined;
     const refuse = (bytes?: Buffer) => {
       // Nobody listens there at the moment, as after a kill.
@@ -98,7 +120,7 @@ export class Switchboard {
     return {
       receive: (bytes) => {
         cancel();
-        if (!server && isResp(bytes) && !(from && this.redisOutages > 0)) server = this.toRedis(client, from);
+        if (!server && isResp(bytes)) server = toRedis()?.(client);
         if (!server) refuse(bytes);
         server!.receive(bytes);
       },
@@ -116,6 +138,15 @@ export class Switchboard {
 
 const SILENT_MS = 5_000;
 const CLOSED: Wire = { receive() {}, finished() {}, lost() {} };
+
+function undeclared(from: Actor | undefined, one: string, other: string): string {
+  const [usual, further] = other === FIRST_ADDRESS ? [other, one] : [one, other];
+  return (
+    `${from?.name ?? "The simulation"} uses Redis at ${one} and at ${other}, which may be one server or two. ` +
+    `Declare a second server in the options of defineSimulation: { redis: [{ address: "${further}" }] }. ` +
+    `Add replicaOf: "${usual}" if it is a replica, or sameAs: "${usual}" if both are one server.`
+  );
+}
 
 function notSimulated(from: Actor | undefined, address: string, speaksHttp: boolean): string {
   const advice = speaksHttp

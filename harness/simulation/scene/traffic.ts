@@ -1,8 +1,16 @@
-import { type CommandFault, type CommandPlace, effectOf, nameFault } from "../../contracts/command-fault.ts";
+import {
+  type CommandFault,
+  type CommandPlace,
+  type CommandTrait,
+  effectOf,
+  nameFault,
+} from "../../contracts/command-fault.ts";
 import { blankSecretShapes } from "../../core/secrets.ts";
 import { readTtlMs } from "../../redis/commands.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import { commandHasFlag } from "../redis/commands/command.ts";
 import type { CommandLine } from "../redis/model.ts";
+import { remembered } from "../remembered.ts";
 import type { SeenCommand } from "../search/strategy.ts";
 import type { Actor } from "./actor.ts";
 import type { Link, LinkWatcher } from "./link.ts";
@@ -17,7 +25,11 @@ const PLACES_OF_A_BRANCH = 2;
 
 interface Sent {
   at: CommandPlace;
-  group: string;
+  atMs: number;
+  actor: Actor;
+  /** The name of the command as it was sent. An HTTP request has none. */
+  name: string | undefined;
+  server: number;
   before: Sent | undefined;
   /** The names of the commands that its script sent. */
   inner: string;
@@ -27,6 +39,7 @@ export interface TrafficOptions {
   faults: readonly CommandFault[];
   timeline: Timeline | undefined;
   nowMs(): number;
+  hasReplicas(server: number): boolean;
   /** Whether faults may strike now. */
   isOpen(): boolean;
   strike(fault: CommandFault, link: Link, actor: Actor, healed: () => void): void;
@@ -65,7 +78,7 @@ export class Traffic implements LinkWatcher {
     else admit({ process: actor.name, command, nth: (this.counts.get(actor.name + command) ?? 0) + 1 }, go);
   }
 
-  sending(link: Link, command: string): CommandFault | undefined {
+  sending(link: Link, command: string, name?: string): CommandFault | undefined {
     const { actor } = link;
     if (!actor) return undefined;
     const { faults, timeline, isOpen, nowMs } = this.options;
@@ -75,7 +88,15 @@ export class Traffic implements LinkWatcher {
     this.shape = (Math.imul(this.shape, 31) + Math.round(nowMs() * 1e3) + actor.number + command.length) | 0;
     if (timeline) this.order.push({ atMs: nowMs(), ...at });
     if (!isOpen()) return undefined;
-    const sent = { at, group: actor.group, before: this.lastOf.get(actor), inner: "" };
+    const sent = {
+      at,
+      atMs: nowMs(),
+      actor,
+      name,
+      server: link.redisServer,
+      before: this.lastOf.get(actor),
+      inner: "",
+    };
     this.lastOf.set(actor, sent).set(link, sent);
     if (this.sent.length < MOST_COMMANDS) this.sent.push(sent);
     const fault = faults.find(
@@ -110,15 +131,35 @@ export class Traffic implements LinkWatcher {
   commands(all: boolean): SeenCommand[] {
     const counts = new Map<string, number>();
     const seen: SeenCommand[] = [];
-    for (const { at, group, before, inner } of this.sent) {
-      const kind = `${group} ${at.command}`;
+    for (const { at, atMs, actor, name, server, before, inner } of this.sent) {
+      const kind = `${actor.group} ${at.command}`;
       const branch = `${kind}${inner} after ${before?.at.command}${before?.inner}`;
       const count = (counts.get(branch) ?? 0) + 1;
       counts.set(branch, count);
-      if (all || count <= PLACES_OF_A_BRANCH) seen.push({ at, kind, branch });
+      if (!all && count > PLACES_OF_A_BRANCH) continue;
+      const traits = name === undefined ? [] : findTraits(name, inner, this.options.hasReplicas(server));
+      seen.push({ at, kind, branch, traits, atMs, timeZone: actor.timeZone });
     }
     return seen;
   }
+}
+
+const knownTraits = new Map<string, CommandTrait[]>();
+
+/** A script has the traits of the commands that it sent. */
+function findTraits(name: string, inner: string, hasReplicas: boolean): CommandTrait[] {
+  return remembered(knownTraits, `${name}${inner}${hasReplicas}`, () => {
+    const names = `${name}${inner}`.toLowerCase().split(/[ ,]+/);
+    const has = (flag: "write" | "denyoom") => names.some((one) => commandHasFlag(one, flag));
+    const traits: Record<CommandTrait, boolean> = {
+      redis: true,
+      write: has("write"),
+      memory: has("denyoom"),
+      hash: names[0]!.startsWith("evalsha"),
+      replicated: hasReplicas && (has("write") || names.includes("publish")),
+    };
+    return (Object.keys(traits) as CommandTrait[]).filter((trait) => traits[trait]);
+  });
 }
 
 /** A counterexample of 0.2.0 may have a secret in the URL of its request. */

@@ -8,17 +8,16 @@ import type { VirtualStage } from "./stage.ts";
 
 /** Puts the fault proxy between the processes and Redis, so that `sim.inject` has every fault of the fault language. */
 export async function addInjector(stage: VirtualStage): Promise<void> {
-  const { time, network, server, scene } = stage;
+  const { time, network, servers, scene } = stage;
   const proxy = new SimulatedProxy(new VirtualProcess("proxy", time), scene.seed);
-  const topology = await topologyOf([server], [], 1, proxy);
+  const topology = await topologyOf(servers, [], servers.length, proxy);
   const { nodes } = topology;
-  const { port } = nodes[0]!.address;
-  const target = { nodes, topology, network: proxy, definitionOf: (name: string) => simulatedFault(name, [server]) };
+  const target = { nodes, topology, network: proxy, definitionOf: (name: string) => simulatedFault(name, servers) };
   stage.injector = {
-    accept(client, from) {
+    accept(client, from, server) {
       // The proxy knows a process by its address.
       const process = new VirtualProcess("link", time, sourceAddress(`client:${from}`));
-      return network.listeners.get(port)?.accept({ ...client, process });
+      return network.listeners.get(nodes[server]!.address.port)?.accept({ ...client, process });
     },
     inject: (faults, workers) => injectFaults(faults, workers, target, scene),
   };

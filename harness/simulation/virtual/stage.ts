@@ -2,10 +2,12 @@ import { createRequire } from "node:module";
 import { Random } from "../../core/random-stream.ts";
 import { type Simulation, setSimulation } from "../current-simulation.ts";
 import { type Listener, type Side, VirtualNetwork } from "../network.ts";
-import { NotSimulatedError } from "../redis/commands/server.ts";
-import { LIBRARY } from "../scene/definition.ts";
+import { NotSimulatedError, type Trouble } from "../redis/commands/server.ts";
+import type { ReplicatingNode } from "../replication.ts";
+import { type CheckedOptions, LIBRARY } from "../scene/definition.ts";
 import { Loader, type LoaderHost, SLOW_TO_LOAD } from "../scene/loader.ts";
 import type { RunOrder } from "../scene/observed.ts";
+import { ONE_SERVER, type RedisLayout } from "../scene/redis-layout.ts";
 import { Scene } from "../scene/scene.ts";
 import { ENVIRONMENT } from "../scene/sim.ts";
 import type { Accept, InjectedWorker, Launch, ProcessEvents, Stage, Wire } from "../scene/stage.ts";
@@ -42,18 +44,34 @@ class StageNetwork extends VirtualNetwork {
 /** Faults that a simulation injects itself. */
 export interface Injector {
   /** Leads a connection of a process through the fault proxy. Undefined: the proxy refuses it. */
-  accept(client: Side, from: number): Side | undefined;
+  accept(client: Side, from: number, server: number): Side | undefined;
   inject(faults: string, workers: readonly InjectedWorker[]): Promise<() => Promise<void>>;
 }
 
-/** Thrown by `inject` on a stage without an injector. The run must begin again with one. */
-export const NEEDS_INJECTOR = new Error("This run needs the fault proxy");
+/** What a stage must know before the file of the simulation is loaded. */
+export interface Setup extends Pick<CheckedOptions, "redis" | "start"> {
+  /** True: the simulation injects faults itself. Few do, and the proxy makes a run slower. */
+  injects?: boolean;
+}
+
+/** The simulation needs more than its stage has. The run must begin again with this. */
+export class SetupNeeded extends Error {
+  readonly setup: Setup;
+
+  constructor(setup: Setup) {
+    super("This run needs another stage");
+    this.setup = setup;
+  }
+}
 
 /** One run in virtual time. */
 export class VirtualStage implements Stage {
   readonly time = new VirtualTime();
   readonly network: StageNetwork;
-  readonly server: SimulatedServer;
+  readonly layout: RedisLayout;
+  readonly servers: readonly SimulatedServer[];
+  /** The primaries that have replicas, and the replicas, by the index of their server. */
+  readonly replicating = new Map<number, ReplicatingNode>();
   readonly scene: Scene;
   readonly host: LoaderHost;
   injector: Injector | undefined;
@@ -64,10 +82,11 @@ export class VirtualStage implements Stage {
   private readonly usedPorts = new Set<number>();
   private readonly inherited = process.env;
 
-  /** @param remembers true: Redis can go back to the keys of an earlier moment */
-  constructor(order: RunOrder, file: string, remembers: boolean) {
+  constructor(order: RunOrder, file: string, { redis = ONE_SERVER, start, injects = false }: Setup) {
     const { time } = this;
-    const { seed } = order.schedule;
+    const { seed, startMs } = order.schedule;
+    time.epochMs = startMs ?? start?.getTime() ?? time.epochMs;
+    this.layout = redis;
     const [delays, other] = [new Random().seed(seed, 3), new Random().seed(seed, 4)];
     this.network = new StageNetwork(time, () => delays.fraction() * (order.follows ? AS_SLOW_AS_REAL : 1));
     this.network.stage = this;
@@ -84,8 +103,19 @@ export class VirtualStage implements Stage {
     this.scene = scene;
     // In its handshake, node-redis looks up the host that it has connected to.
     simulation.localNames = scene.switchboard.redisHosts;
-    this.server = new SimulatedServer("node:1", time, this.network, { port: 6379, remembers, takesAnyLogin: true });
-    this.server.onCommand = (line) => scene.traffic.executed(line);
+    this.servers = redis.servers.map((_, index) => {
+      const port = index === 0 ? 6379 : this.network.freePort();
+      const options = { port, remembers: injects, takesAnyLogin: true };
+      const server = new SimulatedServer(`node:${index + 1}`, time, this.network, options);
+      server.onCommand = (line) => {
+        scene.traffic.executed(line);
+        const node = this.replicating.get(index);
+        if (!node) return;
+        const [name = "", channel = "", message = ""] = line.words;
+        if (name.toUpperCase() === "PUBLISH") node.passOn({ channel, message });
+      };
+      return server;
+    });
     this.test = new Program({ name: TEST, file, args: [], env: ENVIRONMENT, seed }, this.inherited, time, {
       printed: (text) => scene.note(TEST, "output", text.trimEnd()),
       sent() {},
@@ -162,11 +192,12 @@ export class VirtualStage implements Stage {
     };
   }
 
-  dialRedis(client: Wire, from: number): Wire {
+  dialRedis(client: Wire, from: number, index: number): Wire {
     const side = sideOf(client, this.outside);
-    const { injector, server } = this;
+    const { injector } = this;
+    const server = this.servers[index]!;
     const isProxied = injector !== undefined && from > 0;
-    const accepted = isProxied ? injector.accept(side, from) : server.isAlive && server.accept(side);
+    const accepted = isProxied ? injector.accept(side, from, index) : server.isAlive && server.accept(side, from === 0);
     if (accepted) return this.wireOf(accepted, !isProxied);
     this.after(0, side.lost);
     return { receive: ignore, finished: ignore, lost: ignore };
@@ -195,14 +226,22 @@ export class VirtualStage implements Stage {
     };
   }
 
-  async flushScripts(): Promise<void> {
-    const connection = this.server.model.connect(ignore, ignore);
+  async flushScripts(server: number): Promise<void> {
+    const connection = this.servers[server]!.model.connect(ignore, ignore, undefined, true);
     connection.receive(Buffer.from("SCRIPT FLUSH\r\n"));
     connection.close();
   }
 
-  async snapshot(): Promise<() => Promise<void>> {
-    const { model } = this.server;
+  async trouble(server: number, trouble: Trouble): Promise<() => void> {
+    return this.servers[server]!.model.beginTrouble(trouble);
+  }
+
+  async lag(server: number): Promise<() => void> {
+    return this.replicating.get(server)!.lag();
+  }
+
+  async snapshot(server: number): Promise<() => Promise<void>> {
+    const { model } = this.servers[server]!;
     const entries = [...model.entries()];
     return async () => {
       model.start(Number.NEGATIVE_INFINITY);
@@ -212,7 +251,7 @@ export class VirtualStage implements Stage {
 
   inject(faults: string, workers: readonly InjectedWorker[]): Promise<() => Promise<void>> {
     if (this.injector) return this.injector.inject(faults, workers);
-    this.scene.fail(NEEDS_INJECTOR);
+    this.scene.fail(new SetupNeeded({ injects: true }));
     return new Promise(ignore);
   }
 }

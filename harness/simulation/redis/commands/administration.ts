@@ -7,6 +7,8 @@ import { currentName, DIRECTIVES, normalValue } from "../settings.ts";
 import { fail, failSyntax, pairsOf, parseChoice, parseInteger, parseOptions } from "./command.ts";
 import { acting } from "./connection.ts";
 import {
+  describeLoading,
+  describeMaxmemory,
   formatInfo,
   parseDatabase,
   SERVER_INFO,
@@ -28,6 +30,10 @@ const replicaOf = acting(3, ({ args: [, host, port], server }) => {
   server.follow(/^no one$/i.test(`${host} ${port}`) ? undefined : [host!, parseInteger(port, "Invalid master port")]);
 });
 
+/** A demoted server follows the address that `redis-read-only` gives a real one. */
+const findPrimary = (server: Server): Server["primary"] =>
+  server.hasTrouble("redis-read-only") ? ["127.0.0.1", 9] : server.primary;
+
 export const administrationCommands: Record<string, ServerCommand> = {
   flushdb: flushing(({ db }) => [db]),
   flushall: flushing(({ server }) => server.databases),
@@ -48,7 +54,10 @@ export const administrationCommands: Record<string, ServerCommand> = {
   info: { arity: -1, run: info },
   role: {
     arity: 1,
-    run: ({ server: { primary } }) => (primary ? ["slave", ...primary, "connect", -1] : ["master", 0, []]),
+    run: ({ server }) => {
+      const primary = findPrimary(server);
+      return primary ? ["slave", ...primary, "connect", -1] : ["master", 0, []];
+    },
   },
   replicaof: replicaOf,
   slaveof: replicaOf,
@@ -125,19 +134,16 @@ const SECTIONS: Readonly<Record<string, (server: Server) => string[]>> = {
     `connected_clients:${clients.size}`,
     `blocked_clients:${[...clients].filter(({ wait }) => wait).length}`,
   ],
-  Memory: (server) => [
-    `number_of_cached_scripts:${server.scripts.size}`,
-    `maxmemory:${server.setting("maxmemory")}`,
-    `maxmemory_policy:${server.setting("maxmemory-policy")}`,
-  ],
-  Persistence: ({ statistics }) => ["loading:0", `rdb_changes_since_last_save:${statistics.changes}`],
+  Memory: (server) => [`number_of_cached_scripts:${server.scripts.size}`, ...describeMaxmemory(server)],
+  Persistence: (server) => [...describeLoading(server), `rdb_changes_since_last_save:${server.statistics.changes}`],
   Stats: ({ statistics }) => [
     `expired_keys:${statistics.expiredKeys}`,
+    `evicted_keys:${statistics.evictedKeys}`,
     `total_error_replies:${sum(statistics.errors.values())}`,
   ],
-  Replication: ({ primary }) => [
-    `role:${primary ? "slave" : "master"}`,
-    ...(primary ? ["master_link_status:down"] : []),
+  Replication: (server) => [
+    `role:${findPrimary(server) ? "slave" : "master"}`,
+    ...(findPrimary(server) ? ["master_link_status:down"] : []),
     "connected_slaves:0",
   ],
   Commandstats: ({ statistics }) =>

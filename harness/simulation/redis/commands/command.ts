@@ -82,11 +82,12 @@ const OTHER_FLAGS = {
   write: /^(xgroup |function (load|restore|delete|flush)|delifeq)/,
   denyoom: /^(xgroup create|function (load|restore))/,
   noscript: /^(client|config|function|script) /,
+  loading: /^(client|command|config|pubsub) /,
 };
 
 /**
  * `write`: the command may change data. `denyoom`: it may need more memory, and is refused when there is none. `noscript`:
- * no script may call it.
+ * no script may call it. `loading`: it runs while the server loads its keys.
  * @param fullName in lower case, with the subcommand
  */
 export function commandHasFlag(fullName: string, flag: keyof typeof OTHER_FLAGS): boolean {
@@ -96,6 +97,7 @@ export function commandHasFlag(fullName: string, flag: keyof typeof OTHER_FLAGS)
 }
 
 export const READ_ONLY = "READONLY You can't write against a read only replica.";
+export const LOADING = "LOADING Redis is loading the dataset in memory";
 export const OUT_OF_MEMORY = "OOM command not allowed when used memory > 'maxmemory'.";
 
 /** Ends the command with an error of the kind ERR. */

@@ -21,10 +21,14 @@ export interface ScriptRun {
 export class Statistics {
   changes = 0;
   expiredKeys = 0;
+  evictedKeys = 0;
   /** By the first word of the error. */
   readonly errors = new Map<string, number>();
   readonly commands = new Map<string, { calls: number; rejected: number; failed: number }>();
 }
+
+/** A state in which a server refuses commands, by the name of its fault. */
+export type Trouble = "redis-oom" | "redis-loading" | "redis-read-only";
 
 /** The only user of a server that asks for a password. */
 export interface Login {
@@ -46,6 +50,8 @@ export interface Server extends Readonly<Call["server"]> {
   statistics: Statistics;
   /** The address that REPLICAOF has named. Undefined: this is a primary. */
   primary: readonly [host: string, port: number] | undefined;
+  /** Whether the client whose command runs now finds the server in this state. */
+  hasTrouble(trouble: Trouble): boolean;
   /** The clock with its fraction of a millisecond. */
   exactNowMs(): number;
   setLibraries(libraries: Server["libraries"]): void;
@@ -100,11 +106,19 @@ export function formatInfo(sections: readonly (readonly [title: string, lines: r
 
 export const SERVER_INFO = [`redis_version:${VERSION}`, "redis_mode:standalone", "os:simulated"];
 
+export const describeLoading = (server: Server): string[] =>
+  server.hasTrouble("redis-loading") ? ["loading:1", "loading_eta_seconds:1"] : ["loading:0"];
+
+export const describeMaxmemory = (server: Server): string[] => [
+  `maxmemory:${server.setting("maxmemory")}`,
+  `maxmemory_policy:${server.setting("maxmemory-policy")}`,
+];
+
 /** A short INFO, for a server whose role is decided outside the model. */
-export const infoOf = (role: "master" | "slave", replicas: number) =>
+export const infoOf = (server: Server, role: "master" | "slave", replicas: number) =>
   formatInfo([
     ["Server", SERVER_INFO],
-    ["Memory", ["maxmemory:0", "maxmemory_policy:noeviction"]],
-    ["Persistence", ["loading:0"]],
+    ["Memory", describeMaxmemory(server)],
+    ["Persistence", describeLoading(server)],
     ["Replication", [`role:${role}`, `connected_slaves:${replicas}`]],
   ]);

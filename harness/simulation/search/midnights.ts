@@ -1,0 +1,27 @@
+/** The days that begin: a plain one, the first after a month of 31 days that a shorter one follows, and that of a year. */
+const NEW_DAYS_MS = [Date.UTC(2026, 0, 15), Date.UTC(2026, 1, 1), Date.UTC(2027, 0, 1)];
+
+/** A moment of a run, and the `TZ` of the process that works then. */
+export interface Moment {
+  atMs?: number | undefined;
+  timeZone?: string | undefined;
+}
+
+/** The starts with which a new day begins at this moment, in UTC and in the zone of the process. Ms since the Unix epoch. */
+export function findStartsBeforeMidnight({ atMs, timeZone }: Moment): number[] {
+  if (atMs === undefined) return [];
+  const midnightsMs = NEW_DAYS_MS.flatMap((dayMs) => [dayMs, dayMs - findOffsetMs(timeZone, dayMs)]);
+  return [...new Set(midnightsMs)].map((midnightMs) => midnightMs - atMs).filter((startMs) => startMs >= 0);
+}
+
+/** How far a zone is ahead of UTC. Node takes a zone that it does not know for UTC. */
+function findOffsetMs(timeZone: string | undefined, atMs: number): number {
+  if (timeZone === undefined) return 0;
+  try {
+    const text = new Intl.DateTimeFormat("en", { timeZone, timeZoneName: "longOffset" }).format(atMs);
+    const [, sign = "+", hours = 0, minutes = 0] = /GMT([+-])(\d+):(\d+)/.exec(text) ?? [];
+    return Number(`${sign}1`) * (60 * Number(hours) + Number(minutes)) * 60_000;
+  } catch {
+    return 0;
+  }
+}
