@@ -131,6 +131,9 @@ export const LOCK_SEARCH_FAULTS = [
 
 export type LockSearchFaultName = (typeof LOCK_SEARCH_FAULTS)[number];
 
+/** The property of a simulation that its processes do not spin. Only virtual time can check it. */
+export const NO_BUSY_LOOP = "no busy loop";
+
 /** One command of a run: the nth of its kind that a process sent. */
 export const commandPlaceSchema = z.strictObject({
   process: z.string(),

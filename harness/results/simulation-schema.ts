@@ -22,6 +22,8 @@ export const faultScheduleSchema = z.strictObject({
   faults: z.array(commandFaultSchema),
   /** The wall clock at the start, ms since the Unix epoch, with a fraction. Absent: the simulation's own start. */
   startMs: z.number().nonnegative().max(8e15).optional(),
+  /** How much a process may do before it is in a busy loop. Without it, a replay does not count. */
+  budget: z.strictObject({ events: z.number().positive(), eventsPerSecond: z.number().positive() }).optional(),
   /** True: `group.fetch` waits for a starting process whose turn it is. Without it, a replay passes such a process over. */
   waitsForStarts: z.boolean().optional(),
   /** True: HTTP clients keep their connections, as in Node. Without it, a replay makes one for each request. */

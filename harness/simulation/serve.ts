@@ -1,5 +1,6 @@
 import { messageOf } from "../core/errors.ts";
 import type { EscapeOptions } from "./escapes.ts";
+import { oneAtATime } from "./one-at-a-time.ts";
 import { prepareThread } from "./replace-globals.ts";
 import { simulateFiles } from "./virtual/files.ts";
 import { setPulse } from "./virtual-time.ts";
@@ -49,17 +50,4 @@ export async function serve({ escapes, watches }: ServeOptions, load: () => Prom
   };
   if (watches !== "call") setPulse(pulse);
   return { crashed: (error: unknown) => channel.notify("crashed", messageOf(error)) };
-}
-
-/** The same functions, but a call begins only when the one before it has ended. */
-export function oneAtATime<Offered extends object>(functions: Offered): Offered {
-  let last: Promise<unknown> = Promise.resolve();
-  const inTurn =
-    (name: PropertyKey) =>
-    (...args: unknown[]) => {
-      const turn = last.then(() => Reflect.apply(Reflect.get(functions, name) as () => unknown, functions, args));
-      last = turn.catch(() => {});
-      return turn;
-    };
-  return new Proxy(functions, { get: (_, name) => inTurn(name) });
 }

@@ -1,9 +1,12 @@
+import type { Readable } from "node:stream";
+import { buffer } from "node:stream/consumers";
 import { Channel, type Functions } from "../core/channel.ts";
 import { HarnessError } from "../core/errors.ts";
 import { startNodeChild } from "../core/node-child.ts";
 import { envWithoutTls } from "../core/platform.ts";
 import { processorTimeMs } from "../core/process-state.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
+import { LAST_WORDS } from "./last-words.ts";
 import type { ParentListener } from "./serve.ts";
 
 // Simulations run in a process, and not in a thread: nobody can end a thread that waits in a synchronous call.
@@ -37,6 +40,10 @@ export interface ProcessOwner {
 export interface WatchedProcess<Offered extends Functions<Offered>> {
   /** @throws HarnessError if the code under test keeps the process busy for ever, or blocks it */
   call: Channel<Offered>["call"];
+  /** What the process wrote to `LAST_WORDS`, once it has ended. */
+  lastWords: Promise<Buffer>;
+  /** Changes after how much processor time without a pulse the process is stuck, ms. */
+  allowSilence(ms: number): void;
   end(): void;
 }
 
@@ -52,7 +59,7 @@ export function startWatchedProcess<Offered extends Functions<Offered>>(
     signal,
     nodeFlags: isAlone ? [] : FOR_SHORT_RUNS,
     env: envWithoutTls(),
-    outputs: [stderr],
+    outputs: [stderr, "pipe"],
   });
   const watchdog = new Watchdog();
   let [openCalls, isWatched] = [0, false];
@@ -72,6 +79,10 @@ export function startWatchedProcess<Offered extends Functions<Offered>>(
       if (++openCalls === 1) watch(true);
       return channel.call(name, ...args).finally(() => watch(--openCalls > 0));
     },
+    lastWords: buffer(child.stdio[LAST_WORDS] as Readable).catch(() => Buffer.alloc(0)),
+    allowSilence(ms) {
+      watchdog.silentMs = ms;
+    },
     end() {
       clearInterval(timer);
       child.removeAllListeners("message");
@@ -82,6 +93,7 @@ export function startWatchedProcess<Offered extends Functions<Offered>>(
 
 /** Finds out from its processor time that a process is stuck. So it does not matter how busy the machine is. */
 export class Watchdog {
+  silentMs = SILENT_MS;
   private usedMs = 0;
   private usedAtResetMs = 0;
   private idleMs = 0;
@@ -98,11 +110,17 @@ export class Watchdog {
     this.idleMs = usedMs > this.usedMs ? 0 : this.idleMs + LOOK_EVERY_MS;
     this.usedMs = usedMs;
     if (this.idleMs >= BLOCKED_MS) return stuck(BLOCKS, "call");
-    return usedMs - this.usedAtResetMs > SILENT_MS ? stuck(NEVER_AWAITS, "loop") : undefined;
+    return usedMs - this.usedAtResetMs > this.silentMs ? stuck(neverAwaits(this.silentMs), "loop") : undefined;
   }
 }
 
-const NEVER_AWAITS = `kept the simulation busy for ${SILENT_MS / 1_000} s without a pause. Look for a loop that never awaits`;
+const neverAwaits = (ms: number): string =>
+  `kept the simulation busy for ${Math.round(ms / 1_000)} s without a pause. Look for a loop that never awaits`;
+/** True for the error of a process that computes without end, and false for that of one that waits. */
+export const isSpinning = (error: unknown): error is HarnessError =>
+  isStuck(error) && error.message.includes(" without a pause");
+export const isStuck = (error: unknown): error is HarnessError =>
+  error instanceof HarnessError && error.code === "NEVER_YIELDS";
 const BLOCKS = `blocked the simulation for ${BLOCKED_MS / 1_000} s. Look for a synchronous call that waits, such as a read from a pipe or a call of native code`;
 
 /** The run has no verdict: a loop that waits for the clock ends on real processes, so the lock may be correct. */

@@ -49,6 +49,10 @@ export class VirtualTime {
   timerLateNs = 1e6;
   /** The process whose code runs now. */
   current: VirtualProcess;
+  /** Called whenever an event is scheduled, with the stack of the code that does so. */
+  onSchedule: (() => void) | undefined;
+  /** How many events have begun. */
+  eventsRun = 0;
   /** The storages that simulated code has used. They are disabled when `run` ends. */
   readonly asyncStorages = new Set<AsyncLocalStorage<unknown>>();
   /**
@@ -82,6 +86,7 @@ export class VirtualTime {
       isTimer: false,
     };
     this.add(event);
+    this.onSchedule?.();
     return event;
   }
 
@@ -213,6 +218,7 @@ export class VirtualTime {
       event.run = undefined;
       this.nowNs = event.atNs;
       this.switchTo(process);
+      this.eventsRun += 1;
       pulse(true);
       try {
         run();

@@ -1,4 +1,10 @@
-import { COMMAND_FAULTS, nameFault, SEARCH_FAULTS, writeFault } from "../../harness/contracts/command-fault.ts";
+import {
+  COMMAND_FAULTS,
+  NO_BUSY_LOOP,
+  nameFault,
+  SEARCH_FAULTS,
+  writeFault,
+} from "../../harness/contracts/command-fault.ts";
 import type {
   SimulationCounterexample,
   SimulationResult,
@@ -39,12 +45,12 @@ export function counterexampleBlocks({ schedule, steps, timeline, place }: Simul
   return [{ list: faults }, { table: lanesOf(timeline, place) }];
 }
 
-function foundSentences({ foundAfter, needsExactTiming, test }: SimulationCounterexample): string {
+function foundSentences({ property, foundAfter, needsExactTiming, test }: SimulationCounterexample): string {
   return [
     foundAfter && `Found by schedule ${formatNumber(foundAfter)}, and confirmed in a fresh process.`,
     needsExactTiming
       ? "It needs exact timing, so a replay with --real may miss it."
-      : "Add --real to replay it on a real Redis.",
+      : property !== NO_BUSY_LOOP && "Add --real to replay it on a real Redis.",
     test && `The run's folder has a regression test, ${test}.`,
   ]
     .filter(Boolean)

@@ -1,6 +1,8 @@
 import { existsSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
+import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
 import { shellQuote } from "../../core/config/option.ts";
+import { impossible } from "../../core/errors.ts";
 import type { FindRedisOptions } from "../../redis/find.ts";
 import { runOnRealStage } from "../../simulation/explore/real-process.ts";
 import { judgeReplay, runOnce } from "../../simulation/explore/replay.ts";
@@ -29,6 +31,8 @@ export interface ReplayRequest extends RunRequest {
 export function simulationReplay({ path, real, ...output }: ReplayRequest, cwd: string): PreparedRun {
   const { simulation, known } = readCounterexample(path, cwd);
   const { property, ...schedule } = known;
+  if (real && property === NO_BUSY_LOOP)
+    throw impossible("A busy loop is only counted in virtual time. Replay this counterexample without --real.");
   const shown = relative(cwd, path);
   const request = {
     ...output,

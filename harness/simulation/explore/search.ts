@@ -4,17 +4,26 @@ import {
   type CommandFault,
   type CommandFaultName,
   describeFault,
+  NO_BUSY_LOOP,
   SEARCH_FAULTS,
 } from "../../contracts/command-fault.ts";
 import type { Limit, Property } from "../../verdict/property.ts";
 import type { SimulationRef } from "../scene/definition.ts";
-import type { Observed, RecordedTimeline } from "../scene/observed.ts";
+import type { Observed, RecordedTimeline, RunOrder } from "../scene/observed.ts";
 import type { Violation } from "../scene/properties.ts";
 import { AHEAD, runInOrder, type SearchProgress } from "../search/pool.ts";
 import { onceEach, shrink, smallerFaults } from "../search/shrink.ts";
-import { type Covered, type FaultSchedule, lengthsOf, Strategy, variantsOf } from "../search/strategy.ts";
+import {
+  type Covered,
+  type EventBudget,
+  type FaultSchedule,
+  lengthsOf,
+  Strategy,
+  variantsOf,
+} from "../search/strategy.ts";
 import type { ProcessOwner } from "../simulation-process.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
+import { makeBudget } from "./budget.ts";
 import { Tally } from "./tally.ts";
 import { type SimulationProcess, startSimulationProcess } from "./virtual-process.ts";
 
@@ -58,6 +67,8 @@ export interface Explored {
 const LONGEST_FIRST_PASS_MS = 120_000;
 /** A search that is over sooner gains nothing from further processes. */
 const MORE_CORES_AFTER_MS = 300;
+/** Even a short `--time` gives one schedule this much. */
+const LEAST_FOR_A_SCHEDULE_MS = 1_000;
 const DETERMINISTIC = "the same schedule gives the same run";
 const FIRST_PASS = "each fault at each kind of command";
 
@@ -96,6 +107,8 @@ class Search {
   private readonly isFresh: boolean;
   private readonly first: SimulationProcess;
   private strategy: Strategy | undefined;
+  private budget: EventBudget | undefined;
+  private isOutOfTime = false;
   private freshProcess: SimulationProcess | undefined;
 
   constructor(start: () => SimulationProcess, options: SearchOptions, isFresh: boolean) {
@@ -106,13 +119,14 @@ class Search {
   }
 
   async run(): Promise<Explored> {
-    const { tally, isFresh } = this;
+    const { tally } = this;
     const calm = { seed: this.options.seed, faults: [] };
-    const plain = await this.first.run({ schedule: calm, isFresh, keeps: "commands" });
+    const plain = await this.runIn(this.first, calm, { keeps: "commands" });
+    this.budget = makeBudget(plain);
     tally.add(plain);
     const found = plain.violation ? { schedule: calm, violation: plain.violation } : await this.search(plain);
     const confirmed = found && (await this.confirm(found));
-    if (!found && tally.schedules > 1) await this.checkDeterminism(calm, plain);
+    if (!found && tally.schedules > 1 && !this.isOutOfTime) await this.checkDeterminism(calm, plain);
     return {
       properties: tally.properties(confirmed?.violation),
       leftOut: confirmed ? [] : this.leftOut,
@@ -122,6 +136,17 @@ class Search {
       covered: this.strategy?.covered,
       confirmed,
     };
+  }
+
+  /** One schedule may not take longer than the whole search. */
+  private get mostCpuMs(): number | undefined {
+    const { timeMs, isTimeGiven } = this.options;
+    return isTimeGiven ? Math.max(LEAST_FOR_A_SCHEDULE_MS, timeMs) : this.budget && LONGEST_FIRST_PASS_MS;
+  }
+
+  private runIn(process: SimulationProcess, schedule: FaultSchedule, order?: Omit<RunOrder, "schedule">) {
+    const { isFresh, budget, mostCpuMs } = this;
+    return process.run({ schedule: budget ? { budget, ...schedule } : schedule, isFresh, mostCpuMs, ...order });
   }
 
   private async search(plain: VirtualRun): Promise<Found | undefined> {
@@ -159,7 +184,8 @@ class Search {
           const failed = { schedule: struck, violation: run.violation };
           found = isLimit ? await this.unlessLimit(failed) : failed;
         }
-        return found !== undefined || isTimeOver(cpuMs);
+        this.isOutOfTime = run.isOutOfTime === true;
+        return found !== undefined || this.isOutOfTime || isTimeOver(cpuMs);
       },
     });
     if (found || strategy.isFirstPassOver) return found;
@@ -176,8 +202,7 @@ class Search {
 
   /** One runner for each core. All but the first start when `addCores` is called, and take part when they have loaded the code. */
   private runners(calm: FaultSchedule) {
-    const { isFresh } = this;
-    const runnerOf = (process: SimulationProcess) => (schedule: FaultSchedule) => process.run({ schedule, isFresh });
+    const runnerOf = (process: SimulationProcess) => (schedule: FaultSchedule) => this.runIn(process, schedule);
     let addCores = () => {};
     const wanted = new Promise<void>((resolve) => {
       addCores = resolve;
@@ -198,10 +223,7 @@ class Search {
     const others = schedule.faults.filter((fault) => !losesWrite(fault));
     // The other faults may be enough, also if the loss alone breaks the same property.
     if (others.length > 0) {
-      const { violation, struck } = await this.first.run({
-        schedule: { ...schedule, faults: others },
-        isFresh: this.isFresh,
-      });
+      const { violation, struck } = await this.runIn(this.first, { ...schedule, faults: others });
       if (violation) return { schedule: { ...schedule, faults: struck }, violation };
     }
     const { property } = found.violation;
@@ -218,7 +240,7 @@ class Search {
 
   private shrunk(found: Found): Promise<Found> {
     const findAgain = onceEach(async (schedule: FaultSchedule): Promise<Found | undefined> => {
-      const { violation, struck } = await this.first.run({ schedule, isFresh: this.isFresh });
+      const { violation, struck } = await this.runIn(this.first, schedule);
       const isSame = violation?.property === found.violation.property;
       return isSame ? { schedule: { ...schedule, faults: struck }, violation } : undefined;
     });
@@ -232,14 +254,16 @@ class Search {
     const run = await this.recorded(schedule, this.freshProcess);
     const { violation, timeline } = run;
     if (violation) {
+      const isBusy = violation.property === NO_BUSY_LOOP;
       // Without faults, the run may be a long one.
       const slower =
-        schedule.faults.length > 0 || schedule.startMs !== undefined
-          ? await this.first.run({ schedule, isFresh: this.isFresh, follows: timeline.order })
+        !isBusy && (schedule.faults.length > 0 || schedule.startMs !== undefined)
+          ? await this.runIn(this.first, schedule, { follows: timeline.order })
           : run;
       const needsExactTiming = slower.violation?.property !== violation.property;
       const stored = { ...schedule };
       if (run.options?.start) stored.startMs ??= run.options.start.getTime();
+      if (isBusy) stored.budget = this.budget;
       if (run.hasWaitedForStart) stored.waitsForStarts = true;
       if (run.hasKeptHttpAlive) stored.keepsHttpAlive = true;
       return { schedule: stored, violation, timeline, foundAfter: this.tally.schedules, needsExactTiming };
@@ -266,7 +290,7 @@ class Search {
   }
 
   private async recorded(schedule: FaultSchedule, process: SimulationProcess) {
-    const run = await process.run({ schedule, isFresh: true, keeps: "timeline" });
+    const run = await this.runIn(process, schedule, { isFresh: true, keeps: "timeline", mostCpuMs: undefined });
     return { ...run, timeline: run.timeline! };
   }
 }

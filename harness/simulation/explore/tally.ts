@@ -1,3 +1,4 @@
+import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
 import type { Property } from "../../verdict/property.ts";
 import type { Observed } from "../scene/observed.ts";
 import { ENDS, NO_CRASH, type Violation } from "../scene/properties.ts";
@@ -60,6 +61,6 @@ export class Tally {
   }
 }
 
-const isBuiltIn = (name: string): boolean => name === ENDS || name === NO_CRASH;
+const isBuiltIn = (name: string): boolean => name === ENDS || name === NO_CRASH || name === NO_BUSY_LOOP;
 const NOT_REACHED =
   "No schedule reached this situation. Give the search more --time, or let the simulation bring it about.";

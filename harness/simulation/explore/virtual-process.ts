@@ -1,7 +1,15 @@
+import { deserialize } from "node:v8";
 import { HarnessError } from "../../core/errors.ts";
+import { oneAtATime } from "../one-at-a-time.ts";
 import type { SimulationRef } from "../scene/definition.ts";
 import type { RunOrder } from "../scene/observed.ts";
-import { type ProcessOwner, startWatchedProcess } from "../simulation-process.ts";
+import {
+  isSpinning,
+  isStuck,
+  type ProcessOwner,
+  startWatchedProcess,
+  type WatchedProcess,
+} from "../simulation-process.ts";
 import type { VirtualRun, virtualRunner } from "../virtual/runner.ts";
 
 /** A process that runs one simulation in virtual time, as often as it is asked to. */
@@ -10,20 +18,74 @@ export interface SimulationProcess {
   end(): void;
 }
 
+/** So much processor time in one event is a reason to look closer, beside twice that of the longest run so far. It decides no verdict. */
+const SUSPICIOUS_MS = 1_500;
+/** The first run of a process loads the packages, and that may be one event. */
+const SUSPICIOUS_AT_FIRST_MS = 10_000;
+/** An examined event ends by itself long before this. */
+const EXAMINED_MS = 120_000;
+
+/** The simulations in which an event did not end. Their further schedules are examined from the start. */
+const stalling = new WeakSet<SimulationRef>();
+
 export function startSimulationProcess(simulation: SimulationRef, owner: ProcessOwner): SimulationProcess {
-  const child = startWatchedProcess<typeof virtualRunner>("harness/simulation/virtual/entry.js", "ignore", owner);
-  return {
-    async run(order) {
+  const start = () => startWatchedProcess<typeof virtualRunner>("harness/simulation/virtual/entry.js", "ignore", owner);
+  let child = start();
+  let [isExamining, isEnded, longestMs] = [stalling.has(simulation), false, 0];
+  const replace = () => {
+    child.end();
+    if (!isEnded) child = start();
+  };
+  const inTurn = oneAtATime({
+    async examine(order: RunOrder): Promise<VirtualRun> {
+      if (isEnded) throw new Error("The process that simulates has been ended");
+      child.allowSilence(EXAMINED_MS);
       try {
-        return await child.call("run", simulation, order);
+        return await child.call("examine", simulation, order);
       } catch (error) {
-        if (!(error instanceof HarnessError) || error.code !== "NEVER_YIELDS") throw error;
+        const lastWords =
+          error instanceof HarnessError || owner.signal.aborted ? undefined : await readLastWords(child);
+        if (!lastWords) throw error;
+        stalling.add(simulation);
+        replace();
+        return lastWords;
+      }
+    },
+  });
+  const run = async (order: RunOrder): Promise<VirtualRun> => {
+    if (isExamining) return await inTurn.examine(order);
+    if (longestMs === 0) child.allowSilence(SUSPICIOUS_AT_FIRST_MS);
+    try {
+      const outcome = await child.call("run", simulation, order);
+      longestMs = Math.max(longestMs, outcome.cpuMs);
+      if (!isExamining) child.allowSilence(Math.min(SUSPICIOUS_AT_FIRST_MS, SUSPICIOUS_MS + 2 * longestMs));
+      return outcome;
+    } catch (error) {
+      if (!isSpinning(error) || isEnded) throw error;
+      // The calls that waited behind this one come here, too.
+      if (!isExamining) replace();
+      isExamining = true;
+      return await inTurn.examine(order);
+    }
+  };
+  return {
+    run: (order) =>
+      run(order).catch((error: unknown) => {
+        if (!isStuck(error)) throw error;
         const message = error.message
           .replace(/^.*?(?=kept|blocked)/, "The code under test ")
           .replace(/ `harness .*/, "");
         throw new HarnessError(message, error);
-      }
+      }),
+    end() {
+      isEnded = true;
+      child.end();
     },
-    end: child.end,
   };
+}
+
+async function readLastWords(child: WatchedProcess<typeof virtualRunner>): Promise<VirtualRun | undefined> {
+  child.end();
+  const bytes = await child.lastWords;
+  return bytes.length > 0 ? (deserialize(bytes) as VirtualRun) : undefined;
 }

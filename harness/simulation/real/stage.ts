@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import net from "node:net";
 import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
-import type { ClockChange } from "../../faults/fault.ts";
+import type { ClockChange, ProcessFaultDefinition } from "../../faults/fault.ts";
 import { startFaultProxy } from "../../faults/proxy/fault-proxy.ts";
 import { canComeFrom, sourceAddress } from "../../faults/proxy/sources.ts";
 import { faultNamed } from "../../faults/registry.ts";
@@ -207,7 +207,7 @@ class RealStage implements Stage {
   async trouble(server: number, name: Trouble, forMs: number): Promise<() => unknown> {
     const targets = [this.target.nodes[server]!.name];
     const fault = { id: name, name, targets, parameters: {}, trigger: { kind: "at", atMs: 0 }, forMs } as const;
-    const injection = await faultNamed(name)!.inject({ ...this.target, workers: [] }, fault);
+    const injection = await (faultNamed(name) as ProcessFaultDefinition).inject({ ...this.target, workers: [] }, fault);
     return () => asStage(() => injection.heal?.());
   }
 

@@ -15,6 +15,8 @@ export interface RunOrder {
   closesHttp?: boolean | undefined;
   /** `commands`: all commands, and the times of the code. `timeline`: also all that happened. Default: only what guides a search. */
   keeps?: "commands" | "timeline" | undefined;
+  /** The run is given up when it has used this much processor time. */
+  mostCpuMs?: number | undefined;
   /** The commands of an earlier run, which this one follows. In virtual time, packets then take as long as between real processes. */
   follows?: readonly TimedCommand[] | undefined;
 }
@@ -24,6 +26,10 @@ export interface Observed {
   violation?: Violation | undefined;
   /** Why the run could not go on: the code needs something that is not simulated. */
   gap?: string | undefined;
+  /** True: the reason is `mostCpuMs`. */
+  isOutOfTime?: boolean | undefined;
+  /** How many events the processes had. */
+  events?: number | undefined;
   /** The faults whose commands came. */
   struck: CommandFault[];
   /** The properties that were checked. */

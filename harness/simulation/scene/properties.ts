@@ -18,14 +18,17 @@ export interface Violation {
 }
 
 const assertions = new Map<string, string>();
-const OWN_CODE = /[/\\]node_modules[/\\](?!holdfast[/\\]dist[/\\]workloads)|[/\\]dist[/\\](chunks|harness)[/\\]/;
+const HOLDFAST_FILE = /[/\\]dist[/\\](chunks|harness)[/\\]/;
+export const isHoldfastFile = (path: string): boolean => HOLDFAST_FILE.test(path);
+const PACKAGE = /[/\\]node_modules[/\\](?!holdfast[/\\]dist[/\\]workloads)/;
 
 /** The innermost `file:line` of a stack that is in a file of the user. */
 export function placeIn(stack: string | undefined): string | undefined {
   for (const [, where = "", line] of (stack ?? "").matchAll(
     /^ +at (?:.*? \(|async )?((?:file:|\/).*?):(\d+):\d+\)?$/gm,
   ))
-    if (!OWN_CODE.test(where)) return `${where.startsWith("file:") ? fileURLToPath(where) : where}:${line}`;
+    if (!PACKAGE.test(where) && !isHoldfastFile(where))
+      return `${where.startsWith("file:") ? fileURLToPath(where) : where}:${line}`;
   return undefined;
 }
 

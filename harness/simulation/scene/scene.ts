@@ -1,11 +1,12 @@
 import { inspect } from "node:util";
-import { describeFault } from "../../contracts/command-fault.ts";
+import { describeFault, NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
 import type { OutputLine, ProcessExit, ProcessMessage } from "../../contracts/simulation.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
 import { blankSecretsIn } from "../../core/secrets.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import type { Actor, ActorEvents } from "./actor.ts";
 import { AimedFaults } from "./aimed-faults.ts";
+import { BoundedLog } from "./bounded-log.ts";
 import type { Observed, RunOrder } from "./observed.ts";
 import { assertionAt, ENDS, isAssertion, NO_CRASH, placeIn, type Violation, violationOf } from "./properties.ts";
 import type { Stage } from "./stage.ts";
@@ -23,8 +24,8 @@ export class Scene {
   readonly faults: AimedFaults;
   readonly traffic: Traffic;
   readonly steering: Steering | undefined;
-  readonly output: OutputLine[] = [];
-  readonly messages: ProcessMessage[] = [];
+  readonly output = new BoundedLog<OutputLine>(() => this.giveUp(isTooLong("output")));
+  readonly messages = new BoundedLog<ProcessMessage>(() => this.giveUp(isTooLong("messages")));
   readonly exits: ProcessExit[] = [];
   readonly invariants: { name: string; check: () => unknown }[] = [];
   readonly situations: { name: string; isReached: () => unknown; wasReached: boolean }[] = [];
@@ -80,14 +81,15 @@ export class Scene {
   readonly actorEvents: ActorEvents = {
     started: ({ name, starts }) => {
       this.checked.add(NO_CRASH);
+      if (this.order.schedule.budget && !this.steering) this.checked.add(NO_BUSY_LOOP);
       if (starts > 1) this.note(name, "life", "starts again");
     },
     printed: ({ name }, text) => {
-      this.output.push({ process: name, text, atMs: this.stage.nowMs() });
+      this.output.add({ process: name, text, atMs: this.stage.nowMs() }, text.length);
       this.note(name, "output", text);
     },
     sent: ({ name }, data) => {
-      this.messages.push({ process: name, data, atMs: this.stage.nowMs() });
+      this.messages.add({ process: name, data, atMs: this.stage.nowMs() }, JSON.stringify(data).length);
       if (this.timeline) this.note(name, "output", inspect(data, { breakLength: Number.POSITIVE_INFINITY }));
     },
     listens: () => this.tellListening(),
@@ -108,7 +110,8 @@ export class Scene {
     if (isAssertion(error) || error instanceof HarnessError) this.threw(error);
     else if (hasHadFaults) this.crashes.add(`${group} ${endOf(exit)}`);
     else {
-      const last = exit.error === undefined ? this.output.findLast(({ process }) => process === name) : undefined;
+      const last =
+        exit.error === undefined ? this.output.entries.findLast(({ process }) => process === name) : undefined;
       const message = `${name} ${endOf(exit)}${last ? `, after it printed: ${cut(last.text, 300)}` : ""}`;
       this.violate({ property: NO_CRASH, message, place: placeIn((error as Error)?.stack), atMs: exit.atMs }, name);
     }
@@ -192,6 +195,9 @@ export class Scene {
     };
   }
 }
+
+const isTooLong = (name: string): string =>
+  `The simulation reads sim.${name}, which has grown too long to be kept. Let the processes say less, or shorten the simulation.`;
 
 function runCheck(name: string, check: () => unknown): unknown {
   const value = check();

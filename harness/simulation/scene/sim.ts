@@ -58,8 +58,12 @@ export async function perform(scene: Scene, file: string, definition: Simulation
   };
   const sim: Sim = {
     redis: { url: REDIS_URL, ...REDIS_ADDRESS },
-    output: scene.output,
-    messages: scene.messages,
+    get output() {
+      return scene.output.read();
+    },
+    get messages() {
+      return scene.messages.read();
+    },
     exits: scene.exits,
     get nowMs() {
       return stage.nowMs();

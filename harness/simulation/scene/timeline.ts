@@ -75,16 +75,31 @@ export function cut(whole: string, most: number): string {
   return text.length > most ? `${text.slice(0, most - 1)}…` : text;
 }
 
+/** A longer timeline loses entries from its middle. */
+export const MOST_ENTRIES = 200_000;
+
 /** What happened in a run, for a reader and for the comparison of two runs. */
 export class Timeline {
   readonly entries: TimelineEntry[] = [];
   /** For each entry, a hash of all its bytes. */
   readonly hashes: string[] = [];
+  private leftOut = 0;
 
   /** @param whole all that the text stands for */
   add(entry: TimelineEntry, whole = entry.text): TimelineEntry {
+    if (this.entries.length >= MOST_ENTRIES) this.shorten();
     this.entries.push(entry);
     this.hashes.push(createHash("sha1").update(`${entry.atMs} ${entry.process} ${whole}`).digest("base64"));
     return entry;
+  }
+
+  /** Puts one entry in the place of the third quarter. */
+  private shorten(): void {
+    const [from, count] = [MOST_ENTRIES / 2, MOST_ENTRIES / 4];
+    const { atMs, process } = this.entries[from]!;
+    this.leftOut += this.leftOut === 0 ? count : count - 1;
+    const text = `${this.leftOut.toLocaleString("en")} entries of all processes are left out`;
+    this.entries.splice(from, count, { atMs, process, kind: "life", text });
+    this.hashes.splice(from, count, text);
   }
 }

@@ -15,7 +15,7 @@ import type { SeenCommand } from "../search/strategy.ts";
 import type { Actor } from "./actor.ts";
 import type { Link, LinkWatcher } from "./link.ts";
 import type { TimedCommand } from "./steering.ts";
-import type { Timeline } from "./timeline.ts";
+import { MOST_ENTRIES, type Timeline } from "./timeline.ts";
 
 /** The lane of the simulation's own code. */
 export const TEST = "test";
@@ -75,18 +75,18 @@ export class Traffic implements LinkWatcher {
   admit({ actor }: Link, command: string, go: () => void): void {
     const { admit } = this.options;
     if (!admit || !actor) go();
-    else admit({ process: actor.name, command, nth: (this.counts.get(actor.name + command) ?? 0) + 1 }, go);
+    else admit({ process: actor.name, command, nth: (this.counts.get(`${actor.name} ${command}`) ?? 0) + 1 }, go);
   }
 
   sending(link: Link, command: string, name?: string): CommandFault | undefined {
     const { actor } = link;
     if (!actor) return undefined;
     const { faults, timeline, isOpen, nowMs } = this.options;
-    const nth = (this.counts.get(actor.name + command) ?? 0) + 1;
-    this.counts.set(actor.name + command, nth);
+    const nth = (this.counts.get(`${actor.name} ${command}`) ?? 0) + 1;
+    this.counts.set(`${actor.name} ${command}`, nth);
     const at = { process: actor.name, command, nth };
     this.shape = (Math.imul(this.shape, 31) + Math.round(nowMs() * 1e3) + actor.number + command.length) | 0;
-    if (timeline) this.order.push({ atMs: nowMs(), ...at });
+    if (timeline && this.order.length < MOST_ENTRIES) this.order.push({ atMs: nowMs(), ...at });
     if (!isOpen()) return undefined;
     const sent = {
       at,
@@ -125,6 +125,14 @@ export class Traffic implements LinkWatcher {
     if (client === "lua" && running && !running.inner.includes(` ${name},`)) running.inner += ` ${name},`;
     const ttlMs = readTtlMs(name, words.slice(1), atMs) ?? 0;
     if (ttlMs > 0 && this.ttlsMs.size < 1_000) this.ttlsMs.add(ttlMs);
+  }
+
+  /** How often a process has sent each kind of command, the most frequent first. */
+  countCommands(process: string): { command: string; count: number }[] {
+    return [...this.counts]
+      .filter(([key]) => key.startsWith(`${process} `))
+      .map(([key, count]) => ({ command: key.slice(process.length + 1), count }))
+      .sort((a, b) => b.count - a.count);
   }
 
   /** The commands since the last fault. @param all false: only the first few of each branch */

@@ -10,12 +10,20 @@ import { type RandomStream, randomStream } from "../../core/random-stream.ts";
 import { remembered } from "../remembered.ts";
 import { findStartsBeforeMidnight, type Moment } from "./midnights.ts";
 
+/** A process may have `eventsPerSecond` for any time, and `events` beyond that. */
+export interface EventBudget {
+  events: number;
+  eventsPerSecond: number;
+}
+
 export interface FaultSchedule {
   /** Decides the delays of packets, and the random numbers of the code under test. */
   seed: number;
   faults: CommandFault[];
   /** The wall clock at the start, ms since the Unix epoch. Absent: the simulation's own start. */
   startMs?: number | undefined;
+  /** Absent: events are only counted, as in the run without faults from which the budget is made. */
+  budget?: EventBudget | undefined;
   /** Only a counterexample has it, if `group.fetch` waited for a starting process while another one listened. */
   waitsForStarts?: boolean | undefined;
   /** Only a counterexample has it, if it made an HTTP connection. */

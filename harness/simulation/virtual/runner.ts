@@ -4,6 +4,7 @@ import { filesLoaded } from "../scene/loader.ts";
 import type { Observed, RunOrder } from "../scene/observed.ts";
 import { perform } from "../scene/sim.ts";
 import { withCpuMs } from "../search/pool.ts";
+import type { EventSize } from "./endless-event.ts";
 import { hasKeptHttpAlive } from "./http-client.ts";
 import { type Setup, SetupNeeded, VirtualStage } from "./stage.ts";
 
@@ -18,23 +19,47 @@ export interface VirtualRun extends Observed {
   hasKeptHttpAlive?: boolean | undefined;
 }
 
+type Run = Omit<VirtualRun, "cpuMs">;
+/** Is called before a stage runs, with a function that describes its run so far. */
+type Watch = (stage: VirtualStage, describeRun: () => Run) => void;
+
+/** The longest event without faults. */
+let usual: EventSize | undefined;
+
 /** The functions of a process that runs simulations. */
 export const virtualRunner = {
   run: (simulation: SimulationRef, order: RunOrder): Promise<VirtualRun> =>
-    withCpuMs(async () => {
-      const run = await runWith({}, simulation, order);
-      return { files: order.keeps && filesLoaded(), ...run };
-    }),
+    withCpuMs(() => runWith({}, simulation, order)),
+
+  /** The same, for a schedule with an event that may never end. Then the process ends, and its last words are the run. */
+  async examine(simulation: SimulationRef, order: RunOrder): Promise<VirtualRun> {
+    const { EventWatch, prepareEventWatch } = await import("./endless-event.ts");
+    await prepareEventWatch();
+    let watch: InstanceType<typeof EventWatch> | undefined;
+    const runWatched = (wanted: RunOrder, reference: EventSize) =>
+      runWith({}, simulation, wanted, (stage, describeRun) => {
+        watch = new EventWatch(stage, reference, () => ({ cpuMs: 0, ...describeRun() }));
+      }).finally(() => watch?.stop());
+    const { seed, faults } = order.schedule;
+    if (!usual && faults.length > 0) {
+      await runWatched({ ...order, schedule: { seed, faults: [] } }, WITHOUT_REFERENCE);
+      usual = watch!.longest;
+    }
+    return await withCpuMs(() => runWatched(order, faults.length > 0 ? usual! : WITHOUT_REFERENCE));
+  },
 };
 
-function runWith(setup: Setup, simulation: SimulationRef, order: RunOrder): Promise<Omit<VirtualRun, "cpuMs">> {
-  return attempt(setup, simulation, order).catch((error: unknown) => {
+/** Stands for the run without faults where that run itself is examined. */
+const WITHOUT_REFERENCE: EventSize = { steps: 500_000, cpuMs: 1_500 };
+
+function runWith(setup: Setup, simulation: SimulationRef, order: RunOrder, watch?: Watch): Promise<Run> {
+  return attempt(setup, simulation, order, watch).catch((error: unknown) => {
     if (!(error instanceof SetupNeeded)) throw error;
-    return runWith({ ...setup, ...error.setup }, simulation, order);
+    return runWith({ ...setup, ...error.setup }, simulation, order, watch);
   });
 }
 
-async function attempt(setup: Setup, simulation: SimulationRef, order: RunOrder): Promise<Omit<VirtualRun, "cpuMs">> {
+async function attempt(setup: Setup, simulation: SimulationRef, order: RunOrder, watch?: Watch): Promise<Run> {
   const { injects = false } = setup;
   const injection = injects ? await import("./injector.ts") : undefined;
   const hasReplicas = setup.redis?.servers.some(({ primary }) => primary !== undefined);
@@ -53,9 +78,19 @@ async function attempt(setup: Setup, simulation: SimulationRef, order: RunOrder)
     if (order.keeps) options = { ...given, start: setup.start };
     await perform(scene, simulation.file, definition);
   };
+  const describeRun = (): Run => ({
+    files: order.keeps && filesLoaded(),
+    options,
+    injects,
+    hasKeptHttpAlive: hasKeptHttpAlive(),
+    events: stage.counter.events,
+    isOutOfTime: stage.isOutOfTime,
+    ...scene.observed(),
+  });
+  watch?.(stage, describeRun);
   stage.inTest(0, () => begin().catch((error: unknown) => scene.threw(error)));
   await stage.run();
   if (!scene.isOver)
     throw new UsageError(`${simulation.file} never finishes loading. Move its top-level await into the simulation.`);
-  return { options, injects, hasKeptHttpAlive: hasKeptHttpAlive(), ...scene.observed() };
+  return describeRun();
 }

@@ -1,4 +1,5 @@
 import { createRequire } from "node:module";
+import { describeFault } from "../../contracts/command-fault.ts";
 import { Random } from "../../core/random-stream.ts";
 import { type Simulation, setSimulation } from "../current-simulation.ts";
 import { type Listener, type Side, VirtualNetwork } from "../network.ts";
@@ -11,10 +12,12 @@ import { ONE_SERVER, type RedisLayout } from "../scene/redis-layout.ts";
 import { Scene } from "../scene/scene.ts";
 import { ENVIRONMENT } from "../scene/sim.ts";
 import type { Accept, InjectedWorker, Launch, ProcessEvents, Stage, Wire } from "../scene/stage.ts";
+import { withTitles } from "../scene/timeline.ts";
 import { TEST } from "../scene/traffic.ts";
 import { withTransports } from "../scene/transports.ts";
 import { SimulatedServer } from "../servers.ts";
 import { VirtualProcess, VirtualTime } from "../virtual-time.ts";
+import { EventCounter } from "./busy-loop.ts";
 import { refuseChangedModule, resetFiles } from "./files.ts";
 import { resetHttpClients } from "./http-client.ts";
 import { currentProgram, ownGlobals } from "./process-globals.ts";
@@ -24,6 +27,7 @@ const { cache } = createRequire(import.meta.url);
 
 /** With this factor, a packet takes up to 1.4 ms. */
 const AS_SLOW_AS_REAL = 20;
+const EVENTS_PER_LOOK = 1_000;
 
 /** The network of a stage. The switchboard of the scene decides where a connection leads. */
 class StageNetwork extends VirtualNetwork {
@@ -74,6 +78,8 @@ export class VirtualStage implements Stage {
   readonly replicating = new Map<number, ReplicatingNode>();
   readonly scene: Scene;
   readonly host: LoaderHost;
+  readonly counter: EventCounter;
+  isOutOfTime = false;
   injector: Injector | undefined;
   /** No fault reaches it. It carries the bytes of all links. */
   private readonly outside = new VirtualProcess("outside", this.time);
@@ -101,6 +107,7 @@ export class VirtualStage implements Stage {
     resetFiles();
     const scene = new Scene(this, order);
     this.scene = scene;
+    this.counter = new EventCounter(scene, time);
     // In its handshake, node-redis looks up the host that it has connected to.
     simulation.localNames = scene.switchboard.redisHosts;
     this.servers = redis.servers.map((_, index) => {
@@ -139,10 +146,15 @@ export class VirtualStage implements Stage {
   async run(): Promise<void> {
     const { time, scene, test } = this;
     const check = () => scene.check();
+    const watchTime = this.watchProcessorTime();
     try {
       await time.run(() => {
         const { current } = time;
-        if (current instanceof Program && current !== test) current.afterEvent();
+        if (current instanceof Program && current !== test) {
+          current.afterEvent();
+          this.counter.count(current);
+        }
+        if (time.eventsRun % EVENTS_PER_LOOK === EVENTS_PER_LOOK - 1) watchTime();
         if (!scene.isOver && scene.invariants.length + scene.situations.length > 0) time.as(test, check);
         return scene.isOver;
       });
@@ -151,6 +163,23 @@ export class VirtualStage implements Stage {
         scene.giveUp((error as Error).message);
       else throw error;
     }
+  }
+
+  /** Gives a function that ends a run which takes too long. The time counts from its first call, so that loading packages is free. */
+  private watchProcessorTime(): () => void {
+    const { scene } = this;
+    const { mostCpuMs = Number.POSITIVE_INFINITY } = scene.order;
+    let since: NodeJS.CpuUsage | undefined;
+    return () => {
+      since ??= process.cpuUsage();
+      const { user, system } = process.cpuUsage(since);
+      if (scene.isOver || (user + system) / 1e3 <= mostCpuMs) return;
+      this.isOutOfTime = true;
+      const faults = scene.traffic.struck.map((fault) => ` Fault: ${withTitles(describeFault(fault))}`).join("");
+      scene.giveUp(
+        `One schedule used up the time of the search, at ${(this.nowMs() / 1_000).toFixed(1)} s of the simulation. Give the search more --time, or shorten the simulation.${faults}`,
+      );
+    };
   }
 
   nowMs(): number {

@@ -169,7 +169,7 @@ describe("a file as a process", () => {
 
   test("any login is accepted", async () => {
     const main = `import { Redis } from "ioredis"; import { createClient } from "redis";
-      for (const url of ["redis://:secret@cache.example", "rediss://app:secret@cache.example:6380"]) {
+      for (const url of ["redis://:secret@cache.example", "rediss://app:secret@cache.example"]) {
         console.log(await new Redis(url).ping());
         for (const RESP of [2, 3]) console.log(await (await createClient({ url, RESP }).connect()).ping());
       }`;
@@ -502,12 +502,16 @@ describe("faults", () => {
       reset: justBefore,
       partition: justBefore,
       "redis-kill": justBefore,
+      "redis-oom": justBefore,
+      "redis-read-only": justBefore,
+      "redis-script-flush": justBefore,
+      "reset-handshake": justBefore,
       "redis-restart": `${afterCommand}, after=1ms`,
     };
     const play = (first, faults) => run(`sim.spawn("./a.mjs"); ${first}; await sim.run("14s");`, probe, faults);
 
-    // `sim.inject` has no replica.
-    test.each(COMMAND_FAULTS.filter((name) => name !== "redis-failover"))("%s", async (name) => {
+    // `sim.inject` cannot reach the link of a replica, and in virtual time its `redis-loading` has no restart.
+    test.each(COMMAND_FAULTS.filter((name) => !/failover|lag|loading/.test(name)))("%s", async (name) => {
       const fault = { name, ...(SEARCH_FAULTS[name].written.ms && { ms: 2_000 }) };
       const place = places[name] ?? afterCommand;
       const written = writeFault(fault);
@@ -535,5 +539,157 @@ describe("faults", () => {
       files,
     );
     expect([gap, times[0]]).toEqual([undefined, seconds]);
+  });
+});
+
+/** Runs one program for 4 s with faults and 4 s without. */
+const runProgram = (code, { options = {}, faults = [], schedule = {}, during = "", order = {} } = {}) => {
+  const body = `sim.spawn("./a.mjs"); await sim.run("1s"); ${during}; await sim.run("3s"); await sim.settle("4s");`;
+  const files = {
+    "a.mjs": `${IOREDIS} ${code}`,
+    "a.sim.mjs": `import { Redis } from "ioredis"; ${simulationOf(body, options)}`,
+  };
+  return run("", files, [], { schedule: { seed: 1, faults, ...schedule }, ...order });
+};
+const faultAt = (command, name, ms) => [{ name, ms, at: { process: "a-1", command, nth: 1 } }];
+const WAIT = "await new Promise((resolve) => setTimeout(resolve, 100));";
+
+describe("further servers", () => {
+  const readBoth = (other) => `const other = new Redis("${other}").on("error", () => {});
+    await redis.set("a", 1); ${WAIT} console.log(await other.get("a"), await other.set("b", 1).catch(({ message }) => message.slice(0, 8)));`;
+
+  test("two addresses that are not declared are named", async () => {
+    const { gap } = await runProgram(readBoth("cache.example:7002"));
+    expect(gap).toMatch(/a-1 uses Redis at localhost:6379 and at cache\.example:7002.*address: "cache\.example:7002"/);
+  });
+
+  test.each([
+    ["127.0.0.1:6379", undefined, "1 OK"],
+    ["cache.example:7002", { address: "redis://Cache.example:7002" }, "null OK"],
+    ["cache.example:6379", { address: "cache.example", sameAs: "127.0.0.1" }, "1 OK"],
+    ["localhost:6380", { address: "127.0.0.1:6380", replicaOf: "localhost:6379" }, "1 READONLY"],
+  ])("%s, declared as %o, reads and writes: %s", async (address, declared, line) => {
+    const { gap, lines } = await runProgram(readBoth(address), { options: { redis: declared && [declared] } });
+    expect([gap, lines]).toEqual([undefined, [line]]);
+  });
+
+  const withReplica = { redis: [{ address: "replica.example", replicaOf: "localhost" }] };
+
+  test("a replica that lags has old values, and then gets the writes and the messages", async () => {
+    const code = `const [replica, listener] = [1, 2].map(() => new Redis("replica.example"));
+      await listener.on("message", (_, text) => console.log(text)).subscribe("news");
+      await redis.set("a", 1); await redis.publish("news", "came"); ${WAIT}
+      console.log(await replica.get("a"), await redis.wait(1, 50), await redis.wait(1, 0), await replica.get("a"));`;
+    const { lines, times } = await runProgram(code, {
+      options: withReplica,
+      faults: faultAt("SET a", "replica-lag", 2_000),
+    });
+    expect([lines, times]).toEqual([
+      ["came", "null 0 1 1"],
+      [2, 2],
+    ]);
+  });
+
+  test("a fault takes down only the server of its command", async () => {
+    const code = `const other = new Redis("cache.example").on("error", () => {}); await other.ping();
+      redis.get("a").then(() => console.log("first")); ${WAIT} await other.get("b"); console.log("second");`;
+    const options = { redis: [{ address: "cache.example" }] };
+    expect((await runProgram(code, { options, faults: faultAt("GET a", "redis-kill", 2_000) })).lines).toEqual([
+      "second",
+      "first",
+    ]);
+  });
+
+  test("sim.inject knows a further server as a node", async () => {
+    const code = `const other = new Redis("cache.example"); setTimeout(async () => {
+      for (const one of [redis, other]) console.log(await one.set("a", 1).catch(({ message }) => message.slice(0, 3))); }, 2_000);`;
+    const options = { redis: [{ address: "cache.example" }] };
+    const { lines } = await runProgram(code, { options, during: 'await sim.inject("redis-oom(target=node:2)")' });
+    expect(lines).toEqual(["OK", "OOM"]);
+  });
+
+  test.each([
+    [{ redis: [{ address: "a b:x" }] }, /"a b:x" is no address/],
+    [{ redis: [{ address: "a" }, { address: "a:6379" }] }, /a:6379 is declared twice/],
+    [{ redis: [{ address: "a", replicaOf: "a" }] }, /which is a replica itself/],
+    [{ start: "soon" }, /"soon" is no time/],
+  ])("%j is the user's mistake", async (options, message) => {
+    await expect(runProgram("", { options })).rejects.toMatchObject({
+      exitCode: 64,
+      message: expect.stringMatching(message),
+    });
+  });
+});
+
+describe("error replies", () => {
+  const code = `const sha = await redis.script("LOAD", "return 1"); await redis.ping();
+    const replies = [];
+    for (const args of [["GET", "a"], ["DEL", "a"], ["SET", "a", 1], ["EVAL", "return redis.call('INCR', 'n')", 0], ["EVALSHA", sha, 0]])
+      replies.push(await redis.call(...args).then(() => "ok", ({ message }) => message.split(" ")[0]));
+    console.log(String(replies));`;
+  const during = 'console.log(await new Redis(sim.redis.url).set("own", 1))';
+
+  test.each([
+    ["redis-oom", ["ok,ok,OOM,OOM,ok", "OK"]],
+    ["redis-read-only", ["ok,READONLY,READONLY,READONLY,ok", "OK"]],
+    ["redis-script-flush", ["ok,ok,ok,ok,NOSCRIPT", "OK"]],
+    // ioredis reads in INFO that the server loads, and waits.
+    ["redis-loading", ["OK", "ok,ok,ok,ok,NOSCRIPT"]],
+  ])("%s refuses what Redis refuses, and spares the simulation", async (name, lines) => {
+    expect((await runProgram(code, { during, faults: faultAt("PING", name, 2_000) })).lines).toEqual(lines);
+  });
+
+  test("a client that does not ask whether Redis is ready gets LOADING", async () => {
+    const eager = `const eager = new Redis({ enableReadyCheck: false }).on("error", () => {});
+      console.log(await eager.get("a").catch(({ message }) => message));`;
+    const { lines } = await runProgram(eager, { faults: faultAt("GET a", "redis-loading", 2_000) });
+    expect(lines).toEqual(["LOADING Redis is loading the dataset in memory"]);
+  });
+
+  test("the search learns which commands can get them", async () => {
+    const { commands } = await runProgram(code, { order: { keeps: "timeline" } });
+    expect(commands.slice(2).map(({ traits }) => String(traits))).toEqual([
+      ...["redis", "redis,write", "redis,write,memory", "redis,write,memory", "redis,hash"],
+    ]);
+  });
+
+  test("reset-handshake breaks the connection, and the next one before it is ready", async () => {
+    const events = `for (const name of ["connect", "ready"]) redis.on(name, () => console.log(name)); await redis.get("a").catch(() => {});`;
+    const { lines } = await runProgram(events, { faults: faultAt("GET a", "reset-handshake") });
+    expect(String(lines)).toBe("connect,ready,connect,connect,ready");
+  });
+});
+
+test.each([
+  [{ start: "2028-02-29T23:30:00+01:00" }, {}, "2028-02-29T22:30"],
+  [{ start: "2028-02-29T23:30:00" }, {}, "2028-02-29T23:30"],
+  [{ start: "2028-02-29" }, { startMs: 86_400_000 }, "1970-01-02T00:00"],
+])("with %o and the schedule %o, the processes and Redis start at %s", async (options, schedule, time) => {
+  const code = `for (const ms of [Date.now(), performance.timeOrigin, 1_000 * (await redis.time())[0]]) console.log(new Date(ms).toISOString().slice(0, 16));`;
+  expect((await runProgram(code, { options, schedule })).lines).toEqual([time, time, time]);
+});
+
+describe("a budget of events", () => {
+  const schedule = { budget: { events: 300, eventsPerSecond: 500 } };
+
+  test("a loop of commands beyond it is named, with its commands and its stack", async () => {
+    const { violation } = await runProgram('async function poll() { for (;;) await redis.get("job:1"); } poll();', {
+      schedule,
+    });
+    expect(violation).toMatchObject({
+      property: "no busy loop",
+      message: expect.stringMatching(
+        /^a-1 works without a pause.*\nIt sent GET job:\* \d+ times\..*at poll \(.*a\.mjs:2/s,
+      ),
+      place: expect.stringMatching(/a\.mjs:2$/),
+    });
+  });
+
+  test.each([
+    ["a burst within it", 'for (let n = 0; n < 280; n++) await redis.get("a");'],
+    ["a poll that pauses, however long it goes on", 'setInterval(() => redis.get("a"), 20);'],
+  ])("%s is no busy loop", async (_, code) => {
+    const { violation, checked } = await runProgram(code, { schedule });
+    expect([violation, checked]).toEqual([undefined, expect.arrayContaining(["no busy loop"])]);
   });
 });

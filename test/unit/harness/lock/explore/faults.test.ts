@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { subjectOf } from "../../../../../harness/api/explore/explore.ts";
 import { findMatrixLocks } from "../../../../../harness/api/workloads.ts";
-import { COMMAND_FAULTS } from "../../../../../harness/contracts/command-fault.ts";
+import { COMMAND_FAULTS, SEARCH_FAULTS } from "../../../../../harness/contracts/command-fault.ts";
 import { randomStream } from "../../../../../harness/core/random-stream.ts";
 import { aimedAt, contention } from "../../../../../harness/lock/explore/aimed-schedules.ts";
 import { written } from "../../../../../harness/lock/explore/faults.ts";
@@ -17,7 +17,7 @@ test("a step names no command that the lock never sent", () => {
 
 // A schedule without a plan would be skipped silently.
 test.each(["set-nx-renewing", "set-nx-fenced", "redlock"])(
-  "the aimed schedules of %s have plans, and all faults of simulations",
+  "the aimed schedules of %s have plans, and all faults that simulations aim at every command",
   async (name) => {
     const subject = await subjectOf((await findMatrixLocks([name], "."))[0]);
     const commands = [0, 1, 400, 2_520].map((atMs) => ({ name: atMs === 0 ? "SET" : "EVAL", atMs }));
@@ -25,7 +25,7 @@ test.each(["set-nx-renewing", "set-nx-fenced", "redlock"])(
     const planned = aimed.flatMap((schedule) => planOf(schedule, subject).rounds[0].faults.map((fault) => fault.name));
     expect(planned).toContain("reset-after-apply");
     // Only a single server has a replica.
-    expect(COMMAND_FAULTS.filter((fault) => !planned.includes(fault))).toEqual(
+    expect(COMMAND_FAULTS.filter((fault) => !SEARCH_FAULTS[fault].needs && !planned.includes(fault))).toEqual(
       name === "redlock" ? ["redis-failover"] : [],
     );
   },

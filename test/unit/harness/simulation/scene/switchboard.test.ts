@@ -1,10 +1,11 @@
 import { expect, test } from "vitest";
+import { ONE_SERVER } from "../../../../../harness/simulation/scene/redis-layout.ts";
 import { Switchboard } from "../../../../../harness/simulation/scene/switchboard.ts";
 
 /** What becomes of the first bytes to a host that the simulation does not know. There are no sockets here. */
 function fateOf(bytes) {
   const seen = [];
-  const stage = { after: () => () => {}, dialRedis: () => ({ receive: () => seen.push("Redis") }) };
+  const stage = { layout: ONE_SERVER, after: () => () => {}, dialRedis: () => ({ receive: () => seen.push("Redis") }) };
   const watcher = { admit: (_link, _kind, go) => go(), sending() {}, arriving() {} };
   const switchboard = new Switchboard(stage, watcher, (message) => seen.push(message));
   switchboard

@@ -125,3 +125,15 @@ test("the branches that are remembered have a bound", () => {
   const many = Array.from({ length: 2_001 }, (_, index) => commandsNamed(`C${index}`)[0]);
   expect(new Strategy(7, many, variants).covered.branches).toBe(2_000);
 });
+
+test("a fault is aimed only at commands that can get it, and at the first such command of each kind", () => {
+  const commands = commandsNamed("GET", "EVAL", "EVAL").map((command, index) => ({
+    ...command,
+    traits: index === 2 ? ["hash"] : [],
+  }));
+  const strategy = new Strategy(7, commands, [{ name: "redis-script-flush" }, { name: "redis-oom", ms: 30 }]);
+  expect(strategy.isFirstPassOver).toBe(false);
+  expect(drawn(strategy, 1).map(told)).toEqual(["redis-script-flush EVAL2"]);
+  expect([strategy.isFirstPassOver, strategy.covered.faults]).toEqual([true, ["redis-script-flush"]]);
+  expect(new Set(drawn(strategy, 50).map(told))).toEqual(new Set(["", "redis-script-flush EVAL2"]));
+});

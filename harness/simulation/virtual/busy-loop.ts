@@ -1,0 +1,91 @@
+import { relative } from "node:path";
+import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
+import { remembered } from "../remembered.ts";
+import { isHoldfastFile, placeIn } from "../scene/properties.ts";
+import type { Scene } from "../scene/scene.ts";
+import { withTitles } from "../scene/timeline.ts";
+import type { VirtualProcess, VirtualTime } from "../virtual-time.ts";
+
+/** So many stacks show every part of a loop. */
+export const STACKS = 200;
+const MOST_FRAMES = 8;
+const MOST_COMMANDS = 4;
+/** A command that a process has sent less often is no part of its loop. */
+const LEAST_REPEATS = 100;
+
+/** The stack of the running code, deep enough to pass through a client library. */
+export function takeStack(): string {
+  const { stackTraceLimit, prepareStackTrace } = Error;
+  Object.assign(Error, { stackTraceLimit: 40, prepareStackTrace: undefined });
+  const { stack = "" } = new Error();
+  Object.assign(Error, { stackTraceLimit, prepareStackTrace });
+  return stack;
+}
+
+/** The frames of the code under test, from the stack that says most: one with a file of the user, or else the longest. */
+export function showStack(stacks: readonly string[]): { frames: string[]; place: string | undefined } {
+  const shown = stacks.map((stack) => ({
+    place: placeIn(stack),
+    frames: stack.split("\n").filter((line) => /^ +at (.* \(|async )?(file:|\/)/.test(line) && !isHoldfastFile(line)),
+  }));
+  shown.sort((a, b) => Number(!a.place) - Number(!b.place) || b.frames.length - a.frames.length);
+  const { frames = [], place } = shown[0] ?? {};
+  const shorten = (frame: string) =>
+    frame.trim().replace(/(?<=[( ])(?:file:\/\/)?(\/.*?)(?=:\d+:\d+\)?$)/, (_, file) => relative(".", file));
+  return { frames: frames.slice(-MOST_FRAMES).map(shorten), place };
+}
+
+/** @param what the rest of a sentence about the process */
+export function violateBusyLoop(scene: Scene, process: string, what: string, stacks: readonly string[]): void {
+  const { frames, place } = showStack(stacks);
+  const repeated = scene.traffic
+    .countCommands(process)
+    .filter(({ count }) => count >= LEAST_REPEATS)
+    .slice(0, MOST_COMMANDS)
+    .map(({ command, count }) => `It sent ${withTitles(command)} ${count.toLocaleString("en")} times.`);
+  const message = [`${process} ${what}`, ...repeated, ...frames].join("\n");
+  scene.violate({ property: NO_BUSY_LOOP, message, place, atMs: scene.stage.nowMs() }, process);
+}
+
+/** Counts the events of the processes, and finds one that exceeds the budget of the schedule. It is a leaky bucket for each. */
+export class EventCounter {
+  events = 0;
+  private readonly buckets = new Map<VirtualProcess, { level: number; atMs: number }>();
+  private readonly scene: Scene;
+  private readonly time: VirtualTime;
+  /** A process that is beyond the budget goes on for a moment, so that its stacks can be taken. */
+  private caught: { process: VirtualProcess; stacks: string[]; eventsLeft: number } | undefined;
+
+  constructor(scene: Scene, time: VirtualTime) {
+    this.scene = scene;
+    this.time = time;
+  }
+
+  /** Call it after each event of a process. */
+  count(process: VirtualProcess): void {
+    const { scene, time, caught } = this;
+    const { budget } = scene.order.schedule;
+    this.events += 1;
+    if (!budget) return;
+    if (caught?.process === process && --caught.eventsLeft === 0) this.report();
+    if (caught) return;
+    const { nowMs } = time;
+    const bucket = remembered(this.buckets, process, () => ({ level: 0, atMs: nowMs }));
+    bucket.level = Math.max(0, bucket.level - ((nowMs - bucket.atMs) * budget.eventsPerSecond) / 1_000) + 1;
+    bucket.atMs = nowMs;
+    if (bucket.level <= budget.events) return;
+    const stacks: string[] = [];
+    this.caught = { process, stacks, eventsLeft: STACKS };
+    time.onSchedule = () => {
+      if (time.current === process && stacks.length < STACKS) stacks.push(takeStack());
+    };
+  }
+
+  private report(): void {
+    const { process, stacks } = this.caught!;
+    const { events, eventsPerSecond } = this.scene.order.schedule.budget!;
+    const [most, rate] = [events, eventsPerSecond].map((count) => count.toLocaleString("en"));
+    const what = `works without a pause: it is ${most} events beyond the ${rate} a second that the run without faults justifies.`;
+    violateBusyLoop(this.scene, process.name, what, stacks);
+  }
+}

@@ -1,0 +1,165 @@
+import { once } from "node:events";
+import { writeSync } from "node:fs";
+import { promiseHooks, serialize } from "node:v8";
+import { Worker } from "node:worker_threads";
+import { onDisk } from "../disk.ts";
+import { LAST_WORDS } from "../last-words.ts";
+import { STACKS, showStack, takeStack, violateBusyLoop } from "./busy-loop.ts";
+import type { VirtualStage } from "./stage.ts";
+
+// A loop of promises, or a synchronous one, is one event that never ends. To count within events is slow, and nothing can stop such a loop
+// but the end of its process. So a schedule comes here only after it has stalled another process.
+
+/** An event may take this many steps, and ten times those of the longest event without faults. */
+const LEAST_STEPS = 1_000_000;
+const FACTOR = 10;
+/** A loop without any step can only be timed, in processor time. */
+const LEAST_CPU_MS = 5_000;
+const LOOK_EVERY_MS = 200;
+const LOOK = "holdfast.look";
+
+/** The longest event of a run. A step is a promise, a tick, or a look at the clock, which each output and each packet takes too. */
+export interface EventSize {
+  steps: number;
+  cpuMs: number;
+}
+
+interface WatchedEvent {
+  number: number;
+  atNs: number;
+  steps: number;
+  /** The first look that found this many steps. */
+  lastStep?: EventSize;
+  stacks: string[];
+}
+
+const beginEvent = (number: number, atNs: number): WatchedEvent => ({ number, atNs, steps: 0, stacks: [] });
+
+const trueExit = (process as unknown as { reallyExit(code: number): never }).reallyExit.bind(process);
+
+function readCpuMs(): number {
+  const { user, system } = process.cpuUsage();
+  return (user + system) / 1e3;
+}
+
+let watched: EventWatch | undefined;
+let prepared: Promise<unknown> | undefined;
+
+/** From now on this process counts steps. Call it outside all runs. */
+export function prepareEventWatch(): Promise<unknown> {
+  if (prepared) return prepared;
+  const step = () => watched?.step();
+  promiseHooks.onInit(step);
+  for (const [owner, name] of [
+    [process, "nextTick"],
+    [globalThis, "queueMicrotask"],
+  ] as const) {
+    const real = Reflect.get(owner, name) as (...args: unknown[]) => void;
+    Reflect.set(owner, name, (...args: unknown[]) => {
+      step();
+      real(...args);
+    });
+  }
+  Reflect.set(globalThis, Symbol.for(LOOK), () => watched?.look());
+  // Only the inspector of another thread can run code in the middle of a synchronous loop. It opens no port.
+  const expression = `globalThis[Symbol.for("${LOOK}")]()`;
+  const code = `const session = new (require("node:inspector").Session)();
+    session.connectToMainThread();
+    setInterval(() => session.post("Runtime.evaluate", ${JSON.stringify({ expression })}), ${LOOK_EVERY_MS});`;
+  prepared = once(new Worker(code, { eval: true, execArgv: [] }), "online");
+  return prepared;
+}
+
+/** Measures the events of one run. If one does not end, it writes the run to `LAST_WORDS` and ends the process. */
+export class EventWatch {
+  readonly longest: EventSize = { steps: 0, cpuMs: 0 };
+  private readonly stage: VirtualStage;
+  private readonly most: EventSize;
+  private readonly describeRun: () => unknown;
+  private event = beginEvent(-1, 0);
+  private nowNs: number;
+  private isOwnWork = false;
+
+  /** @param usual the longest event without faults */
+  constructor(stage: VirtualStage, usual: EventSize, describeRun: () => unknown) {
+    this.stage = stage;
+    this.most = { steps: LEAST_STEPS + FACTOR * usual.steps, cpuMs: LEAST_CPU_MS + FACTOR * usual.cpuMs };
+    this.describeRun = describeRun;
+    this.nowNs = stage.time.nowNs;
+    Object.defineProperty(stage.time, "nowNs", {
+      get: () => {
+        this.step();
+        return this.nowNs;
+      },
+      set: (nowNs: number) => {
+        this.nowNs = nowNs;
+      },
+    });
+    watched = this;
+  }
+
+  stop(): void {
+    watched = undefined;
+  }
+
+  step(): void {
+    if (this.isOwnWork || watched !== this) return;
+    const event = this.presentEvent();
+    const steps = ++event.steps;
+    const { most, longest } = this;
+    longest.steps = Math.max(longest.steps, steps);
+    if (steps <= most.steps) return;
+    // The loop goes on for 1,000 s of the clock, because one that waits for the clock ends on real processes.
+    if (steps <= most.steps + STACKS) event.stacks.push(takeStack());
+    else if (steps <= most.steps + LEAST_STEPS) this.nowNs += 1e6;
+    else
+      this.end(
+        `never gives the event loop a turn: it took more than ${most.steps.toLocaleString("en")} steps, such as promises and ticks, in one.`,
+      );
+  }
+
+  look(): void {
+    if (this.isOwnWork) return;
+    const event = this.presentEvent();
+    const { steps } = event;
+    if (steps !== event.lastStep?.steps) event.lastStep = { steps, cpuMs: readCpuMs() };
+    const cpuMs = readCpuMs() - event.lastStep.cpuMs;
+    this.longest.cpuMs = Math.max(this.longest.cpuMs, cpuMs);
+    if (cpuMs <= this.most.cpuMs) return;
+    event.stacks = [takeStack()];
+    this.end(
+      "never gives the event loop a turn: it computes for seconds, and more than ten times as long as without faults.",
+    );
+  }
+
+  private presentEvent(): WatchedEvent {
+    const number = this.stage.time.eventsRun;
+    if (number === this.event.number) return this.event;
+    if (this.event.steps > this.most.steps + STACKS) this.giveUp(this.event.stacks);
+    this.event = beginEvent(number, this.nowNs);
+    return this.event;
+  }
+
+  private giveUp(stacks: readonly string[]): void {
+    this.isOwnWork = true;
+    const [frame = "in a place that is not known"] = showStack(stacks).frames;
+    this.stage.scene.giveUp(
+      `A loop ${frame} ran for very long without a pause, and ended only while the clock was moved. Code takes no virtual time, so a loop that waits for the clock cannot be simulated.`,
+    );
+    this.sayLastWords();
+  }
+
+  private end(what: string): void {
+    this.isOwnWork = true;
+    const { scene, time } = this.stage;
+    this.nowNs = this.event.atNs;
+    violateBusyLoop(scene, time.current.name, what, this.event.stacks);
+    this.sayLastWords();
+  }
+
+  private sayLastWords(): never {
+    const bytes = serialize(this.describeRun());
+    for (let written = 0; written < bytes.length; ) written += onDisk(() => writeSync(LAST_WORDS, bytes, written));
+    return trueExit(0);
+  }
+}

@@ -1,0 +1,91 @@
+import { expect, test } from "vitest";
+import { startHarness } from "../run-harness.ts";
+import { IOREDIS, project, simulationOf } from "./project.ts";
+
+async function harness(cwd, ...args) {
+  const { stdout, stderr } = await startHarness([...args, "--json"], cwd);
+  if (stdout === "") throw new Error(stderr);
+  return JSON.parse(stdout);
+}
+
+/** Searches a simulation of one program. */
+async function explore(code, { options = {}, before = "", after = "", env = {}, args = [] } = {}) {
+  const body = `${before}; sim.spawn("./a.mjs", ${JSON.stringify({ env })}); await sim.run("1s"); await sim.settle("2s"); ${after}`;
+  const cwd = project({ "a.mjs": `${IOREDIS}\n${code}`, "a.sim.mjs": simulationOf(body, options) });
+  const result = await harness(cwd, "explore", "a.sim.mjs", "--seed", "1", "--cores", "1", ...args);
+  return { ...result, replay: (...more) => harness(cwd, "replay", ...more) };
+}
+
+const IS_TRUE = "assert.ok(sim.messages.every(({ data }) => data))";
+
+test.each([
+  ["getDate", {}, "2026-01-14T23:59:54"],
+  ["getMonth", {}, "2026-01-31T23:59:54"],
+  ["getHours", { TZ: "Asia/Kolkata" }, "2026-01-14T18:29:54"],
+])("a change of %s during a command is found with %o, and replayed", async (read, env, start) => {
+  const code = `const before = new Date().${read}(); await redis.get("a"); process.send(before === new Date().${read}());`;
+  const given = { env, before: 'await sim.sleep("5s")', after: IS_TRUE, options: { faults: "none", schedules: 20 } };
+  const { counterexample, replay } = await explore(code, given);
+  expect(new Date(counterexample.schedule.startMs).toISOString()).toContain(start);
+  expect((await replay()).status).toBe("failed");
+  expect((await explore(code, { ...given, options: { ...given.options, start: "2026-05-05" } })).status).toBe("passed");
+});
+
+test.each([
+  ["replica-lag", 'await redis.set("a", 1); await pause(); process.send((await replica.get("a")) === "1");'],
+  ["redis-oom", 'process.send(await redis.set("a", 1).catch(({ message }) => !message.startsWith("OOM")));'],
+  [
+    "redis-read-only",
+    'process.send(await redis.del("a").then(() => true, ({ message }) => !message.startsWith("READONLY")));',
+  ],
+  [
+    "redis-loading",
+    'process.send(await eager.get("a").then(() => true, ({ message }) => !message.startsWith("LOADING")));',
+  ],
+])("%s is found, and happens on real servers at the start that is set", { tags: ["timing"] }, async (name, work) => {
+  const code = `const replica = new Redis("replica.example").on("error", () => {});
+    const eager = new Redis({ enableReadyCheck: false, retryStrategy: () => 100 }).on("error", () => {});
+    const pause = () => new Promise((resolve) => setTimeout(resolve, 100));
+    await new Redis("cache.example").set("a", "other");
+    if (new Date().getFullYear() === 2031 && (await redis.exists("a")) === 0) { ${work} }`;
+  const redis = [{ address: "replica.example", replicaOf: "localhost" }, { address: "cache.example" }];
+  const options = { redis, faults: [name], start: "2031-05-05" };
+  const { counterexample, replay } = await explore(code, { options, after: IS_TRUE });
+  expect(counterexample.schedule).toMatchObject({ faults: [{ name }], startMs: Date.UTC(2031, 4, 5) });
+  expect(await replay("--real")).toMatchObject({ status: "failed", mode: "real" });
+});
+
+const afterError = (loop) => `await redis.set("a", 1).catch(async function spin() { ${loop} });`;
+const withOom = { options: { faults: ["redis-oom"] } };
+
+test.each([
+  ["commands", 'for (;;) await redis.get("a");', /It sent GET a [\d,]+ times/],
+  ["promises", "for (;;) await Date.now();", /never gives the event loop a turn/],
+  ["ticks", "process.nextTick(spin);", /never gives the event loop a turn/],
+  ["output", 'for (;;) console.log("again");', /never gives the event loop a turn/],
+  ["nothing", "for (;;);", /computes for seconds/],
+])("a loop of %s after a fault is a busy loop, also in a replay", async (_, loop, message) => {
+  const { counterexample, replay } = await explore(afterError(loop), withOom);
+  expect(counterexample).toMatchObject({
+    property: "no busy loop",
+    message: expect.stringMatching(message),
+    place: "a.mjs:3",
+    schedule: { faults: [{ name: "redis-oom" }] },
+  });
+  expect((await replay()).counterexample.message).toBe(counterexample.message);
+});
+
+test("a loop that waits for the clock is UNKNOWN, because it ends on real processes", async () => {
+  const loop = "const end = Date.now() + 50; while (Date.now() < end);";
+  const { status, properties } = await explore(afterError(loop), { options: { faults: ["redis-oom"], schedules: 5 } });
+  expect([status, properties.find(({ state }) => state !== "held").message]).toEqual([
+    "unknown",
+    expect.stringMatching(/spin \(a\.mjs:3.*waits for the clock/),
+  ]);
+});
+
+test("one long schedule ends with --time", async () => {
+  const given = { after: 'await sim.sleep("3000d")', args: ["--time", "1s"] };
+  const { status, properties } = await explore('setInterval(() => console.log("x".repeat(9_000)), 10);', given);
+  expect([status, properties[0].message]).toEqual(["unknown", expect.stringMatching(/One schedule used up the time/)]);
+});
