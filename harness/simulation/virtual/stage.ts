@@ -4,6 +4,7 @@ import { Random } from "../../core/random-stream.ts";
 import { type Simulation, setSimulation } from "../current-simulation.ts";
 import { type Listener, type Side, VirtualNetwork } from "../network.ts";
 import { NotSimulatedError, type Trouble } from "../redis/commands/server.ts";
+import type { CommandTable } from "../redis/commands/table.ts";
 import type { ReplicatingNode } from "../replication.ts";
 import { type CheckedOptions, LIBRARY } from "../scene/definition.ts";
 import { Loader, type LoaderHost, SLOW_TO_LOAD } from "../scene/loader.ts";
@@ -114,6 +115,7 @@ export class VirtualStage implements Stage {
       const port = index === 0 ? 6379 : this.network.freePort();
       const options = { port, remembers: injects, takesAnyLogin: true };
       const server = new SimulatedServer(`node:${index + 1}`, time, this.network, options);
+      server.model.serverCommands = WITHOUT_SENTINEL;
       server.onCommand = (line) => {
         scene.traffic.executed(line);
         const node = this.replicating.get(index);
@@ -286,6 +288,16 @@ export class VirtualStage implements Stage {
 }
 
 const ignore = () => {};
+
+/** With the error of a plain server, a client would go round its sentinels for ever, and the run would test nothing. */
+const WITHOUT_SENTINEL: CommandTable = {
+  sentinel: {
+    arity: -1,
+    run() {
+      throw new NotSimulatedError("SENTINEL");
+    },
+  },
+};
 
 const sideOf = (wire: Wire, process: VirtualProcess): Side => ({
   process,

@@ -573,6 +573,15 @@ describe("further servers", () => {
     expect([gap, lines]).toEqual([undefined, [line]]);
   });
 
+  test.each([
+    ["SENTINEL", 'new Redis({ sentinels: nodes, name: "main" })'],
+    ["CLUSTER", "new Redis.Cluster(nodes)"],
+  ])("a client with several nodes is refused for %s, and not for its addresses", async (name, client) => {
+    const code = `import { Redis } from "ioredis"; const nodes = [7000, 7001].map((port) => ({ host: "127.0.0.1", port }));`;
+    const { gap } = await run('sim.spawn("./a.mjs"); await sim.run("1s");', { "a.mjs": `${code} ${client}.get("a");` });
+    expect(gap).toContain(`does not know ${name}`);
+  });
+
   const withReplica = { redis: [{ address: "replica.example", replicaOf: "localhost" }] };
 
   test("a replica that lags has old values, and then gets the writes and the messages", async () => {
