@@ -17,7 +17,7 @@ export async function runOnce(
   const process = startSimulationProcess(simulation, owner);
   try {
     const asStored = { skipsStarting: !schedule.waitsForStarts, closesHttp: !schedule.keepsHttpAlive };
-    return await process.run({ schedule, isFresh: true, keeps: "timeline", ...asStored });
+    return await process.run({ schedule, isFresh: true, keeps: "timeline", isSuspect: !!schedule.budget, ...asStored });
   } finally {
     process.end();
   }

@@ -53,6 +53,8 @@ export function startSimulationProcess(simulation: SimulationRef, owner: Process
     },
   });
   const run = async (order: RunOrder): Promise<VirtualRun> => {
+    // The replay of a busy loop need not stall first.
+    isExamining ||= order.isSuspect === true;
     if (isExamining) return await inTurn.examine(order);
     if (longestMs === 0) child.allowSilence(SUSPICIOUS_AT_FIRST_MS);
     try {
@@ -61,7 +63,7 @@ export function startSimulationProcess(simulation: SimulationRef, owner: Process
       if (!isExamining) child.allowSilence(Math.min(SUSPICIOUS_AT_FIRST_MS, SUSPICIOUS_MS + 2 * longestMs));
       return outcome;
     } catch (error) {
-      if (!isSpinning(error) || isEnded) throw error;
+      if (!(isSpinning(error) || isOutOfMemory(error)) || isEnded) throw error;
       // The calls that waited behind this one come here, too.
       if (!isExamining) replace();
       isExamining = true;
@@ -83,6 +85,9 @@ export function startSimulationProcess(simulation: SimulationRef, owner: Process
     },
   };
 }
+
+/** A loop may fill the heap before it is noticed. V8 then aborts. */
+const isOutOfMemory = (error: unknown): boolean => error instanceof Error && error.message.endsWith("ended (SIGABRT)");
 
 async function readLastWords(child: WatchedProcess<typeof virtualRunner>): Promise<VirtualRun | undefined> {
   child.end();

@@ -15,6 +15,8 @@ export interface RunOrder {
   closesHttp?: boolean | undefined;
   /** `commands`: all commands, and the times of the code. `timeline`: also all that happened. Default: only what guides a search. */
   keeps?: "commands" | "timeline" | undefined;
+  /** True: an event of this run may never end, so its steps are counted. */
+  isSuspect?: boolean | undefined;
   /** The run is given up when it has used this much processor time. */
   mostCpuMs?: number | undefined;
   /** The commands of an earlier run, which this one follows. In virtual time, packets then take as long as between real processes. */

@@ -55,8 +55,9 @@ test.each([
   expect(await replay("--real")).toMatchObject({ status: "failed", mode: "real" });
 });
 
-const afterError = (loop) => `await redis.set("a", 1).catch(async function spin() { ${loop} });`;
-const withOom = { options: { faults: ["redis-oom"] } };
+const afterError = (loop) =>
+  `await redis.evalsha(await redis.script("LOAD", "return 1"), 0).catch(async function spin() { ${loop} });`;
+const withFlush = { options: { faults: ["redis-script-flush"] } };
 
 test.each([
   ["commands", 'for (;;) await redis.get("a");', /It sent GET a [\d,]+ times/],
@@ -65,19 +66,19 @@ test.each([
   ["output", 'for (;;) console.log("again");', /never gives the event loop a turn/],
   ["nothing", "for (;;);", /computes for seconds/],
 ])("a loop of %s after a fault is a busy loop, also in a replay", async (_, loop, message) => {
-  const { counterexample, replay } = await explore(afterError(loop), withOom);
+  const { counterexample, replay } = await explore(afterError(loop), withFlush);
   expect(counterexample).toMatchObject({
     property: "no busy loop",
     message: expect.stringMatching(message),
     place: "a.mjs:3",
-    schedule: { faults: [{ name: "redis-oom" }] },
+    schedule: { faults: [{ name: "redis-script-flush" }] },
   });
   expect((await replay()).counterexample.message).toBe(counterexample.message);
 });
 
 test("a loop that waits for the clock is UNKNOWN, because it ends on real processes", async () => {
   const loop = "const end = Date.now() + 50; while (Date.now() < end);";
-  const { status, properties } = await explore(afterError(loop), { options: { faults: ["redis-oom"], schedules: 5 } });
+  const { status, properties } = await explore(afterError(loop), { options: { ...withFlush.options, schedules: 5 } });
   expect([status, properties.find(({ state }) => state !== "held").message]).toEqual([
     "unknown",
     expect.stringMatching(/spin \(a\.mjs:3.*waits for the clock/),
