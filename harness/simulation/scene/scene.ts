@@ -44,7 +44,7 @@ export class Scene {
   isOver = false;
   /** An error that is not the result of a run, such as a wrong call of `sim`. */
   error: unknown;
-  private readonly timeline: Timeline | undefined;
+  readonly timeline: Timeline | undefined;
   private readonly crashes = new Set<string>();
   private violation: Violation | undefined;
   private gap: string | undefined;

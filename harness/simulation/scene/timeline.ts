@@ -83,10 +83,13 @@ export class Timeline {
   readonly entries: TimelineEntry[] = [];
   /** For each entry, a hash of all its bytes. */
   readonly hashes: string[] = [];
+  /** True: it takes no entry but the violation. */
+  isClosed = false;
   private leftOut = 0;
 
   /** @param whole all that the text stands for */
   add(entry: TimelineEntry, whole = entry.text): TimelineEntry {
+    if (this.isClosed && entry.kind !== "violation") return entry;
     if (this.entries.length >= MOST_ENTRIES) this.shorten();
     this.entries.push(entry);
     this.hashes.push(createHash("sha1").update(`${entry.atMs} ${entry.process} ${whole}`).digest("base64"));

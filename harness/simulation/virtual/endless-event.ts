@@ -109,6 +109,8 @@ export class EventWatch {
     const { most, longest } = this;
     longest.steps = Math.max(longest.steps, steps);
     if (steps <= most.steps) return;
+    const { timeline } = this.stage.scene;
+    if (timeline) timeline.isClosed = true;
     // The loop goes on for 1,000 s of the clock, because one that waits for the clock ends on real processes.
     if (steps <= most.steps + STACKS) event.stacks.push(takeStack());
     else if (steps <= most.steps + LEAST_STEPS) this.nowNs += 1e6;
@@ -135,7 +137,7 @@ export class EventWatch {
   private presentEvent(): WatchedEvent {
     const number = this.stage.time.eventsRun;
     if (number === this.event.number) return this.event;
-    if (this.event.steps > this.most.steps + STACKS) this.giveUp(this.event.stacks);
+    if (this.event.steps > this.most.steps) this.giveUp(this.event.stacks);
     this.event = beginEvent(number, this.nowNs);
     return this.event;
   }
