@@ -1,7 +1,8 @@
 // Searches one lock after the other for mistakes, as `harness explore` does, but in one process: node search-locks.mjs SUBJECTS, as JSON. Prints a
 // line for each lock.
+
+import { oneAtATime } from "../../../harness/simulation/one-at-a-time.ts";
 import { prepareThread } from "../../../harness/simulation/replace-globals.ts";
-import { oneAtATime } from "../../../harness/simulation/serve.ts";
 
 const trueExit = process.exit.bind(process);
 await prepareThread();
