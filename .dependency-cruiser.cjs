@@ -75,6 +75,13 @@ module.exports = {
       to: { pathNot: "^(harness/contracts|node_modules/zod)/" },
     },
     {
+      // No diagnosis, and no guess about locks or queues, can change a verdict.
+      name: "app-judge-reads-only-its-record",
+      severity: "error",
+      from: { path: "^harness/app/judge/" },
+      to: { pathNot: "^harness/(app/judge/|verdict/|core/(collections|words)[.]ts)" },
+    },
+    {
       name: "checks-and-statistics-do-no-io",
       severity: "error",
       from: { path: "^harness/(lock/checks|statistics|verdict)/" },

@@ -146,7 +146,7 @@ export async function runMatrix(given: MatrixRunOptions = {}): Promise<MatrixRes
 
 /** The options of `harness app`. */
 export interface AppRunOptions extends RunOptions, CodeSection<typeof appOptions> {
-  /** The program and its arguments: `["node", "worker.js"]`. */
+  /** The program and its arguments: `["node", "worker.js"]`. With `role`, it may be empty. */
   readonly command: readonly string[];
 }
 
@@ -157,7 +157,11 @@ export interface AppRunOptions extends RunOptions, CodeSection<typeof appOptions
 export async function runApp(given: AppRunOptions): Promise<AppResult> {
   givenOptions(given, "runApp");
   const { command, ...rest } = given;
-  if (!Array.isArray(command) || command.length === 0 || command.some((word) => typeof word !== "string")) {
+  if (
+    !Array.isArray(command) ||
+    (command.length === 0 && !rest.role) ||
+    command.some((word) => typeof word !== "string")
+  ) {
     throw new UsageError(
       `runApp needs the program as a list of words, such as { command: ["node", "worker.js"] }; this is ${JSON.stringify(command)}.`,
       { code: "BAD_VALUE" },

@@ -2,12 +2,13 @@ import { setMaxListeners } from "node:events";
 import { sleepUnlessAborted } from "../core/waiting.ts";
 import type { FaultWorker } from "../faults/fault.ts";
 import type { EarlyWrite } from "./early-writes.ts";
+import { isQuiet } from "./healing.ts";
+import { isUndone } from "./judge/guarantee.ts";
 import type { LiveHold } from "./live-state.ts";
 import { lockName } from "./locks.ts";
-import { kindWithReply, type Profile } from "./profile.ts";
-import { countOf, isQuiet } from "./recovery.ts";
+import { kindWithReply } from "./profile.ts";
 import { kindOf, onlyReads, type Request, wordsOf } from "./redis-commands.ts";
-import { type Injected, inject, planned, type Stage, slowdown, until } from "./stage.ts";
+import { type Injected, inject, planned, type Stage, slowdown, type TrialStage, until } from "./stage.ts";
 
 /**
  * A fault that must hit a worker in a job. A signal from outside would come too late for a short job. So the proxy holds back each reply to the
@@ -16,21 +17,27 @@ import { type Injected, inject, planned, type Stage, slowdown, until } from "./s
 export interface Aim {
   /** The fault in the fault language, for this worker. */
   fault(worker: number): string;
+  /** The workers that it may hit. */
+  workers: readonly number[];
   /**
    * `take`: Redis has just given the worker a job or its lock. `last read`: the worker has read what it is about to act on.
    * `effect`: the job has had its effect, and Redis does not know yet. `in the job`: the worker runs, and has begun a job.
    * `before the TTL`: a key is written, and its TTL would come with the next command.
+   * `any command`: for a worker that takes no jobs. If it sends none for a while, the fault comes without one.
    * An early write: Redis has executed it, and the job has not had its effect.
    */
-  at: "take" | "last read" | "effect" | "in the job" | "before the TTL" | EarlyWrite;
+  at: "take" | "last read" | "effect" | "in the job" | "before the TTL" | "any command" | EarlyWrite;
   /** The pattern of the lock that the job must have. Absent: any. */
   lock?: string;
   /** True: the fault ends as soon as other workers have done the jobs of this one. */
   endsWhenTakenOver?: boolean;
 }
 
+/** An aim of the trial with this index in its round. */
+type TrialAim = Aim & { trial: number };
+
 /** The detail of the mark `aimed`. */
-export interface Aimed {
+interface Aimed {
   /** The id of the fault. */
   fault: string;
   /** The worker got none of the replies from this time on, ns. */
@@ -48,9 +55,7 @@ const MAX_ROUND_TRIPS = 12;
 const OUTPUT_MS = 300;
 /** A job that takes this long may have to renew its lock, in ms. */
 const LONG_JOB_MS = 2_000;
-
-/** Whether the commands of the program show when a worker has a job. If not, a fault comes at any command, or without one if none has a key. */
-export const showsJobs = ({ jobLocks, takes }: Profile): boolean => jobLocks.length + takes.size > 0;
+const IDLE_MS = 3_000;
 
 const keysOf = ({ commands }: Request): string[] => commands.flatMap(({ keys }) => keys);
 
@@ -76,15 +81,15 @@ function gate({ servers: { proxy }, startedAtMonotonicNs }: Stage, worker: numbe
 
 interface Aiming {
   /** Resolves when each fault has begun, or has found no job to hit. Gives those that found none. */
-  fired: Promise<readonly Aim[]>;
+  fired: Promise<readonly TrialAim[]>;
   /** Resolves when all of them are over. */
   over: Promise<void>;
 }
 
 /** Lets each fault hit the first worker that fits. Resolves when the run is ready for the jobs. */
-export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aiming> {
-  const { plan, live, load, workers, journal, observation } = stage;
-  const profile = stage.profile as Profile;
+export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): Promise<Aiming> {
+  const { plan, profile, live, load, workers, journal, observation } = stage;
+  const startedNs = journal.now();
   const waiting = [...aims];
   const injected: Promise<void>[] = [];
   const leaders = new Set(profile.jobLocks.filter(({ ofLeader }) => ofLeader).map(({ name }) => name));
@@ -99,6 +104,8 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
     live.holds().filter((hold) => hold.worker === worker && hold.incarnation === workers.incarnationOf(worker));
 
   function fits({ at, lock }: Aim, held: readonly Request[], holds: readonly LiveHold[], sinceNs: number): boolean {
+    if (at === "any command") return held.length > 0 || journal.now() - startedNs > IDLE_MS * 1e6;
+    if (held.length === 0 && profile.usesKeys) return false;
     // A worker that does not wait for the reply may have had its effect by now. Then the next job is tried.
     if (typeof at === "object")
       return held.some(
@@ -113,7 +120,7 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
       return held.some((one) => kindOf(one) === profile.lastRead);
     if (lockedJobs)
       return holds.some((hold) => hold.sinceNs > sinceNs && (lock ?? lockName(hold.key)) === lockName(hold.key));
-    if (profile.takes.size === 0) return live.workedNs() > 0;
+    if (profile.takes.size === 0) return live.workedNs() > startedNs;
     return held.some(
       (one) => profile.takes.get(kindOf(one)) === false || (profile.takes.has(kindOf(one)) && one.texts.length > 0),
     );
@@ -122,7 +129,7 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
   /** Aborts when other workers have acquired these locks, have done their jobs, and have changed what this one is about to overwrite. */
   function takenOver(holds: readonly LiveHold[], held: readonly Request[]): AbortSignal {
     const taken = new AbortController();
-    const [sinceNs, doneBefore] = [journal.now(), new Set(live.done)];
+    const sinceNs = journal.now();
     const words = held.flatMap((one) => [...one.texts, ...keysOf(one)]).flatMap(wordsOf);
     const isDone = ({ key }: LiveHold) =>
       live.grantedNs(key) > sinceNs &&
@@ -138,7 +145,7 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
     const isOver = () =>
       holds.length > 0
         ? isStale && holds.every(isDone)
-        : words.some((word) => !/^\d*$/.test(word) && live.done.has(word) && !doneBefore.has(word));
+        : words.some((word) => !/^\d*$/.test(word) && (live.done.get(word) ?? 0) > sinceNs);
     until(stage.signal, isOver, Number.POSITIVE_INFINITY)
       .then(() => taken.abort())
       .catch(() => {})
@@ -150,6 +157,7 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
   async function watch(worker: number, replies: ReturnType<typeof gate>, closedNs: number): Promise<void> {
     const target = workers.all[worker - 1] as FaultWorker;
     const requests = gate(stage, worker, "requests");
+    const own = () => waiting.filter((aim) => aim.workers.includes(worker));
     let held: Request[] = [];
     let heldSinceNs = closedNs;
     const pass = async () => {
@@ -170,7 +178,7 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
       heldSinceNs = journal.now();
     }
 
-    async function fire(aim: Aim): Promise<Injected> {
+    async function fire(aim: TrialAim): Promise<Injected> {
       const fault = planned(stage, aim.fault(worker));
       const isKill = fault.name === "worker-kill";
       if (aim.at === "effect") await untilEffect();
@@ -191,7 +199,7 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
       await observation.caughtUp();
       const holds = holdsOf(worker);
       for (const { key } of holds) if (!leaders.has(lockName(key))) hitNs.set(key, journal.now());
-      const one = inject(stage, fault, aim.endsWhenTakenOver ? takenOver(holds, held) : undefined);
+      const one = inject(stage, fault, aim.trial, aim.endsWhenTakenOver ? takenOver(holds, held) : undefined);
       stage.mark("aimed", { fault: one.id, heldSinceNs, keys: holds.map(({ key }) => key) } satisfies Aimed);
       injected.push(one.over);
       // A worker that is told to end needs its replies to do so.
@@ -205,7 +213,7 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
     try {
       const limitNs =
         (AIM_LIMIT_MS + 2 * stage.startupMs + 2 * profile.paceMs + (leaders.size > 0 ? profile.timeoutsMs : 0)) * 1e6;
-      for (let freeNs = journal.now(); waiting.length > 0 && !ending.aborted; ) {
+      for (let freeNs = journal.now(); own().length > 0 && !ending.aborted; ) {
         if (journal.now() - Math.max(freeNs, lastHitNs) > limitNs) break;
         await sleepUnlessAborted(STEP_MS, ending);
         if (held.length > 0) await observation.caughtUp();
@@ -214,19 +222,15 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
           const atNs = hitNs.get(key) ?? Number.POSITIVE_INFINITY;
           return sinceNs > atNs && live.releasedNs(key) < atNs;
         };
-        const isFree = (held.length > 0 || !profile.usesKeys) && !holds.some(isSecondTry);
-        const aim = isFree ? waiting.find((each) => fits(each, held, holds, heldSinceNs)) : undefined;
+        const aim = holds.some(isSecondTry) ? undefined : own().find((each) => fits(each, held, holds, heldSinceNs));
         if (aim) {
           waiting.splice(waiting.indexOf(aim), 1);
           const { over } = await fire(aim);
           lastHitNs = journal.now();
           await Promise.all([requests.open(), replies.open()]);
-          await Promise.race([
-            over,
-            until(ending, () => waiting.length === 0, Number.POSITIVE_INFINITY).catch(() => {}),
-          ]);
+          await Promise.race([over, until(ending, () => own().length === 0, Number.POSITIVE_INFINITY).catch(() => {})]);
           // A worker that goes on after a pause acts on what it had read. The next fault must not prevent that.
-          if (aim.at === "last read" && waiting.length > 0)
+          if (aim.at === "last read" && own().length > 0)
             await sleepUnlessAborted(Math.min(2 * profile.jobMs + OUTPUT_MS, LONG_JOB_MS) * slowdown(), ending);
           freeNs = journal.now();
         }
@@ -246,7 +250,8 @@ export async function aimFaults(stage: Stage, aims: readonly Aim[]): Promise<Aim
     load.calls > 0 &&
     !stage.canAdd() &&
     load.pending() === 0 &&
-    countOf(stage)?.missing === 0 &&
+    plan.effects !== undefined &&
+    !stage.ledger().some(isUndone) &&
     isQuiet(stage, 0, profile.paceMs);
   until(ending, isUsedUp, Number.POSITIVE_INFINITY).then(
     () => noMore.abort(),

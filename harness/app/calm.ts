@@ -1,13 +1,14 @@
 import { existsSync } from "node:fs";
 import { UsageError } from "../core/errors.ts";
+import { isAtWork, isQuiet, openWork, sum } from "./healing.ts";
+import { isUndone } from "./judge/guarantee.ts";
 import { servesHttp } from "./plan.ts";
-import { countOf, isAtWork, isQuiet, openWork, sum } from "./recovery.ts";
 import { quotedLines } from "./shell.ts";
 import { type Stage, type Step, slowdown, until } from "./stage.ts";
 
 /** If nothing happens for this time, in ms, the round ends, even if work is left. */
 const PATIENCE_MS = 15_000;
-/** How long a job may take, if a worker has its lock or Redis no longer has the job, in ms. */
+/** How long a job may take, if a worker has its lock or it is known to be missing, in ms. */
 const LONG_JOB_MS = 50_000;
 /** How long the first job may take on an idle machine, in ms. */
 const FIRST_WORK_MS = 30_000;
@@ -17,7 +18,7 @@ const ENDLESS_MS = 8_000;
 const DELIVERY_MS = { redis: 1_000, other: 10_000 };
 
 /** The round without faults. It shows that the program can be tested, and how it works. */
-export const calmStep = (jobs: number): Step => ({
+export const calmStep = (jobs: number, isFollowed: boolean): Step => ({
   name: "calm",
   lastsMs: ENDLESS_MS,
   async play(stage) {
@@ -26,7 +27,18 @@ export const calmStep = (jobs: number): Step => ({
     if ("command" in plan.work) await firstJobArrives(stage, plan.work.command);
     if (plan.work.from !== "command") await load.add(jobs - load.calls);
     if (await untilDone(stage)) await servers.stored.noteAllDone();
-    return "done";
+    return { isWell: true };
+  },
+  /** Probes need fresh work. A second run of the command shows whether it has any. */
+  async afterwards(stage) {
+    const { plan, live, load, journal, signal } = stage;
+    if (plan.work.from !== "command" || !isFollowed || !plan.effects || live.done.size === 0) return;
+    stage.mark("again");
+    await load.add(0, { mayFail: true });
+    await until(signal, () => load.pending() === 0, LONG_JOB_MS);
+    const addedNs = journal.now();
+    await until(signal, () => live.workedNs() > addedNs, stage.isClient() ? 0 : DELIVERY_MS.redis * slowdown());
+    await untilDone(stage);
   },
 });
 
@@ -49,6 +61,7 @@ async function firstJobArrives({ plan, load, observation, signal }: Stage, comma
 
 /** Resolves with false if Redis has refused the commands of the program, as a cluster does. */
 async function untilDone(stage: Stage): Promise<boolean> {
+  const firstWorkMs = Math.max(FIRST_WORK_MS * slowdown(), stage.plan.startWithinMs ?? 0);
   const { plan, servers, live, load, journal, observation, signal } = stage;
   const startedNs = journal.now();
   let [movedNs, leastDepth, lastWorkedNs, longestGapMs] = [startedNs, Number.POSITIVE_INFINITY, 0, 0];
@@ -63,27 +76,22 @@ async function untilDone(stage: Stage): Promise<boolean> {
       if (lastWorkedNs > 0) longestGapMs = Math.max(longestGapMs, (workedNs - lastWorkedNs) / 1e6);
       lastWorkedNs = workedNs;
       const idleMs = msSince(Math.max(movedNs, plan.effects || plan.http || depth === 0 ? workedNs : 0));
-      if (workedNs === 0) {
+      if (workedNs === 0 || (plan.effects && live.done.size === 0)) {
         if (isRefused()) return msSince(startedNs) > ENDLESS_MS / 2;
         // Every request has been answered, and none well.
-        const isAnswered = plan.work.from === "requests" && load.pending() === 0 && load.added.size === 0;
-        if (isAnswered || (msSince(startedNs) > FIRST_WORK_MS * slowdown() && !isAtWork(stage)))
-          throw silence(stage, depth);
-        return false;
-      }
-      if (plan.effects && live.done.size === 0) {
-        if (msSince(startedNs) > FIRST_WORK_MS * slowdown() && !isAtWork(stage)) throw silence(stage, depth);
+        const isAnswered = workedNs === 0 && plan.work.from === "requests" && load.pending() === 0;
+        if (isAnswered || (msSince(startedNs) > firstWorkMs && !isAtWork(stage))) throw silence(stage, depth);
         return false;
       }
       if (plan.work.from === "program") return msSince(startedNs) > ENDLESS_MS;
       if (load.pending() > 0) return false;
-      const missing = countOf(stage)?.missing;
+      const missing = plan.effects && "jobs" in plan.work ? stage.ledger().filter(isUndone).length : undefined;
       const isDrained = missing === undefined ? depth === 0 && (servers.node.owned || stage.isClient()) : missing === 0;
       // Without locks, a job that a worker has taken shows nowhere.
       const isInHand =
         missing === undefined && depth === 0 && idleMs > 2 * longestGapMs && observation.undone().length > 0;
       if (isDrained && !isInHand && isQuiet(stage, movedNs, longestGapMs)) return true;
-      const mayBeLong = isAtWork(stage) || (depth === 0 && (isInHand || (missing ?? 0) > 0));
+      const mayBeLong = isAtWork(stage) || isInHand || (missing ?? 0) > 0;
       return idleMs > (mayBeLong ? LONG_JOB_MS : PATIENCE_MS);
     },
     Number.POSITIVE_INFINITY,

@@ -3,7 +3,9 @@ import { commandText, type HistoryEvent } from "../contracts/history.ts";
 import { duration } from "../core/words.ts";
 import { isInterruption, reachesWorker } from "../history/fault-windows.ts";
 import { capital } from "../results/causes.ts";
-import { type AppFault, holdsOfJob, howEnded, type JudgedRound, storyOf, whatHappened, who } from "./evidence.ts";
+import { type AppFault, holdsOfJob, howEnded, type ReadRound, storyOf, whatHappened, who } from "./evidence.ts";
+import { realEffects } from "./judge/guarantee.ts";
+import type { Unit } from "./judge/record.ts";
 import { jobCommandOf, processOf, type SeenHold } from "./locks.ts";
 
 /** What the events prove about one job. The message has only recorded facts, and the class names a cause only if they leave no other. */
@@ -13,8 +15,6 @@ export interface Diagnosis {
   evidence: readonly Evidence[];
   /** The fault that took the job from its worker. */
   fault?: AppFault | undefined;
-  /** The hold that ended while its job went on. */
-  lost?: SeenHold | undefined;
 }
 
 type Cause = Omit<Diagnosis, "evidence">;
@@ -24,8 +24,26 @@ const textOf = (event: HistoryEvent): string => {
   return commandText({ command, args, physicalKey: keys[0] ?? "" });
 };
 
-/** Why a job had these effects, and not only one. */
-export function diagnoseRepeat(round: JudgedRound, effects: readonly HistoryEvent[]): Diagnosis {
+/** Why a unit had no effect, or more than one. */
+export function diagnose(whole: ReadRound, unit: Unit): Diagnosis {
+  const { name, offeredNs, accepted } = unit;
+  if (name === undefined) return { class: "no effect", message: "", evidence: [] };
+  // Other batches may have a job of the same name.
+  const offers = whole.events.filter(({ op, job }) => op === "arrive" && job === undefined).map(({ atNs }) => atNs);
+  const lastNs = unit.effects.at(-1)?.atNs ?? offeredNs;
+  const isOfUnit = ({ atNs }: HistoryEvent) =>
+    accepted === undefined || (atNs >= offeredNs && atNs < (offers.find((ns) => ns > lastNs) ?? Infinity));
+  const isReused = whole.events.some(({ op, job, atNs }) => op === "effect" && job === name && atNs < offeredNs);
+  const commands = (whole.commands.get(name) ?? []).filter((one) => !isReused || isOfUnit(one));
+  const holds = whole.holds.filter(({ grant }) => !isReused || isOfUnit(grant));
+  const round = { ...whole, holds, commands: new Map([[name, commands]]) };
+  if (unit.effects.length === 0) return diagnoseLoss(round, name);
+  const times = new Set(realEffects(unit).map(({ atNs }) => atNs));
+  const effects = whole.events.filter(({ op, job, atNs }) => op === "effect" && job === name && times.has(atNs));
+  return diagnoseRepeat(round, effects);
+}
+
+function diagnoseRepeat(round: ReadRound, effects: readonly HistoryEvent[]): Diagnosis {
   const [first, second] = effects as [HistoryEvent, HistoryEvent];
   const job = `${first.job}`;
   const commands = round.commands.get(job) ?? [];
@@ -54,12 +72,12 @@ export function diagnoseRepeat(round: JudgedRound, effects: readonly HistoryEven
 }
 
 /** How a lock came to another worker before its holder had released it. */
-function lostLock({ faults, endOf, ofWorkers }: JudgedRound, lost: SeenHold): Cause {
+function lostLock({ faults, endOf, ofWorkers }: ReadRound, lost: SeenHold): Cause {
   const { key, grant, renewal = grant, release, leaseEndNs } = lost;
   const next = (lost.next as SeenHold).grant;
   const lock = `lock ${key}${Number.isFinite(leaseEndNs) ? ` (${duration(leaseEndNs - renewal.atNs)})` : ""}`;
   if (release) {
-    const message = `${capital(who(release))} deleted the ${lock} of ${who(lost)}, and ${who(next)} got it.`;
+    const message = `${capital(who(release))} deleted the ${lock} of ${who(lost.grant)}, and ${who(next)} got it.`;
     return { class: "lock removed by another", message };
   }
   const endNs = Math.min(leaseEndNs, next.atNs);
@@ -74,21 +92,20 @@ function lostLock({ faults, endOf, ofWorkers }: JudgedRound, lost: SeenHold): Ca
     ? own.find(({ effects }) => effects.worker !== "stopped")
     : (during.find((one) => own.includes(one)) ??
       during.find((one) => one.process === undefined && reachesWorker(one, lost.worker)));
-  const handOver = `The ${lock} of ${who(lost)} ${next.atNs < leaseEndNs - 1e9 ? "was gone before its time" : "ran out"}, and ${who(next)} got it.`;
+  const handOver = `The ${lock} of ${who(lost.grant)} ${next.atNs < leaseEndNs - 1e9 ? "was gone before its time" : "ran out"}, and ${who(next)} got it.`;
   const exit = ofWorkers("exited").find((one) => processOf(one) === processOf(lost));
   if (ended?.outcome === "stopping" && (exit?.atNs ?? endNs + 1) > endNs) {
     const message = `${capital(howEnded(ended))}. It went on with its job, but stopped renewing the lock while it shut down. ${handOver}`;
-    return { class: "renewal stopped", message, fault, lost };
+    return { class: "renewal stopped", message, fault };
   }
   if (ended)
     return {
       class: "worker ended",
       message: `${capital(howEnded(ended))} while it had the job. ${handOver}`,
       fault,
-      lost,
     };
-  if (!fault) return { class: "lock too short", message: handOver, lost };
-  return { class: classOf(fault), message: `${capital(whatHappened(fault))}. ${handOver}`, fault, lost };
+  if (!fault) return { class: "lock too short", message: handOver };
+  return { class: classOf(fault), message: `${capital(whatHappened(fault))}. ${handOver}`, fault };
 }
 
 const classOf = ({ effects }: AppFault): string =>
@@ -96,7 +113,7 @@ const classOf = ({ effects }: AppFault): string =>
 
 /** Without a lock: a fault that hit a process after it had got the job, and before it said anything more about it. */
 function takenFrom(
-  round: JudgedRound,
+  round: ReadRound,
   effects: readonly [HistoryEvent, HistoryEvent],
   commands: readonly HistoryEvent[],
 ): Cause | undefined {
@@ -165,8 +182,7 @@ function checkedThenActed(effects: readonly HistoryEvent[], commands: readonly H
   };
 }
 
-/** What became of a job that had no effect. `mayBeDone`: a process had the job and ended, and the next one saw no need to do it. */
-export function diagnoseLoss(round: JudgedRound, job: string): Diagnosis & { mayBeDone: boolean } {
+function diagnoseLoss(round: ReadRound, job: string): Diagnosis {
   const commands = round.commands.get(job) ?? [];
   const evidence = storyOf(round, commands, holdsOfJob(round, job, []));
   const ofWorkers = commands.filter(({ worker }) => worker > 0);
@@ -184,17 +200,15 @@ export function diagnoseLoss(round: JudgedRound, job: string): Diagnosis & { may
     const { gets, does } = jobCommandOf(command);
     // The worker never got the reply, so it cannot have chosen to skip the job afterwards.
     const isForgotten = gets || (does === "removes" && command.atNs > Number(heldSinceNs));
-    return {
-      class: !later && isForgotten ? "never done" : "no effect",
-      message,
-      evidence,
-      fault,
-      mayBeDone: knewOfIt && later !== undefined,
-    };
+    const unseen =
+      round.seesLines && knewOfIt && (later !== undefined || !gets)
+        ? " If the line that shows the effect follows this command, the job may be done, and only its line is lost. --effect-http and --effect-command see effects where they arrive."
+        : "";
+    return { class: !later && isForgotten ? "never done" : "no effect", message: message + unseen, evidence, fault };
   }
   const last = ofWorkers.at(-1);
   const message = last
     ? `The last command about job ${job} came from ${who(last)}: ${textOf(last)}.`
     : `No command of a worker names job ${job}.`;
-  return { class: "no effect", message, evidence, mayBeDone: false };
+  return { class: "no effect", message, evidence };
 }

@@ -1,11 +1,11 @@
 import { open, stat } from "node:fs/promises";
 import { createServer, type IncomingMessage } from "node:http";
 import { StringDecoder } from "node:string_decoder";
-import { stripVTControlCharacters } from "node:util";
 import { UsageError } from "../core/errors.ts";
 import { sleepUnlessAborted } from "../core/waiting.ts";
 import { serve } from "./http.ts";
 import type { EffectSource, RequestIdentity } from "./plan.ts";
+import { plainLine } from "./program.ts";
 import { quotable, quotedLines, runCommand, type Shell } from "./shell.ts";
 
 /** Something that a job did to the outside world, such as sending a mail. */
@@ -61,9 +61,6 @@ export async function watchEffects(
   return { ...unused, ...(await followCommand(source.command, shell, (line) => read(0, line))) };
 }
 
-/** A line without colour codes. */
-export const plainLine = (line: string): string => (line.includes("\u001b") ? stripVTControlCharacters(line) : line);
-
 /**
  * The job that a line names: the first group of the pattern, or else its whole match. A logger may have put the message in quotes, as
  * in JSON and logfmt. Then the pattern is applied to the message, so that the name does not run on into the next field.
@@ -106,7 +103,7 @@ async function followCommand(
     const { failure, lastLines } = await runCommand(command, shell, {
       signal: AbortSignal.timeout(ANSWER_LIMIT_MS),
       onLine(raw, isError) {
-        const line = plainLine(raw).trim();
+        const line = raw.trim();
         if (!isError && line !== "") counts.set(line, (counts.get(line) ?? 0) + 1);
       },
     });

@@ -3,18 +3,29 @@ import type { HistoryEvent } from "../contracts/history.ts";
 import { duration } from "../core/words.ts";
 import { type FaultWindow, faultWindows } from "../history/fault-windows.ts";
 import { indexRound } from "../history/round-index.ts";
-import { commandsByJob, jobCommandOf, lockName, partsOf, processOf, type SeenHold, seenHolds } from "./locks.ts";
-import { GIVEN_STEP } from "./plan.ts";
+import {
+  commandsByJob,
+  jobCommandOf,
+  lockName,
+  partsOf,
+  processOf,
+  type SeenHold,
+  type SeenLock,
+  seenHolds,
+  seenLocks,
+} from "./locks.ts";
+import { type AppPlan, roleOf } from "./plan.ts";
 import { wordsOf } from "./redis-commands.ts";
 
 /** A fault as it happened. */
 export interface AppFault extends FaultWindow {
   /** The process that it hit, such as `2.1`. Undefined: it is no fault of a worker. */
   process: string | undefined;
+  role: string | undefined;
 }
 
-/** A round, read once for all properties. */
-export interface JudgedRound extends ArmRound {
+/** A round of the history, indexed for the record and its explanations. If the program has roles, the events of workers name them. */
+export interface ReadRound extends ArmRound {
   faults: readonly AppFault[];
   /** The holds of the locks of jobs. */
   holds: readonly SeenHold[];
@@ -27,10 +38,36 @@ export interface JudgedRound extends ArmRound {
   endOf(process: string): HistoryEvent | undefined;
   /** For how long the machine gave the run no time between two moments, ns. */
   stalledNs(fromNs: number, toNs: number): number;
+  named(worker: number): Actor;
+  /** True: the workers report their effects themselves, so a report can be lost with its worker. */
+  seesLines: boolean;
 }
 
-export function judgedRound(armRound: ArmRound, jobLocks: ReadonlySet<string>): JudgedRound {
-  const { events } = armRound;
+interface Actor {
+  worker: number;
+  role?: string | undefined;
+}
+
+/** The locks of the rounds with faults, or of the calm round if there is no other. The calm round says which belong to jobs. */
+export function readLocks(armRounds: readonly ArmRound[]): SeenLock[] {
+  const calm = seenLocks(armRounds[0]?.events ?? []);
+  if (armRounds.length < 2) return calm;
+  return seenLocks(armRounds.slice(1).flatMap(({ events }) => events)).map((lock) => ({
+    ...lock,
+    ofJobs: calm.find(({ name }) => name === lock.name)?.ofJobs ?? lock.ofJobs,
+  }));
+}
+
+export function readRounds(plan: AppPlan, armRounds: readonly ArmRound[]): ReadRound[] {
+  const locks = [...readLocks(armRounds.slice(0, 1)), ...readLocks(armRounds)];
+  const jobLocks = new Set(locks.filter(({ ofJobs }) => ofJobs).map(({ name }) => name));
+  return armRounds.map((armRound) => readRound(plan, armRound, jobLocks));
+}
+
+function readRound(plan: AppPlan, stored: ArmRound, jobLocks: ReadonlySet<string>): ReadRound {
+  const named = (worker: number) => ({ worker, role: roleOf(plan, worker).name });
+  const events = plan.roles ? stored.events.map((event) => ({ ...event, ...named(event.worker) })) : stored.events;
+  const armRound = { ...stored, events };
   const [marks, ofWorkers, stalls] = ["round", "worker", "sample"].map((kind) =>
     events.filter(({ op }) => op === kind),
   ) as [HistoryEvent[], HistoryEvent[], HistoryEvent[]];
@@ -42,10 +79,13 @@ export function judgedRound(armRound: ArmRound, jobLocks: ReadonlySet<string>): 
     ...armRound,
     faults: faultWindows(indexRound(armRound)).map((window) => ({
       ...window,
+      role: named(window.workers[0] ?? 0).role,
       process: window.effects.worker === undefined ? undefined : processAt(window.workers[0] ?? 0, window.startNs),
     })),
     holds: seenHolds(events).filter(({ key }) => jobLocks.has(lockName(key))),
     commands: commandsByJob(events),
+    named,
+    seesLines: plan.effects?.in === "output" || plan.effects?.in === "file",
     marks: (outcome) => marks.filter((one) => one.outcome === outcome),
     ofWorkers: (outcome) => ofWorkers.filter((one) => one.outcome === outcome),
     endOf: (process) =>
@@ -58,24 +98,33 @@ export function judgedRound(armRound: ArmRound, jobLocks: ReadonlySet<string>): 
   };
 }
 
-/** Whether Redis has lost writes by this time, and the user has not asked for it. No program can prevent what follows. */
-export function hasLostWrites({ faults, marks }: JudgedRound, atNs = Number.POSITIVE_INFINITY): boolean {
-  const losing = faults.filter(({ effects, startNs }) => effects.takesKeys && startNs < atNs);
-  const areGiven = marks("step").every(({ detail }) => detail?.name === GIVEN_STEP);
-  return losing.length > 0 && (!areGiven || losing.every(({ injected }) => injected?.outcome === "observed"));
+export const isWork = ({ op, phase, outcome }: HistoryEvent): boolean =>
+  op === "effect" || (op === "deliver" && phase === "ok") || (op === "worker" && outcome === "works");
+
+export const listOf = (list: unknown): string[] => (Array.isArray(list) ? list.map(String) : []);
+
+/** `job 7`, `jobs 7, 8 and 2 more`, or `3 jobs` if the names are not known. */
+export function whichJobs(count: number, names: readonly string[]): string {
+  const jobs = count === 1 ? "job" : "jobs";
+  const shown = names.slice(0, Math.min(count, 5));
+  if (shown.length === 0) return `${count} ${jobs}`;
+  return `${jobs} ${shown.join(", ")}${count > shown.length ? ` and ${count - shown.length} more` : ""}`;
 }
 
-export const who = ({ worker }: Pick<HistoryEvent, "worker">): string =>
-  worker === 0 ? "a worker" : `worker ${worker}`;
+/** `worker 2`, or `api 2` if the program has roles. */
+export const who = ({ worker, role = "worker" }: Actor): string => (worker === 0 ? "a worker" : `${role} ${worker}`);
 
 /** A fault as a part of a sentence: `the test paused worker 1 for 31 s`. */
-export function whatHappened({ name, effects, workers: [worker], startNs, endNs }: FaultWindow): string {
+export function whatHappened({ name, effects, workers, role, startNs, endNs }: AppFault): string {
+  const worker = who({ worker: workers[0] ?? 0, role });
   const lasted = duration(endNs - startNs);
-  if (effects.worker === "stopped") return `the test paused worker ${worker} for ${lasted}`;
-  if (effects.worker === "killed") return `the test killed worker ${worker}`;
-  if (effects.worker !== undefined) return `the test told worker ${worker} to end`;
-  if (effects.clock?.of === "worker") return `the test set the clock of worker ${worker} ahead`;
+  if (effects.worker === "stopped") return `the test paused ${worker} for ${lasted}`;
+  if (effects.worker === "killed") return `the test killed ${worker}`;
+  if (effects.worker !== undefined) return `the test told ${worker} to end`;
+  if (effects.clock?.of === "worker") return `the test set the clock of ${worker} ahead`;
   if (name === "refuse") return `the test closed and refused connections for ${lasted}`;
+  if (name === "reset-handshake") return `the test reset each new connection in its handshake for ${lasted}`;
+  if (effects.takesKeys === "amnesia") return "the test restarted Redis without its data";
   if (name === "redis-restart") return "the test restarted Redis";
   if (name === "sentinel-failover") return "the sentinels promoted a replica";
   if (name.endsWith("failover")) return "the test made Redis fail over";
@@ -84,16 +133,17 @@ export function whatHappened({ name, effects, workers: [worker], startNs, endNs 
 }
 
 /** One fault in words, or several by their names. */
-export const whatHappenedIn = (faults: readonly FaultWindow[]): string =>
+export const whatHappenedIn = (faults: readonly AppFault[]): string =>
   faults.length === 1 && faults[0]
     ? whatHappened(faults[0])
     : `the test injected ${[...new Set(faults.map(({ name }) => name))].join(", ")}`;
 
 /** The end of a process as a part of a sentence. */
-export function howEnded({ worker, outcome, detail = {} }: HistoryEvent): string {
-  if (outcome === "killed") return `the test killed worker ${worker}`;
-  if (outcome === "stopping") return `the test told worker ${worker} to end`;
-  return `worker ${worker} ended by itself (${detail.signal ?? `exit code ${detail.code}`})`;
+export function howEnded(end: HistoryEvent): string {
+  const [worker, { outcome, detail = {} }] = [who(end), end];
+  if (outcome === "killed") return `the test killed ${worker}`;
+  if (outcome === "stopping") return `the test told ${worker} to end`;
+  return `${worker} ended by itself (${detail.signal ?? `exit code ${detail.code}`})`;
 }
 
 /** The output of a worker and its commands are read separately, so that their times differ by up to this much, ns. */
@@ -103,11 +153,7 @@ const READ_LATE_NS = 500e6;
  * The holds of a job's locks, by whichever worker. A lock belongs to the job if its key has the job's name, or an id that came with the job. Any other
  * lock belongs to it only if it is the only one that a worker had during the effect.
  */
-export function holdsOfJob(
-  { holds, commands }: JudgedRound,
-  job: string,
-  effects: readonly HistoryEvent[],
-): SeenHold[] {
+export function holdsOfJob({ holds, commands }: ReadRound, job: string, effects: readonly HistoryEvent[]): SeenHold[] {
   const ofJob = commands.get(job) ?? [];
   const isNear = (hold: SeenHold, event: HistoryEvent) =>
     processOf(hold) === processOf(event) && Math.abs(hold.grant.atNs - event.atNs) < READ_LATE_NS;
@@ -144,7 +190,7 @@ const MAX_EVENTS = 48;
  * The story of a job in the order of time: its commands, its locks with the ends of their leases, its effects, and the faults and
  * ends of processes in this time.
  */
-export function storyOf(round: JudgedRound, own: readonly Evidence[], holds: readonly SeenHold[]): Evidence[] {
+export function storyOf(round: ReadRound, own: readonly Evidence[], holds: readonly SeenHold[]): Evidence[] {
   const events = [...own, ...holds.flatMap(eventsOfHold)].sort((a, b) => a.atNs - b.atNs);
   const ofWorkers = events.filter(({ worker, op }) => worker > 0 || op === "effect");
   const firstNs = (ofWorkers[0] ?? events[0])?.atNs ?? 0;
@@ -182,7 +228,7 @@ export function eventsOfHold({ key, grant, renewal, release, leaseEndNs, next }:
       ? [
           {
             ...release,
-            note: release.worker === grant.worker ? undefined : `deletes the lock of worker ${grant.worker}`,
+            note: release.worker === grant.worker ? undefined : `deletes the lock of ${who(grant)}`,
           },
         ]
       : []),

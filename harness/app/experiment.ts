@@ -4,39 +4,42 @@ import { JOURNALS_FOLDER } from "../history/journal.ts";
 import { readStoredHistory } from "../history/read.ts";
 import { freePort } from "../redis/server.ts";
 import type { AppResult } from "../results/app-schema.ts";
-import { verdictOf } from "../verdict/verdict.ts";
 import { calmStep } from "./calm.ts";
-import { judgeApp } from "./judge.ts";
+import { describeTimeouts, planDefaultTrials } from "./default-faults.ts";
+import { recoveryBoundMs } from "./healing.ts";
+import { judgeApp } from "./judge/judge.ts";
 import { jobsOf } from "./plan.ts";
 import { createStudy } from "./profile.ts";
-import { recoveryBoundMs } from "./recovery.ts";
+import { readRecord } from "./read-record.ts";
 import { playRound, type RoundOptions, type RoundPhase } from "./round.ts";
 import { scriptNames } from "./script-names.ts";
 import { type AppServerOptions, openAppServers } from "./servers.ts";
 import type { Step } from "./stage.ts";
-import { defaultSteps, givenStep, reasonOf } from "./steps.ts";
+import { givenStep, trialStep } from "./trial.ts";
 
 export interface ExperimentOptions
   extends Omit<AppServerOptions, "workers" | "seed">,
     Pick<RoundOptions, "plan" | "folder" | "cwd" | "environment" | "startedAtMonotonicNs" | "onLine" | "signal"> {
   /** The default faults that are left out. */
   skipped: readonly string[];
+  /** The only default faults that run. Empty: all. */
+  only: readonly string[];
+  /** True: the first violation ends the run. */
+  bail: boolean;
   /** An extra port of Redis, for programs with a hard-coded port. Undefined: 6379. 0: none. */
   listen: number | undefined;
   /** Prints a sentence that stays on the screen. */
   tell(sentence: string): void;
   /** @param endsAtMs when the run will probably end, by `performance.now()`. Undefined: not known yet. */
-  onPhase(phase: RoundPhase, endsAtMs: (() => number) | undefined): void;
+  onPhase(phase: RoundPhase, endsAtMs: (() => number) | undefined, violations: number): void;
 }
 
 /** How many jobs the calm round has, if the run adds them one by one. */
 const CALM_JOBS = 20;
 /** A step whose faults missed their jobs is played at most this often. */
 const MAX_TRIES = 3;
-/** Once a property is violated, no step begins that would end later than this after the start, in ms. */
-const USUAL_LIMIT_MS = 240_000;
 /** About how long new workers take to start, in ms. */
-const START_MS = 3_000;
+const START_MS = 2_000;
 
 /**
  * Plays a round without faults, which shows how the program works, and then rounds with faults. The journals have what happened.
@@ -45,7 +48,6 @@ export async function runAppExperiment(
   options: ExperimentOptions,
 ): Promise<Pick<AppResult, "faultsReason" | "leftOut">> {
   const { plan, folder, given, tell, signal } = options;
-  const startedMs = performance.now();
   writing(folder, () => makeFolders(join(folder, JOURNALS_FOLDER)));
   const servers = await openAppServers({ ...options, workers: plan.workers, seed: plan.seed });
   try {
@@ -53,7 +55,7 @@ export async function runAppExperiment(
     else if (options.listen > 0) await servers.serveAt(options.listen);
     const freePorts = new Set<number>();
     while (plan.http && freePorts.size < plan.workers) freePorts.add(await freePort("127.0.0.1"));
-    let [lastId, round] = [0, 1];
+    let [lastId, round, violations] = [0, 1, 0];
     let scripts: ReadonlyMap<string, string> | undefined;
     let steps: Step[] = [];
     let current: { step: Step; endsAtMs: number } | undefined;
@@ -74,46 +76,49 @@ export async function runAppExperiment(
         options.onPhase(
           phase,
           steps.length === 0 ? undefined : () => Math.max(endsAtMs, performance.now() + START_MS) + msOf(later),
+          violations,
         );
       },
     };
-    const hasFailed = async () =>
-      verdictOf(judgeApp(plan, (await readStoredHistory(folder)).armRounds).properties) === "failed";
+    async function judgeRound() {
+      const { armRounds } = await readStoredHistory(folder);
+      const judgement = judgeApp(
+        readRecord(
+          plan,
+          armRounds.filter((one) => one.round === 1 || one.round === round),
+        ),
+      );
+      violations += judgement.harms.filter(({ excuse }) => !excuse).length;
+      return { ...judgement, events: armRounds[0]?.events ?? [] };
+    }
 
     const isCalmOnly = given?.faults.length === 0;
     const jobs = isCalmOnly ? jobsOf(plan.work) : Math.min(jobsOf(plan.work), CALM_JOBS);
     const study = createStudy();
-    const calm = await playRound({ ...common, round, study, profile: undefined, producerUsesRedis: false }, [
-      calmStep(jobs),
-    ]);
+    const { facts } = await playRound({ ...common, round, study, profile: undefined }, calmStep(jobs, !isCalmOnly));
     if (signal.aborted || isCalmOnly)
       return { faultsReason: null, leftOut: isCalmOnly ? ["recovery (--faults none)"] : [] };
-    const { armRounds } = await readStoredHistory(folder);
-    // Faults would add nothing to a violation without them, and would prove nothing if the jobs cannot be told apart.
-    const { findings, jobs: calmJobs } = judgeApp(plan, armRounds);
-    if (findings.length + calmJobs.twice > 0)
-      return { faultsReason: null, leftOut: ["all faults, as it went wrong without them"] };
+    const calm = await judgeRound();
+    if (calm.isWrongWhenCalm) return { faultsReason: null, leftOut: ["all faults, as it went wrong without them"] };
 
-    const profile = study.profileOf(armRounds[0]?.events ?? [], { workers: plan.workers, idleKinds: calm.idleKinds });
-    const reason = reasonOf(profile, recoveryBoundMs(plan, profile));
-    tell(`Nothing went wrong without faults. ${reason}`);
-    const { steps: all, leftOut } = given
-      ? { steps: [givenStep(given.faults, given.lastsMs)], leftOut: [] as string[] }
-      : defaultSteps({ ...options, ...calm, profile });
-    steps = all;
-    const { producerUsesRedis } = calm;
-    for (let tries = 1; steps.length > 0 && !signal.aborted; ) {
-      const next = steps as [Step, ...Step[]];
-      if (performance.now() - startedMs + msOf(next.slice(0, 1)) > USUAL_LIMIT_MS && (await hasFailed())) break;
+    const profile = study.profileOf(plan, calm.events, facts);
+    const faultsReason = describeTimeouts(profile, recoveryBoundMs(plan, profile));
+    tell(`Nothing went wrong without faults. ${faultsReason}`);
+    const { rounds, leftOut } = given
+      ? { rounds: [], leftOut: [] as string[] }
+      : planDefaultTrials({ ...options, profile });
+    steps = given ? [givenStep(given.faults, given.lastsMs)] : rounds.map(trialStep);
+    for (let tries = 1; steps.length > 0 && !signal.aborted && !(options.bail && violations > 0); ) {
       round += 1;
-      const played = await playRound({ ...common, round, study: undefined, profile, producerUsesRedis }, next);
-      if (played.outcome === "missed" && tries++ < MAX_TRIES)
-        tell("Faults that must hit a job found none. So they are aimed again.");
-      else steps = steps.slice(played.steps);
+      const { again } = await playRound({ ...common, round, study: undefined, profile }, steps[0]!);
+      await judgeRound();
+      const isAimedAgain = again !== undefined && tries < MAX_TRIES;
+      if (isAimedAgain) tell("Faults that must hit a job found none. So they are aimed again.");
+      tries = isAimedAgain ? tries + 1 : 1;
+      steps = [...(isAimedAgain ? [again] : []), ...steps.slice(1)];
     }
-    if (steps.length > 0 && !signal.aborted)
-      leftOut.push(`${steps.map(({ name }) => name).join(", ")} (the run had failed, and its time was up)`);
-    return { faultsReason: reason, leftOut };
+    if (steps.length > 0 && !signal.aborted) leftOut.push(`${steps.map(({ name }) => name).join(", ")} (--bail)`);
+    return { faultsReason, leftOut };
   } finally {
     await servers.close();
   }

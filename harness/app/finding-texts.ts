@@ -1,4 +1,4 @@
-import type { FindingText } from "../contracts/check.ts";
+import type { ArmRound, FindingText } from "../contracts/check.ts";
 
 /** A class without a proven cause has no fix. */
 type AppFindingText = Omit<FindingText, "fix"> & { fix?: string };
@@ -110,8 +110,8 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   },
   "stays on the replica": {
     title: "Workers stayed connected to the old primary after a failover",
-    why: "A managed Redis keeps its address. Open connections stay on the demoted server, which refuses writes with READONLY.",
-    fix: "Connect again after READONLY. In ioredis and BullMQ, this option of the connection does it: reconnectOnError: (error) => error.message.includes('READONLY') && 2. The 2 sends the refused command again.",
+    why: "The address stays the same in such a failover. Open connections stay on the demoted server, which refuses writes with READONLY.",
+    fix: "Close the connection after READONLY, and connect again.",
   },
   "script not loaded again": {
     title: "Workers did not load their script again",
@@ -122,7 +122,11 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     title: "Work did not resume, even with new workers",
     why: "The likely cause is in the data that the faults left. If the program has a timeout that its commands do not show, set --recover-within.",
   },
-  "slow recovery": { title: "Work resumed too late", why: "It took longer than --recover-within allows." },
+  stuck: { title: "Work did not resume", why: "The run ended before new workers were tried." },
+  "slow recovery": {
+    title: "Work resumed too late",
+    why: "It took longer than the recovery bound, which --recover-within sets.",
+  },
   "check failed": {
     title: "The check failed",
     why: "The command of --check ended with an error. Its output says why.",
@@ -143,3 +147,13 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     fix: "Give these keys a common hash tag, such as {orders} in their names.",
   },
 };
+
+/** The fix for a class of findings. It names an option only of the client library that the program has told Redis it uses. */
+export function findFix(name: string, rounds: readonly ArmRound[]): string | undefined {
+  const fix = appFindingTexts[name]?.fix;
+  const usesIoredis = ({ outcome, detail }: ArmRound["events"][number]) =>
+    outcome === "library" && /^ioredis/.test(`${detail?.name}`);
+  return name === "stays on the replica" && rounds[0]?.events.some(usesIoredis)
+    ? `${fix} In ioredis and BullMQ, this option of the connection does it: reconnectOnError: (error) => error.message.includes('READONLY') && 2. The 2 sends the refused command again.`
+    : fix;
+}

@@ -135,6 +135,7 @@ const FIRST_BACKOFF_MS = 200;
 interface SendOptions {
   balancer: Balancer;
   timeoutMs: number;
+  tries?: number | undefined;
   signal: AbortSignal;
 }
 
@@ -145,7 +146,7 @@ interface SendOptions {
 export async function sendRequest(
   work: Extract<Work, { from: "requests" }>,
   id: string,
-  { balancer, timeoutMs, signal }: SendOptions,
+  { balancer, timeoutMs, tries: most = TRIES, signal }: SendOptions,
 ): Promise<number> {
   const { method } = work;
   const fill = (text: string) => text.replaceAll("{id}", id);
@@ -158,7 +159,7 @@ export async function sendRequest(
   };
   for (let tries = 1; ; tries++) {
     const status = await balancer.send({ method, path: fill(work.path), headers, timeout: timeoutMs, signal }, body);
-    if ((status > 0 && status < 500) || tries === TRIES || signal.aborted) return status;
+    if ((status > 0 && status < 500) || tries === most || signal.aborted) return status;
     await sleepUnlessAborted(FIRST_BACKOFF_MS * 2 ** (tries - 1), signal);
   }
 }

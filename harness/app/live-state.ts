@@ -16,9 +16,8 @@ export interface LiveHold {
 
 /** What a running round knows by now. Times are ns since the start of the run, and 0 stands for never. */
 export interface LiveState {
-  /** The names of the jobs that had an effect. */
-  readonly done: ReadonlySet<string>;
-  figures: { effects(): number; repeated(): number };
+  /** When each job last had an effect, by its name. */
+  readonly done: ReadonlyMap<string, number>;
   /** Returns true for the first effect of this identity. */
   noteEffect(identity: string, worker: number): boolean;
   /** A worker has done something useful: it had an effect, or answered a request. 0: some worker. */
@@ -28,6 +27,8 @@ export interface LiveState {
   noteStep(step: LockStep, incarnation: number): void;
   /** When this worker last worked. Without a worker: when any did. */
   workedNs(worker?: number): number;
+  /** The first work after this time. */
+  firstWorkNs(afterNs: number): number | undefined;
   /** When this worker last worked, or asked for work. */
   activeNs(worker: number): number;
   /** When this key was last acquired. */
@@ -46,22 +47,20 @@ interface LiveOptions {
 }
 
 export function liveState({ now, jobLocks }: LiveOptions): LiveState {
-  const done = new Set<string>();
+  const done = new Map<string, number>();
   const released = new Set<string>();
   const held = new Map<string, LiveHold>();
   const [worked, asked, granted] = [new Map<number, number>(), new Map<number, number>(), new Map<string, number>()];
   const releases = new Map<string, number>();
-  let effects = 0;
+  const workTimes: number[] = [];
   const isWork = (key: string) => (jobLocks ?? released).has(lockName(key));
   const holds = () => [...held.values()].filter(({ key }) => isWork(key));
-  const noteWork = (worker: number) => void worked.set(worker, now());
+  const noteWork = (worker: number) => void workTimes.push(worked.set(worker, now()).get(worker)!);
   return {
     done,
-    figures: { effects: () => effects, repeated: () => effects - done.size },
     noteEffect(identity, worker) {
       noteWork(worker);
-      effects += 1;
-      return done.size < done.add(identity).size;
+      return done.size < done.set(identity, now()).size;
     },
     noteWork,
     noteAsked: (worker) => void asked.set(worker, now()),
@@ -81,6 +80,7 @@ export function liveState({ now, jobLocks }: LiveOptions): LiveState {
       } else if (hold) Object.assign(hold, step === "refused" ? { refusedNs: atNs } : { renewedNs: atNs, untilNs });
     },
     workedNs: (worker) => (worker === undefined ? Math.max(0, ...worked.values()) : (worked.get(worker) ?? 0)),
+    firstWorkNs: (afterNs) => workTimes[workTimes.findLastIndex((atNs) => atNs <= afterNs) + 1],
     activeNs: (worker) => Math.max(worked.get(worker) ?? 0, asked.get(worker) ?? 0),
     grantedNs: (key) => granted.get(key) ?? 0,
     releasedNs: (key) => releases.get(key) ?? 0,

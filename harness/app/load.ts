@@ -8,7 +8,6 @@ import { sleepUnlessAborted } from "../core/waiting.ts";
 import type { Journal } from "../history/journal.ts";
 import { clientOptions } from "../redis/topologies/external.ts";
 import { type Balancer, sendRequest } from "./http.ts";
-import type { Tally } from "./jobs.ts";
 import type { Work } from "./plan.ts";
 import type { AppServers } from "./servers.ts";
 import { quotedLines, runCommand, type Shell } from "./shell.ts";
@@ -18,6 +17,8 @@ interface LoadOptions {
   /** All jobs of a run have different numbers. */
   nextId(): number;
   isCalm: boolean;
+  /** False: no effect is expected of a request, so a redirect accepts it, too. */
+  hasEffects: boolean;
   shell: Shell;
   /** A line of the producer's output. */
   onLine(line: string): void;
@@ -35,16 +36,14 @@ interface LoadOptions {
 }
 
 /** Gives the workers their jobs. */
-export interface Load extends Omit<Tally, "done"> {
+export interface Load {
   /**
-   * Adds this many jobs one by one, at the user's rate or spread over `overMs`, without waiting for answers. A command that adds all jobs is
-   * started once instead.
+   * Adds this many jobs one by one, at the user's rate, without waiting for answers. A command that adds all jobs is
+   * started once instead. `tries` limits those of a request. With `mayFail`, a command that fails in the calm round does not end the run.
    */
-  add(jobs: number, overMs?: number): Promise<void>;
+  add(jobs: number, options?: { tries?: number; mayFail?: boolean }): Promise<void>;
   /** How often `add` was called. */
   readonly calls: number;
-  /** When it was last called, ns. */
-  readonly calledNs: number;
   /** How many commands and requests may still add a job. */
   pending(): number;
   /** Rejects if the producer fails in the calm round. Under faults, this is a finding. */
@@ -60,11 +59,10 @@ export function createLoad(options: LoadOptions): Load {
   const over = new AbortController();
   const signal = AbortSignal.any([options.signal, over.signal]);
   setMaxListeners(0, signal);
-  const [added, unconfirmed] = [new Set<string>(), new Set<string>()];
   const running = new Set<Promise<unknown>>();
   const commands = new Set<Promise<unknown>>();
   const queue = work.from === "bullmq" ? openQueue(work.queue, { ...options, signal }) : undefined;
-  let [calls, calledNs, batches] = [0, 0, 0];
+  let calls = 0;
   let breakWith: (error: unknown) => void = () => {};
   const broken = new Promise<never>((_, reject) => {
     breakWith = reject;
@@ -77,11 +75,11 @@ export function createLoad(options: LoadOptions): Load {
   }
 
   /** Resolves with true when the command has succeeded, or when it has added its jobs and stays. */
-  async function produce(command: string): Promise<boolean> {
+  async function produce(command: string, mayFail = false): Promise<boolean> {
     const startedNs = journal.now();
     const ending = runCommand(command, shell, { signal, onLine }).then(({ failure, wasEnded, lastLines }) => {
       if (failure === undefined || wasEnded) return !wasEnded;
-      if (isCalm)
+      if (isCalm && !mayFail)
         throw new UsageError(`--start ${command} ${failure}.${quotedLines(lastLines)}`, { code: "START_FAILED" });
       journal.record({
         op: "round",
@@ -103,11 +101,11 @@ export function createLoad(options: LoadOptions): Load {
   }
 
   /** Resolves with true if the job was accepted. */
-  async function addOne(id: string): Promise<boolean> {
+  async function addOne(id: string, tries: number | undefined): Promise<boolean> {
     if (work.from === "bullmq") return (await queue?.add(JSON.parse(work.data.replaceAll("{id}", id)))) === true;
     if (work.from === "requests" && http) {
-      const status = await sendRequest(work, id, { ...http, signal });
-      return status >= 200 && status < 300;
+      const status = await sendRequest(work, id, { ...http, tries, signal });
+      return status >= 200 && status < (options.hasEffects ? 300 : 400);
     }
     const failedBefore = failedRequests();
     // A client such as curl ends with code 0 after an error status, too.
@@ -116,49 +114,34 @@ export function createLoad(options: LoadOptions): Load {
     );
   }
 
-  async function addJob(): Promise<void> {
+  async function addJob(tries: number | undefined): Promise<void> {
     const job = String(nextId());
-    unconfirmed.add(job);
     journal.record({ op: "arrive", phase: "invoke", job });
-    const isAdded = await addOne(job);
-    if (isAdded) {
-      unconfirmed.delete(job);
-      added.add(job);
-    }
+    const isAdded = await addOne(job, tries);
     journal.record({ op: "arrive", phase: isAdded ? "ok" : "info", job });
   }
 
-  async function addBatch(command: string): Promise<void> {
+  async function addBatch(command: string, mayFail: boolean): Promise<void> {
     journal.record({ op: "arrive", phase: "invoke" });
     // Which requests of a client were accepted is not known.
-    const isBatch = (await produce(command)) && !isClient();
-    if (isBatch) batches += 1;
+    const isBatch = (await produce(command, mayFail)) && !isClient();
     journal.record({ op: "round", phase: "info", outcome: "load-end", detail: { isBatch } });
   }
 
   return {
-    added,
-    unconfirmed,
     broken,
-    get batches() {
-      return batches;
-    },
     get calls() {
       return calls;
     },
-    get calledNs() {
-      return calledNs;
-    },
-    async add(jobs, overMs = 0) {
-      calledNs = journal.now();
+    async add(jobs, { tries, mayFail = false } = {}) {
       calls += 1;
-      if (work.from === "command") track(running, addBatch(work.command));
+      if (work.from === "command") track(running, addBatch(work.command, mayFail));
       if (!("perSecond" in work)) return;
       const startedMs = performance.now();
-      const everyMs = Math.max(1000 / work.perSecond, overMs / jobs);
+      const everyMs = 1000 / work.perSecond;
       for (let index = 0; index < jobs; index++) {
         await sleepUnlessAborted(startedMs + index * everyMs - performance.now(), signal);
-        if (!signal.aborted) track(running, addJob());
+        if (!signal.aborted) track(running, addJob(tries));
       }
     },
     pending: () => running.size,
@@ -202,7 +185,10 @@ function openQueue(name: string, { servers, shell, signal, isCalm }: LoadOptions
     sentinels: group.sentinels.map(({ host, port }) => ({ host, port })),
   };
   const connection = cluster
-    ? new ioredis.Cluster([servers.node.address], { redisOptions: once })
+    ? new ioredis.Cluster(
+        servers.topology.nodes.map(({ address }) => address),
+        { redisOptions: once },
+      )
     : new ioredis.default({
         ...(sentinels ?? clientOptions(servers.node.direct)),
         ...once,

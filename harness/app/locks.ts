@@ -122,15 +122,6 @@ const nothingCounted = (name: string): Counted => ({
 export const effectsOf = (events: readonly HistoryEvent[]): HistoryEvent[] =>
   events.filter(({ op }) => op === "effect");
 
-/** The effects of each job that had more than one, without those that do no harm. */
-export function repeatedJobs(events: readonly HistoryEvent[]): HistoryEvent[][] {
-  const byJob = groupBy(
-    effectsOf(events).filter(({ outcome }) => outcome !== "fenced"),
-    ({ job = "" }) => job,
-  );
-  return [...byJob.values()].filter(({ length }) => length > 1);
-}
-
 /** What a command did to a job. It is a part of the detail of a `trace` event with the name of this job. */
 export interface JobCommand {
   command: string;

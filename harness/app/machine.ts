@@ -1,7 +1,8 @@
+import { readFileSync } from "node:fs";
 import { waitedForProcessorMs } from "../core/process-state.ts";
 import { descendantsOf } from "../core/supervisor/process-identity.ts";
 import type { Journal } from "../history/journal.ts";
-import { LOOK_EVERY_MS } from "./stage.ts";
+import { LOOK_EVERY_MS, type Stage } from "./stage.ts";
 
 const STALL_MS = 250;
 /** How often the scheduler is asked about the processes of the run, in ms. */
@@ -31,4 +32,33 @@ export function watchMachine(journal: Journal): { stalledMs(): number; stop(): v
   };
   const waits = process.platform === "linux" ? setInterval(noteWaits, WAITS_EVERY_MS) : undefined;
   return { stalledMs: () => stalledMs, stop: () => [stalls, waits].forEach(clearInterval) };
+}
+
+/** What one worker uses. 0: not known. */
+export interface Usage {
+  incarnation: number;
+  connections: number;
+  memoryMb: number;
+}
+
+export async function measureWorkers({ servers, workers }: Pick<Stage, "servers" | "workers">): Promise<Usage[]> {
+  const owners = (await servers.stored.clients().catch(() => [])).map(({ address }) => servers.workerAt(address));
+  return workers.all.map((_, index) => {
+    const pid = workers.pidOf(index + 1) ?? 0;
+    const family = pid > 0 ? [pid, ...descendantsOf([{ pid, startTime: "" }]).map((one) => one.pid)] : [];
+    return {
+      incarnation: workers.incarnationOf(index + 1),
+      connections: owners.filter((worker) => worker === index + 1).length,
+      memoryMb: Math.round([...new Set(family)].reduce((sum, one) => sum + readResidentKb(one), 0) / 1024),
+    };
+  });
+}
+
+function readResidentKb(pid: number): number {
+  try {
+    return Number(/^VmRSS:\s*(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1] ?? 0);
+  } catch {
+    // The process has ended, or the system is not Linux.
+    return 0;
+  }
 }

@@ -2,13 +2,12 @@ import type { HistoryEvent } from "../contracts/history.ts";
 import { UsageError } from "../core/errors.ts";
 import type { Exchange } from "../faults/proxy/connection/connection.ts";
 import type { Journal, JournalEntry } from "../history/journal.ts";
-import { crossSlot, crossSlotWarning } from "../redis/cluster-slots.ts";
-import { type EffectWatch, plainLine, type SeenEffect, watchEffects } from "./effects.ts";
+import { crossSlot } from "../redis/cluster-slots.ts";
+import { type EffectWatch, type SeenEffect, watchEffects } from "./effects.ts";
 import type { Answer } from "./http.ts";
 import { createJobTrail } from "./job-trail.ts";
 import type { LiveState } from "./live-state.ts";
 import type { LockStep } from "./lock-traffic.ts";
-import { repeatedJobs } from "./locks.ts";
 import type { Moments } from "./moments.ts";
 import type { AppPlan } from "./plan.ts";
 import type { Profile, Study } from "./profile.ts";
@@ -22,7 +21,7 @@ export const ARM = "app";
 
 /** The limit of kept commands of other clients. These commands show how jobs were added. */
 const MAX_FOREIGN_COMMANDS = 100_000;
-/** Commands are recorded for this many jobs of each kind: done once in the calm round, done twice, never done. */
+/** Commands are recorded for this many jobs of the calm round. */
 const FOLLOWED = 50;
 /** So many lines that match a pattern of `--never` are recorded in a round. */
 const MAX_LINES = 1_000;
@@ -61,8 +60,8 @@ export interface Observation {
   noteBlocked(): Promise<void>;
   /** The jobs that were seen in Redis, and had no effect. */
   undone(): string[];
-  /** Records the commands of the jobs that were done twice, and of these missing ones. */
-  recordJobs(missing: readonly string[]): void;
+  /** Records the commands of these jobs, which were done twice or never. */
+  recordJobs(wrong: readonly string[]): void;
   /** Rejects if the program wants another topology. */
   readonly broken: Promise<never>;
   close(): Promise<void>;
@@ -158,6 +157,9 @@ export async function observeRound(observed: Observed): Promise<Observation> {
   function noteExchange(worker: number, { atNs, requests, texts, value, error }: Exchange): void {
     const commands = readCommands(requests, worker);
     if (error !== undefined) noteError(worker, requests[0]?.[0]?.toUpperCase() ?? "", error, commands.length > 0);
+    const [name, verb, field, library] = requests[0] ?? [];
+    if (study && worker > 0 && `${name} ${verb} ${field}`.toUpperCase() === "CLIENT SETINFO LIB-NAME")
+      sample(worker, "library", () => ({ name: library }));
     if (worker === 0 || commands.length === 0) return;
     const request = {
       atNs: Number(atNs - startNs),
@@ -170,7 +172,9 @@ export async function observeRound(observed: Observed): Promise<Observation> {
     hasUsedKeys = true;
     const refusable = study && !hasWarned && !servers.topology.cluster ? crossSlot(requests) : undefined;
     if (refusable)
-      journal.record({ op: "round", phase: "info", outcome: "warning", detail: { text: crossSlotWarning(refusable) } });
+      record(0, "warning", {
+        text: `On a cluster, ${refusable.command} would fail with CROSSSLOT. Try --topology cluster.`,
+      });
     hasWarned ||= refusable !== undefined;
     trail.note(request);
     study?.noteRequest(request, live.workInHand(worker) !== "none");
@@ -243,8 +247,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
     effects,
     idleKinds,
     broken,
-    readLine(worker, raw) {
-      const line = plainLine(raw);
+    readLine(worker, line) {
       effects.read(worker, line);
       for (const { pattern, expression } of never) {
         if (expression.test(line) && forbiddenLines++ < MAX_LINES)
@@ -269,7 +272,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
     startAdding() {
       isAdding = true;
     },
-    hadEffects: () => earlier + live.figures.effects() > 0,
+    hadEffects: () => earlier + seen.length > 0,
     producedNs: () => foreign.findLast(isOfProducer)?.atNs ?? 0,
     hasReceived: () => hasReceived || live.workedNs() > 0,
     lastError: () => lastError,
@@ -294,20 +297,19 @@ export async function observeRound(observed: Observed): Promise<Observation> {
     },
     caughtUp: traffic.caughtUp,
     async noteBlocked() {
-      for (const client of blocking.size === 0 ? [] : await servers.stored.blockedClients().catch(() => [])) {
-        const commands = blocking.get(client);
-        if (commands) noteAccepted({ worker: servers.workerAt(client), commands });
+      for (const { address, isBlocked } of blocking.size === 0 ? [] : await servers.stored.clients().catch(() => [])) {
+        const commands = blocking.get(address);
+        if (commands && isBlocked) noteAccepted({ worker: servers.workerAt(address), commands });
       }
     },
     undone() {
       noteProducer();
       return seen.length === 0 ? [] : trail.undone(seen);
     },
-    recordJobs(missing) {
+    recordJobs(wrong) {
       noteProducer();
       // Without faults, a few jobs that were done once show by which commands the program gets its jobs.
-      const effects = [...seen.slice(0, study ? FOLLOWED : 0), ...repeatedJobs(seen).slice(0, FOLLOWED).flat()];
-      const jobs = [...new Set([...effects.map(({ job }) => `${job}`), ...missing.slice(0, FOLLOWED)])];
+      const jobs = [...new Set([...seen.slice(0, study ? FOLLOWED : 0).map(({ job }) => `${job}`), ...wrong])];
       if (jobs.length === 0) return;
       for (const event of trail.follow(
         jobs.map((job) => ({ round, arm: ARM, job })),

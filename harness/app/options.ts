@@ -16,7 +16,20 @@ export const appOptions = {
     group: program,
     type: whole({ max: 64 }),
     default: "3",
-    summary: "How many processes of the program run",
+    summary: "How many processes of the command after -- run",
+  }),
+  role: listOption({
+    group: program,
+    type: text("NAME=COMMAND"),
+    split: false,
+    examples: ["api=node api.js", "worker:3=celery -A tasks worker"],
+    summary: "A kind of process of the service. One process runs, or as many as NAME:N says",
+  }),
+  startWithin: option({
+    group: program,
+    type: duration(),
+    whenAbsent: "30 s, and up to 60 s on a busy machine",
+    summary: "How long a process may take to listen, or to connect to Redis",
   }),
   env: listOption({
     group: program,
@@ -24,7 +37,7 @@ export const appOptions = {
     split: false,
     examples: ["QUEUE_REDIS={url}"],
     summary:
-      "Set a variable for the program and for every command of the run. {url}, {host}, {port}, {sentinels}, {worker}, {effects} and {http} are replaced, also in the program's arguments",
+      "Set a variable for the program and for every command of the run. {url}, {host}, {port}, {sentinels}, {nodes}, {worker}, {effects} and {http} are replaced, also in the program's arguments and in --data",
   }),
   showOutput: flag({
     group: program,
@@ -69,7 +82,7 @@ export const appOptions = {
     type: text("COMMAND"),
     examples: ["node check-balances.js"],
     summary:
-      "Command that ends with code 0 if the data is right. It runs at the end of each round, and finds the effects in the file EFFECTS_FILE",
+      "Command that ends with code 0 if the data is right. It runs at the end of each trial, and finds the effects in the file EFFECTS_FILE",
   }),
   never: listOption({
     group: properties,
@@ -127,7 +140,7 @@ export const appOptions = {
     type: whole({ max: 100_000 }),
     default: "100",
     summary:
-      "How many jobs --bullmq, --request, or --start with {id} adds. The default faults add more where they need them",
+      "How many jobs --bullmq, --request, or --start with {id} adds with --faults. The default faults add as many as they need",
   }),
   rate: option({ group: work, type: rate, default: "20/s", summary: "How fast these jobs are added" }),
 
@@ -142,9 +155,16 @@ export const appOptions = {
   skipFaults: listOption({
     group: trouble,
     type: { ...oneOf(...DEFAULT_FAULTS), argument: "FAULT" },
-    examples: ["managed-failover"],
+    examples: ["worker-clock"],
     summary: "Leave out these default faults",
   }),
+  onlyFaults: listOption({
+    group: trouble,
+    type: { ...oneOf(...DEFAULT_FAULTS), argument: "FAULT" },
+    examples: ["worker-kill"],
+    summary: "Run only these default faults. Harm that would be a limit in a full run is then a violation",
+  }),
+  bail: flag({ group: trouble, summary: "End the run after the first trial with a violation" }),
   duration: option({
     group: trouble,
     type: duration(),

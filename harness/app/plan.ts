@@ -42,15 +42,19 @@ export type EffectSource = z.infer<typeof effectSourceSchema>;
 
 export const GUARANTEES = ["exactly-once", "at-least-once", "at-most-once"] as const;
 
-/** The default faults, as `--skip-faults` names them. */
+/** The default faults, as `--only-faults` and `--skip-faults` name them. */
 export const DEFAULT_FAULTS = [
   "refuse",
+  "reset-handshake",
   "redis-restart",
   "drop-idle",
   "delay-request",
   "receiver-hang",
+  "managed-failover(old=closed)",
   "managed-failover",
   "redis-failover",
+  "redis-reshard",
+  "redis-kill",
   "worker-clock",
   "worker-terminate",
   "worker-stop",
@@ -68,9 +72,14 @@ export const appPlanSchema = z.object({
   schema: z.literal("harness.plan/1"),
   kind: z.literal("app"),
   seed: z.int(),
+  /** The number of processes of all roles. */
   workers: z.int(),
-  /** The program and its arguments. */
+  /** The program and its arguments. With roles, those of the first one. */
   command: z.array(z.string()).readonly(),
+  /** The kinds of processes. Their workers are numbered in this order. Absent: all workers run `command`. */
+  roles: z
+    .array(z.object({ name: z.string(), command: z.array(z.string()).readonly(), processes: z.int() }))
+    .optional(),
   /** Further environment of every command of the run. In it and in the program's arguments, `{url}` and the like are filled in. */
   env: z.record(z.string(), z.string()),
   work: workSchema,
@@ -87,6 +96,10 @@ export const appPlanSchema = z.object({
   answerWithinMs: z.number().optional(),
   /** Absent: the bound follows from the program's own timeouts. */
   recoverWithinMs: z.number().optional(),
+  /** How long a worker may take to start. Absent: 30 s, and more on a busy machine. */
+  startWithinMs: z.number().optional(),
+  /** What the user gave, for `harness replay`: the options by their names in code, and the words after `--`. */
+  given: z.object({ options: z.record(z.string(), z.array(z.string())), command: z.array(z.string()) }).optional(),
 });
 export type AppPlan = z.infer<typeof appPlanSchema>;
 
@@ -95,3 +108,24 @@ export const jobsOf = (work: Work): number => ("jobs" in work ? work.jobs : 0);
 
 /** Whether the workers listen for requests, behind the balancer or at ports that the user chose. */
 export const servesHttp = ({ http, env }: AppPlan): boolean => http === true || "PORT" in env;
+
+export interface Role {
+  /** Undefined: the program has no roles. */
+  name: string | undefined;
+  command: readonly string[];
+  /** The numbers of its workers. */
+  workers: number[];
+}
+
+export function listRoles({ roles, command, workers }: AppPlan): Role[] {
+  let last = 0;
+  return (roles ?? [{ name: undefined, command, processes: workers }]).map(({ name, command, processes }) => ({
+    name,
+    command,
+    workers: Array.from({ length: processes }, () => ++last),
+  }));
+}
+
+/** Worker 0, which stands for the user's commands, has no role. */
+export const roleOf = (plan: AppPlan, worker: number): Role =>
+  listRoles(plan).find(({ workers }) => workers.includes(worker)) ?? { name: undefined, command: [], workers: [] };

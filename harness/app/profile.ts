@@ -2,7 +2,7 @@ import type { HistoryEvent } from "../contracts/history.ts";
 import { groupBy } from "../core/collections.ts";
 import { isScript, readTtlMs } from "../redis/commands.ts";
 import { type EarlyWrite, earlyWritesIn, type Write } from "./early-writes.ts";
-import { type Tally, tallyOf } from "./jobs.ts";
+import { type Batch, beforeSecondBatch, readBatch } from "./ledger.ts";
 import {
   commandsByJob,
   effectsOf,
@@ -13,12 +13,17 @@ import {
   seenHolds,
   seenLocks,
 } from "./locks.ts";
+import { type AppPlan, listRoles, servesHttp } from "./plan.ts";
 import { hasRole } from "./queues.ts";
 import { type Command, kindOf, onlyReads, type Request } from "./redis-commands.ts";
 
 /** What the calm round shows about a program. The default faults, and the time that the run waits, follow from it. */
-export interface Profile {
-  tally: Tally;
+export interface Profile extends CalmFacts {
+  batch: Batch;
+  /** False: the command of `--start` runs once in a round, because it has no fresh work for a second time. */
+  canRepeat: boolean;
+  /** True: the jobs of this command had no effect when they came again. */
+  skipsKnownJobs: boolean;
   /** The locks that workers hold while they do jobs. */
   jobLocks: readonly SeenLock[];
   /** The longest lease of these locks that a run can wait for, in ms. null: there is none. */
@@ -47,8 +52,22 @@ export interface Profile {
   recurring: readonly string[];
   /** False: workers sent no command with a key, like those that only publish and subscribe. */
   usesKeys: boolean;
-  /** True: each worker had a part in the work. */
-  isSpread: boolean;
+  /** The workers of roles in which each had a part in the work, and can show that it is back. */
+  regulars: readonly number[];
+  /** The workers that took jobs from Redis, or had their locks. */
+  takers: readonly number[];
+}
+
+/** What only the running calm round knows. */
+export interface CalmFacts {
+  /** The kinds of requests that workers sent before there was work. */
+  idleKinds: ReadonlySet<string>;
+  /** The workers that connected to Redis before there was work, and those that listen at their ports. */
+  eager: readonly number[];
+  listeners: readonly number[];
+  producerUsesRedis: boolean;
+  /** True: the producer reaches Redis through the proxy, so faults must name the workers. */
+  isProducerProxied: boolean;
 }
 
 /** The run does not wait for a timeout that is longer than this, in ms. */
@@ -60,8 +79,7 @@ const OFTEN = 3;
 export interface Study {
   noteRequest(request: Request, hasLock: boolean): void;
   noteEffect(worker: number): void;
-  /** @param idleKinds the kinds of requests that workers sent before there was work */
-  profileOf(events: readonly HistoryEvent[], facts: { workers: number; idleKinds: ReadonlySet<string> }): Profile;
+  profileOf(plan: AppPlan, events: readonly HistoryEvent[], facts: CalmFacts): Profile;
 }
 
 /** A request of a worker, and whether the worker had the lock of a job. */
@@ -104,7 +122,9 @@ export function createStudy(): Study {
       const last = latest.get(`${worker}`);
       if (last && onlyReads(last) && readsBeforeEffects.length < MAX_NOTED) readsBeforeEffects.push(last);
     },
-    profileOf(events, { workers, idleKinds }) {
+    profileOf(plan, all, facts) {
+      const { idleKinds } = facts;
+      const events = beforeSecondBatch(all);
       const effects = effectsOf(events);
       const jobLocks = seenLocks(events).filter(({ ofJobs }) => ofJobs);
       const perJob = new Set(jobLocks.filter(({ ofLeader }) => !ofLeader).map(({ name }) => name));
@@ -148,8 +168,17 @@ export function createStudy(): Study {
         ...holds,
         ...taken.map(({ take }) => take),
       ];
+      const asks = new Set([...takes.keys()].filter((kind) => findsItsWork || idleKinds.has(kind)));
+      const worked = new Set(working.map(({ worker }) => worker));
+      const canShow = !jobLocks.some(({ ofLeader }) => ofLeader) && (plan.work.from !== "command" || asks.size > 0);
+      const takers = [
+        ...allHolds.filter(({ key }) => jobLocks.some(({ name }) => name === lockName(key))),
+        ...taken.map(({ take }) => take),
+      ];
       return {
-        tally: tallyOf(events),
+        ...facts,
+        ...readSecondBatch(plan, effects, effectsOf(all).slice(effects.length), facts),
+        batch: readBatch(events),
         jobLocks,
         leaseMs: leaseMs === 0 ? null : leaseMs,
         timeoutsMs: largest(waits) + 2 * largest(rechecks.filter((ms) => ms <= MAX_WAIT_MS)),
@@ -160,18 +189,37 @@ export function createStudy(): Study {
         earlyWrites: earlyWritesIn(events, ofJobs, taken),
         withoutTtl,
         usesKeys: latest.size > 0,
-        asks: new Set([...takes.keys()].filter((kind) => findsItsWork || idleKinds.has(kind))),
+        asks,
         lastRead: lastOf(ofData.map(({ read }) => read)) ?? lastOf(readsBeforeEffects),
         lateWrite: command === undefined || key === undefined ? undefined : { command, key },
         // A key with a longer number in it may belong to one minute, or to one job.
         recurring: [...groupBy(holds, (hold) => hold.key)].flatMap(([name, { length }]) =>
           length >= OFTEN && !/\d\d/.test(name) ? [name] : [],
         ),
-        isSpread:
-          !jobLocks.some(({ ofLeader }) => ofLeader) &&
-          new Set(working.map(({ worker }) => worker).filter((worker) => worker > 0)).size === workers,
+        regulars: listRoles(plan).flatMap(({ workers }) =>
+          canShow && workers.every((one) => worked.has(one)) ? workers : [],
+        ),
+        takers: [...new Set(takers.map(({ worker }) => worker))],
       };
     },
+  };
+}
+
+/** A command with the same names each time may run again if its jobs are done again, unless the user's own rules could take them for repeats. */
+function readSecondBatch(
+  plan: AppPlan,
+  first: readonly HistoryEvent[],
+  second: readonly HistoryEvent[],
+  facts: CalmFacts,
+) {
+  if (plan.work.from !== "command") return { canRepeat: true, skipsKnownJobs: false };
+  const [known, again] = [new Set(first.map(({ job }) => job)), new Set(second.map(({ job }) => job))];
+  const hasNewNames = again.size > 0 && [...again].every((job) => !known.has(job));
+  const isClient = servesHttp(plan) && !facts.producerUsesRedis;
+  const mayReuseNames = again.size === known.size && plan.check === undefined && !plan.never?.length;
+  return {
+    canRepeat: isClient ? hasNewNames || !plan.effects : hasNewNames || mayReuseNames,
+    skipsKnownJobs: known.size > 0 && again.size === 0,
   };
 }
 

@@ -1,6 +1,7 @@
 import type { Readable } from "node:stream";
 import { StringDecoder } from "node:string_decoder";
 import { setTimeout as sleep } from "node:timers/promises";
+import { stripVTControlCharacters } from "node:util";
 import { requireSignals } from "../core/platform.ts";
 import { untilProcess } from "../core/process-state.ts";
 import { type Supervisor, spawnForeign } from "../core/supervisor/parent.ts";
@@ -18,7 +19,7 @@ export interface ProgramOptions {
   command: readonly string[];
   cwd: string;
   env: Readonly<Record<string, string | undefined>>;
-  /** A line of its standard output or standard error. */
+  /** A line of its standard output or standard error, without colour codes. */
   onLine(line: string, isError: boolean): void;
 }
 
@@ -59,7 +60,7 @@ export function startProgram({ supervisor, command, cwd, env, onLine }: ProgramO
   });
   const { pid } = child;
   const outputs = [child.stdout, child.stderr].flatMap((stream) => (stream ? [stream] : []));
-  const ends = outputs.map((output) => readLines(output, (line) => onLine(line, output === child.stderr)));
+  const ends = outputs.map((output) => readLines(output, (line) => onLine(plainLine(line), output === child.stderr)));
   const exited = new Promise<ProgramExit>((resolve) => {
     child.once("error", (error) => resolve({ code: null, signal: null, error }));
     child.once("exit", (code, signal) => {
@@ -108,6 +109,9 @@ export function startProgram({ supervisor, command, cwd, env, onLine }: ProgramO
     },
   };
 }
+
+/** A line without colour codes. */
+export const plainLine = (line: string): string => (line.includes("\u001b") ? stripVTControlCharacters(line) : line);
 
 /** A program may never end its line. So a line is split after this many characters. */
 const LONGEST_LINE = 1 << 20;

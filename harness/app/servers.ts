@@ -133,12 +133,17 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
       const addresses = addressesOf[worker] as [NodeAddress];
       const { host, port } = sentinelGroup?.sentinels[0] ?? addresses[0];
       const { password } = addresses[0];
+      // A client that knows only one node of a cluster is lost when that one is.
+      const seeds = topology.cluster ? nodes.map(({ address }) => address) : addresses;
       return {
         REDIS_URL: urlOf(addresses[0]),
         REDIS_HOST: host,
         REDIS_PORT: String(port),
         ...(password === undefined ? {} : { REDIS_PASSWORD: password }),
-        ...(addresses.length > 1 && { REDIS_URLS: addresses.map(urlOf).join(",") }),
+        ...(seeds.length > 1 && {
+          REDIS_URLS: seeds.map(urlOf).join(","),
+          REDIS_NODES: seeds.map((each) => `${each.host}:${each.port}`).join(","),
+        }),
         ...(sentinelGroup && {
           REDIS_SENTINELS: sentinelGroup.sentinels.map((each) => `${each.host}:${each.port}`).join(","),
           REDIS_SENTINEL_NAME: sentinelGroup.primaryName,

@@ -8,8 +8,10 @@ import { expandFaults, type PlanContext, readFaultPlan } from "../faults/plan-la
 import { definitionOf, faultRegistry } from "../faults/registry.ts";
 import type { Journal } from "../history/journal.ts";
 import { topologyNamed } from "../redis/topologies/shapes.ts";
+import type { Unit } from "./judge/record.ts";
 import type { LiveState } from "./live-state.ts";
 import type { Load } from "./load.ts";
+import type { Usage } from "./machine.ts";
 import type { Moments } from "./moments.ts";
 import type { Observation } from "./observe-round.ts";
 import type { AppPlan } from "./plan.ts";
@@ -17,7 +19,7 @@ import type { Profile } from "./profile.ts";
 import type { AppServers } from "./servers.ts";
 import type { Workers } from "./workers.ts";
 
-/** A running round: everything that its steps act on. */
+/** A running round: everything that its step acts on. */
 export interface Stage {
   plan: AppPlan;
   topology: TopologyName;
@@ -39,10 +41,13 @@ export interface Stage {
   stalledMs(): number;
   /** For each fault or set of faults that has begun: the names of those that are in force. */
   faults: (() => string[])[];
-  /** So many jobs of this round are known to be lost. Nobody waits for them any more. */
-  lostJobs: number;
+  /** The work of this round until now. */
+  ledger(): Unit[];
+  measureWorkers(): Promise<Usage[]>;
   /** Whether more work can be given to these workers. */
   canAdd(): boolean;
+  /** The same, or the program finds fresh work by itself. */
+  canProbe(): boolean;
   /** True: the producer sends requests to the workers, and does not write to Redis. */
   isClient(): boolean;
   /** Records a fact about the round. */
@@ -53,18 +58,20 @@ export interface Stage {
   signal: AbortSignal;
 }
 
-/** One thing that is done to the program. It ends when the program has recovered. */
+export type TrialStage = Stage & { profile: Profile };
+
+/** What happens in one round, with new workers on an empty Redis. */
 export interface Step {
-  /** The name of its fault, for `--skip-faults` and for the files with the output. */
+  /** For the progress line, and the files with the output. */
   name: string;
   /** About how long it takes, in ms. */
   lastsMs: number;
-  /** True: it may follow another such step in one round. Otherwise it gets new workers and an empty Redis. */
-  sharesRound?: boolean;
   /** Further environment of a worker. */
-  environmentOf?(worker: number): Record<string, string>;
-  /** `stuck`: the round cannot go on. `missed`: its faults took no work from a worker, so it is worth another round. */
-  play(stage: Stage): Promise<"done" | "stuck" | "missed">;
+  environmentOf?: ((worker: number) => Record<string, string>) | undefined;
+  /** `again`: the faults that missed their jobs, which are worth another round. */
+  play(stage: Stage): Promise<{ isWell: boolean; again?: Step | undefined }>;
+  /** Runs after the user's check. */
+  afterwards?: ((stage: Stage) => Promise<void>) | undefined;
 }
 
 export const LOOK_EVERY_MS = 100;
@@ -97,7 +104,15 @@ const DAY_MS = 86_400_000;
 
 /** One fault, written in the fault language. */
 export function planned({ plan, topology }: Stage, text: string): PlannedFault {
-  const context = faultContext(plan.workers, topology, DAY_MS);
+  if (text.startsWith(RECEIVER_HANG)) {
+    const trigger = { kind: "at", atMs: 0 } as const;
+    return { id: "", name: RECEIVER_HANG, targets: ["receiver"], parameters: {}, trigger, forMs: RECEIVER_HANG_MS };
+  }
+  // The program got its wrong clock when it started, so this one fault inside a worker needs no worker of Holdfast.
+  const context = {
+    ...faultContext(plan.workers, topology, DAY_MS),
+    hasForeignWorkers: !text.startsWith("worker-clock"),
+  };
   const faults = readFaultPlan({ name: "the default faults", text }, context);
   return expandFaults(faults, context, (entry) => randomStream(plan.seed, "faults", 1, entry))[0] as PlannedFault;
 }
@@ -127,10 +142,11 @@ export interface Injected {
   over: Promise<void>;
 }
 
-/** Injects one fault now. `early` heals it before its time is over. */
-export function inject(stage: Stage, fault: PlannedFault, early?: AbortSignal): Injected {
+/** Injects one fault now, for the trial with this index in its round. `early` heals it before its time is over. */
+export function inject(stage: Stage, fault: PlannedFault, trial: number, early?: AbortSignal): Injected {
   const { journal, loadStartNs, signal } = stage;
   const id = `f${stage.faults.length + 1}`;
+  stage.mark("strike", { trial, fault: id });
   const trigger = { kind: "at", atMs: Math.floor((journal.now() - loadStartNs) / 1e6) } as const;
   const driver = driverOf(stage, {
     faults: [{ ...fault, id, trigger }],
@@ -148,6 +164,8 @@ export function inject(stage: Stage, fault: PlannedFault, early?: AbortSignal): 
 }
 
 export const RECEIVER_HANG = "receiver-hang";
+/** Longer than the 10 s after which many clients give up. */
+const RECEIVER_HANG_MS = 11_000;
 
 /** Only this kind of run has a receiver, so the fault language does not know this fault. */
 const receiverHang = ({ effects }: Observation): FaultDefinition => ({

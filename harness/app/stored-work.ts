@@ -9,8 +9,8 @@ export interface StoredWork {
    * are missing, all other sets count too, because an unknown queue may use them.
    */
   open(options: { areJobsMissing: boolean }): Promise<ReadonlyMap<string, number>>;
-  /** The addresses of the clients that wait in a blocking command. */
-  blockedClients(): Promise<string[]>;
+  /** The open connections, and whether each waits in a blocking command. */
+  clients(): Promise<{ address: string; isBlocked: boolean }[]>;
   /** All work is done now. So keys like those that still have entries hold something else than jobs. */
   noteAllDone(): Promise<void>;
   /** The keys where queues put jobs that they have given up. */
@@ -33,9 +33,11 @@ export function storedWork(primaries: () => Promise<readonly Redis[]>): StoredWo
       const found = await onEach((admin) => workIn(admin, areJobsMissing && usual !== undefined));
       return new Map(found.filter(([key]) => !usual?.has(lockName(key))));
     },
-    blockedClients: () =>
+    clients: () =>
       onEach(async (admin) =>
-        [...String(await admin.client("LIST")).matchAll(/ addr=(\S+) .* flags=\w*b/g)].map(([, address]) => address!),
+        [...String(await admin.client("LIST")).matchAll(/ addr=(\S+) .* flags=(\w*)/g)].map(
+          ([, address = "", flags = ""]) => ({ address, isBlocked: flags.includes("b") }),
+        ),
       ),
     async noteAllDone() {
       usual = new Set((await onEach((admin) => workIn(admin, true))).map(([key]) => lockName(key)));

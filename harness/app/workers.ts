@@ -24,6 +24,7 @@ export interface Workers {
   /** The workers, as faults see them. */
   readonly all: readonly FaultWorker[];
   incarnationOf(worker: number): number;
+  pidOf(worker: number): number | undefined;
   /** True from the moment at which the run tells a worker to end, until its next process starts. */
   isEnding(worker: number): boolean;
   /** The last lines of the worker that has written last. */
@@ -148,6 +149,7 @@ export function startWorkers(options: WorkersOptions): Workers {
       block: refuseInside,
     })),
     incarnationOf: (worker) => processes.get(worker)?.incarnation ?? 1,
+    pidOf: (worker) => processOf(worker).program.pid,
     isEnding: (worker) => processOf(worker).isMeantToEnd,
     lastLines: () => linesOf.get(lastWriter) ?? [],
     async restart(graceMs, meanwhile) {

@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { envelopeShape } from "./common-schema.ts";
+import { envelopeShape, findingSchema } from "./common-schema.ts";
 import { faultRecordSchema, seriesPointSchema } from "./lock-schema.ts";
 
 /** What the program did during one fault, and how soon it worked again. */
@@ -10,13 +10,37 @@ const faultOutcomeSchema = z.object({
   name: z.string(),
   target: z.string(),
   did: z.enum(["went on", "returned errors", "hung", "crashed"]),
-  /** From the end of the fault to the next work, or until other workers had the jobs that it took. null: it did not recover. Absent: no work came after the fault. */
+  /** That of its trial. */
   recoveredAfterMs: z.number().nullable().optional(),
-  /** The requests that were sent in this time: how many had each status ("0": no answer), and how long they took. */
+  /** The requests that were sent in this time: how many had each status ("0": no answer), and how long those took that succeeded. */
   requests: z.object({ statuses: z.record(z.string(), z.int()), p50Ms: z.number(), p99Ms: z.number() }).optional(),
 });
 
 export type FaultOutcome = z.infer<typeof faultOutcomeSchema>;
+
+/** One fault, and what became of the work around it. */
+const trialRowSchema = z.object({
+  id: z.int(),
+  round: z.int(),
+  /** As `--only-faults` names it, or the name of a fault of `--faults`. null: the trial without faults. */
+  fault: z.string().nullable(),
+  /** The role at which it was aimed. */
+  role: z.string().optional(),
+  /** False: it tests nothing, and `missed` says why. */
+  struck: z.boolean(),
+  missed: z.string().optional(),
+  /** Trials whose faults overlapped have `offered`, `refused` and `recoveredAfterMs` in common with the trial of this id. */
+  sharesWith: z.int().optional(),
+  offered: z.int(),
+  refused: z.int(),
+  lost: z.int(),
+  twice: z.int(),
+  /** From the healing until the probe was served, without the time of older work. null: never. Absent: there was no probe. */
+  recoveredAfterMs: z.number().nullable().optional(),
+  harm: z.enum(["violation", "limit"]).optional(),
+});
+
+export type TrialRow = z.infer<typeof trialRowSchema>;
 
 /** The result of `harness app`: what the program of a user did during the faults. */
 export const appResultSchema = z.object({
@@ -25,6 +49,19 @@ export const appResultSchema = z.object({
   /** The program and its arguments. */
   program: z.array(z.string()),
   workers: z.int(),
+  roles: z.array(z.object({ name: z.string(), program: z.array(z.string()), processes: z.int() })).optional(),
+  /** `replay` without the choice among the default faults. Absent: the user gave the faults. */
+  replayAll: z.string().optional(),
+  /** Absent in older results, as are `property`, `trial`, `fault` and `replay` of a finding. */
+  trials: z.array(trialRowSchema).optional(),
+  /** The violations, the gravest first: one for each property, kind of harm and trial. `replay` runs this trial alone. */
+  findings: z.array(
+    findingSchema.extend({
+      trial: z.int().optional(),
+      fault: z.string().nullable().optional(),
+      replay: z.string().optional(),
+    }),
+  ),
   jobs: z.object({
     /** How many jobs there should be. null: not known. */
     expected: z.int().nullable(),

@@ -1,6 +1,7 @@
-import type { AppResult, FaultOutcome } from "../../harness/results/app-schema.ts";
-import { capital } from "../../harness/results/causes.ts";
-import type { Block, Cell, ReportDocument } from "../document.ts";
+import { groupBy } from "../../harness/core/collections.ts";
+import type { AppResult, FaultOutcome, TrialRow } from "../../harness/results/app-schema.ts";
+import { capital, tagOf } from "../../harness/results/causes.ts";
+import type { Block, Cell, ReportDocument, ShownCause } from "../document.ts";
 import { causesOf } from "../evidence/describe.ts";
 import {
   enumerate,
@@ -18,21 +19,23 @@ import { causeBlocks, faultDetails } from "./lock.ts";
 
 /** The report on a program of the user. */
 export function appDocument(result: AppResult): ReportDocument {
-  const { status, program, workers, seed, durationMs, findings, locks, faults, faultsReason } = result;
-  const { worst, others } = causeBlocks(status, causesOf(findings));
+  const { status, program, workers, roles, trials, seed, durationMs, locks, faults, faultsReason } = result;
+  const { worst, others } = causeBlocks(status, causesWithTrials(result));
+  const processes =
+    roles
+      ?.map((role) => `${role.processes} × ${visible(role.name, 40)} (${visible(role.program.join(" "), 100)})`)
+      .join(", ") ?? `${plural(workers, "worker", "workers")} of ${visible(program.join(" "), 200)}`;
+  const table = trials ? trialTable(result, trials) : outcomeTable(result);
   return {
     kind: "app report",
-    setting: `${plural(workers, "worker", "workers")} of ${visible(program.join(" "), 200)}, seed ${seed}, ${formatLength(durationMs)}.`,
+    setting: `${processes}, seed ${seed}, ${formatLength(durationMs)}.`,
     evidence: worst,
     sections: [
       {
         id: "faults",
-        title: "Faults",
+        title: trials ? "Trials" : "Faults",
         lead: faultsReason ?? undefined,
-        blocks:
-          faults.length === 0
-            ? []
-            : [...outcomeTable(result), { picture: () => overTime(result) }, ...faultDetails(faults)],
+        blocks: faults.length === 0 ? table : [...table, { picture: () => overTime(result) }, ...faultDetails(faults)],
       },
       others,
       {
@@ -50,11 +53,44 @@ export function appDocument(result: AppResult): ReportDocument {
   };
 }
 
+const nameOfTrial = ({ fault, role }: TrialRow): string =>
+  `${visible(fault ?? "no fault", 40)}${role === undefined ? "" : `, ${visible(role, 40)}`}`;
+
+/** One card for each kind of violation. It shows the first trial that had it, and names the others. */
+function causesWithTrials({ findings, trials = [] }: AppResult): ShownCause[] {
+  return [...groupBy(findings, tagOf).values()].map((same) => {
+    const [cause] = causesOf(same.slice(0, 1)) as [ShownCause];
+    const names = new Set(trials.filter(({ id }) => same.some(({ trial }) => trial === id)).map(nameOfTrial));
+    const replay = same[0]?.replay;
+    const title = names.size === 0 ? cause.title : `${cause.title} (${[...names].join("; ")})`;
+    return { ...cause, title, ...(replay !== undefined && { replay }) };
+  });
+}
+
+const MARKS = { violation: { text: "✗ violation", tone: "bad" }, limit: { text: "limit", tone: "plain" } } as const;
+
+function trialTable({ outcomes = [] }: AppResult, trials: readonly TrialRow[]): Block[] {
+  if (trials.length === 0) return [];
+  const rows = trials.map((trial): Cell[] => {
+    const { offered, refused, lost, twice, recoveredAfterMs, harm, struck, sharesWith } = trial;
+    return [
+      nameOfTrial(trial),
+      ...[offered, refused].map((figure) => (sharesWith === undefined ? formatNumber(figure) : "″")),
+      ...[lost, twice].map((figure) => formatNumber(figure)),
+      recoveredAfterMs === null ? { text: "never", tone: "bad" } : formatDuration(recoveredAfterMs ?? null),
+      harm ? MARKS[harm] : struck ? "" : { text: "not tested", tone: "quiet" },
+    ];
+  });
+  const head = ["Trial", "Offered", "Refused", "Lost", "Twice", "Recovered after", "Harm"];
+  const details = { details: "What the program did during each fault", blocks: outcomeTable({ outcomes }) };
+  return [{ table: { head, align: "lrrrrrl", rows } }, ...(outcomes.length > 0 ? [details] : [])];
+}
+
 /** A long plan has more faults than a reader wants to see. All are in result.json. */
 const MAX_ROWS = 30;
 
 /** What the program did during each fault, and how soon it worked again. */
-function outcomeTable({ outcomes = [] }: AppResult): Block[] {
+function outcomeTable({ outcomes = [] }: Pick<AppResult, "outcomes">): Block[] {
   if (outcomes.length === 0) return [];
   const hasRequests = outcomes.some(({ requests }) => requests);
   const rows = outcomes
@@ -74,7 +110,10 @@ function requestCells(requests: FaultOutcome["requests"]): Cell[] {
   const statuses = Object.entries(requests.statuses).map(
     ([status, count]) => `${formatNumber(count)} × ${status === "0" ? "none" : visible(status, 10)}`,
   );
-  return [`${formatDuration(requests.p50Ms)} / ${formatDuration(requests.p99Ms)}`, statuses.join(", ")];
+  return [
+    requests.p99Ms === 0 ? "" : `${formatDuration(requests.p50Ms)} / ${formatDuration(requests.p99Ms)}`,
+    statuses.join(", "),
+  ];
 }
 
 function outputLinks({ output = [] }: AppResult): Block[] {
@@ -102,16 +141,23 @@ export function appHeadline(result: AppResult): string {
   const all = formatNumber(Math.max(expected ?? 0, done));
   if (status === "passed") {
     const under = faults.length === 0 ? "without faults" : `through ${plural(faults.length, "fault", "faults")}`;
-    const isPerfect = done > 0 && twice + lost === 0;
+    const isPerfect = done > 0 && twice + lost === 0 && !result.limits?.length;
     if (isPerfect)
       return `No job was done twice${expected === null ? "" : ", and none was lost"}: ${all} jobs, ${under}.`;
-    return `Everything held ${under}.`;
+    return `Everything held ${under}${result.limits?.length ? ", within the limits above" : ""}.`;
   }
   const has = (check: string) => findings.some((finding) => finding.check === check);
+  // Other trials may have lost or repeated jobs within their limits.
+  const share = (check: string, total: number) => {
+    const own = findings.filter((finding) => finding.check === check);
+    const jobs = result.trials ? own.reduce((sum, { count }) => sum + count, 0) : total;
+    return own.length > 0 && jobs > 0 && `${formatNumber(jobs)} of ${all} jobs ${jobs === 1 ? "was" : "were"}`;
+  };
+  const [undone, repeated] = [share("lost work", lost), share("duplicates", twice)];
   const wrong = [
-    has("duplicates") && `${formatNumber(twice)} of ${all} jobs ${twice === 1 ? "was" : "were"} done twice`,
-    has("lost work") && lost > 0 && `${formatNumber(lost)} of ${all} jobs ${lost === 1 ? "was" : "were"} never done`,
-    (has("recovery") || (has("lost work") && lost === 0)) && "work did not resume",
+    (has("recovery") || (has("lost work") && !undone)) && "work did not resume",
+    undone && `${undone} never done`,
+    repeated && `${repeated} done twice`,
     has("cluster") && "Redis Cluster refused a command",
     has("check") && "the check failed",
     has("never") && "a worker printed a forbidden line",

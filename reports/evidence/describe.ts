@@ -123,8 +123,12 @@ function actorOf(event: Evidence): string {
   if (event.op === "trace") return `node ${event.detail?.node ?? "?"}`;
   if (event.worker === 0) return "harness";
   const incarnation = event.incarnation !== undefined && event.incarnation > 1 ? `.${event.incarnation}` : "";
-  return `worker ${event.worker}${incarnation}`;
+  return `${nameOfWorker(event)}${incarnation}`;
 }
+
+/** The events of a service with roles name them. */
+const nameOfWorker = ({ worker, role = "worker" }: { worker: number; role?: unknown }): string =>
+  `${visible(String(role), 40)} ${worker}`;
 
 /** What happened, as a phrase whose subject is the actor. */
 export function describeEvent(event: Evidence): string {
@@ -215,7 +219,10 @@ export function describeEvent(event: Evidence): string {
     case "witness":
       return "records an effect";
     case "trace":
-      return visible(`${describeTrace(event.detail as TraceDetail | undefined)}${replyOf(event)}`, 200);
+      return visible(
+        `${describeTrace(event.detail as TraceDetail | undefined, nameOfWorker({ ...event, worker: Number(event.detail?.worker) }))}${replyOf(event)}`,
+        200,
+      );
     default:
       return `${visible(String(event.op), 40)} ${event.phase}${suffix(outcome)}`;
   }
@@ -228,10 +235,10 @@ function describeAnswer({ request, status, tookMs }: Record<string, unknown>): s
   return visible(`${request}: ${answer} after ${formatDuration(Number(tookMs))}`, 200);
 }
 
-function describeTrace(detail: TraceDetail | undefined): string {
+function describeTrace(detail: TraceDetail | undefined, worker: string): string {
   switch (detail?.kind) {
     case "command":
-      return `${detail.worker === undefined ? "" : `← ${detail.worker === 0 ? "producer" : `worker ${detail.worker}`}: `}${withoutRun(commandText(detail))}${detail.client === "lua" ? " (called by a script)" : ""}`;
+      return `${detail.worker === undefined ? "" : `← ${detail.worker === 0 ? "producer" : worker}: `}${withoutRun(commandText(detail))}${detail.client === "lua" ? " (called by a script)" : ""}`;
     case "expired":
     case "evicted":
       return `${withoutRun(detail.physicalKey)} is ${detail.kind}`;

@@ -54,8 +54,6 @@ describe.skipIf(bin === undefined)("rows in PostgreSQL as effects", () => {
       "--env",
       `${name}=${value}`,
     ]);
-    const skipped =
-      "refuse,redis-restart,drop-idle,delay-request,managed-failover,worker-clock,worker-terminate,reset,partition,redis-pause";
     const options = [
       "--effect-command",
       `psql -Atc 'SELECT order_id FROM ${table}'`,
@@ -63,7 +61,7 @@ describe.skipIf(bin === undefined)("rows in PostgreSQL as effects", () => {
       `node ${fixture("add-orders.mjs")}`,
     ];
     const { result, why } = await runApp(
-      [...env, ...options, "--skip-faults", skipped],
+      [...env, ...options, "--only-faults", "worker-stop,worker-kill"],
       ["node", fixture("payouts.mjs")],
     );
     expect(result, why).toMatchObject({ status, jobs: { lost: 0, unfinished: 0 } });

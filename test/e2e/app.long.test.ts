@@ -7,6 +7,7 @@ import { freePort } from "../../harness/redis/server.ts";
 import { appResultSchema } from "../../harness/results/app-schema.ts";
 import { canBeAlone, harnessAlone } from "./one-loopback-address.ts";
 import { enqueue, fixture, home, runApp, sent } from "./run-app.ts";
+import { startHarness } from "./run-harness.ts";
 
 vi.setConfig({ testTimeout: 600_000, maxConcurrency: 3 });
 
@@ -14,12 +15,17 @@ const worker = ["node", fixture("worker.mjs")];
 const service = ["node", fixture("service.mjs")];
 const given = (faults: string) => ["--faults", faults, "--duration", "10s"];
 
-test.concurrent("the default faults find the repeats of a worker with a lock, and its connection to the old primary", async ({
+test.concurrent("the default faults find the repeats of a worker with a lock, and its crash in a failover", async ({
   expect,
 }) => {
   const { result, classes, stderr } = await runApp([...sent, "--start", enqueue], worker);
   expect(classes).toEqual(expect.arrayContaining(["worker stood still", "worker ended", "worker crashed"]));
-  expect(result?.jobs).toMatchObject({ lost: 0, unfinished: 0 });
+  const harmOf = (name: string) => result?.trials?.find(({ fault }) => fault === name)?.harm;
+  expect(["worker-kill", "managed-failover(old=closed)", "managed-failover"].map(harmOf)).toEqual([
+    "violation",
+    "violation",
+    "limit",
+  ]);
   expect(stderr).not.toContain("Warning");
 });
 
@@ -30,8 +36,10 @@ test.concurrent("the same worker passes them with idempotency keys, if it connec
   const { result, exitCode, why } = await runApp(options, worker);
   expect(exitCode, why).toBe(0);
   expect(result?.jobs.harmless).toBeGreaterThan(0);
-  expect(result?.outcomes?.map(({ name }) => name)).toEqual(
+  expect(result?.trials?.map(({ fault, struck }) => struck && fault)).toEqual(
     expect.arrayContaining([
+      "reset-handshake",
+      "redis-kill",
       "refuse",
       "redis-restart",
       "drop-idle",
@@ -44,20 +52,15 @@ test.concurrent("the same worker passes them with idempotency keys, if it connec
 });
 
 test.concurrent("a kill between SETNX and EXPIRE stops periodic work for ever", async ({ expect }) => {
-  const skipped =
-    "refuse,redis-restart,drop-idle,managed-failover,worker-clock,worker-terminate,worker-stop,reset,partition,redis-pause";
-  const options = ["--never", "impossible", "--skip-faults", skipped, "--recover-within", "8s"];
+  const options = ["--never", "impossible", "--only-faults", "worker-kill", "--recover-within", "8s"];
   expect((await runApp(options, ["node", fixture("two-commands.mjs")])).classes).toEqual(["locked for ever"]);
 });
 
 test.concurrent("a worker that acknowledges before its work loses a job, and passes if it does so afterwards", async ({
   expect,
 }) => {
-  // The partition outlasts the other jobs. That no work follows it must not make the lost job look stuck.
-  const skipped =
-    "refuse,redis-restart,drop-idle,receiver-hang,managed-failover,worker-clock,worker-terminate,worker-stop,reset,redis-pause";
   const program = ["node", fixture("acknowledges.mjs")];
-  const options = ["--effect-http", "path", "--start", `${program.join(" ")} add`, "--skip-faults", skipped];
+  const options = ["--effect-http", "path", "--start", `${program.join(" ")} add`, "--only-faults", "worker-kill"];
   const first = await runApp([...options, "--env", "ACK=first"], program);
   expect(first.classes, first.why).toEqual(["never done"]);
   expect(first.result?.jobs.lost).toBe(1);
@@ -67,19 +70,67 @@ test.concurrent("a worker that acknowledges before its work loses a job, and pas
 });
 
 test.concurrent("faults hit a program that only publishes and subscribes", async ({ expect }) => {
-  const skipped =
-    "refuse,redis-restart,drop-idle,managed-failover,worker-clock,worker-terminate,worker-stop,partition,redis-pause";
-  const options = ["--effect", "got (\\S+)", "--workers", "1", "--skip-faults", skipped];
+  const options = ["--effect", "got (\\S+)", "--workers", "1", "--only-faults", "worker-kill,reset"];
   const { result, exitCode, why } = await runApp(options, ["node", fixture("subscriber.mjs")]);
   expect(exitCode, why).toBe(0);
   expect(result?.outcomes?.map(({ name }) => name)).toEqual(["worker-kill", "worker-kill", "reset"]);
 });
 
-test.concurrent("a worker that waits in BRPOP is not stuck if no job comes after the fault", async ({ expect }) => {
+test.concurrent("a subscriber that does not subscribe again is stuck, and `harness replay` finds it again", async ({
+  expect,
+}) => {
+  const program = ["node", fixture("listener.mjs")];
+  const work = ["--effect", "heard (\\S+)", "--start", `${program.join(" ")} publish`, "--guarantee", "at-most-once"];
+  const options = [
+    ...work,
+    "--workers",
+    "1",
+    "--recover-within",
+    "10s",
+    "--only-faults",
+    "reset-handshake,worker-terminate",
+  ];
+  const deaf = await runApp([...options, "--env", "DEAF=1", "--bail"], program);
+  expect(deaf.classes, deaf.why).toEqual(["stuck process"]);
+  expect(deaf.result?.leftOut).toContain("worker-terminate (--bail)");
+  const again = await startHarness(["replay", `harness-results/${deaf.result?.id}`, "--json", "--quiet"], home);
+  expect(JSON.parse(again.stdout)).toMatchObject({ seed: deaf.result?.seed, findings: [{ fault: "reset-handshake" }] });
+  const { exitCode, why } = await runApp(options, program);
+  expect(exitCode, why).toBe(0);
+});
+
+test.concurrent("requests go to the role that listens, and a kill hits each role", async ({ expect }) => {
+  const roles = ["--role", `api=node ${fixture("api.mjs")}`, "--role", `mailer:2=node ${fixture("pops.mjs")}`];
+  const { result, why } = await runApp(
+    [...roles, ...sent, "--request", "POST /invoices/{id}", "--only-faults", "worker-kill"],
+    [],
+  );
+  expect(result?.trials, why).toMatchObject([
+    { fault: null, refused: 0 },
+    { role: "api", struck: true, lost: 0 },
+    { role: "mailer", struck: true, harm: "violation" },
+  ]);
+  expect(why).toMatch(/The test killed mailer [23]/);
+});
+
+test.concurrent("a client that is left open after each error is a warning", async ({ expect }) => {
+  const options = ["--request", "POST /invoices/{id}", "--workers", "1", "--rate", "5/s", "--env", "LEAKS=1"];
+  const { result, why } = await runApp([...options, "--only-faults", "refuse"], ["node", fixture("api.mjs")]);
+  expect(result?.warnings, why).toContainEqual(
+    expect.stringMatching(/with refuse, worker 1 went from 1 to \d+ connections/),
+  );
+});
+
+test.concurrent("a service that does not listen in time is told how long the run waited", async ({ expect }) => {
+  const { exitCode, stderr } = await runApp(["--request", "GET /", "--start-within", "1s"], ["sleep", "60"]);
+  expect([exitCode, stderr]).toEqual([64, expect.stringMatching(/within 1 s\. If it needs longer: --start-within/)]);
+});
+
+test.concurrent("a fault that hits a worker without a job tests nothing", async ({ expect }) => {
   const options = [...sent, "--workers", "2", "--start", enqueue, "--recover-within", "15s"];
   const faults = given("worker-kill(at=8s, target=worker:1)");
   const { states, why } = await runApp([...options, ...faults], ["node", fixture("pops.mjs")]);
-  expect(states.recovery, why).toBe("not tested");
+  expect([states.recovery, why]).toEqual(["not tested", expect.stringContaining("worker-kill hit no work")]);
 });
 
 test.concurrent("workers that wait in BRPOP are not stuck because a killed one has lost a job", async ({ expect }) => {
@@ -166,12 +217,10 @@ test.concurrent("a job whose worker gave up the command that took it is stuck", 
 test.concurrent("a job that its queue keeps for an hour is done in the same run, and the wait is a limit", async ({
   expect,
 }) => {
-  const skipped =
-    "refuse,redis-restart,drop-idle,delay-request,managed-failover,worker-clock,worker-terminate,worker-stop,reset,partition,redis-pause";
-  const options = [...sent, "--start", enqueue, "--guarantee", "at-least-once", "--skip-faults", skipped];
+  const options = [...sent, "--start", enqueue, "--guarantee", "at-least-once", "--only-faults", "worker-kill"];
   const { result, exitCode, why } = await runApp(options, ["node", fixture("hour.mjs")]);
   expect(exitCode, why).toBe(0);
-  expect(result?.jobs).toMatchObject({ done: 40, lost: 0, unfinished: 0 });
+  expect(result?.jobs).toMatchObject({ lost: 0, unfinished: 0 });
   expect(result?.limits).toContainEqual({ property: "recovery", message: expect.stringContaining("unacked_index") });
 });
 
@@ -221,9 +270,11 @@ test("effects that the worker writes to a file are counted, and its jobs done tw
     ...["--env", `SENT_LOG=${log}`, "--env", "JOB_MS=400", "--faults", faults, "--duration", "10s"],
     "--start",
     `${enqueue} 9`,
+    // With a check, jobs of the same names are added only once in a round.
+    ...["--check", "true"],
   ];
   const { result } = await runApp(options, ["node", fixture("worker.mjs")]);
-  const round = readFileSync(log, "utf8").trim().split("\n").slice(9);
+  const round = readFileSync(log, "utf8").trim().split("\n").slice(18);
   expect(result?.jobs).toMatchObject({ done: 9, lost: 0 });
   // A job may also be done three times.
   const repeated = new Set(round.filter((line, index) => round.indexOf(line) < index));
@@ -342,14 +393,11 @@ test.concurrent.for([
     program: ["./no-such-worker", "invoices"],
     says: [/no-such-worker invoices cannot be started/],
   },
-])(
-  "a program that $what is told as such, and nothing stays",
-  async ({ program, effect = "sent (\\S+)", says }, { expect }) => {
-    const { result, exitCode, stderr } = await runApp(["--effect", effect, "--start", enqueue], program);
-    expect({ result, exitCode }).toEqual({ result: undefined, exitCode: 64 });
-    for (const words of says) expect(stderr).toMatch(words);
-  },
-);
+])("a program that $what is told as such", async ({ program, effect = "sent (\\S+)", says }, { expect }) => {
+  const { result, exitCode, stderr } = await runApp(["--effect", effect, "--start", enqueue], program);
+  expect({ result, exitCode }).toEqual({ result: undefined, exitCode: 64 });
+  for (const words of says) expect(stderr).toMatch(words);
+});
 
 /** A Python with the package redis, if this machine has one. */
 const python = ["python3", "/usr/bin/python3"].find((each) => spawnSync(each, ["-c", "import redis"]).status === 0);

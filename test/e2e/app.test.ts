@@ -30,22 +30,30 @@ test.concurrent("a producer of which nothing arrives is run for one job only", a
 });
 
 test.concurrent("a producer that fails without faults ends the run, and its output is kept", async ({ expect }) => {
-  const { exitCode, stderr } = await runApp([...sent, "--workers", "1", "--start", "echo no queue; exit 3"], worker);
+  const { exitCode, stderr } = await runApp(
+    [...sent, "--out", "refused", "--workers", "1", "--start", "echo no queue; exit 3"],
+    worker,
+  );
   expect(exitCode).toBe(64);
-  expect(stderr).toMatch(/ended with code 3.*no queue.*failed-start\.log/s);
-  expect(readFileSync(join(home, "harness-results", "failed-start.log"), "utf8")).toBe("no queue\n");
+  expect(stderr).toMatch(/ended with code 3.*no queue.*failed-start/s);
+  expect(readFileSync(join(home, "refused", "failed-start", "calm-start.log"), "utf8")).toBe("no queue\n");
 });
 
 test.concurrent("an aimed kill takes a job from its worker, and `harness check` agrees with the run", async ({
   expect,
 }) => {
-  const skipped =
-    "refuse,redis-restart,drop-idle,delay-request,managed-failover,worker-clock,worker-terminate,reset,partition,redis-pause";
-  const options = [...sent, "--workers", "1", "--start", `${enqueue} 6`, "--skip-faults", skipped];
+  const options = [...sent, "--workers", "1", "--start", `${enqueue} 6`, "--only-faults", "worker-kill"];
   const { result, exitCode, classes, why } = await runApp(options, worker);
   expect({ exitCode, classes }, why).toEqual({ exitCode: 1, classes: ["worker ended"] });
   expect(result).toMatchObject({
-    jobs: { expected: 6, done: 6, twice: 1, lost: 0 },
+    jobs: { twice: 1, lost: 0 },
+    trials: [
+      { fault: null, offered: 6 },
+      { fault: "worker-kill", struck: true, twice: 1, harm: "violation" },
+    ],
+    findings: [
+      { property: "exactly once", fault: "worker-kill", replay: expect.stringContaining("--only-faults worker-kill") },
+    ],
     locks: [{ name: "lock:*", leaseMs: 1_000 }],
   });
 
@@ -83,6 +91,9 @@ test.for([
   [{ request: "orders" }, "--request orders: write a method and a path"],
   [{ never: ["a|"] }, "--never a|: it matches every line"],
   [{ never: ["a"], answerWithin: "2s" }, "--answer-within measures the requests to APP_URL"],
+  [{ never: ["a"], role: ["node api.js"] }, "--role node api.js: write NAME=COMMAND"],
+  [{ never: ["a"], role: ["worker=sleep 1"] }, "there is a role worker already"],
+  [{ never: ["a"], onlyFaults: ["reset"], faults: ["none"] }, "--only-faults chooses among the default faults"],
   [{}, "Or say what else must hold"],
 ] as const)("%j is refused", async ([options, message], { expect }) => {
   await expect(runFromCode({ ...options, command: worker, cwd: home })).rejects.toThrow(message);

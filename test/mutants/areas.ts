@@ -32,5 +32,6 @@ export const areas: Area[] = [
     ],
   },
   { sources: ["harness/lock/explore"], tests: [`${unit}/lock/explore/*.test.ts`, `${unit}/lock/virtual/play.test.ts`] },
+  { sources: ["harness/app/judge"], tests: [`${unit}/app/judge.test.ts`] },
   { sources: ["harness/faults/driver.ts"], tests: [`${unit}/faults/driver*.test.ts`] },
 ];

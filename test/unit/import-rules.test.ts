@@ -74,6 +74,7 @@ const planted = [
     'export { write } from "../../history/journal.ts";\n',
   ],
   ["checks-and-statistics-use-no-io-library", "harness/statistics/bad.ts", 'export { Redis } from "ioredis";\n'],
+  ["app-judge-reads-only-its-record", "harness/app/judge/bad.ts", 'export { run } from "../run.ts";\n'],
   ["not-to-unresolvable", "harness/lock/bad-gone.ts", 'export { gone } from "./gone.ts";\n'],
   [
     "no-circular",

@@ -10,7 +10,7 @@ import { expandFaults } from "../../faults/plan-language/fault-plan.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
 import { readFaults } from "../lock/request.ts";
-import { type RequestContext, resolveRequest } from "../request.ts";
+import { type RequestContext, replayCommand, resolveRequest } from "../request.ts";
 import type { AppRequest } from "./run.ts";
 
 export const appTable = { ...appOptions, ...commonOptions } as const;
@@ -29,12 +29,15 @@ export async function makeAppRequest(
   const { values, origins } = options;
   learnSecrets(command);
   const seed = values.seed ?? randomInt(2 ** 32);
+  const roles = readRoles(values, command);
+  const set = Object.keys(appOptions).filter((key) => (origins[key]?.kind ?? "default") !== "default");
   const plan: AppPlan = {
     schema: "harness.plan/1",
     kind: "app",
     seed,
-    workers: values.workers,
-    command,
+    workers: roles?.reduce((sum, { processes }) => sum + processes, 0) ?? values.workers,
+    command: roles?.[0]?.command ?? command,
+    roles,
     env: Object.fromEntries(values.env.map(readVariable)),
     work: readWork(values),
     effects: readEffects(values, pathOf(values.effectFile, origins.effectFile, context)),
@@ -44,6 +47,11 @@ export async function makeAppRequest(
     http: values.http || values.request !== undefined,
     answerWithinMs: values.answerWithin,
     recoverWithinMs: values.recoverWithin,
+    startWithinMs: values.startWithin,
+    given: {
+      options: Object.fromEntries(set.map((key) => [key, [...(options.texts[key] ?? [])]])),
+      command: [...command],
+    },
   };
   refuseContradictions(values, plan);
   if (values.redis?.tls) {
@@ -52,16 +60,19 @@ export async function makeAppRequest(
     );
   }
   const topology = values.redis === undefined ? values.topology : "external";
-  const planContext = faultContext(values.workers, topology, values.duration);
+  const planContext = faultContext(plan.workers, topology, values.duration);
   const faults =
     values.faults.length > 0 &&
     (await readFaults(values.faults, baseFolder(origins.faults, context), planContext, context.cwd));
   const request = await resolveRequest("app", appTable, options, context, { seed });
+  const program = command.length > 0 ? ` -- ${shellCommand(command)}` : "";
+  const { skipFaults: _, onlyFaults: __, bail: ___, ...ofAllFaults } = appTable;
   return {
     ...request,
     plan,
     config: { ...request.config, program: [...command] },
-    replay: `${request.replay} -- ${shellCommand(command)}`,
+    replay: request.replay + program,
+    replayAll: faults ? undefined : replayCommand("app", ofAllFaults, options, { seed }) + program,
     given: faults
       ? {
           faults: expandFaults(faults, planContext, (entry) => randomStream(seed, "faults", 1, entry)),
@@ -69,6 +80,8 @@ export async function makeAppRequest(
         }
       : undefined,
     skipped: values.skipFaults,
+    only: values.onlyFaults,
+    bail: values.bail,
     topology,
     primaryName: values.sentinelName,
     showOutput: values.showOutput,
@@ -89,6 +102,10 @@ function refuseContradictions(values: AppValues, { effects, check, never = [], h
     [
       values.faults.length > 0 && values.skipFaults.length > 0,
       "--skip-faults leaves out default faults, and --faults replaces them. Leave one of them out.",
+    ],
+    [
+      values.onlyFaults.length > 0 && values.faults.length + values.skipFaults.length > 0,
+      "--only-faults chooses among the default faults. Leave it out, or leave out --faults and --skip-faults.",
     ],
     [
       values.answerWithin !== undefined && !http,
@@ -118,6 +135,34 @@ function refuseContradictions(values: AppValues, { effects, check, never = [], h
           "Or say what else must hold, with --check, --never or --request.",
     { code: "NO_EFFECT" },
   );
+}
+
+const MAX_WORKERS = 64;
+
+/** The command after `--` is one more role, if there are others. */
+function readRoles({ role, workers }: AppValues, command: readonly string[]): AppPlan["roles"] {
+  if (role.length === 0) {
+    if (command.length > 0) return undefined;
+    throw new UsageError(
+      "harness app needs COMMAND: the command that starts one worker, after --. Or name several with --role.",
+      {
+        code: "MISSING_ARGUMENT",
+      },
+    );
+  }
+  const roles: NonNullable<AppPlan["roles"]> =
+    command.length > 0 ? [{ name: "worker", command, processes: workers }] : [];
+  for (const written of role) {
+    const [, name, processes = "1", text] = /^([A-Za-z][\w-]{0,29})(?::([1-9]\d*))?=\s*(\S.*)$/s.exec(written) ?? [];
+    if (name === undefined || text === undefined)
+      throw badValue("role", written, "write NAME=COMMAND or NAME:N=COMMAND, such as 'worker:3=node worker.js'");
+    if (roles.some((one) => one.name === name))
+      throw badValue("role", written, `there is a role ${name} already. Choose another name`);
+    roles.push({ name, command: [text], processes: Number(processes) });
+    if (roles.reduce((sum, one) => sum + one.processes, 0) > MAX_WORKERS)
+      throw badValue("role", written, `all roles together may have ${MAX_WORKERS} processes`);
+  }
+  return roles;
 }
 
 function readVariable(written: string): [string, string] {

@@ -1,7 +1,8 @@
-import { existsSync, renameSync } from "node:fs";
+import { existsSync, renameSync, rmSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { assembleAppResult } from "../../app/assemble-result.ts";
 import { type ExperimentOptions, runAppExperiment } from "../../app/experiment.ts";
+import { roleOf } from "../../app/plan.ts";
 import type { RoundPhase } from "../../app/round.ts";
 import type { ArmRound } from "../../contracts/check.ts";
 import type { PlannedFault } from "../../contracts/fault.ts";
@@ -18,7 +19,11 @@ import { NOT_JUDGED, type RecordedRun, type Run, recordRun } from "../run.ts";
 /** The checked options of `harness app`. */
 export interface AppRequest
   extends ResolvedRequest,
-    Pick<ExperimentOptions, "plan" | "given" | "skipped" | "topology" | "primaryName" | "externalServer" | "listen"> {
+    Pick<
+      ExperimentOptions,
+      "plan" | "given" | "skipped" | "only" | "bail" | "topology" | "primaryName" | "externalServer" | "listen"
+    > {
+  replayAll: AppResult["replayAll"];
   showOutput: boolean;
   redisBin?: string | undefined;
 }
@@ -26,7 +31,7 @@ export interface AppRequest
 /** Runs `harness app`, and stores the result. */
 export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<RecordedRun<AppResult>> {
   return await recordRun({ kind: "app", request, io }, async (run) => {
-    const { plan, externalServer, config, replay } = request;
+    const { plan, externalServer, config, replay, replayAll } = request;
     const redis = externalServer === undefined ? await run.findRedis(request) : undefined;
     const { folder } = run;
     let decided: Pick<AppResult, "faultsReason" | "leftOut"> = { faultsReason: null };
@@ -38,6 +43,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
           ...run.envelope(),
           config,
           replay,
+          replayAll,
           faults: faultRecords(armRounds, request.given?.faults ?? []),
           ...decided,
           interrupted,
@@ -46,7 +52,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
     folder.writePlan(plan);
     run.begin((reason) => resultOf([], reason));
     const startedAtMonotonicNs = String(process.hrtime.bigint());
-    const shown = showProgress(io, !plan.effects || plan.guarantee === "at-least-once");
+    const shown = showProgress(io);
     try {
       decided = await runAppExperiment({
         ...request,
@@ -59,15 +65,17 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
         folder: folder.path,
         temporaryFolder: await run.temporaryFolder(),
         supervisor: await run.supervisor(),
-        onLine: request.showOutput ? (worker, line) => io.progress.note(`worker ${worker} | ${line}`) : undefined,
+        onLine: request.showOutput
+          ? (worker, line) => io.progress.note(`${roleOf(plan, worker).name ?? "worker"} ${worker} | ${line}`)
+          : undefined,
         tell: (sentence) => io.progress.note(sentence),
         onPhase: shown.at,
       });
     } catch (error) {
       if (error instanceof HarnessError && !io.signal.aborted) {
-        // The program could not be tested. The message says why, and has its last lines. The whole output of a producer may say more.
-        const kept = error.code === "START_FAILED" ? keepProducerOutput(folder.path) : undefined;
-        if (kept) error.message += `\nIts whole output is in ${relative(io.cwd, kept)}.`;
+        // The program could not be tested. The message says why, and has its last lines. The whole output may say more.
+        const kept = keepOutput(folder.path);
+        if (kept) error.message += `\nThe whole output is in ${relative(io.cwd, kept)}.`;
         folder.discard();
         throw error;
       }
@@ -82,9 +90,10 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
   });
 }
 
-function keepProducerOutput(folder: string): string | undefined {
-  const [from, to] = [join(folder, "output", "calm-start.log"), join(dirname(folder), "failed-start.log")];
+function keepOutput(folder: string): string | undefined {
+  const [from, to] = [join(folder, "output"), join(dirname(folder), "failed-start")];
   if (!existsSync(from)) return undefined;
+  rmSync(to, { recursive: true, force: true });
   renameSync(from, to);
   return to;
 }
@@ -101,26 +110,26 @@ async function mergeHistory({ folder, startedAt }: Run<"app">, startedAtMonotoni
 const EVERY_MS = 500;
 
 /** Shows the progress of a run. */
-function showProgress({ progress }: CommandIo, mayRepeat: boolean) {
+function showProgress({ progress }: CommandIo) {
   const startedMs = performance.now();
-  let latest: { phase: RoundPhase; endsAtMs: (() => number) | undefined } | undefined;
+  let latest: { phase: RoundPhase; endsAtMs: (() => number) | undefined; violations: number } | undefined;
   const draw = () => {
     if (!latest) return;
-    const { phase, endsAtMs } = latest;
+    const { phase, endsAtMs, violations } = latest;
     const elapsedMs = performance.now() - startedMs;
     progress.update({
       phase: `${phase.step.name}: ${phase.activity}`,
       done: endsAtMs === undefined ? `${phase.effects()} effects` : undefined,
       elapsedMs,
       totalMs: endsAtMs === undefined ? undefined : endsAtMs() - startedMs,
-      violations: mayRepeat ? undefined : phase.repeated(),
+      violations,
       faults: phase.activeFaults(),
     });
   };
   const timer = setInterval(draw, EVERY_MS);
   return {
-    at(phase: RoundPhase, endsAtMs: (() => number) | undefined): void {
-      latest = { phase, endsAtMs };
+    at(phase: RoundPhase, endsAtMs: (() => number) | undefined, violations: number): void {
+      latest = { phase, endsAtMs, violations };
       draw();
     },
     end(): void {

@@ -8,7 +8,7 @@ import { lockOptions } from "../../lock/options.ts";
 import { describePlan } from "../../lock/plan/make-lock-plan.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { serializePlan } from "../../results/store.ts";
-import { isCounterexample } from "../../results/stored-document.ts";
+import { isCounterexample, kindOfPlan } from "../../results/stored-document.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { pathOf } from "../config/config-file.ts";
 import { checkTestFile } from "../converge/emit-test.ts";
@@ -68,6 +68,9 @@ export async function makeReplay(
       );
     case "replicas":
       return counterexampleReplay(path, { ...output, emitTest }, cwd);
+    case "app plan":
+      if (values.virtual) throw impossible("A run of harness app has real processes: leave out --virtual.");
+      return await (await import("./app.ts")).appReplay(path, options, context);
     case "converge plan":
       return convergePlanReplay(path, { ...output, emitTest }, cwd);
     case "lock plan":
@@ -82,6 +85,7 @@ function findStored(named: string | undefined, cwd: string) {
   if (named !== undefined && isCounterexample(peekJson(resolve(cwd, named))))
     return { kind: "replicas", path: named } as const;
   const path = planPath(named, cwd);
+  if (kindOfPlan(peekJson(path)) === "app") return { kind: "app plan", path } as const;
   return { kind: isConvergePlan(path) ? "converge plan" : "lock plan", path } as const;
 }
 

@@ -9,8 +9,7 @@ export const command = defineCommand({
   positionals: [
     {
       name: "COMMAND",
-      summary: "After --: the command that starts one worker",
-      required: true,
+      summary: "After --: the command that starts one worker. With --role, it may be left out",
       many: true,
     },
   ],
@@ -27,6 +26,11 @@ export const command = defineCommand({
     {
       command: "app --request 'POST /orders/{id}' --answer-within 2s --check 'node check.js' -- node server.js",
       does: "sends requests to an HTTP service, and lets your script check the data",
+    },
+    {
+      command:
+        "app --role 'api=node api.js' --role 'worker:3=node worker.js' --request 'POST /orders/{id}' --only-faults worker-kill",
+      does: "kills a process of each role of a service",
     },
   ],
   async run({ options, file, positionals }, io) {

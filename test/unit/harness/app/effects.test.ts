@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import { jobIn, plainLine } from "../../../../harness/app/effects.ts";
+import { jobIn } from "../../../../harness/app/effects.ts";
+import { plainLine } from "../../../../harness/app/program.ts";
 
 const sent = /sent invoice (\S+)/;
 

@@ -1,363 +1,419 @@
 import { describe, expect, test } from "vitest";
-import { assembleAppResult } from "../../../../harness/app/assemble-result.ts";
-import { judgeApp } from "../../../../harness/app/judge.ts";
-import { verdictOf } from "../../../../harness/verdict/verdict.ts";
-import { plan } from "../../../fixtures/results/app-result.ts";
-import { roundOf } from "./story.ts";
+import { judgeApp } from "../../../../harness/app/judge/judge.ts";
+import { measureRecovery } from "../../../../harness/app/judge/recovery.ts";
 
-const oneByOne = { work: { from: "bullmq", queue: "mail", data: "{}", jobs: 2, perSecond: 1 } };
-const calmStory = "1 0 adds 1;; 2 1 locks lock:1 1000;; 3 1 does 1;; 4 1 unlocks lock:1";
-const ended = (story: string, end = "drained") =>
-  `0 0 mark step {"name":"crash"};; ${story};; 90000 0 mark healed;; 90001 0 mark ${end}`;
+// Times are in ms. The fault begins at 100 and heals at 200. The probe lasts from 300 to 400.
+const ns = (ms: number) => ms * 1e6;
+const effect = (ms: number, more = {}) => ({
+  atNs: ns(ms),
+  worker: 1,
+  incarnation: 1,
+  text: "sent",
+  harmless: false,
+  ...more,
+});
+const unit = (offeredMs: number, effects: (number | object)[], more = {}) => ({
+  ...{ name: "7", trial: 1, offeredNs: ns(offeredMs), accepted: true, owesEffect: true },
+  effects: effects.map((one) => (typeof one === "number" ? effect(one) : one)),
+  ...more,
+});
+const calmUnit = (effects: (number | object)[], more = {}) => unit(1, effects, { trial: 0, ...more });
+const refused = { accepted: false, owesEffect: false };
+const probe = (more = {}) => ({
+  ...{ offeredNs: ns(300), endNs: ns(400), resumedNs: ns(350), excusedMs: 0, silentWorkers: [], silentLocks: [] },
+  ...more,
+});
+const attempt = (after: string, ofProbe: object | null = {}, waiting: string[] = []) => ({
+  ...{ after, waiting },
+  probe: ofProbe ? probe(ofProbe) : undefined,
+});
+const healing = (attempts = [attempt("healing")], more = {}) => ({
+  healedNs: ns(200),
+  boundMs: 1_000,
+  attempts,
+  ...more,
+});
+const calm = { id: 0, round: 1, fault: null, isComplete: true, stalls: [] };
+const kill = {
+  id: 1,
+  round: 2,
+  fault: "worker-kill",
+  isComplete: true,
+  stalls: [],
+  startNs: ns(100),
+  healing: healing(),
+};
 
-/** Judges a round with faults after a calm one. Without `story`, there is only the calm round. */
-function judge(story: string | undefined, stated = {}, calm = calmStory) {
-  const end = story?.includes("mark stuck") ? "gave-up" : "drained";
-  const rounds = [roundOf(1, ended(calm)), ...(story === undefined ? [] : [roundOf(2, ended(story, end))])];
-  const judgement = judgeApp({ ...plan, ...oneByOne, ...stated }, rounds);
-  const states = Object.fromEntries(judgement.properties.map(({ name, state }) => [name, state]));
-  return { ...judgement, states, verdict: verdictOf(judgement.properties), first: judgement.findings[0] };
+function judge({ units = [], trial = {}, ofCalm = {}, ...record } = {}) {
+  const judgement = judgeApp({
+    ...{ guarantee: "exactly-once", hasOwnBound: false, watched: [], incidents: [] },
+    ledger: [calmUnit([2]), ...units],
+    trials: [
+      { ...calm, ...ofCalm },
+      { ...kill, ...trial },
+    ],
+    ...record,
+  });
+  const property = (name: string) => judgement.properties.find((one) => one.name === name);
+  const harms = judgement.harms.map(({ kind, excuse }) => (excuse ? `${kind}: ${excuse}` : kind));
+  return {
+    ...judgement,
+    all: judgement.harms,
+    harms,
+    guarantee: judgement.properties[0],
+    recovery: property("recovery"),
+    property,
+  };
 }
 
-const lockOf7 = "1 0 adds 7;; 100 1 locks lock:7 1000";
-const takeOver = "1200 2 locks lock:7 1000;; 1250 2 does 7;; 1260 2 unlocks lock:7";
-const paused = `${lockOf7};; 110 0 fault worker-stop worker:1 3890;; ${takeOver};; 4010 1 does 7`;
-const killed = `${lockOf7};; 150 1 does 7;; 160 0 fault worker-kill worker:1;; 160 1 is killed;; ${takeOver}`;
-const toldToEnd = `${lockOf7};; 110 0 fault worker-terminate worker:1;; 110 1 is stopping;; ${takeOver};; 3000 1 does 7;; 3100 1 is exited`;
-const popped =
-  "1 0 adds 7;; 1 0 adds 8;; 100 1 BLPOP waiting 0 -> waiting 7;; 200 2 BLPOP waiting 0 -> waiting 8;; 300 2 does 8";
+test("a run that recorded nothing has no properties, and one without faults has no recovery", () => {
+  expect(judge({ trials: [] })).toMatchObject({ properties: [], harms: [], isWrongWhenCalm: false });
+  expect(judge({ trials: [calm] }).properties.map(({ name }) => name)).toEqual(["exactly once"]);
+  expect(judge({ guarantee: undefined }).properties.map(({ name }) => name)).toEqual(["recovery"]);
+});
 
-describe("a job that ran twice", () => {
-  test("a pause: the evidence has both holds, the end of the lease, the fault and both effects", () => {
-    const { first, jobs, takeOvers } = judge(paused);
-    expect(jobs).toMatchObject({ expected: 1, done: 1, twice: 1, most: 2, lost: 0 });
-    expect(takeOvers).toBe(1);
-    expect(first).toMatchObject({
-      check: "duplicates",
-      class: "worker stood still",
-      message:
-        "Worker 2 did job 7, and worker 1 did it again 2.76 s later. The test paused worker 1 for 3.89 s. The lock lock:7 (1 s) of worker 1 ran out, and worker 2 got it.",
-    });
-    expect(first?.evidence.map(({ op }) => op).join(" ")).toBe(
-      "acquire fault trace acquire effect release fault effect",
-    );
-    expect(first?.evidence[0]).toMatchObject({ promiseEndsAtNs: 1100e6 });
-  });
-
-  test.each([
-    ["worker ended", killed],
-    ["renewal stopped", toldToEnd],
-    ["Redis away", `${lockOf7};; 110 0 fault redis-pause node:1 1050;; 150 1 does 7;; ${takeOver}`],
-    // The late reply had arrived long before the lease ended.
-    [
-      "Redis away",
-      `${lockOf7};; 105 0 fault partition client:1 300;; 110 0 fault redis-pause node:1 1050;; 450 1 does 7;; ${takeOver}`,
-    ],
-    ["lock too short", `${lockOf7};; 20 0 fault worker-kill worker:3;; ${takeOver};; 1300 1 does 7`],
-    ["lock removed by another", `${lockOf7};; 150 1 does 7;; 160 3 deletes lock:7;; ${takeOver}`],
-    [
-      "new key",
-      `${lockOf7};; 110 0 fault worker-stop worker:1 3890;; 1200 2 locks lock:7 1000;; 1250 2 does 7 a;; 4010 1 does 7 b`,
-    ],
-    ["added twice", "1 0 adds 7;; 1 0 LPUSH waiting 7 -> :1;; 2 0 LPUSH waiting 7 -> :2;; 3 1 does 7;; 4 2 does 7"],
-    [
-      "worker ended",
-      `${popped};; 150 1 does 7;; 160 0 fault worker-kill worker:1;; 900 2 BLPOP waiting 0 -> waiting 7;; 950 2 does 7`,
-    ],
-  ])("the events prove the cause: %s", (name, story) => {
-    expect(judge(story).first).toMatchObject({ check: "duplicates", class: name });
-  });
-
-  test("a fault that hit another worker is not blamed", () => {
-    const { first } = judge("1 0 adds 7;; 100 1 does 7;; 150 0 fault worker-kill worker:3;; 200 2 does 7");
-    expect(first).toMatchObject({
-      class: "unexplained",
-      message: "Worker 1 did job 7, and worker 2 did it again 100 ms later.",
-    });
-  });
-
-  test("check, then act: the evidence has the read, the effect and the write of both workers, and no lease", () => {
-    const { first } = judge(`
-      1 0 adds 7;; 100 1 GET answer:7 -> nil;; 110 0 fault worker-stop worker:1 3000
-      2100 2 GET answer:7 -> nil;; 2150 2 does 7;; 2160 2 SET answer:7 done EX 60
-      3150 1 does 7;; 3160 1 SET answer:7 done EX 60`);
-    expect(first?.class).toBe("check then act");
-    const shown = first?.evidence
-      .filter(({ op }) => op !== "fault")
-      .map(({ worker, op, detail }) => `${worker} ${detail?.command ?? op}`);
-    expect(shown).toEqual(["1 GET", "2 GET", "2 effect", "2 SET", "1 effect", "1 SET"]);
-  });
-
-  test("a job that ran again and added a second job: the script has its name, and the lock is found by the job's id", () => {
-    const take = 'EVALSHA moveToActive 1 bull:orders:wait -> data {"order":"a7"} 19';
-    const add = 'EVALSHA addStandardJob 1 bull:receipts:wait {"order":"a7"} -> 3';
-    const receipt = 'EVALSHA moveToActive 1 bull:receipts:wait -> data {"order":"a7"} 3';
-    const story = `
-      100 1 locks bull:orders:18:lock 1000;; 101 1 locks bull:orders:19:lock 1000;; 101 1 ${take}
-      110 0 fault worker-stop worker:1 3000;; 1200 2 locks bull:orders:19:lock 1000;; 1200 2 ${take};; 1240 2 ${add}
-      1250 3 ${receipt};; 1260 3 does a7 receipt-3;; 3150 1 ${add};; 3160 3 ${receipt};; 3170 3 does a7 receipt-4`;
-    const calm = calmStory.replaceAll("lock:1", "bull:orders:1:lock");
-    const { first } = judge(story, {}, calm);
-    expect(first?.class).toBe("added twice");
-    expect(first?.message).toContain("The lock bull:orders:19:lock (1 s) of worker 1 ran out, and worker 2 got it.");
-    expect(first?.message).toContain("(EVALSHA addStandardJob bull:receipts:wait)");
-  });
-
-  test("the same Idempotency-Key makes it harmless", () => {
-    expect(judge(paused.replaceAll("does 7", "does 7 key-7"))).toMatchObject({
-      verdict: "passed",
-      jobs: { twice: 0, harmless: 1 },
-    });
-  });
-
-  test("one worker that repeats one job without a fault fails, but a pattern that matches two lines of every job proves nothing", () => {
-    expect(judge(undefined, {}, "1 1 does 6;; 2 1 does 7;; 50 1 does 7").first?.class).toBe("without any fault");
-    expect(judge(undefined, {}, "1 1 does 6;; 2 1 does 6;; 3 2 does 7;; 4 2 does 7").verdict).toBe("unknown");
-  });
-
-  test("a lock that ran out while the machine stalled proves nothing", () => {
-    const calm = `${calmStory};; ${lockOf7};; ${takeOver};; 1300 1 does 7`;
-    expect(judge(undefined, {}, calm).verdict).toBe("failed");
-    expect(judge(undefined, {}, `${calm};; 1100 0 stalls 900`).verdict).toBe("unknown");
-    const waited = '1000 0 mark waited {"waitedMs":600}';
-    expect(judge(undefined, {}, `${calm};; ${waited}`).verdict).toBe("unknown");
-    // This job would have outlasted its lease on a quiet machine, too.
-    expect(judge(undefined, {}, `${calm.replace("1300 1", "3000 1")};; ${waited}`).verdict).toBe("failed");
-  });
+test("a good run says how much it tested", () => {
+  const units = [unit(50, [60]), unit(50, [], refused)];
+  const judgement = judge({ units, trial: { aimed: true }, watched: [{ name: "check", tested: { checks: 2 } }] });
+  expect(judgement.properties).toEqual([
+    { name: "exactly once", state: "held", tested: { jobs: 2, "faults in a job": 1 } },
+    { name: "recovery", state: "held", tested: { probes: 1 } },
+    { name: "check", state: "held", tested: { checks: 2 } },
+  ]);
+  expect(judgement).toMatchObject({ harms: [], isWrongWhenCalm: false });
+  expect(judge().guarantee.tested["faults in a job"]).toBe(0);
 });
 
 describe("the guarantee", () => {
-  const lostByKill = `${popped};; 110 0 fault worker-kill worker:1;; 110 1 is killed`;
-  const lostByStop = `${popped};; 110 0 fault worker-terminate worker:1;; 110 1 is stopping`;
-  test.each([
-    ["exactly-once", "a repeat after a kill", killed, "failed"],
-    ["at-least-once", "a repeat after a kill", killed, "passed"],
-    ["at-most-once", "a repeat after a kill", killed, "failed"],
-    ["at-least-once", "a repeat after a graceful stop", toldToEnd, "failed"],
-    [
-      "at-least-once",
-      "a graceful stop beside another fault",
-      `${toldToEnd};; 5 0 fault worker-kill worker:3`,
-      "failed",
-    ],
-    [
-      "at-least-once",
-      "a repeat before the fault",
-      "1 0 adds 7;; 2 1 does 7;; 3 2 does 7;; 9 0 fault worker-kill worker:3",
-      "failed",
-    ],
-    ["exactly-once", "a loss after a kill", lostByKill, "failed"],
-    ["at-least-once", "a loss after a kill", lostByKill, "failed"],
-    ["at-most-once", "a loss after a kill", lostByKill, "passed"],
-    ["at-most-once", "a loss after a graceful stop", lostByStop, "failed"],
-  ])("%s and %s", (guarantee, _, story, verdict) => {
-    const judgement = judge(story, { guarantee });
-    expect(judgement.verdict).toBe(verdict);
-    expect(judgement.limits).toHaveLength(verdict === "passed" ? 1 : 0);
+  const [lost, twice] = [unit(50, []), unit(50, [60, 150])];
+  const [graceful, noFault] = [{ graceful: true }, { startNs: undefined }];
+  test.for([
+    ["exactly-once", "a loss", lost, {}, "lost"],
+    ["at-least-once", "a loss", lost, {}, "lost"],
+    ["at-most-once", "a loss", lost, {}, "lost: guarantee"],
+    ["at-most-once", "a loss without a fault", lost, noFault, "lost"],
+    ["at-most-once", "a loss in a graceful stop", lost, graceful, "lost"],
+    ["at-most-once", "a loss of work that came at a graceful stop", unit(100, []), graceful, "lost"],
+    ["at-most-once", "a loss of work that came after it", unit(101, []), graceful, "lost: guarantee"],
+    ["exactly-once", "a loss of work that came after it", unit(101, []), graceful, "lost"],
+    ["exactly-once", "a repeat", twice, {}, "twice"],
+    ["at-most-once", "a repeat", twice, {}, "twice"],
+    ["at-least-once", "a repeat", twice, {}, "twice: guarantee"],
+    ["at-least-once", "a repeat in a graceful stop", twice, graceful, "twice"],
+    ["at-least-once", "a repeat without a fault", twice, noFault, "twice"],
+    ["at-least-once", "a repeat up to the fault", unit(50, [60, 100, 150]), {}, "twice"],
+    ["at-least-once", "a repeat just after it", unit(50, [60, 101]), {}, "twice: guarantee"],
+    ["exactly-once", "a loss in a tolerated fault", lost, { tolerated: true }, "lost: tolerated"],
+    ["exactly-once", "a repeat in a tolerated fault", twice, { tolerated: true }, "twice: tolerated"],
+    ["exactly-once", "a loss before a tolerated fault", lost, { tolerated: true, ...noFault }, "lost"],
+    ["exactly-once", "a repeat before a tolerated fault", unit(50, [60, 70]), { tolerated: true }, "twice"],
+    ["exactly-once", "a loss with lost writes", lost, { losesWrites: true }, "lost: lost writes"],
+    ["exactly-once", "a repeat with lost writes", twice, { losesWrites: true }, "twice: lost writes"],
+  ])("%s and %s", ([guarantee, , wrong, trial, harm]) => {
+    const judgement = judge({ guarantee, units: [wrong, unit(50, [55])], trial });
+    expect(judgement.harms).toEqual([harm]);
+    expect(judgement.all[0]).toMatchObject({
+      property: guarantee.replaceAll("-", " "),
+      units: [wrong],
+      trial: { id: 1 },
+    });
+    expect(judgement.guarantee.state).toBe(harm.includes(":") ? "held" : "violated");
   });
 
-  test("a lost job is named with the command that took it", () => {
-    expect(judge(lostByKill).first).toMatchObject({
-      class: "never done",
-      message:
-        "Job 7 was never done. Worker 1 sent BLPOP waiting 0 for job 7. The test killed worker 1. No other worker got it.",
+  test("one trial may have both a violation and a limit", () => {
+    const units = [twice, twice, unit(50, [60, 70])];
+    const { all, guarantee } = judge({ guarantee: "at-least-once", units });
+    expect(all.map(({ excuse, units }) => [excuse, units.length])).toEqual([
+      ["guarantee", 2],
+      [undefined, 1],
+    ]);
+    expect(guarantee.message).toBe("Violated with worker-kill.");
+  });
+
+  test("work that was refused needs no effect, but may not have two", () => {
+    expect(judge({ units: [unit(50, [], refused), unit(50, [60], refused)] }).harms).toEqual([]);
+    expect(judge({ units: [unit(50, [60, 70], refused)] }).harms).toEqual(["twice"]);
+  });
+
+  test("an effect that its receiver recognises is no repeat, but the first one always counts", () => {
+    const known = (ms: number) => effect(ms, { harmless: true });
+    expect(judge({ units: [unit(50, [60, known(150)]), unit(50, [known(60)])] }).harms).toEqual([]);
+    expect(judge({ units: [unit(50, [known(60), 150])] }).harms).toEqual(["twice"]);
+  });
+
+  test("an interrupted trial has lost nothing yet", () => {
+    expect(judge({ units: [lost, twice], trial: { isComplete: false } }).harms).toEqual(["twice"]);
+  });
+
+  test("accepted work without an effect fails without faults, too, and then faults would show nothing", () => {
+    expect(judge({ guarantee: "at-most-once", units: [calmUnit([])] })).toMatchObject({
+      guarantee: { state: "violated", message: "Violated with no fault." },
+      isWrongWhenCalm: true,
+    });
+    expect(judge({ units: [lost] }).isWrongWhenCalm).toBe(false);
+  });
+
+  test("no effect at all, or more effects than jobs, is never a pass", () => {
+    expect(judge({ ledger: [calmUnit([], refused)] }).guarantee.message).toBe("No job had an effect.");
+    const surplus = unit(50, [60], { name: "7,b", isSurplus: true });
+    expect(judge({ units: [surplus] }).guarantee).toMatchObject({
+      state: "not tested",
+      message: expect.stringContaining('"7,b"'),
     });
   });
 
-  test("a killed worker may have had the effect and not printed it, unless it never got the reply that began the job", () => {
-    const skipped = `${lostByKill};; 900 2 BLPOP waiting 0 -> waiting 7`;
-    expect(judge(skipped).states["exactly once"]).toBe("not tested");
-    expect(judge(`${skipped};; 109 0 mark aimed {"fault":"f110","heldSinceNs":99e6}`).verdict).toBe("failed");
-    expect(judge(skipped, { effects: { in: "requests", identity: { in: "path" } } }).verdict).toBe("failed");
+  test.for([
+    ["between the effects", {}, [55, 65], "not tested"],
+    ["that ended at the first", {}, [50, 60], "violated"],
+    ["that began at the second", {}, [70, 80], "violated"],
+    ["in a graceful stop", { startNs: ns(10), graceful: true }, [55, 65], "not tested"],
+    ["beside a fault", { startNs: ns(10) }, [55, 65], "violated"],
+  ])("a repeat and a stall of the machine %s", ([, trial, [from, to], state]) => {
+    const stalls = [
+      { startNs: ns(from), endNs: ns(to) },
+      { startNs: 0, endNs: 1 },
+    ];
+    expect(judge({ units: [unit(50, [60, 70])], trial: { ...trial, stalls } }).guarantee.state).toBe(state);
   });
 
-  test("what follows from writes that Redis lost is a limit, unless the user has asked for this fault", () => {
-    const story = "1 0 adds 7;; 2 1 does 7;; 5 0 fault redis-failover node:1 10;; 30 2 does 7";
-    expect(judge(story)).toMatchObject({
-      verdict: "passed",
-      limits: [{ message: expect.stringContaining("lost writes") }],
-    });
-    const given = [roundOf(1, calmStory), roundOf(2, ended(story).replace("crash", "trouble"))];
-    expect(verdictOf(judgeApp({ ...plan, ...oneByOne }, given).properties)).toBe("failed");
+  const by = (worker: number, text = "sent") => effect(5, { worker, text });
+  test.for([
+    ["every job twice in one worker", [[by(1), by(1)], [by(2), by(2)], []], "7", "not tested"],
+    [
+      "every job twice, one in two workers",
+      [
+        [by(1), by(1)],
+        [by(1), by(2)],
+      ],
+      "7",
+      "violated",
+    ],
+    [
+      "every job twice in unknown workers",
+      [
+        [by(0), by(0)],
+        [by(0), by(0)],
+      ],
+      "7",
+      "violated",
+    ],
+    ["one job of two twice", [[by(1), by(1)], [by(1)]], "7", "violated"],
+    ["one name for different lines", [[by(1, "a"), by(2, "b")]], "mail", "not tested"],
+    ["one name for the same line", [[by(1), by(1)]], "mail", "violated"],
+    ["one number for different lines", [[by(1, "a"), by(2, "b")]], "mail7", "violated"],
+  ])("without faults, a pattern is to blame or not: %s", ([, jobs, name, state]) => {
+    const ledger = jobs.map((effects) => calmUnit(effects, { name, owesEffect: false }));
+    expect(judge({ ledger })).toMatchObject({ guarantee: { state }, isWrongWhenCalm: true });
+    expect(judge({ ledger: ledger.map((one) => ({ ...one, trial: 1 })) }).guarantee.state).toBe("violated");
   });
 
-  test.each([
-    ["before the second effect", "5 0 fault redis-failover node:1 10;; 30 2 does 7", "passed"],
-    ["after it", "30 2 does 7;; 31 0 fault redis-failover node:1 10", "failed"],
-  ])("a loss of writes %s", (_, rest, verdict) => {
-    expect(judge(`1 0 adds 7;; 2 1 does 7;; ${rest}`).verdict).toBe(verdict);
+  test("a harmless repeat without faults is nothing wrong", () => {
+    expect(judge({ units: [calmUnit([2, effect(3, { harmless: true })])] }).isWrongWhenCalm).toBe(false);
+  });
+});
+
+describe("a fault that did not strike", () => {
+  const missed = "It took no job.";
+  test.for([
+    ["aimed", { aimed: true }, "exactly-once", ["not tested", "held"]],
+    ["aimed, where no effects are seen", { aimed: true }, undefined, ["not tested"]],
+    ["not aimed", {}, "exactly-once", ["held", "not tested"]],
+    ["tolerated", { tolerated: true }, "exactly-once", ["held", "held"]],
+  ])("%s", ([, trial, guarantee, states]) => {
+    const { properties } = judge({ guarantee, trial: { ...trial, missed } });
+    expect(properties.map(({ state }) => state)).toEqual(states);
+    for (const { state, message } of properties) if (state === "not tested") expect(message).toBe(missed);
   });
 
-  test("more different effects than jobs is never a pass", () => {
-    expect(judge("1 0 adds 7;; 1 0 fault worker-kill worker:3;; 2 1 does 7,a;; 3 2 does 7,b").verdict).toBe("unknown");
+  test("does not hide a violation", () => {
+    expect(judge({ units: [unit(50, [])], trial: { aimed: true, missed } }).guarantee.state).toBe("violated");
   });
 
-  test("faults that took no job from a worker test nothing", () => {
-    const story = (hits: number) =>
-      `1 0 adds 7;; 1 0 fault redis-pause node:1 5;; 9 1 does 7;; 10 0 mark aims {"hits":${hits}}`;
-    expect([0, 1].map((hits) => judge(story(hits)).states["exactly once"])).toEqual(["not tested", "held"]);
+  test("a doubt of the calm trial is one about the guarantee", () => {
+    expect(judge({ ofCalm: { missed } }).properties.map(({ state }) => state)).toEqual(["not tested", "held"]);
   });
+});
 
-  test("a kill must come between an early write and the effect, in one of the tries", () => {
-    const story = (missedAgain: string) => `1 0 adds 7;; 1 0 fault redis-pause node:1 5;; 9 1 does 7
-      10 0 mark aims {"hits":2,"missedWrites":["XACK jobs"]};; 20 0 mark aims {"hits":1,"missedWrites":[${missedAgain}]}`;
-    const states = ['"XACK jobs"', ""].map((missed) => judge(story(missed)).states["exactly once"]);
-    expect(states).toEqual(["not tested", "held"]);
-  });
-
-  test("a job without an effect in the calm round may need none", () => {
-    expect(judge(undefined, {}, `${calmStory};; 5 0 adds 2`).verdict).toBe("unknown");
+describe("refusals without any fault", () => {
+  test.for([
+    [2, 10, "held"],
+    [3, 10, "not tested"],
+    [5, 100, "held"],
+    [6, 100, "not tested"],
+  ])("%i of %i", ([refusals, offered, state]) => {
+    const ledger = [
+      ...Array.from({ length: offered }, (_, index) => (index < refusals ? calmUnit([], refused) : calmUnit([2]))),
+      ...Array.from({ length: 100 }, () => calmUnit([2], { accepted: undefined })),
+      ...Array.from({ length: 10 }, () => unit(50, [], refused)),
+    ];
+    const { properties, isWrongWhenCalm } = judge({ ledger, watched: [{ name: "no crash", tested: {} }] });
+    expect(properties.map((one) => one.state)).toEqual([state, state, state]);
+    expect(isWrongWhenCalm).toBe(state !== "held");
+    if (state !== "held") expect(properties[0].message).toContain(`${refusals} of ${offered} requests were refused`);
   });
 });
 
 describe("recovery", () => {
-  const stuck = (detail: object) =>
-    `50000 0 mark stuck ${JSON.stringify({ boundMs: 30_000, isSilent: false, workers: [], keys: [], jobs: 0, names: [], left: [], ...detail })}`;
-  const helped = (by: string) => `60000 0 mark retried {"by":"${by}","hasHelped":true}`;
-  const outage = "1 0 adds 7;; 2 1 does 7;; 100 0 fault refuse node:1 9000;; 200 0 adds 8";
-  const waits = stuck({ jobs: 1, names: ["8"], left: ["waiting"] });
+  const judgeAttempts = (attempts, { ofHealing = {}, trial = {}, ...more } = {}) =>
+    judge({ guarantee: undefined, trial: { ...trial, healing: healing(attempts, ofHealing) }, ...more });
+  const [silent, later] = [{ resumedNs: undefined }, { offeredNs: ns(500), endNs: ns(600), resumedNs: ns(550) }];
 
-  test("work that resumes: the outcome says what the program did, and when it worked again", () => {
-    const { verdict, outcomes } = judge(`${outage};; 10600 2 does 8`);
-    expect(verdict).toBe("passed");
-    expect(outcomes).toMatchObject([{ name: "refuse", did: "hung", recoveredAfterMs: 1500 }]);
-    expect(judge(`${outage};; 5000 1 answers 503 2;; 9200 1 answers 200 4;; 9200 2 does 8`).outcomes).toMatchObject([
-      { did: "returned errors", requests: { statuses: { 200: 1, 503: 1 }, p99Ms: 4 } },
-    ]);
+  test.for([
+    ["all done", [unit(300, [350]), unit(400, [400])], []],
+    ["one refused", [unit(300, [350]), unit(300, [], refused)], ["stuck"]],
+    ["the last refused", [unit(400, [], refused)], ["stuck"]],
+    ["one not done", [unit(300, [350]), unit(310, [])], ["stuck"]],
+    ["one done too late", [unit(310, [401])], ["stuck"]],
+    ["one done in time, and again", [unit(310, [350, 401])], []],
+    ["accepted, where no effects are seen", [unit(310, [], { owesEffect: false })], []],
+    ["found by the program", [unit(350, [350], { accepted: undefined, owesEffect: false })], []],
+    ["only other work refused", [unit(299, [], refused), unit(401, [], refused)], []],
+  ])("the work of the probe: %s", ([, units, harms]) => {
+    const judgement = judgeAttempts([attempt("healing")], { units });
+    expect(judgement.harms).toEqual(harms);
+    expect(judgement.recovery.state).toBe(harms.length > 0 ? "violated" : "held");
+    if (harms.length > 0) expect(judgement.all[0]).toMatchObject({ property: "recovery", units: units.slice(-1) });
   });
 
-  test("a slow answer counts for the fault of its worker, and not for another one at the same time", () => {
-    const faults = "100 0 fault worker-stop worker:2 6000;; 200 0 fault partition client:1 6000";
-    const answers = "1000 3 answers 200 4;; 5300 2 answers 0 5000;; 7000 1 answers 200 4";
-    expect(judge(`${faults};; ${answers}`).outcomes.map(({ requests }) => requests.p99Ms)).toEqual([5000, 4]);
-  });
-
-  test("the story of a lost job has the fault during which it waited", () => {
-    const story = `1 0 adds 7;; 2 1 does 7;; 50 0 adds 8;; 50 0 LPUSH waiting 8;; 100 0 fault refuse node:1 5000
-      6000 2 BRPOP waiting 1 -> waiting 8`;
-    expect(judge(story).first.evidence.map(({ op }) => op)).toContain("fault");
-  });
-
-  test("new workers tell stuck processes from stuck data", () => {
-    const silent = stuck({ isSilent: true, jobs: 1, names: ["8"], left: ["waiting"] });
-    expect(judge(`${outage};; ${silent};; 55000 1.2 does 8;; ${helped("restarted")}`)).toMatchObject({
-      first: {
-        class: "stuck process",
-        message:
-          "The test closed and refused connections for 9 s. Afterwards, no work was done for 30 s, and job 8 is stuck in waiting. New workers went on, so the processes were stuck.",
-      },
-      outcomes: [{ did: "hung", recoveredAfterMs: null }],
-    });
-    expect(judge(`${outage};; ${waits}`)).toMatchObject({
-      first: { class: "stuck data" },
-      jobs: { lost: 0, unfinished: 1 },
-    });
-  });
-
-  test("a failover is the cause only if Redis refuses the writes for long", () => {
-    const story = `1 0 adds 7;; 2 1 does 7;; 100 0 fault managed-failover client:1;; ${stuck({ isSilent: true })};; ${helped("restarted")}`;
-    const classWith = (atMs: number) =>
-      judge(`${story};; ${atMs} 1 is refused {"command":"EVAL","text":"READONLY replica"}`).first?.class;
-    expect([200, 20_000, 49_000].map(classWith)).toEqual([
+  const [dead, backlog] = [attempt("healing", silent), attempt("healing", {}, ["active"])];
+  const oneSilent = { silentWorkers: [2] };
+  test.for([
+    ["no new work", [dead], "stuck"],
+    ["periodic work that stays away", [attempt("healing", { silentLocks: ["lock:report"] })], "stuck"],
+    ["new workers go on", [dead, attempt("new workers", later)], "stuck process"],
+    ["new workers do nothing", [dead, attempt("new workers", silent)], "stuck data"],
+    ["new workers get no probe", [dead, attempt("new workers", null)], "stuck data"],
+    ["an hour helps", [dead, attempt("new workers", silent), attempt("an hour", later)], "stuck data: long timeout"],
+    ["new workers do the older work", [backlog, attempt("new workers", later)], "stuck process"],
+    ["the same without probes", [attempt("healing", null, ["wait"]), attempt("new workers", null)], "stuck process"],
+    ["older work stays", [backlog, attempt("new workers", later, ["active"])], "stuck data"],
+    [
+      "it waits an hour",
+      [backlog, attempt("new workers", later, ["active"]), attempt("an hour")],
+      "stuck data: long timeout",
+    ],
+    [
+      "a wait of an hour does not hide stuck processes",
+      [attempt("healing", silent, ["active"]), attempt("new workers", later, ["active"]), attempt("an hour")],
       "stuck process",
-      "stays on the replica",
-      "stays on the replica",
-    ]);
+    ],
+    [
+      "one worker stays silent, and a new one works",
+      [attempt("healing", oneSilent), attempt("new workers")],
+      "stuck process",
+    ],
+    ["a new one gets no work either", [attempt("healing", oneSilent), attempt("new workers", oneSilent)], undefined],
+    ["all is well, and an hour passes anyway", [attempt("healing"), attempt("an hour")], undefined],
+    ["the run was interrupted", [], undefined],
+  ])("%s", ([, attempts, harm]) => {
+    expect(judgeAttempts(attempts).harms).toEqual(harm ? [harm] : []);
+    expect(judgeAttempts(attempts, { trial: { tolerated: true } }).harms).toEqual(
+      harm ? [`${harm.split(":")[0]}: tolerated`] : [],
+    );
+    expect(judgeAttempts(attempts, { hasOwnBound: true }).harms).toEqual(harm ? [harm.split(":")[0]] : []);
   });
 
-  test("the way around the managed failover is named only if no other fault did harm", () => {
-    const failover = ended(`100 0 fault managed-failover client:1;; 200 1 is crashed {"code":1}`);
-    const reasonAfter = (story: string) =>
-      assembleAppResult({
-        plan: { ...plan, ...oneByOne },
-        armRounds: [calmStory, ended(story), failover.replace('"crash"', '"managed-failover"')].map((one, index) =>
-          roundOf(index + 1, one),
-        ),
-        meta: { faults: [] },
-      }).statusReason;
-    expect(reasonAfter(`${outage};; 10600 2 does 8`)).toMatch(/Only the fault .* --skip-faults managed-failover\.$/);
-    expect(reasonAfter(paused)).not.toContain("--skip-faults");
+  test("lost writes excuse no program that stays stuck", () => {
+    expect(judgeAttempts([dead], { trial: { losesWrites: true } }).harms).toEqual(["stuck"]);
   });
 
-  test("a lock without a TTL whose holder was killed", () => {
-    const story = `${outage};; 300 1 locks lock:8;; 310 0 fault worker-kill worker:1;; 310 1 is killed;; ${stuck({ keys: ["lock:8"] })}`;
-    expect(judge(story).first?.class).toBe("locked for ever");
+  test.for([
+    [{ resumedNs: ns(1_200) }, 1_000, []],
+    [{ resumedNs: ns(1_201) }, 1_001, ["slow"]],
+    [{ resumedNs: ns(1_700), excusedMs: 500 }, 1_000, []],
+    [{ resumedNs: ns(300), excusedMs: 500 }, 0, []],
+    [{ resumedNs: ns(1_201), ...oneSilent }, 1_001, []],
+    [silent, null, ["stuck"]],
+    [null, undefined, []],
+  ])("the time of the probe %j is %s", ([ofProbe, ms, harms]) => {
+    const attempts = [attempt("healing", ofProbe)];
+    expect(measureRecovery(healing(attempts), [])).toBe(ms);
+    expect(judgeAttempts(attempts).harms).toEqual(harms);
   });
 
-  test("repeats do not hide stuck jobs", () => {
-    expect(judge(`${paused};; 5000 0 adds 8;; ${waits}`).states).toMatchObject({
-      "exactly once": "violated",
-      recovery: "violated",
+  test("without any probe, it is not tested", () => {
+    for (const trial of [
+      { healing: undefined },
+      { healing: healing([]) },
+      { healing: healing([attempt("healing", null)]) },
+    ])
+      expect(judge({ trial }).recovery).toMatchObject({
+        state: "not tested",
+        message: expect.stringContaining("No work"),
+      });
+  });
+
+  test("jobs that wait for a long timeout of the program leave it open, unless the user has set the bound", () => {
+    const attempts = [backlog, attempt("new workers", later, ["active"])];
+    const waits = { ofHealing: { longTimeoutMs: 300_000 }, guarantee: "exactly-once", units: [unit(50, [])] };
+    expect(judgeAttempts(attempts, waits)).toMatchObject({
+      harms: [],
+      guarantee: { state: "not tested", message: "1 job still waited at the end." },
+      recovery: { state: "not tested", message: expect.stringContaining("a timeout of 5 min") },
     });
-  });
+    expect(judgeAttempts(attempts, { ...waits, units: [] }).guarantee.state).toBe("held");
+    expect(judgeAttempts(attempts, { ...waits, trial: { tolerated: true } }).recovery.state).toBe("held");
+    expect(judgeAttempts(attempts, { ...waits, hasOwnBound: true }).harms).toEqual(["stuck data", "lost"]);
+    expect(judgeAttempts(attempts, { ...waits, ofHealing: {} }).harms).toEqual(["stuck data", "lost"]);
+    expect(judgeAttempts([backlog, attempt("new workers", later)], waits).harms).toEqual(["stuck process", "lost"]);
+    expect(judgeAttempts([dead, attempt("new workers", silent)], waits).harms).toEqual(["stuck data", "lost"]);
 
-  test("a long timeout of the program is a limit or not tested, unless the user has set the bound", () => {
-    const anHour = `${outage};; ${waits};; 55000 1.2 does 8;; ${helped("hour-passed")}`;
-    expect(judge(anHour)).toMatchObject({ verdict: "passed", limits: [{ property: "recovery" }] });
-    expect(judge(anHour, { recoverWithinMs: 30_000 }).verdict).toBe("failed");
-    expect(judge(`${outage};; ${stuck({ jobs: 1, longTimeoutMs: 300_000 })}`).states.recovery).toBe("not tested");
-  });
-
-  test("each fault must keep the user's bound", () => {
-    const story = `${outage};; 14100 2 does 8`;
-    expect([4_000, 6_000].map((recoverWithinMs) => judge(story, { recoverWithinMs }).verdict)).toEqual([
-      "failed",
-      "passed",
-    ]);
-  });
-
-  test("a fault with no work after it, or faults of which most did not happen, test nothing", () => {
-    expect(judge("1 0 adds 7;; 2 1 does 7;; 100 0 fault refuse node:1 9000").states.recovery).toBe("not tested");
-    const rounds = [roundOf(1, calmStory), roundOf(2, ended(`${outage};; 10600 2 does 8`))];
-    expect([1, 2].map((missed) => verdictOf(judgeApp({ ...plan, ...oneByOne }, rounds, missed).properties))).toEqual([
-      "passed",
-      "unknown",
-    ]);
+    const lead = { ...kill, healing: healing(attempts, waits.ofHealing) };
+    const shared = { ...kill, id: 2, healing: undefined, sharesWith: 1 };
+    expect(judge({ trials: [calm, lead, shared], units: [unit(50, [], { trial: 2 })] }).harms).toEqual([]);
   });
 });
 
-describe("what the user states", () => {
-  const fine = "1 0 adds 7;; 10 0 fault redis-pause node:1 5000;; 6000 1 does 7";
-  const violated = (story: string, stated = {}, calm = calmStory) =>
-    judge(`${fine};; ${story}`, stated, calm).properties.filter(({ state }) => state === "violated");
-
-  test("the output of a failed check is its evidence", () => {
-    expect(
-      violated('7000 0 mark check {"failure":"ended with code 1","lines":["24 of 25"]}', { check: "./sum" }),
-    ).toMatchObject([
-      { name: "check", message: "The command ./sum ended with code 1 after redis-pause.", evidence: ["24 of 25"] },
-    ]);
-    expect(
-      judge(`${fine};; 7000 0 mark check {"failure":"ended with SIGKILL","wasEnded":true}`, { check: "./sum" }).verdict,
-    ).toBe("unknown");
+describe("the other properties", () => {
+  const watched = ["check", "no crash"].map((name) => ({ name, tested: {} }));
+  const incident = (property: string, ms: number, more = {}) => ({ property, trial: 1, atNs: ns(ms), ...more });
+  test.for([
+    ["no crash", 150, {}, {}, "incident"],
+    ["no crash", 150, { isUnavoidable: true }, {}, "incident: unavoidable"],
+    ["no crash", 100, {}, { tolerated: true }, "incident: tolerated"],
+    ["no crash", 99, {}, { tolerated: true }, "incident"],
+    ["no crash", 150, {}, { tolerated: true, startNs: undefined }, "incident"],
+    ["no crash", 150, {}, { losesWrites: true }, "incident"],
+    ["check", 150, {}, { losesWrites: true }, "incident: lost writes"],
+    ["check", 150, {}, {}, "incident"],
+  ])("%s at %i ms, %j, in the trial %j", ([property, ms, more, trial, harm]) => {
+    const judgement = judge({ watched, incidents: [incident(property, ms, more)], trial });
+    expect(judgement.harms).toEqual([harm]);
+    expect(judgement.all[0]).toMatchObject({ property, trial: { id: 1 }, units: [] });
+    expect(judgement.property(property).state).toBe(harm === "incident" ? "violated" : "held");
   });
 
-  test("a forbidden line, a crash and a failed producer are all listed", () => {
-    const story = `20 2 is never {"pattern":"STALE","text":"STALE 4"};; 30 3 is crashed {"code":1};; 40 0 mark producer {"command":"./add","failure":"ended with code 2"}`;
-    expect(violated(story, { never: ["STALE"], work: plan.work }).map(({ name }) => name)).toEqual([
-      "never",
-      "no crash",
-      "producer",
-    ]);
-    expect(violated('30 3 is crashed {"code":0}')).toEqual([]);
+  test("incidents are told together, apart from those with an excuse", () => {
+    const incidents = [incident("check", 50), incident("check", 150), incident("check", 60)];
+    const { all } = judge({ watched, incidents, trial: { tolerated: true } });
+    expect(all.map((harm) => harm.incidents.length)).toEqual([2, 1]);
   });
 
-  test("a worker that dies by a signal has crashed, unless the test killed it", () => {
-    const names = (story) => violated(story).map(({ name }) => name);
-    expect(names('30 3 is crashed {"code":null,"signal":"SIGSEGV"}')).toEqual(["no crash"]);
-    expect(names("30 0 fault worker-kill worker:3;; 30 3 is killed")).toEqual([]);
+  test("a doubt leaves a property open, unless it is violated", () => {
+    const doubtful = [{ name: "check", tested: {}, doubt: "It did not end." }];
+    expect(judge({ watched: doubtful }).property("check")).toMatchObject({
+      state: "not tested",
+      message: "It did not end.",
+    });
+    expect(judge({ watched: doubtful, incidents: [incident("check", 1, { trial: 0 })] })).toMatchObject({
+      properties: [{ state: "held" }, { state: "held" }, { state: "violated" }],
+      isWrongWhenCalm: true,
+    });
   });
 
-  test("a late answer counts, unless the test paused its worker or the machine stalled", () => {
-    const within = { answerWithinMs: 2_000 };
-    expect(violated("5020 1 answers 200 5000", within)).toMatchObject([{ name: "answer within 2 s" }]);
-    expect(violated("5020 1 answers 0 5000;; 15 0 fault worker-stop worker:1 5000", within)).toEqual([]);
-    expect(violated("5020 1 answers 200 5000;; 5000 0 stalls 4000", within)).toEqual([]);
-  });
-
-  test("a worker that deletes the lock of another fails, also if no job ran twice", () => {
-    const story = (verb: string) => `20 1 locks lock:9 10;; 40 2 locks lock:9 1000;; 50 1 ${verb} lock:9`;
-    expect(violated(story("deletes"))).toMatchObject([{ name: "ownership", findings: ["locks: lock deleted"] }]);
-    expect(violated(story("unlocks"))).toEqual([]);
+  test("the gravest harm comes first", () => {
+    const trialWith = (id: number, attempts) => ({ ...kill, id, healing: healing(attempts) });
+    const dead = attempt("healing", { resumedNs: undefined });
+    const trials = [
+      calm,
+      trialWith(1, [attempt("healing", { resumedNs: ns(5_000) })]),
+      trialWith(2, [dead]),
+      trialWith(3, [dead, dead]),
+      trialWith(4, [dead, attempt("new workers")]),
+    ];
+    const units = [unit(50, [60, 70]), unit(50, [], { trial: 2 })];
+    expect(judge({ trials, units, watched, incidents: [incident("check", 1)] }).harms.join()).toBe(
+      "stuck process,stuck data,stuck,lost,twice,incident,slow",
+    );
   });
 });

@@ -2,9 +2,9 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
+import { planDefaultTrials } from "../../../../harness/app/default-faults.ts";
+import { recoveryBoundMs } from "../../../../harness/app/healing.ts";
 import { createStudy } from "../../../../harness/app/profile.ts";
-import { recoveryBoundMs } from "../../../../harness/app/recovery.ts";
-import { defaultSteps } from "../../../../harness/app/steps.ts";
 import { plan } from "../../../fixtures/results/app-result.ts";
 import { roundOf } from "./story.ts";
 
@@ -23,14 +23,14 @@ function profileOf(job: string) {
   );
   const study = createStudy();
   const { events } = roundOf(1, story.join(";;"), { study });
-  return study.profileOf(events, { workers: 2, idleKinds: new Set() });
+  return study.profileOf({ ...plan, workers: 2, work: { from: "program" } }, events, { idleKinds: new Set() });
 }
 
 test("the bound of recovery follows from the lease and the search for stalled jobs", () => {
   const profile = profileOf(
     "0 locks bull:mail:stalled-check 20000;; 0 locks bull:mail:J:lock 30000;; 40 does J;; 50 unlocks bull:mail:J:lock",
   );
-  expect(profile).toMatchObject({ leaseMs: 30_000, timeoutsMs: 70_000, jobMs: 50, isSpread: true });
+  expect(profile).toMatchObject({ leaseMs: 30_000, timeoutsMs: 70_000, jobMs: 50, regulars: [1, 2] });
   expect(recoveryBoundMs(plan, profile)).toBe(102_000);
   expect(recoveryBoundMs({ ...plan, recoverWithinMs: 5_000 }, profile)).toBe(5_000);
 });
@@ -75,24 +75,67 @@ test("a counter that gets its TTL in a second command is known with the reply af
   ).toEqual(new Set(["INCR hits:* 1"]));
 });
 
-test("a wrong clock that the program cannot be given is named as left out", () => {
+/** The default faults of each round, joined by `+`, with `?` after a tolerated one. */
+function planFaults({ stated = {}, job = "0 RPOP jobs -> J;; 1 does J", ...circumstances }) {
   const temporaryFolder = mkdtempSync(join(tmpdir(), "holdfast-clock-"));
   onTestFinished(() => rmSync(temporaryFolder, { recursive: true }));
-  const stepsOf = (command: string[]) => {
-    const { steps, leftOut } = defaultSteps({
-      plan: { ...plan, command },
-      profile: profileOf("0 does J"),
-      topology: "single",
-      skipped: [],
-      isProducerProxied: false,
-      temporaryFolder,
-      environment: {},
-    });
-    return { hasClock: steps.some(({ name }) => name === "worker-clock"), leftOut };
-  };
-  expect(stepsOf(["node", "worker.js"])).toEqual({ hasClock: true, leftOut: [] });
-  expect(stepsOf(["python", "worker.py"])).toEqual({
-    hasClock: false,
-    leftOut: ["worker-clock (install libfaketime, or start the program with node)"],
+  const { rounds, leftOut } = planDefaultTrials({
+    ...{ plan: { ...plan, ...stated }, profile: profileOf(job), topology: "single", skipped: [], only: [] },
+    ...{ temporaryFolder, environment: {}, ...circumstances },
   });
+  const nameOf = ({ fault, role, tolerated }) => `${fault}${role ? ` ${role}` : ""}${tolerated ? "?" : ""}`;
+  return { faults: rounds.map((trials) => trials.map(nameOf).join("+")), leftOut, rounds };
+}
+
+test("a wrong clock that the program cannot be given is named as left out", () => {
+  expect(planFaults({})).toMatchObject({ faults: expect.arrayContaining(["worker-clock"]), leftOut: [] });
+  const { faults, leftOut } = planFaults({ stated: { command: ["python", "worker.py"] } });
+  expect(faults).not.toContain("worker-clock");
+  expect(leftOut).toEqual(["worker-clock (install libfaketime, or start the program with node)"]);
+});
+
+test("each topology has its failovers, and a tolerated fault counts once the user names it", () => {
+  expect(planFaults({}).faults.slice(-3)).toEqual(["managed-failover(old=closed)", "managed-failover?", "redis-kill?"]);
+  expect(planFaults({ topology: "cluster" }).faults.slice(-3)).toEqual([
+    "redis-reshard",
+    "redis-failover",
+    "redis-kill?",
+  ]);
+  expect(planFaults({ skipped: ["managed-failover"] }).faults.join()).not.toContain("failover");
+  expect(planFaults({ only: ["managed-failover", "reset"] }).faults).toEqual(["reset", "managed-failover"]);
+  expect(() => planFaults({ only: ["redis-reshard"] })).toThrow(
+    "--only-faults redis-reshard: this program and topology have no such trial",
+  );
+});
+
+test("faults share a round only if each would wait for a long timeout", () => {
+  const lockedFor = (ms: number) => planFaults({ job: `0 locks lock:J ${ms};; 1 does J;; 2 unlocks lock:J` }).faults;
+  expect(lockedFor(30_000)).toContain("worker-stop+worker-kill+reset+partition+redis-pause");
+  expect(lockedFor(5_000).join()).not.toContain("+");
+});
+
+test("faults are aimed at each role: at a job where it takes some", () => {
+  const roles = [
+    { name: "mailer", command: ["node"], processes: 2 },
+    { name: "api", command: ["node"], processes: 1 },
+  ];
+  const { faults, rounds } = planFaults({ stated: { roles }, only: ["worker-kill"] });
+  expect(faults).toEqual(["worker-kill mailer", "worker-kill api"]);
+  expect(rounds.map(([{ aims }]) => aims.map(({ at, workers }) => `${at} ${workers}`))).toEqual([
+    ["effect 1,2", "take 1,2"],
+    ["any command 3"],
+  ]);
+});
+
+test.for([
+  ["x y", {}, { canRepeat: true, skipsKnownJobs: false }],
+  ["x y", { check: "./check" }, { canRepeat: true }],
+  ["a b", {}, { canRepeat: true, skipsKnownJobs: false }],
+  ["a b", { check: "./check" }, { canRepeat: false, skipsKnownJobs: false }],
+  ["a", {}, { canRepeat: false }],
+  ["", {}, { canRepeat: false, skipsKnownJobs: true }],
+])("after the jobs a and b, a second run of the command gives %j (%j)", ([names, stated, expected]) => {
+  const second = names.split(" ").flatMap((name) => (name ? `9 1 does ${name}` : []));
+  const { events } = roundOf(1, ["1 1 does a", "2 1 does b", "5 0 mark again", ...second].join(";;"));
+  expect(createStudy().profileOf({ ...plan, ...stated }, events, { idleKinds: new Set() })).toMatchObject(expected);
 });

@@ -5,7 +5,7 @@ import { faultNamed } from "../../../../harness/faults/registry.ts";
 /**
  * A round of a history, written as lines `ms process what`. A process is `2`, or `2.3` for the third process of worker 2. What it does:
  * `does JOB [KEY]`, `locks KEY MS`, `renews KEY MS`, `unlocks KEY`, `deletes KEY` (unchecked), `is OUTCOME {detail}`, `answers STATUS MS`, or
- * a Redis command with its reply after `->`. For process 0 also `adds JOB`, `mark OUTCOME {detail}`, `stalls MS` and `fault NAME TARGET MS`.
+ * a Redis command with its reply after `->`. For process 0 also `adds JOB`, `offers JOB` (not accepted), `starts` (a batch), `mark OUTCOME {detail}`, `stalls MS` and `fault NAME TARGET MS`.
  */
 export function roundOf(round: number, story: string, { study } = {}) {
   // A script is written with its name in place of its hash.
@@ -30,6 +30,8 @@ export function roundOf(round: number, story: string, { study } = {}) {
         detail: { text: `sent ${first}`, key: second },
       });
     } else if (verb === "adds") events.push({ ...at, op: "arrive", job: first });
+    else if (verb === "offers" || verb === "starts")
+      events.push({ ...at, op: "arrive", phase: "invoke", job: rest[0] });
     else if (verb === "locks" || verb === "renews")
       events.push({ ...lock, op: verb === "locks" ? "acquire" : "extend" });
     else if (verb === "unlocks" || verb === "deletes")

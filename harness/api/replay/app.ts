@@ -1,0 +1,55 @@
+import { existsSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { appOptions } from "../../app/options.ts";
+import { type AppPlan, appPlanSchema } from "../../app/plan.ts";
+import { type Resolved, resolveOptions } from "../../core/config/option.ts";
+import { fillSecretsIn } from "../../core/config/secret-variables.ts";
+import { impossible } from "../../core/errors.ts";
+import { RESULT_FILE, readResult, serializePlan } from "../../results/store.ts";
+import { readStoredPlan } from "../../results/stored-document.ts";
+import { appTable, makeAppRequest } from "../app/request.ts";
+import { commonOptions } from "../config/common-options.ts";
+import type { RequestContext } from "../request.ts";
+import type { PreparedRun } from "../run.ts";
+
+type Texts = Record<string, readonly string[] | undefined>;
+
+/** Runs `harness app` again with the options and the seed of a stored plan. The options of `replay` say where Redis and the reports are. */
+export async function appReplay(
+  path: string,
+  options: Resolved<typeof commonOptions> & { texts: Texts },
+  context: RequestContext,
+): Promise<PreparedRun> {
+  const stored = fillSecretsIn(readStoredPlan(path, "app", (value) => appPlanSchema.parse(value)));
+  const given = stored.given ?? readOlderOptions(path, stored);
+  const { redis, redisBin } = options.texts;
+  // A file names no server that a run may touch.
+  if (given.options.redis && !redis?.length)
+    throw impossible("This plan ran on a server that Holdfast did not start. Name it with --redis URL.");
+  const texts: Texts = {
+    ...given.options,
+    seed: [String(stored.seed)],
+    redis: redis?.length ? redis : undefined,
+    redisBin,
+  };
+  const pick = <Value>(all: Record<string, Value>) =>
+    Object.fromEntries(Object.entries(all).filter(([key]) => key in commonOptions));
+  const known = { values: pick(options.values), texts: pick(options.texts), origins: pick(options.origins) };
+  const resolved = resolveOptions(appTable, [{ kind: "flag", nameOf: (key) => `${key} in ${path}`, texts }], known);
+  const request = await makeAppRequest(resolved, given.command, context);
+  return {
+    request,
+    planText: () => serializePlan({ ...request.plan, faults: request.given?.faults }),
+    record: async (io) => await (await import("../app/run.ts")).recordAppRun(request, io),
+  };
+}
+
+/** Older plans do not have the options, but the result beside them does. It has no secrets, so variables come from the plan. */
+function readOlderOptions(path: string, { command, env }: AppPlan): NonNullable<AppPlan["given"]> {
+  if (!existsSync(join(dirname(path), RESULT_FILE)))
+    throw impossible(`${path} does not have the faults of its run. Put the ${RESULT_FILE} of this run beside it.`);
+  const config = Object.entries(readResult(dirname(path)).config).filter(([key]) => key in appOptions);
+  const options = Object.fromEntries(config.map(([key, value]) => [key, [value].flat().map(String)]));
+  const variables = Object.entries(env).map(([name, value]) => `${name}=${value}`);
+  return { options: { ...options, ...(variables.length > 0 && { env: variables }) }, command: [...command] };
+}

@@ -1,0 +1,95 @@
+import { groupBy } from "../../core/collections.ts";
+import { count } from "../../core/words.ts";
+import type { AppRecord, Effect, Harm, Ruling, Trial, Unit } from "./record.ts";
+
+export const isUndone = ({ owesEffect, effects }: Unit): boolean => owesEffect && effects.length === 0;
+
+/** The effects that did something. The first always counts: its key may be known from an earlier batch. */
+export const realEffects = ({ effects }: Unit): Effect[] =>
+  effects.filter(({ harmless }, index) => index === 0 || !harmless);
+
+export const isRepeated = (unit: Unit): boolean => realEffects(unit).length > 1;
+
+/** The delivery guarantee: accepted work has an effect, and no work has two. */
+export function judgeGuarantee(record: AppRecord, guarantee: string): Ruling {
+  const { ledger, trials } = record;
+  const name = guarantee.replaceAll("-", " ");
+  const harms: Harm[] = [];
+  const doubts: string[] = [];
+  for (const trial of trials) {
+    const units = ledger.filter((unit) => unit.trial === trial.id);
+    const { healing, isComplete } = trials.find(({ id }) => id === trial.sharesWith) ?? trial;
+    const mistake = trial.fault === null ? findPatternMistake(units) : undefined;
+    const [repeats, undone] = [mistake ? [] : units.filter(isRepeated), isComplete ? units.filter(isUndone) : []];
+    const stalled = repeats.filter((unit) => isOfStall(unit, trial));
+    const mayCome = !record.hasOwnBound && healing?.longTimeoutMs && healing.attempts.at(-1)?.waiting.length;
+    const add = (kind: Harm["kind"], wrong: readonly Unit[], excuse: (unit: Unit) => Harm["excuse"]) => {
+      for (const same of groupBy(wrong, (unit) => `${excuse(unit)}`).values())
+        harms.push({ property: name, trial, kind, units: same, excuse: excuse(same[0]!) });
+    };
+    add("lost", mayCome ? [] : undone, (unit) => excuseLoss(unit, trial, guarantee));
+    add(
+      "twice",
+      repeats.filter((unit) => !stalled.includes(unit)),
+      (unit) => excuseRepeat(unit, trial, guarantee),
+    );
+
+    const surplus = units.find(({ isSurplus }) => isSurplus);
+    if (mistake) doubts.push(`${mistake} ${NAME_ADVICE}`);
+    if (surplus)
+      doubts.push(
+        `More different effects were seen than there were jobs, such as "${surplus.name}". So a job that is done twice may look like two. ${NAME_ADVICE}`,
+      );
+    if (stalled.length > 0) doubts.push("A job ran again while this machine stalled. Run it on a quieter machine.");
+    if (mayCome && undone.length > 0) doubts.push(`${count(undone.length, "job")} still waited at the end.`);
+    if (trial.missed && (trial.aimed || trial.fault === null)) doubts.push(trial.missed);
+  }
+  const jobs = ledger.filter(({ effects }) => effects.length > 0).length;
+  if (jobs === 0) doubts.push("No job had an effect.");
+  const struck = trials.filter(({ aimed, missed }) => aimed && !missed).length;
+  return { name, harms, doubts, tested: { jobs, "faults in a job": struck } };
+}
+
+function excuseLoss({ offeredNs }: Unit, trial: Trial, guarantee: string): Harm["excuse"] {
+  if (trial.startNs === undefined) return undefined;
+  // A graceful stop must finish the work that there is. A message that is sent while nobody listens is another matter.
+  const isAllowed = guarantee === "at-most-once" && (!trial.graceful || offeredNs > trial.startNs);
+  return excuseOfFault(trial) ?? (isAllowed ? "guarantee" : undefined);
+}
+
+function excuseRepeat(unit: Unit, trial: Trial, guarantee: string): Harm["excuse"] {
+  if (!followsFault(unit, trial)) return undefined;
+  return excuseOfFault(trial) ?? (guarantee === "at-least-once" && !trial.graceful ? "guarantee" : undefined);
+}
+
+const followsFault = (unit: Unit, { startNs }: Trial): boolean =>
+  startNs !== undefined && startNs < realEffects(unit)[1]!.atNs;
+
+const excuseOfFault = ({ tolerated, losesWrites }: Trial): Harm["excuse"] =>
+  tolerated ? "tolerated" : losesWrites ? "lost writes" : undefined;
+
+/** A stall of the machine is a pause that nobody asked for. It matters only where no fault could have caused the repeat. */
+function isOfStall(unit: Unit, trial: Trial): boolean {
+  if (followsFault(unit, trial) && !trial.graceful) return false;
+  const [first, second] = realEffects(unit) as [Effect, Effect];
+  return trial.stalls.some(({ startNs, endNs }) => startNs < second.atNs && endNs > first.atNs);
+}
+
+const NAME_ADVICE =
+  "Let --effect match one line for each job, and let the parentheses hold exactly what names the job.";
+
+/** Repeats without faults that come from the pattern: it matches two lines of every job, or it gives all jobs one name. */
+function findPatternMistake(units: readonly Unit[]): string | undefined {
+  const done = units.filter(({ effects }) => effects.length > 0);
+  const [unit] = done;
+  if (!unit || !done.every(isRepeated)) return undefined;
+  const [first, second] = unit.effects as [Effect, Effect];
+  const texts = `"${first.text}" and "${second.text}"`;
+  if (done.length > 1) {
+    const isOneWorker = ({ effects }: Unit) =>
+      effects.every(({ worker }) => worker > 0 && worker === effects[0]!.worker);
+    return done.every(isOneWorker) ? `Every job showed twice in the same worker, such as ${texts}.` : undefined;
+  }
+  const isOneName = !/\d/.test(`${unit.name}`) && first.text !== second.text;
+  return isOneName ? `All effects count as the job "${unit.name}", such as ${texts}.` : undefined;
+}

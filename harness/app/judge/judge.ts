@@ -1,0 +1,100 @@
+import { groupBy } from "../../core/collections.ts";
+import type { Property } from "../../verdict/property.ts";
+import { judgeGuarantee } from "./guarantee.ts";
+import type { AppRecord, Harm, Incident, Ruling, Trial, Unit } from "./record.ts";
+import { judgeRecovery } from "./recovery.ts";
+
+/** A harm, with its incidents if it is made of such. */
+export type JudgedHarm<Seen> = Harm & { incidents?: readonly Seen[] };
+
+export interface Judgement<Seen> {
+  /** The state of each is final. Explanations add only words. */
+  properties: Property[];
+  /** Violations and limits, the gravest first. */
+  harms: JudgedHarm<Seen>[];
+  /** True: faults would show nothing, because something is wrong without them. */
+  isWrongWhenCalm: boolean;
+}
+
+const GRAVEST_FIRST: readonly Harm["kind"][] = [
+  "stuck process",
+  "stuck data",
+  "stuck",
+  "lost",
+  "twice",
+  "incident",
+  "slow",
+];
+
+/** Says for each property whether it held. A pure function of the ledger, the trials and the incidents. */
+export function judgeApp<Seen extends Incident>(record: AppRecord<Seen>): Judgement<Seen> {
+  const { guarantee, ledger, trials, watched } = record;
+  const calm = trials.find(({ fault }) => fault === null);
+  if (!calm) return { properties: [], harms: [], isWrongWhenCalm: false };
+  const calmUnits = ledger.filter(({ trial }) => trial === calm.id);
+  const refusals = findRefusals(calmUnits);
+  const rulings = [
+    ...(guarantee ? [judgeGuarantee(record, guarantee)] : []),
+    ...(trials.length > 1 ? [judgeRecovery(record)] : []),
+    ...watched.map(({ name, tested, doubt }) => ({
+      name,
+      tested,
+      doubts: doubt ? [doubt] : [],
+      harms: judgeIncidents(record, name),
+    })),
+  ];
+  const harms = rulings
+    .flatMap((ruling) => ruling.harms)
+    .sort((a, b) => GRAVEST_FIRST.indexOf(a.kind) - GRAVEST_FIRST.indexOf(b.kind));
+  return {
+    properties: rulings.map((ruling) => decide(ruling, refusals)),
+    harms,
+    isWrongWhenCalm:
+      refusals !== undefined ||
+      harms.some(({ trial }) => trial === calm) ||
+      calmUnits.some(({ effects }) => effects.filter(({ harmless }) => !harmless).length > 1),
+  };
+}
+
+/** A violation decides. Otherwise a doubt does. */
+function decide({ name, harms, doubts, tested }: Ruling, refusals: string | undefined): Property {
+  const faults = harms.filter(({ excuse }) => !excuse).map(({ trial }) => trial.fault ?? "no fault");
+  if (faults.length > 0)
+    return { name, state: "violated", message: `Violated with ${[...new Set(faults)].join(", ")}.` };
+  const message = refusals ?? [...new Set(doubts)].join(" ");
+  return message ? { name, state: "not tested", message } : { name, state: "held", tested };
+}
+
+/** So many refusals without any fault are a few: this number, or this share. */
+const FEW = { units: 2, share: 0.05 };
+
+function findRefusals(units: readonly Unit[]): string | undefined {
+  const offered = units.filter(({ accepted }) => accepted !== undefined).length;
+  const refused = units.filter(({ accepted }) => accepted === false).length;
+  if (refused <= Math.max(FEW.units, FEW.share * offered)) return undefined;
+  return `${refused} of ${offered} requests were refused without any fault, so the run tests nothing. Look for a rate limit or a missing --header, or lower --rate.`;
+}
+
+function judgeIncidents<Seen extends Incident>(
+  { incidents, trials }: AppRecord<Seen>,
+  property: string,
+): JudgedHarm<Seen>[] {
+  return trials.flatMap((trial) => {
+    const own = incidents.filter((one) => one.property === property && one.trial === trial.id);
+    return [...groupBy(own, (one) => `${excuseIncident(one, trial)}`).values()].map((same) => ({
+      property,
+      trial,
+      kind: "incident",
+      units: [],
+      incidents: same,
+      excuse: excuseIncident(same[0]!, trial),
+    }));
+  });
+}
+
+function excuseIncident({ property, atNs, isUnavoidable }: Incident, trial: Trial): Harm["excuse"] {
+  if (isUnavoidable) return "unavoidable";
+  if (trial.startNs === undefined || atNs < trial.startNs) return undefined;
+  if (trial.tolerated) return "tolerated";
+  return trial.losesWrites && property === "check" ? "lost writes" : undefined;
+}

@@ -1,0 +1,131 @@
+// What a run writes down, and all that the judge reads. Plain data: times are ns since the start of the run, on any clock.
+
+export interface Effect {
+  atNs: number;
+  /** 0: not known. */
+  worker: number;
+  incarnation: number;
+  /** The line or the request that shows it. */
+  text: string;
+  /** True: its receiver recognised it as a repetition. */
+  harmless: boolean;
+}
+
+/** A row of the ledger: one job or request. */
+export interface Unit {
+  /** Undefined: one of a batch, known only by its count. */
+  name: string | undefined;
+  /** The id of its trial. */
+  trial: number;
+  offeredNs: number;
+  /** False: refused, or never confirmed. Undefined: the run did not offer it, and saw only its effects. */
+  accepted: boolean | undefined;
+  /** True: the run sees effects, and this unit must have one. */
+  owesEffect: boolean;
+  /** True: all offered work had its effect under another name already. */
+  isSurplus?: boolean;
+  effects: Effect[];
+}
+
+/** Fresh work after a fault. It is the units that were offered from `offeredNs` to `endNs`. */
+export interface Probe {
+  offeredNs: number;
+  endNs: number;
+  /** The first work in this time. Absent: there was none. */
+  resumedNs?: number | undefined;
+  /** How much of the time from the healing to `resumedNs` was not spent on recovery: older work, the producer's start, a stalled machine. */
+  excusedMs: number;
+  /** The workers that took part in the work without faults, and have not since the healing. */
+  silentWorkers: number[];
+  /** The same for periodic work, by the names of its locks. */
+  silentLocks: string[];
+}
+
+/** One look at whether the program works. The first is at the old processes. */
+export interface Attempt {
+  /** What the run did before it. */
+  after: "healing" | "new workers" | "an hour";
+  /** Absent: there was no fresh work to offer. */
+  probe?: Probe | undefined;
+  /** Where undone work still waited when its time was over. */
+  waiting: string[];
+}
+
+export interface Healing {
+  healedNs: number;
+  boundMs: number;
+  attempts: Attempt[];
+  /** A timeout of the program that is longer than a run waits. */
+  longTimeoutMs?: number | undefined;
+}
+
+/** How the harm of a fault counts. */
+export interface TrialKind {
+  /** As `--only-faults` names it. null: the trial without faults. */
+  fault: string | null;
+  role?: string | undefined;
+  /** True: it must hit a job, and tests the guarantee. */
+  aimed?: boolean;
+  /** True: every deployment has it, so the guarantee excuses nothing. */
+  graceful?: boolean;
+  /** True: only some deployments have it, and the user has not named it. Its harm is a limit. */
+  tolerated?: boolean;
+  /** True: Redis lost writes, and the user has not asked for it. No program can keep its data right then. */
+  losesWrites?: boolean;
+}
+
+export interface Trial extends TrialKind {
+  id: number;
+  round: number;
+  /** When its fault began. Absent: it never did. */
+  startNs?: number | undefined;
+  /** Why it tests nothing, as a sentence. Absent: it struck. */
+  missed?: string | undefined;
+  /** Trials whose faults overlap have one healing. This is the id of the trial that has it. */
+  sharesWith?: number | undefined;
+  healing?: Healing | undefined;
+  /** False: the run was interrupted in it. */
+  isComplete: boolean;
+  /** When the machine stalled for long enough to end a lease. */
+  stalls: { startNs: number; endNs: number }[];
+}
+
+/** Something that a property forbids, such as a failed check or the exit of a process with an error. */
+export interface Incident {
+  property: string;
+  trial: number;
+  atNs: number;
+  /** True: the test itself had paused or killed the worker that should have answered. */
+  isUnavoidable?: boolean;
+}
+
+export interface AppRecord<Seen extends Incident = Incident> {
+  /** Absent: the run sees no effects. */
+  guarantee: "exactly-once" | "at-least-once" | "at-most-once" | undefined;
+  /** True: the user has set the recovery bound, so no timeout of the program excuses a wait. */
+  hasOwnBound: boolean;
+  ledger: readonly Unit[];
+  trials: readonly Trial[];
+  /** The other properties, each of which holds unless it has an incident. */
+  watched: readonly { name: string; tested: Record<string, number>; doubt?: string | undefined }[];
+  incidents: readonly Seen[];
+}
+
+/** What went wrong with one property in one trial. */
+export interface Harm {
+  property: string;
+  trial: Trial;
+  kind: "lost" | "twice" | "stuck process" | "stuck data" | "stuck" | "slow" | "incident";
+  /** The work that it happened to. */
+  units: readonly Unit[];
+  /** Why it is a limit. Absent: it is a violation. */
+  excuse?: "guarantee" | "lost writes" | "tolerated" | "long timeout" | "unavoidable" | undefined;
+}
+
+/** What the rules of one property have found. A doubt says why the run could not tell. */
+export interface Ruling {
+  name: string;
+  harms: Harm[];
+  doubts: string[];
+  tested: Record<string, number>;
+}

@@ -1,0 +1,73 @@
+import { duration } from "../../core/words.ts";
+import type { AppRecord, Attempt, Harm, Healing, Probe, Ruling, Trial, Unit } from "./record.ts";
+
+export const unitsOfProbe = ({ offeredNs, endNs }: Probe, ledger: readonly Unit[]): Unit[] =>
+  ledger.filter((unit) => unit.offeredNs >= offeredNs && unit.offeredNs <= endNs);
+
+/** The units of a probe that were refused, or not done by its end. */
+export const failedUnits = (probe: Probe, ledger: readonly Unit[]): Unit[] =>
+  unitsOfProbe(probe, ledger).filter(
+    ({ accepted, owesEffect, effects }) =>
+      accepted === false || (owesEffect && !effects.some(({ atNs }) => atNs <= probe.endNs)),
+  );
+
+/** Whether there was new work, and all work of the probe was accepted and done. */
+export const isServed = (probe: Probe, ledger: readonly Unit[]): boolean =>
+  probe.resumedNs !== undefined && probe.silentLocks.length === 0 && failedUnits(probe, ledger).length === 0;
+
+/** From the healing until the old processes served the probe, in ms. null: they did not. Undefined: there was no probe. */
+export function measureRecovery({ healedNs, attempts }: Healing, ledger: readonly Unit[]): number | null | undefined {
+  const probe = attempts[0]?.probe;
+  if (!probe) return undefined;
+  return isServed(probe, ledger) ? Math.max(0, (probe.resumedNs! - healedNs) / 1e6 - probe.excusedMs) : null;
+}
+
+/** After each fault, fresh work is done in time, and no older work stays behind. */
+export function judgeRecovery(record: AppRecord): Ruling {
+  const { trials, guarantee } = record;
+  const harms: Harm[] = [];
+  const doubts: string[] = [];
+  for (const trial of trials) {
+    // Where the guarantee is judged, it has the doubt about a fault that missed its job.
+    if (trial.fault !== null && trial.missed && !trial.tolerated && !(trial.aimed && guarantee))
+      doubts.push(trial.missed);
+    const found = trial.healing && judgeHealing(record, trial, trial.healing);
+    if (typeof found === "object") harms.push(found);
+    else if (found && !trial.tolerated) doubts.push(found);
+  }
+  const probes = trials.filter(({ healing }) => healing?.attempts[0]?.probe).length;
+  if (probes === 0) doubts.push("No work came after a fault. Give the jobs new names each time that they are added.");
+  return { name: "recovery", harms, doubts, tested: { probes } };
+}
+
+/** The harm of a trial, or a doubt. */
+function judgeHealing({ ledger, hasOwnBound }: AppRecord, trial: Trial, healing: Healing): Harm | string | undefined {
+  const [first, ...later] = healing.attempts;
+  if (!first) return undefined;
+  const { probe } = first;
+  const harm = (kind: Harm["kind"], excuse?: Harm["excuse"]): Harm => ({
+    property: "recovery",
+    trial,
+    kind,
+    units: probe ? failedUnits(probe, ledger) : [],
+    excuse: trial.tolerated ? "tolerated" : excuse,
+  });
+  const works = (attempt: Attempt) => attempt.probe !== undefined && isServed(attempt.probe, ledger);
+  const reachesAll = (attempt: Attempt) => works(attempt) && attempt.probe!.silentWorkers.length === 0;
+  const isDrained = ({ waiting }: Attempt) => waiting.length === 0;
+
+  const failed = [probe && !works(first) && works, !isDrained(first) && isDrained].filter(
+    (one) => one !== undefined && one !== false,
+  );
+  const cures = failed.map((holds) => later.find(holds)?.after);
+  // A worker that gets no work may be as healthy as a new one that gets none.
+  const isOneStuck = works(first) && !reachesAll(first) && later.some(reachesAll);
+  if (cures.includes("new workers") || isOneStuck) return harm("stuck process");
+  if (cures.includes(undefined)) {
+    if (healing.longTimeoutMs && !hasOwnBound && !failed.includes(works))
+      return `Jobs were still waiting, and the program has a timeout of ${duration(healing.longTimeoutMs * 1e6)}. Use a shorter one for the test, or wait for it with --recover-within.`;
+    return harm(later.length > 0 ? "stuck data" : "stuck");
+  }
+  if (cures.length > 0) return harm("stuck data", hasOwnBound ? undefined : "long timeout");
+  return reachesAll(first) && measureRecovery(healing, ledger)! > healing.boundMs ? harm("slow") : undefined;
+}

@@ -1,0 +1,405 @@
+import { describe, expect, test } from "vitest";
+import { assembleAppResult } from "../../../../harness/app/assemble-result.ts";
+import { plan } from "../../../fixtures/results/app-result.ts";
+import { roundOf } from "./story.ts";
+
+const oneByOne = { work: { from: "bullmq", queue: "mail", data: "{}", jobs: 2, perSecond: 1 } };
+const calmStory = "1 0 adds 1;; 2 1 locks lock:1 1000;; 3 1 does 1;; 4 1 unlocks lock:1";
+const ended = (story: string, end = "drained") =>
+  `0 0 mark step {"name":"crash"};; ${story};; 90000 0 mark healed;; 90001 0 mark ${end}`;
+
+/** The result of a round with faults after a calm one. Without `story`, there is only the calm round. Without the mark `trials`, it is a history of a release. */
+function judge(story: string | undefined, stated = {}, calm = calmStory) {
+  const end = story?.includes("mark stuck") ? "gave-up" : "drained";
+  const rounds = [roundOf(1, ended(calm)), ...(story === undefined ? [] : [roundOf(2, ended(story, end))])];
+  const meta = { faults: [], replay: "npx harness app --bail -- w", replayAll: "npx harness app -- w" };
+  const judgement = assembleAppResult({ plan: { ...plan, ...oneByOne, ...stated }, armRounds: rounds, meta });
+  const states = Object.fromEntries(judgement.properties.map(({ name, state }) => [name, state]));
+  return { ...judgement, states, verdict: judgement.status, first: judgement.findings[0] };
+}
+
+const lockOf7 = "1 0 adds 7;; 100 1 locks lock:7 1000";
+const takeOver = "1200 2 locks lock:7 1000;; 1250 2 does 7;; 1260 2 unlocks lock:7";
+const paused = `${lockOf7};; 110 0 fault worker-stop worker:1 3890;; ${takeOver};; 4010 1 does 7`;
+const killed = `${lockOf7};; 150 1 does 7;; 160 0 fault worker-kill worker:1;; 160 1 is killed;; ${takeOver}`;
+const toldToEnd = `${lockOf7};; 110 0 fault worker-terminate worker:1;; 110 1 is stopping;; ${takeOver};; 3000 1 does 7;; 3100 1 is exited`;
+const popped =
+  "1 0 adds 7;; 1 0 adds 8;; 100 1 BLPOP waiting 0 -> waiting 7;; 200 2 BLPOP waiting 0 -> waiting 8;; 300 2 does 8";
+
+describe("a job that ran twice", () => {
+  test("a pause: the evidence has both holds, the end of the lease, the fault and both effects", () => {
+    const { first, jobs, takeOvers } = judge(paused);
+    expect(jobs).toMatchObject({ expected: 1, done: 1, twice: 1, most: 2, lost: 0 });
+    expect(takeOvers).toBe(1);
+    expect(first).toMatchObject({
+      check: "duplicates",
+      class: "worker stood still",
+      message:
+        "Worker 2 did job 7, and worker 1 did it again 2.76 s later. The test paused worker 1 for 3.89 s. The lock lock:7 (1 s) of worker 1 ran out, and worker 2 got it.",
+    });
+    expect(first?.evidence.map(({ op }) => op).join(" ")).toBe(
+      "acquire fault trace acquire effect release fault effect",
+    );
+    expect(first?.evidence[0]).toMatchObject({ promiseEndsAtNs: 1100e6 });
+  });
+
+  test.each([
+    ["worker ended", killed],
+    ["renewal stopped", toldToEnd],
+    ["Redis away", `${lockOf7};; 110 0 fault redis-pause node:1 1050;; 150 1 does 7;; ${takeOver}`],
+    // The late reply had arrived long before the lease ended.
+    [
+      "Redis away",
+      `${lockOf7};; 105 0 fault partition client:1 300;; 110 0 fault redis-pause node:1 1050;; 450 1 does 7;; ${takeOver}`,
+    ],
+    ["lock too short", `${lockOf7};; 20 0 fault worker-kill worker:3;; ${takeOver};; 1300 1 does 7`],
+    ["lock removed by another", `${lockOf7};; 150 1 does 7;; 160 3 deletes lock:7;; ${takeOver}`],
+    [
+      "new key",
+      `${lockOf7};; 110 0 fault worker-stop worker:1 3890;; 1200 2 locks lock:7 1000;; 1250 2 does 7 a;; 4010 1 does 7 b`,
+    ],
+    ["added twice", "1 0 adds 7;; 1 0 LPUSH waiting 7 -> :1;; 2 0 LPUSH waiting 7 -> :2;; 3 1 does 7;; 4 2 does 7"],
+    [
+      "worker ended",
+      `${popped};; 150 1 does 7;; 160 0 fault worker-kill worker:1;; 900 2 BLPOP waiting 0 -> waiting 7;; 950 2 does 7`,
+    ],
+  ])("the events prove the cause: %s", (name, story) => {
+    expect(judge(story).first).toMatchObject({ check: "duplicates", class: name });
+  });
+
+  test("a fault that hit another worker is not blamed", () => {
+    const { first } = judge("1 0 adds 7;; 100 1 does 7;; 150 0 fault worker-kill worker:3;; 200 2 does 7");
+    expect(first).toMatchObject({
+      class: "unexplained",
+      message: "Worker 1 did job 7, and worker 2 did it again 100 ms later.",
+    });
+  });
+
+  test("check, then act: the evidence has the read, the effect and the write of both workers, and no lease", () => {
+    const { first } = judge(`
+      1 0 adds 7;; 100 1 GET answer:7 -> nil;; 110 0 fault worker-stop worker:1 3000
+      2100 2 GET answer:7 -> nil;; 2150 2 does 7;; 2160 2 SET answer:7 done EX 60
+      3150 1 does 7;; 3160 1 SET answer:7 done EX 60`);
+    expect(first?.class).toBe("check then act");
+    const shown = first?.evidence
+      .filter(({ op }) => op !== "fault")
+      .map(({ worker, op, detail }) => `${worker} ${detail?.command ?? op}`);
+    expect(shown).toEqual(["1 GET", "2 GET", "2 effect", "2 SET", "1 effect", "1 SET"]);
+  });
+
+  test("a job that ran again and added a second job: the script has its name, and the lock is found by the job's id", () => {
+    const take = 'EVALSHA moveToActive 1 bull:orders:wait -> data {"order":"a7"} 19';
+    const add = 'EVALSHA addStandardJob 1 bull:receipts:wait {"order":"a7"} -> 3';
+    const receipt = 'EVALSHA moveToActive 1 bull:receipts:wait -> data {"order":"a7"} 3';
+    const story = `
+      100 1 locks bull:orders:18:lock 1000;; 101 1 locks bull:orders:19:lock 1000;; 101 1 ${take}
+      110 0 fault worker-stop worker:1 3000;; 1200 2 locks bull:orders:19:lock 1000;; 1200 2 ${take};; 1240 2 ${add}
+      1250 3 ${receipt};; 1260 3 does a7 receipt-3;; 3150 1 ${add};; 3160 3 ${receipt};; 3170 3 does a7 receipt-4`;
+    const calm = calmStory.replaceAll("lock:1", "bull:orders:1:lock");
+    const { first } = judge(story, {}, calm);
+    expect(first?.class).toBe("added twice");
+    expect(first?.message).toContain("The lock bull:orders:19:lock (1 s) of worker 1 ran out, and worker 2 got it.");
+    expect(first?.message).toContain("(EVALSHA addStandardJob bull:receipts:wait)");
+  });
+
+  test("the same Idempotency-Key makes it harmless", () => {
+    expect(judge(paused.replaceAll("does 7", "does 7 key-7"))).toMatchObject({
+      verdict: "passed",
+      jobs: { twice: 0, harmless: 1 },
+    });
+  });
+
+  test("one worker that repeats one job without a fault fails, but a pattern that matches two lines of every job proves nothing", () => {
+    expect(judge(undefined, {}, "1 1 does 6;; 2 1 does 7;; 50 1 does 7").first?.class).toBe("without any fault");
+    expect(judge(undefined, {}, "1 1 does 6;; 2 1 does 6;; 3 2 does 7;; 4 2 does 7").verdict).toBe("unknown");
+  });
+
+  test("a lock that ran out while the machine stalled proves nothing", () => {
+    const calm = `${calmStory};; ${lockOf7};; ${takeOver};; 1300 1 does 7`;
+    expect(judge(undefined, {}, calm).verdict).toBe("failed");
+    expect(judge(undefined, {}, `${calm};; 1100 0 stalls 900`).verdict).toBe("unknown");
+    const waited = '1000 0 mark waited {"waitedMs":600}';
+    expect(judge(undefined, {}, `${calm};; ${waited}`).verdict).toBe("unknown");
+    expect(judge(undefined, {}, `${calm};; ${waited.replace("600", "300")}`).verdict).toBe("failed");
+  });
+});
+
+describe("the guarantee", () => {
+  const lostByKill = `${popped};; 110 0 fault worker-kill worker:1;; 110 1 is killed`;
+  const lostByStop = `${popped};; 110 0 fault worker-terminate worker:1;; 110 1 is stopping`;
+  test.each([
+    ["exactly-once", "a repeat after a kill", killed, "failed"],
+    ["at-least-once", "a repeat after a kill", killed, "passed"],
+    ["at-most-once", "a repeat after a kill", killed, "failed"],
+    ["at-least-once", "a repeat after a graceful stop", toldToEnd, "failed"],
+    [
+      "at-least-once",
+      "a graceful stop beside another fault",
+      `${toldToEnd};; 5 0 fault worker-kill worker:3`,
+      "failed",
+    ],
+    [
+      "at-least-once",
+      "a repeat before the fault",
+      "1 0 adds 7;; 2 1 does 7;; 3 2 does 7;; 9 0 fault worker-kill worker:3",
+      "failed",
+    ],
+    ["exactly-once", "a loss after a kill", lostByKill, "failed"],
+    ["at-least-once", "a loss after a kill", lostByKill, "failed"],
+    ["at-most-once", "a loss after a kill", lostByKill, "passed"],
+    ["at-most-once", "a loss after a graceful stop", lostByStop, "failed"],
+  ])("%s and %s", (guarantee, _, story, verdict) => {
+    const judgement = judge(story, { guarantee });
+    expect(judgement.verdict).toBe(verdict);
+    expect(judgement.limits).toHaveLength(verdict === "passed" ? 1 : 0);
+  });
+
+  test("a lost job is named with the command that took it", () => {
+    expect(judge(lostByKill).first).toMatchObject({
+      class: "never done",
+      message:
+        "Job 7 was accepted and never done. Worker 1 sent BLPOP waiting 0 for job 7. The test killed worker 1. No other worker got it.",
+    });
+  });
+
+  test("a killed worker may have had the effect and not printed it, unless it never got the reply that began the job", () => {
+    const skipped = `${lostByKill};; 900 2 BLPOP waiting 0 -> waiting 7`;
+    const results = [
+      judge(skipped),
+      judge(`${skipped};; 109 0 mark aimed {"fault":"f110","heldSinceNs":99e6}`),
+      judge(skipped, { effects: { in: "requests", identity: { in: "path" } } }),
+    ];
+    expect(results.map(({ verdict }) => verdict)).toEqual(["failed", "failed", "failed"]);
+    expect(results.map(({ first }) => first.message.includes("only its line is lost"))).toEqual([true, false, false]);
+  });
+
+  test("what follows from writes that Redis lost is a limit, unless the user has asked for this fault", () => {
+    const story = "1 0 adds 7;; 2 1 does 7;; 5 0 fault redis-failover node:1 10;; 30 2 does 7";
+    expect(judge(story)).toMatchObject({
+      verdict: "passed",
+      limits: [{ message: expect.stringContaining("lost writes") }],
+    });
+    const given = [roundOf(1, calmStory), roundOf(2, ended(story).replace("crash", "trouble"))];
+    expect(assembleAppResult({ plan: { ...plan, ...oneByOne }, armRounds: given, meta: { faults: [] } }).status).toBe(
+      "failed",
+    );
+  });
+
+  test.each([
+    ["before the second effect", "5 0 fault redis-failover node:1 10;; 30 2 does 7", "passed"],
+    ["after it", "30 2 does 7;; 31 0 fault redis-failover node:1 10", "failed"],
+  ])("a loss of writes %s", (_, rest, verdict) => {
+    expect(judge(`1 0 adds 7;; 2 1 does 7;; ${rest}`).verdict).toBe(verdict);
+  });
+
+  test("more different effects than jobs is never a pass", () => {
+    expect(judge("1 0 adds 7;; 1 0 fault worker-kill worker:3;; 2 1 does 7,a;; 3 2 does 7,b").verdict).toBe("unknown");
+  });
+});
+
+describe("recovery in the history of a release", () => {
+  const stuck = (detail: object) =>
+    `50000 0 mark stuck ${JSON.stringify({ boundMs: 30_000, isSilent: false, workers: [], keys: [], jobs: 0, names: [], left: [], ...detail })}`;
+  const helped = (by: string) => `60000 0 mark retried {"by":"${by}","hasHelped":true}`;
+  const outage = "1 0 adds 7;; 2 1 does 7;; 100 0 fault refuse node:1 9000;; 200 0 adds 8";
+  const waits = stuck({ jobs: 1, names: ["8"], left: ["waiting"] });
+
+  test("work that resumes: the outcome says what the program did, and when it worked again", () => {
+    const { verdict, outcomes } = judge(`${outage};; 10600 2 does 8`);
+    expect(verdict).toBe("passed");
+    expect(outcomes).toMatchObject([{ name: "refuse", did: "hung", recoveredAfterMs: 1500 }]);
+    expect(judge(`${outage};; 5000 1 answers 503 2;; 9200 1 answers 200 4;; 9200 2 does 8`).outcomes).toMatchObject([
+      { did: "returned errors", requests: { statuses: { 200: 1, 503: 1 }, p50Ms: 4 } },
+    ]);
+  });
+
+  test("a slow answer counts for the fault of its worker, and not for another one at the same time", () => {
+    const faults = "100 0 fault worker-stop worker:2 6000;; 200 0 fault partition client:1 6000";
+    const answers = "1000 3 answers 200 4;; 5300 2 answers 200 5000;; 7000 1 answers 200 4";
+    expect(judge(`${faults};; ${answers}`).outcomes.map(({ requests }) => requests.p99Ms)).toEqual([5000, 4]);
+  });
+
+  test("the story of a lost job has the fault during which it waited", () => {
+    const story = `1 0 adds 7;; 2 1 does 7;; 50 0 adds 8;; 50 0 LPUSH waiting 8;; 100 0 fault refuse node:1 5000
+      6000 2 BRPOP waiting 1 -> waiting 8`;
+    expect(judge(story).first.evidence.map(({ op }) => op)).toContain("fault");
+  });
+
+  test("new workers tell stuck processes from stuck data", () => {
+    const silent = stuck({ isSilent: true, jobs: 1, names: ["8"], left: ["waiting"] });
+    expect(judge(`${outage};; ${silent};; 55000 1.2 does 8;; ${helped("restarted")}`)).toMatchObject({
+      first: {
+        class: "stuck process",
+        message:
+          "The test closed and refused connections for 9 s. For 30 s afterwards, no new work was done, and work was stuck in waiting. New workers went on, so the processes were stuck.",
+      },
+      outcomes: [{ did: "hung", recoveredAfterMs: null }],
+    });
+    expect(judge(`${outage};; ${waits};; ${helped("restarted").replace("true", "false")}`)).toMatchObject({
+      first: { class: "stuck data" },
+      jobs: { lost: 0, unfinished: 1 },
+    });
+  });
+
+  test("a failover is the cause only if Redis refuses the writes for long", () => {
+    const story = `1 0 adds 7;; 2 1 does 7;; 100 0 fault managed-failover client:1;; ${stuck({ isSilent: true })};; ${helped("restarted")}`;
+    const classWith = (atMs: number) =>
+      judge(`${story};; ${atMs} 1 is refused {"command":"EVAL","text":"READONLY replica"}`).first?.class;
+    expect([200, 20_000, 49_000].map(classWith)).toEqual([
+      "stuck process",
+      "stays on the replica",
+      "stays on the replica",
+    ]);
+  });
+
+  test("a lock without a TTL whose holder was killed", () => {
+    const story = `${outage};; 300 1 locks lock:8;; 310 0 fault worker-kill worker:1;; 310 1 is killed;; ${stuck({ keys: ["lock:8"] })}`;
+    expect(judge(story).first?.class).toBe("locked for ever");
+  });
+
+  test("repeats do not hide stuck jobs", () => {
+    expect(judge(`${paused};; 5000 0 adds 8;; ${waits}`).states).toMatchObject({
+      "exactly once": "violated",
+      recovery: "violated",
+    });
+  });
+
+  test("a long timeout of the program is a limit or not tested, unless the user has set the bound", () => {
+    const anHour = `${outage};; ${waits};; 55000 1.2 does 8;; ${helped("hour-passed")}`;
+    expect(judge(anHour)).toMatchObject({ verdict: "passed", limits: [{ property: "recovery" }] });
+    expect(judge(anHour, { recoverWithinMs: 30_000 }).verdict).toBe("failed");
+    expect(judge(`${outage};; ${stuck({ jobs: 1, longTimeoutMs: 300_000 })}`).states.recovery).toBe("not tested");
+  });
+});
+
+describe("trials", () => {
+  const mark = (ms: number, outcome: string, detail: object) => `${ms} 0 mark ${outcome} ${JSON.stringify(detail)}`;
+  const attempt = (ms: number, after: string, isServed: boolean) =>
+    mark(ms, "attempt", {
+      ...{ after, waiting: [] },
+      probe: {
+        ...{ offeredNs: (ms - 10) * 1e6, endNs: ms * 1e6, resumedNs: isServed ? ms * 1e6 : undefined },
+        ...{ excusedMs: 0, silentWorkers: [], silentLocks: [] },
+      },
+    });
+  const healed = mark(5_000, "healing", { healedNs: 5_000e6, boundMs: 30_000 });
+  const trials = (...all: object[]) => `${mark(0, "trials", { trials: all })};; ${healed}`;
+  const served = attempt(6_000, "healing", true);
+
+  test("of faults that overlap, a violation names its own, and has the command that runs it alone", () => {
+    const strikes = `${mark(20, "strike", { trial: 0, fault: "f20" })};; ${mark(110, "strike", { trial: 1, fault: "f110" })}`;
+    const both = trials({ fault: "worker-kill", aimed: true }, { fault: "worker-stop", aimed: true });
+    const rest = `${both};; ${strikes};; 20 0 fault worker-kill worker:3;; ${served}`;
+    const result = judge(`${rest};; ${paused}`);
+    expect(result.findings).toMatchObject([
+      {
+        property: "exactly once",
+        fault: "worker-stop",
+        trial: 2,
+        replay: "npx harness app --only-faults worker-stop -- w",
+      },
+    ]);
+    expect(result.trials).toMatchObject([
+      { fault: null, offered: 1, harm: undefined },
+      { fault: "worker-kill", struck: true, twice: 0, recoveredAfterMs: 1_000, harm: undefined },
+      { fault: "worker-stop", struck: true, twice: 1, sharesWith: 1, harm: "violation" },
+    ]);
+    const unexplained = judge(
+      `${rest};; 110 0 fault worker-stop worker:3 10;; 1 0 adds 7;; 150 1 does 7;; 160 2 does 7`,
+    );
+    expect(unexplained.first.replay).toContain("--only-faults worker-kill,worker-stop --");
+    expect(judge(undefined, {}, `${calmStory};; 5 0 adds 2`).first.replay).toBe("npx harness app --faults none -- w");
+  });
+
+  test("the harm of a tolerated fault is a limit, whose fix fits the client library", () => {
+    const story = `${trials({ fault: "managed-failover", tolerated: true })};; 100 0 fault managed-failover client:1
+      30000 1 is refused {"command":"SET","text":"READONLY replica"}
+      ${attempt(35_000, "healing", false)};; ${attempt(40_000, "new workers", true)}`;
+    const [ioredis, other] = ["ioredis", "node-redis"].map((name) =>
+      judge(story, {}, `${calmStory};; 0 1 is library {"name":"${name}"}`),
+    );
+    expect(ioredis).toMatchObject({ verdict: "passed", trials: [{}, { recoveredAfterMs: null, harm: "limit" }] });
+    expect(ioredis.limits[0].message).toMatch(/processes were stuck.*reconnectOnError.*--only-faults managed-failover/);
+    expect(other.limits[0].message).toContain("Close the connection");
+    expect(other.limits[0].message).not.toContain("reconnectOnError");
+  });
+
+  test("a fault of the user's that hit no work is not tested", () => {
+    const stateAfter = (killMs: number) => {
+      const story = `${trials({ fault: "worker-kill" })};; 1 0 adds 7;; 2000 1 does 7;; ${killMs} 0 fault worker-kill worker:1;; ${served}`;
+      const armRounds = [roundOf(1, ended(calmStory)), roundOf(2, ended(story).replace("crash", "trouble"))];
+      return assembleAppResult({ plan: { ...plan, ...oneByOne }, armRounds, meta: { faults: [] } }).status;
+    };
+    expect([0, 2_100, 4_000].map(stateAfter)).toEqual(["unknown", "passed", "unknown"]);
+  });
+
+  test("evidence names the role", () => {
+    const roles = ["api", "mailer"].map((name) => ({ name, command: [name], processes: 1 }));
+    const { first } = judge(paused, { roles });
+    expect(first.message).toMatch(/^Mailer 2 did job 7, and api 1 did it again .* The test paused api 1 /);
+    expect(first.evidence[0]).toMatchObject({ worker: 1, role: "api" });
+  });
+
+  test.for([
+    [{ connections: 11 }, /worker 1 went from 1 to 11 connections/],
+    [{ connections: 10 }, undefined],
+    [{ connections: 11, incarnation: 2 }, undefined],
+    [{ memoryMb: 300 }, /from 150 to 300 MB/],
+    [{ memoryMb: 299 }, undefined],
+  ])("what a worker keeps after the probe: %j", ([grown, warning]) => {
+    const before = { incarnation: 1, connections: 1, memoryMb: 150 };
+    const usage = mark(7_000, "usage", { before: [before], after: [{ ...before, ...grown }] });
+    const { warnings } = judge(`${trials({ fault: "refuse" })};; 100 0 fault refuse node:1 900;; ${served};; ${usage}`);
+    expect(warnings).toEqual(warning ? [expect.stringMatching(warning)] : []);
+  });
+});
+
+describe("what the user states", () => {
+  const fine = "1 0 adds 7;; 10 0 fault redis-pause node:1 5000;; 6000 1 does 7";
+  const violated = (story: string, stated = {}, calm = calmStory) =>
+    judge(`${fine};; ${story}`, stated, calm).properties.filter(({ state }) => state === "violated");
+
+  test("the output of a failed check is its evidence", () => {
+    expect(
+      violated('7000 0 mark check {"failure":"ended with code 1","lines":["24 of 25"]}', { check: "./sum" }),
+    ).toMatchObject([
+      {
+        name: "check",
+        message: "The command ./sum ended with code 1. Before that, the test stopped Redis for 5 s.",
+        evidence: ["24 of 25"],
+      },
+    ]);
+    expect(
+      judge(`${fine};; 7000 0 mark check {"failure":"ended with SIGKILL","wasEnded":true}`, { check: "./sum" }).verdict,
+    ).toBe("unknown");
+  });
+
+  test("a forbidden line, a crash and a failed producer are all listed", () => {
+    const story = `20 2 is never {"pattern":"STALE","text":"STALE 4"};; 30 3 is crashed {"code":1};; 40 0 mark producer {"command":"./add","failure":"ended with code 2"}`;
+    expect(violated(story, { never: ["STALE"], work: plan.work }).map(({ name }) => name)).toEqual([
+      "never",
+      "no crash",
+      "producer",
+    ]);
+    expect(violated('30 3 is crashed {"code":0}')).toEqual([]);
+  });
+
+  test("a worker that dies by a signal has crashed, unless the test killed it", () => {
+    const names = (story) => violated(story).map(({ name }) => name);
+    expect(names('30 3 is crashed {"code":null,"signal":"SIGSEGV"}')).toEqual(["no crash"]);
+    expect(names("30 0 fault worker-kill worker:3;; 30 3 is killed")).toEqual([]);
+  });
+
+  test("a late answer counts, unless the test paused its worker or the machine stalled", () => {
+    const within = { answerWithinMs: 2_000 };
+    expect(violated("5020 1 answers 200 5000", within)).toMatchObject([{ name: "answer within 2 s" }]);
+    expect(violated("5020 1 answers 0 5000;; 15 0 fault worker-stop worker:1 5000", within)).toEqual([]);
+    expect(violated("5020 1 answers 200 5000;; 5000 0 stalls 4000", within)).toEqual([]);
+  });
+
+  test("a worker that deletes the lock of another fails, also if no job ran twice", () => {
+    const story = (verb: string) => `20 1 locks lock:9 10;; 40 2 locks lock:9 1000;; 50 1 ${verb} lock:9`;
+    expect(violated(story("deletes"))).toMatchObject([{ name: "ownership", findings: ["locks: lock deleted"] }]);
+    expect(violated(story("unlocks"))).toEqual([]);
+  });
+});
