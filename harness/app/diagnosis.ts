@@ -26,18 +26,23 @@ const textOf = (event: HistoryEvent): string => {
 
 /** Why a unit had no effect, or more than one. */
 export function diagnose(whole: ReadRound, unit: Unit): Diagnosis {
-  const { name, offeredNs, accepted } = unit;
+  const { name, offeredNs, effects: seen } = unit;
   if (name === undefined) return { class: "no effect", message: "", evidence: [] };
-  // Other batches may have a job of the same name.
+  // Other batches may have a job of the same name. A repeat may then be that of an earlier one, which a fault has hit.
+  const isReused = whole.events.some(
+    ({ op, job, atNs }) => op === "effect" && job === name && !seen.some((one) => one.atNs === atNs),
+  );
   const offers = whole.events.filter(({ op, job }) => op === "arrive" && job === undefined).map(({ atNs }) => atNs);
-  const lastNs = unit.effects.at(-1)?.atNs ?? offeredNs;
-  const isOfUnit = ({ atNs }: HistoryEvent) =>
-    accepted === undefined || (atNs >= offeredNs && atNs < (offers.find((ns) => ns > lastNs) ?? Infinity));
-  const isReused = whole.events.some(({ op, job, atNs }) => op === "effect" && job === name && atNs < offeredNs);
-  const commands = (whole.commands.get(name) ?? []).filter((one) => !isReused || isOfUnit(one));
-  const holds = whole.holds.filter(({ grant }) => !isReused || isOfUnit(grant));
-  const round = { ...whole, holds, commands: new Map([[name, commands]]) };
-  if (unit.effects.length === 0) return diagnoseLoss(round, name);
+  const hitNs = seen.length > 0 ? offers.findLast((ns) => ns < (whole.faults[0]?.startNs ?? 0)) : undefined;
+  const [fromNs, toNs] = [
+    Math.min(hitNs ?? offeredNs, offeredNs),
+    offers.find((ns) => ns > (seen.at(-1)?.atNs ?? offeredNs)),
+  ];
+  const isOfUnit = ({ atNs, worker }: HistoryEvent) =>
+    !isReused || (atNs >= (worker === 0 ? offeredNs : fromNs) && atNs < (toNs ?? Infinity));
+  const commands = new Map([[name, (whole.commands.get(name) ?? []).filter(isOfUnit)]]);
+  const round = { ...whole, commands, holds: whole.holds.filter(({ grant }) => isOfUnit(grant)) };
+  if (seen.length === 0) return diagnoseLoss(round, name);
   const times = new Set(realEffects(unit).map(({ atNs }) => atNs));
   const effects = whole.events.filter(({ op, job, atNs }) => op === "effect" && job === name && times.has(atNs));
   return diagnoseRepeat(round, effects);

@@ -89,10 +89,12 @@ async function offerUntil(stage: TrialStage, end: Promise<unknown>, needsMore = 
 
 /** A fault of Redis or of the connections, or one of a worker that needs no aim. */
 async function strikeUnaimed(stage: TrialStage, { text = "", timing }: PlannedTrial, trial: number): Promise<void> {
-  const { live, journal, signal, profile } = stage;
+  const { plan, live, load, journal, signal, profile } = stage;
   const sinceNs = journal.now();
   if (timing === "amid" || (timing === "after" && stage.isClient())) {
-    const flows = until(signal, () => live.workedNs() > sinceNs, 5_000 + profile.paceMs, 10);
+    // A batch is in Redis first: the trial is about the workers, and not about the script that adds their jobs.
+    const isAdding = () => plan.work.from === "command" && !stage.isClient() && load.pending() > 0;
+    const flows = until(signal, () => live.workedNs() > sinceNs && !isAdding(), 20_000 + profile.paceMs, 10);
     return await offerUntil(
       stage,
       flows.then(() => inject(stage, planned(stage, text), trial).over),

@@ -12,7 +12,7 @@ test.concurrent("--env reaches the producer and the check, which finds the effec
   const check = 'test "$WHO" = 0 && head -1 "$EFFECTS_FILE" && test "$(wc -l < "$EFFECTS_FILE")" -eq 8';
   const env = ["--env", "QUEUE_REDIS={url}", "--env", "WHO={worker}", "--workers", "1", "--show-output"];
   const { result, stderr, states } = await runApp(
-    [...sent, ...env, "--start", start, "--check", check, "--never", "invoice 7"],
+    [...sent, ...env, "--start", start, "--check", check, "--never", "invoice 7", "--faults", "none"],
     worker,
   );
   expect(result?.jobs).toMatchObject({ done: 9, twice: 0 });
