@@ -91,7 +91,13 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
     const { env, fill } = environmentOf(options, worker, variablesOf(worker));
     return { command: roleOf(plan, worker).command.map(fill), env: { ...env, ...step.environmentOf?.(worker) }, fill };
   };
-  const shell = (): Shell => ({ supervisor, cwd, env: programOf(0).env });
+  const shell: Shell = {
+    supervisor,
+    cwd,
+    get env() {
+      return programOf(0).env;
+    },
+  };
   const ports = Array.from({ length: plan.workers }, (_, index) => Number(programOf(index + 1).env.PORT));
   const moments = createMoments({
     workers: () => workers?.all ?? [],
@@ -108,7 +114,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       recordFailover(journal, former),
     );
     const incarnationOf = (worker: number) => workers?.incarnationOf(worker) ?? 1;
-    const seen = await observeRound({ ...options, shell: shell(), journal, live, moments, incarnationOf });
+    const seen = await observeRound({ ...options, shell, journal, live, moments, incarnationOf });
     observation = seen;
     workers = startWorkers({
       ...{ supervisor, journal, cwd, workers: plan.workers, programOf },
@@ -123,7 +129,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
     const isClient = () => servesHttp(plan) && !(profile ? profile.producerUsesRedis : seen.producedNs() > 0);
     const slowestMs = Math.max(3 * (profile?.paceMs ?? 0), 2 * (plan.answerWithinMs ?? 0), REQUEST_TIMEOUT_MS.least);
     const adding = createLoad({
-      ...{ nextId: options.nextId, isCalm: !profile, hasEffects: plan.effects !== undefined, shell: shell() },
+      ...{ nextId: options.nextId, isCalm: !profile, hasEffects: plan.effects !== undefined, shell },
       ...{ journal, servers, signal, isClient },
       work: "data" in plan.work ? { ...plan.work, data: programOf(0).fill(plan.work.data) } : plan.work,
       onLine: (line) => producerOutput?.write(line),
@@ -172,7 +178,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
       stage.mark("healed");
       await seen.effects.caughtUp();
       stage.mark("drained", { givenUp: await servers.stored.givenUp().catch(() => []) });
-      if (plan.check !== undefined) await check(plan.check, stage, { ...options, shell: shell(), log: logOf("check") });
+      if (plan.check !== undefined) await check(plan.check, stage, { ...options, shell, log: logOf("check") });
       if (!profile && plan.work.from === "command") calmUndone = seen.undone();
       await step.afterwards?.(stage);
     };

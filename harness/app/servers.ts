@@ -130,7 +130,9 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
     connected,
     stored: storedWork(() => primariesOf(watched)),
     variablesOf(worker) {
-      const addresses = addressesOf[worker] as [NodeAddress];
+      // A process that starts after a failover in a cluster gets a node that is left.
+      const left = topology.cluster && nodes.find(({ server }) => server?.alive);
+      const addresses = (left ? [left.address] : addressesOf[worker]) as [NodeAddress];
       const { host, port } = sentinelGroup?.sentinels[0] ?? addresses[0];
       const { password } = addresses[0];
       // A client that knows only one node of a cluster is lost when that one is.
