@@ -122,7 +122,10 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     title: "Work did not resume, even with new workers",
     why: "The likely cause is in the data that the faults left. If the program has a timeout that its commands do not show, set --recover-within.",
   },
-  stuck: { title: "Work did not resume", why: "The run ended before new workers were tried." },
+  stuck: {
+    title: "Work did not resume",
+    why: "New workers got no work, so it is open whether the processes or the data were stuck.",
+  },
   "slow recovery": {
     title: "Work resumed too late",
     why: "It took longer than the recovery bound, which --recover-within sets.",

@@ -29,7 +29,8 @@ export const DIAGNOSED = 50;
 export function readRecord(plan: AppPlan, armRounds: readonly ArmRound[]): ReadRecord {
   const rounds = readRounds(
     plan,
-    armRounds.map((round) => ({ ...round, events: beforeSecondBatch(round.events) })),
+    // A round that was interrupted while its workers started is no trial.
+    armRounds.filter(hasBegun).map((round) => ({ ...round, events: beforeSecondBatch(round.events) })),
   );
   const batch = readBatch(rounds[0]?.events ?? []);
   const trials: ReadTrial[] = [];
@@ -56,6 +57,9 @@ export function readRecord(plan: AppPlan, armRounds: readonly ArmRound[]): ReadR
     ...readIncidents(plan, rounds, trialAt),
   };
 }
+
+const hasBegun = ({ events }: ArmRound): boolean =>
+  events.some(({ op, outcome }) => op === "effect" || /^(load-start|step)$/.test(`${outcome}`));
 
 const isLead = ({ sharesWith }: Trial): boolean => sharesWith === undefined;
 

@@ -1,5 +1,5 @@
 import type { AppResult } from "../../harness/results/app-schema.ts";
-import { tagOf } from "../../harness/results/causes.ts";
+import { tagOf, uniteFindings } from "../../harness/results/causes.ts";
 import type { Correctness } from "../../harness/results/compare-schema.ts";
 import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
 import type { ExploreResult } from "../../harness/results/explore-schema.ts";
@@ -111,7 +111,7 @@ const roundsOf = ({ arms, parts }: LockResult, arm: string): number =>
 
 function appFailures({ findings }: AppResult): Map<string, Failure<AppResult>> {
   return new Map(
-    findings.map(({ check, class: kind, count }) => [
+    uniteFindings([findings]).map(({ check, class: kind, count }) => [
       `${check}\n${kind}`,
       { group: "app", what: `${check}: ${kind}`, shown: `${formatNumber(count)} ×`, isReachedBy: () => true },
     ]),

@@ -20,7 +20,8 @@ import { causeBlocks, faultDetails } from "./lock.ts";
 /** The report on a program of the user. */
 export function appDocument(result: AppResult): ReportDocument {
   const { status, program, workers, roles, trials, seed, durationMs, locks, faults, faultsReason } = result;
-  const { worst, others } = causeBlocks(status, causesWithTrials(result));
+  const causes = causesWithTrials(result);
+  const { worst, others } = causeBlocks(status, causes);
   const processes =
     roles
       ?.map((role) => `${role.processes} × ${visible(role.name, 40)} (${visible(role.program.join(" "), 100)})`)
@@ -30,6 +31,7 @@ export function appDocument(result: AppResult): ReportDocument {
     kind: "app report",
     setting: `${processes}, seed ${seed}, ${formatLength(durationMs)}.`,
     evidence: worst,
+    causes,
     sections: [
       {
         id: "faults",

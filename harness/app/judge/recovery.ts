@@ -66,7 +66,7 @@ function judgeHealing({ ledger, hasOwnBound }: AppRecord, trial: Trial, healing:
   if (cures.includes(undefined)) {
     if (healing.longTimeoutMs && !hasOwnBound && !failed.includes(works))
       return `Jobs were still waiting, and the program has a timeout of ${duration(healing.longTimeoutMs * 1e6)}. Use a shorter one for the test, or wait for it with --recover-within.`;
-    return harm(later.length > 0 ? "stuck data" : "stuck");
+    return harm(later.some((one) => one.probe || !isDrained(one)) ? "stuck data" : "stuck");
   }
   if (cures.length > 0) return harm("stuck data", hasOwnBound ? undefined : "long timeout");
   return reachesAll(first) && measureRecovery(healing, ledger)! > healing.boundMs ? harm("slow") : undefined;

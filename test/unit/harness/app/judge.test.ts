@@ -282,7 +282,12 @@ describe("recovery", () => {
     ["periodic work that stays away", [attempt("healing", { silentLocks: ["lock:report"] })], "stuck"],
     ["new workers go on", [dead, attempt("new workers", later)], "stuck process"],
     ["new workers do nothing", [dead, attempt("new workers", silent)], "stuck data"],
-    ["new workers get no probe", [dead, attempt("new workers", null)], "stuck data"],
+    ["new workers get no probe", [dead, attempt("new workers", null)], "stuck"],
+    [
+      "new workers leave the older work",
+      [dead, attempt("new workers", null, ["wait"]), attempt("an hour", null)],
+      "stuck data",
+    ],
     ["an hour helps", [dead, attempt("new workers", silent), attempt("an hour", later)], "stuck data: long timeout"],
     ["new workers do the older work", [backlog, attempt("new workers", later)], "stuck process"],
     ["the same without probes", [attempt("healing", null, ["wait"]), attempt("new workers", null)], "stuck process"],
