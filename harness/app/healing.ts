@@ -194,7 +194,8 @@ export async function heal(stage: TrialStage, { usualMs, isTolerated }: HealingO
     // The wait for older work is not held against the program, unless it did nothing while jobs or requests waited.
     const busyMs = (probedNs - (resumedNs ?? (older.length > 0 || stage.isClient() ? probedNs : sinceNs))) / 1e6;
     let probe: Probe | undefined;
-    if (stage.canProbe()) probe = await probeUntilServed(stage, sinceNs, firstMs, busyMs + usualMs);
+    if (stage.canProbe() && !(profile.reusesNames && older.length > 0))
+      probe = await probeUntilServed(stage, sinceNs, firstMs, busyMs + usualMs);
     // Without fresh work, the rest of the batch is the probe.
     else if (resumedNs)
       probe = {

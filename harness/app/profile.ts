@@ -22,6 +22,8 @@ export interface Profile extends CalmFacts {
   batch: Batch;
   /** False: the command of `--start` runs once in a round, because it has no fresh work for a second time. */
   canRepeat: boolean;
+  /** True: its jobs have the same names each time. It must not run while older jobs wait, because the queue might take them for the same. */
+  reusesNames: boolean;
   /** True: the jobs of this command had no effect when they came again. */
   skipsKnownJobs: boolean;
   /** The locks that workers hold while they do jobs. */
@@ -212,13 +214,14 @@ function readSecondBatch(
   second: readonly HistoryEvent[],
   facts: CalmFacts,
 ) {
-  if (plan.work.from !== "command") return { canRepeat: true, skipsKnownJobs: false };
+  if (plan.work.from !== "command") return { canRepeat: true, reusesNames: false, skipsKnownJobs: false };
   const [known, again] = [new Set(first.map(({ job }) => job)), new Set(second.map(({ job }) => job))];
   const hasNewNames = again.size > 0 && [...again].every((job) => !known.has(job));
   const isClient = servesHttp(plan) && !facts.producerUsesRedis;
   const mayReuseNames = again.size === known.size && plan.check === undefined && !plan.never?.length;
   return {
     canRepeat: isClient ? hasNewNames || !plan.effects : hasNewNames || mayReuseNames,
+    reusesNames: !hasNewNames && !isClient,
     skipsKnownJobs: known.size > 0 && again.size === 0,
   };
 }

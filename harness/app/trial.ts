@@ -73,12 +73,16 @@ async function offerUntil(stage: TrialStage, end: Promise<unknown>, needsMore = 
   const leastMs = work.from === "requests" ? 0 : Math.max(work.from === "bullmq" ? 100 : 250, profile.jobMs / workers);
   const everyMs = "perSecond" in work ? Math.max(1000 / work.perSecond, leastMs, 1) : 300;
   for (let offeredNs = 0; !signal.aborted; ) {
-    const isDry = () => live.workedNs() > offeredNs && isQuiet(stage, offeredNs, 0) && needsMore();
+    const isDry = async () =>
+      needsMore() &&
+      live.workedNs() > offeredNs &&
+      isQuiet(stage, offeredNs, 0) &&
+      !(profile.reusesNames && (await openWork(stage, false)).size > 0);
     const isDue =
       work.from === "command"
-        ? offeredNs === 0 || stage.isClient() || isDry()
+        ? offeredNs === 0 || stage.isClient() || (await isDry())
         : work.from === "requests" || load.pending() <= 2 * workers;
-    if (isDue && stage.canAdd()) {
+    if (isDue && stage.canAdd() && !signal.aborted) {
       offeredNs = journal.now();
       await load.add(1);
     }

@@ -128,9 +128,9 @@ test("faults are aimed at each role: at a job where it takes some", () => {
 });
 
 test.for([
-  ["x y", {}, { canRepeat: true, skipsKnownJobs: false }],
+  ["x y", {}, { canRepeat: true, reusesNames: false, skipsKnownJobs: false }],
   ["x y", { check: "./check" }, { canRepeat: true }],
-  ["a b", {}, { canRepeat: true, skipsKnownJobs: false }],
+  ["a b", {}, { canRepeat: true, reusesNames: true, skipsKnownJobs: false }],
   ["a b", { check: "./check" }, { canRepeat: false, skipsKnownJobs: false }],
   ["a", {}, { canRepeat: false }],
   ["", {}, { canRepeat: false, skipsKnownJobs: true }],
