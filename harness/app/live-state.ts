@@ -9,9 +9,7 @@ export interface LiveHold {
   incarnation: number;
   sinceNs: number;
   untilNs: number;
-  /** When it was last renewed, and when somebody last asked for it in vain. */
   renewedNs: number;
-  refusedNs: number;
 }
 
 /** What a running round knows by now. Times are ns since the start of the run, and 0 stands for never. */
@@ -71,13 +69,13 @@ export function liveState({ now, jobLocks }: LiveOptions): LiveState {
       const untilNs = atNs + leaseMs * 1e6;
       if (step === "granted" || step === "refused") asked.set(worker, atNs);
       if (step === "granted") {
-        held.set(key, { key, worker, incarnation, sinceNs: atNs, renewedNs: atNs, refusedNs: 0, untilNs });
+        held.set(key, { key, worker, incarnation, sinceNs: atNs, renewedNs: atNs, untilNs });
         granted.set(key, atNs);
       } else if (step === "released") {
         held.delete(key);
         releases.set(key, atNs);
         if (holder === worker) released.add(lockName(key));
-      } else if (hold) Object.assign(hold, step === "refused" ? { refusedNs: atNs } : { renewedNs: atNs, untilNs });
+      } else if (hold && step === "extended") Object.assign(hold, { renewedNs: atNs, untilNs });
     },
     workedNs: (worker) => (worker === undefined ? Math.max(0, ...worked.values()) : (worked.get(worker) ?? 0)),
     firstWorkNs: (afterNs) => workTimes[workTimes.findLastIndex((atNs) => atNs <= afterNs) + 1],
