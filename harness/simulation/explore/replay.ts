@@ -16,7 +16,11 @@ export async function runOnce(
 ): Promise<VirtualRun> {
   const process = startSimulationProcess(simulation, owner);
   try {
-    const asStored = { skipsStarting: !schedule.waitsForStarts, closesHttp: !schedule.keepsHttpAlive };
+    const asStored = {
+      skipsStarting: !schedule.waitsForStarts,
+      closesHttp: !schedule.keepsHttpAlive,
+      joinsAddresses: true,
+    };
     return await process.run({ schedule, isFresh: true, keeps: "timeline", isSuspect: !!schedule.budget, ...asStored });
   } finally {
     process.end();

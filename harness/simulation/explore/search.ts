@@ -18,6 +18,7 @@ import {
   type EventBudget,
   type FaultSchedule,
   lengthsOf,
+  SHORT_MS,
   Strategy,
   variantsOf,
 } from "../search/strategy.ts";
@@ -94,6 +95,7 @@ export async function searchSimulation(
 interface Found {
   schedule: FaultSchedule;
   violation: Violation;
+  hasLoopEnded?: boolean | undefined;
 }
 
 class Search {
@@ -102,6 +104,8 @@ class Search {
   private readonly tally = new Tally();
   private readonly leftOut: string[] = [];
   private readonly limits: Limit[] = [];
+  /** For each busy loop that is a limit, the names of its faults. */
+  private readonly loopCauses: CommandFaultName[][] = [];
   private readonly start: () => SimulationProcess;
   private readonly options: SearchOptions;
   private readonly isFresh: boolean;
@@ -180,8 +184,9 @@ class Search {
         const isLimit = chosen === undefined && losesWrites(struck);
         const isSound = !run.violation && !isLimit && run.struck.length === schedule.faults.length;
         strategy.learn(schedule, isSound ? run.commands : []);
-        if (run.violation) {
-          const failed = { schedule: struck, violation: run.violation };
+        if (run.violation && run.hasLoopEnded && chosen === undefined) await this.noteLoop(struck, run.violation);
+        else if (run.violation) {
+          const failed = { schedule: struck, violation: run.violation, hasLoopEnded: run.hasLoopEnded };
           found = isLimit ? await this.unlessLimit(failed) : failed;
         }
         this.isOutOfTime = run.isOutOfTime === true;
@@ -223,8 +228,8 @@ class Search {
     const others = schedule.faults.filter((fault) => !losesWrite(fault));
     // The other faults may be enough, also if the loss alone breaks the same property.
     if (others.length > 0) {
-      const { violation, struck } = await this.runIn(this.first, { ...schedule, faults: others });
-      if (violation) return { schedule: { ...schedule, faults: struck }, violation };
+      const { violation, struck, hasLoopEnded } = await this.runIn(this.first, { ...schedule, faults: others });
+      if (violation && !hasLoopEnded) return { schedule: { ...schedule, faults: struck }, violation };
     }
     const { property } = found.violation;
     if (this.limits.some((limit) => limit.property === property)) return undefined;
@@ -238,13 +243,36 @@ class Search {
     return undefined;
   }
 
-  private shrunk(found: Found): Promise<Found> {
+  /** A busy loop that ends with its faults is a limit. Each run of it is slow, so a fault that causes it alone stays short from now on. */
+  private async noteLoop(schedule: FaultSchedule, violation: Violation): Promise<void> {
+    const isKnown = (names: readonly string[]) =>
+      names.every((name) => schedule.faults.some((one) => one.name === name));
+    if (this.loopCauses.some(isKnown)) return;
+    const small = await this.shrunk({ schedule, violation, hasLoopEnded: true }, withFewerFaults);
+    const { faults } = small.schedule;
+    this.loopCauses.push(faults.map(({ name }) => name));
+    const lasting = faults.length === 1 && faults[0]!.ms! > SHORT_MS ? faults[0]!.name : undefined;
+    if (lasting) this.strategy!.keepShort(lasting);
+    const sentences = [
+      `"${NO_BUSY_LOOP}" breaks until the faults are healed:`,
+      ...faults.map((fault) => describeFault(fault)),
+      ...small.violation.message
+        .split("\n")
+        .slice(0, 2)
+        .filter((line) => !line.startsWith("at ")),
+      ...(lasting ? [`From then on, the search let ${lasting} last only ${SHORT_MS} ms.`] : []),
+    ];
+    this.limits.push({ property: NO_BUSY_LOOP, message: sentences.join(" ") });
+  }
+
+  private shrunk(found: Found, smallerThan = smallerSchedules): Promise<Found> {
     const findAgain = onceEach(async (schedule: FaultSchedule): Promise<Found | undefined> => {
-      const { violation, struck } = await this.runIn(this.first, schedule);
-      const isSame = violation?.property === found.violation.property;
+      const { violation, struck, hasLoopEnded } = await this.runIn(this.first, schedule);
+      // A loop that goes on must not shrink to one that ends.
+      const isSame = violation?.property === found.violation.property && (!hasLoopEnded || found.hasLoopEnded);
       return isSame ? { schedule: { ...schedule, faults: struck }, violation } : undefined;
     });
-    return shrink(found, smallerSchedules, findAgain);
+    return shrink(found, smallerThan, findAgain);
   }
 
   private async confirm(found: Found): Promise<Confirmed | undefined> {
@@ -306,6 +334,11 @@ function* smallerSchedules(schedule: FaultSchedule): Generator<FaultSchedule> {
   const { startMs, ...atUsualStart } = schedule;
   if (startMs !== undefined) yield atUsualStart;
   for (const faults of smallerFaults(schedule.faults)) yield { ...schedule, faults };
+}
+
+function* withFewerFaults(schedule: FaultSchedule): Generator<FaultSchedule> {
+  const { faults } = schedule;
+  if (faults.length > 1) for (const index of faults.keys()) yield { ...schedule, faults: faults.toSpliced(index, 1) };
 }
 
 const losesWrite = ({ name }: CommandFault): boolean => SEARCH_FAULTS[name].losesWrite === true;

@@ -71,7 +71,12 @@ export async function runReal(
     () => spares.shift() ?? startProcess(),
     hasAddresses,
   );
-  const scene = new Scene(withOwnWork(stage), { schedule, keeps: "timeline", follows: virtual.timeline!.order });
+  const scene = new Scene(withOwnWork(stage), {
+    schedule,
+    keeps: "timeline",
+    follows: virtual.timeline!.order,
+    joinsAddresses: true,
+  });
   stage.scene = scene;
   const { ownPorts } = scene.switchboard;
   redirectSockets({

@@ -13,6 +13,8 @@ export interface RunOrder {
   skipsStarting?: boolean | undefined;
   /** True: each HTTP request has a connection of its own, and a closed port resets it. Stored schedules without `keepsHttpAlive` need this. */
   closesHttp?: boolean | undefined;
+  /** True: two undeclared addresses of Redis are one server. Stored schedules need this, since 0.2.0 found them so. */
+  joinsAddresses?: boolean | undefined;
   /** `commands`: all commands, and the times of the code. `timeline`: also all that happened. Default: only what guides a search. */
   keeps?: "commands" | "timeline" | undefined;
   /** True: an event of this run may never end, so its steps are counted. */

@@ -62,12 +62,13 @@ export class Scene {
       nowMs: () => stage.nowMs(),
       hasReplicas: (server) => stage.layout.servers.some(({ primary }) => primary === server),
       // On real processes, a command may come a little before the `sim.run` in which it came in virtual time.
-      isOpen: () => this.runs > 0 || (steering !== undefined && !this.hasSettled),
+      isOpen: () => !this.isOver && (this.runs > 0 || (steering !== undefined && !this.hasSettled)),
       strike: (...args) => this.faults.strike(...args),
       closed: (link) => this.switchboard.links.delete(link),
       admit: steering && ((place, go) => steering.admit(place, go)),
     });
     this.switchboard = new Switchboard(stage, this.traffic, (message) => this.giveUp(message));
+    this.switchboard.joinsAddresses = order.joinsAddresses === true;
     this.faults = new AimedFaults(stage, this.switchboard, {
       fail: (error) => this.fail(error),
       note: ({ name }, text) => this.note(name, "fault", text),

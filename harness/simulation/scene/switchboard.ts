@@ -21,6 +21,8 @@ export class Switchboard {
   readonly redisOutages: number[] = [];
   /** Called for each new connection of a process. */
   onLink: (link: Link) => void = () => {};
+  /** True: all addresses of Redis that are not declared lead to the first server. */
+  joinsAddresses = false;
   private readonly turns = new Map<string, number>();
   /** The address by which each process has reached the first server. */
   private readonly firstAddresses = new Map<Actor | undefined, string>();
@@ -85,7 +87,7 @@ export class Switchboard {
 
   private toRedis(client: Wire, actor: Actor | undefined, server: number, address: string): Wire {
     const first = server === 0 ? remembered(this.firstAddresses, actor, () => address) : address;
-    if (first !== address) this.escaped(undeclared(actor, first, address));
+    if (first !== address && !this.joinsAddresses) this.escaped(undeclared(actor, first, address));
     return this.link(client, (wire) => this.stage.dialRedis(wire, actor?.number ?? 0, server), { actor, server });
   }
 

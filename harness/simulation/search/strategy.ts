@@ -49,7 +49,7 @@ export interface Times {
 }
 
 /** Longer than a round trip, and shorter than any sensible timeout. */
-const SHORT_MS = 30;
+export const SHORT_MS = 30;
 const MOST_FAULTS = 3;
 const MOST_TARGETS = 2_000;
 const MOST_PLACES = 50;
@@ -148,6 +148,7 @@ export class Strategy {
   private readonly kinds: number;
   private readonly firstPass: number;
   private readonly targets = new Map<string, Target>();
+  private readonly short = new Set<CommandFaultName>();
   private readonly seed: number;
   private drawn = 0;
 
@@ -181,6 +182,17 @@ export class Strategy {
   }
 
   next(): FaultSchedule {
+    const schedule = this.draw();
+    schedule.faults = schedule.faults.map((fault) => (this.short.has(fault.name) ? { ...fault, ms: SHORT_MS } : fault));
+    return schedule;
+  }
+
+  /** From now on, this fault has only the short length. */
+  keepShort(name: CommandFaultName): void {
+    this.short.add(name);
+  }
+
+  private draw(): FaultSchedule {
     const first = this.midnights.first.next().value;
     if (first) return first;
     const isFirstPass = ++this.drawn <= this.firstPass;

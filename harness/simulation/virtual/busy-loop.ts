@@ -50,23 +50,37 @@ export function violateBusyLoop(scene: Scene, process: string, what: string, sta
 /** Counts the events of the processes, and finds one that exceeds the budget of the schedule. It is a leaky bucket for each. */
 export class EventCounter {
   events = 0;
+  /** True: a busy loop has ended after the faults were healed. */
+  hasLoopEnded = false;
   private readonly buckets = new Map<VirtualProcess, { level: number; atMs: number }>();
   private readonly scene: Scene;
   private readonly time: VirtualTime;
   /** A process that is beyond the budget goes on for a moment, so that its stacks can be taken. */
   private caught: { process: VirtualProcess; stacks: string[]; eventsLeft: number } | undefined;
+  /** After the violation, the run goes on without faults. The loop has not ended if this uses up another budget. */
+  private healed: { eventsLeft: number; inThisSecond: number } | undefined;
 
   constructor(scene: Scene, time: VirtualTime) {
     this.scene = scene;
     this.time = time;
   }
 
+  /** True: the scene is over, but it is still open whether its busy loop ends. */
+  get isWatchingLoop(): boolean {
+    return this.healed !== undefined && this.healed.eventsLeft > 0 && !this.hasLoopEnded;
+  }
+
   /** Call it after each event of a process. */
   count(process: VirtualProcess): void {
-    const { scene, time, caught } = this;
+    const { scene, time, caught, healed } = this;
     const { budget } = scene.order.schedule;
     this.events += 1;
     if (!budget) return;
+    if (healed) {
+      healed.eventsLeft -= 1;
+      if (caught?.process === process) healed.inThisSecond += 1;
+      return;
+    }
     if (caught?.process === process && --caught.eventsLeft === 0) this.report();
     if (caught) return;
     const { nowMs } = time;
@@ -83,9 +97,26 @@ export class EventCounter {
 
   private report(): void {
     const { process, stacks } = this.caught!;
-    const { events, eventsPerSecond } = this.scene.order.schedule.budget!;
+    const { scene } = this;
+    if (scene.isOver) return;
+    const { events, eventsPerSecond } = scene.order.schedule.budget!;
     const [most, rate] = [events, eventsPerSecond].map((count) => count.toLocaleString("en"));
     const what = `works without a pause: it is ${most} events beyond the ${rate} a second that the run without faults justifies.`;
-    violateBusyLoop(this.scene, process.name, what, stacks);
+    violateBusyLoop(scene, process.name, what, stacks);
+    // A timeline must end at its violation.
+    if (scene.traffic.struck.length > 0 && !scene.timeline) this.healAndWatch(events, eventsPerSecond);
+  }
+
+  private healAndWatch(events: number, eventsPerSecond: number): void {
+    const { stage, faults } = this.scene;
+    const healed = { eventsLeft: events, inThisSecond: 0 };
+    this.healed = healed;
+    const look = () => {
+      this.hasLoopEnded = healed.inThisSecond <= eventsPerSecond;
+      healed.inThisSecond = 0;
+      stage.after(1_000, look);
+    };
+    stage.after(0, () => faults.healAll());
+    stage.after(1_000, look);
   }
 }

@@ -17,6 +17,8 @@ export interface VirtualRun extends Observed {
   injects: boolean;
   /** True: `closesHttp` may make another run of it. */
   hasKeptHttpAlive?: boolean | undefined;
+  /** True: the violation is a busy loop that ends when the faults are healed. */
+  hasLoopEnded?: boolean | undefined;
 }
 
 type Run = Omit<VirtualRun, "cpuMs">;
@@ -84,6 +86,7 @@ async function attempt(setup: Setup, simulation: SimulationRef, order: RunOrder,
     injects,
     hasKeptHttpAlive: hasKeptHttpAlive(),
     events: stage.counter.events,
+    hasLoopEnded: stage.counter.hasLoopEnded,
     isOutOfTime: stage.isOutOfTime,
     ...scene.observed(),
   });

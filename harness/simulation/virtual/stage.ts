@@ -158,7 +158,7 @@ export class VirtualStage implements Stage {
         }
         if (time.eventsRun % EVENTS_PER_LOOK === EVENTS_PER_LOOK - 1) watchTime();
         if (!scene.isOver && scene.invariants.length + scene.situations.length > 0) time.as(test, check);
-        return scene.isOver;
+        return scene.isOver && !this.counter.isWatchingLoop;
       });
     } catch (error) {
       if (error instanceof NotSimulatedError || (error as { code?: string }).code === "UNAVAILABLE")

@@ -9,8 +9,8 @@ async function harness(cwd, ...args) {
 }
 
 /** Searches a simulation of one program. */
-async function explore(code, { options = {}, before = "", after = "", env = {}, args = [] } = {}) {
-  const body = `${before}; sim.spawn("./a.mjs", ${JSON.stringify({ env })}); await sim.run("1s"); await sim.settle("2s"); ${after}`;
+async function explore(code, { options = {}, before = "", after = "", env = {}, args = [], run = "1s" } = {}) {
+  const body = `${before}; sim.spawn("./a.mjs", ${JSON.stringify({ env })}); await sim.run("${run}"); await sim.settle("2s"); ${after}`;
   const cwd = project({ "a.mjs": `${IOREDIS}\n${code}`, "a.sim.mjs": simulationOf(body, options) });
   const result = await harness(cwd, "explore", "a.sim.mjs", "--seed", "1", "--cores", "1", ...args);
   return { ...result, replay: (...more) => harness(cwd, "replay", ...more) };
@@ -74,6 +74,33 @@ test.each([
     schedule: { faults: [{ name: "redis-script-flush" }] },
   });
   expect((await replay()).counterexample.message).toBe(counterexample.message);
+});
+
+test("a loop that ends with its fault is a limit", async () => {
+  const code = 'while (!(await redis.set("a", 1).catch(() => {})));';
+  const { status, limits } = await explore(code, { options: { schedules: 60 }, run: "1m" });
+  expect(status).toBe("passed");
+  expect(limits.map(({ message }) => message)).toContainEqual(
+    expect.stringMatching(/until the faults are healed: a-1 sent SET a, .*\(OOM\).* It sent SET a [\d,]+ times/),
+  );
+});
+
+test("a loop that goes on after its fault is a violation, although no fault is named", async () => {
+  const code = 'await redis.set("a", 1).catch(async () => { for (;;) await redis.get("a"); });';
+  const { counterexample, limits } = await explore(code, { options: { schedules: 60 } });
+  expect([counterexample.property, limits]).toEqual(["no busy loop", []]);
+});
+
+test("a stored counterexample takes two undeclared addresses of Redis for one server", async () => {
+  const code = 'await redis.set("a", 1); process.send(!(await new Redis("cache.example").get("a")));';
+  const stored = { schema: "harness.simulation-counterexample/1", simulation: "./a.sim.mjs", seed: 1, faults: [] };
+  const cwd = project({
+    "a.mjs": `${IOREDIS}\n${code}`,
+    "a.sim.mjs": simulationOf(`sim.spawn("./a.mjs"); await sim.run("1s"); ${IS_TRUE}`),
+    "stored.json": JSON.stringify({ ...stored, property: IS_TRUE }),
+  });
+  expect((await harness(cwd, "replay", "stored.json")).counterexample.property).toBe(IS_TRUE);
+  expect((await harness(cwd, "explore", "a.sim.mjs")).status).toBe("unknown");
 });
 
 test("a loop that waits for the clock is UNKNOWN, because it ends on real processes", async () => {

@@ -24,12 +24,7 @@ const worker = new Worker("mail", process.env.VERSION === "broken" ? sendUnlessN
   // By default, a job fails for good when it stalls a second time.
   maxStalledCount: 10,
 });
-// After an error reply such as OOM, BullMQ asks for the next job at once. Without this pause, that is a busy loop.
-worker.on("error", async ({ message }) => {
-  if (!/^(OOM|READONLY|LOADING) /.test(message) || worker.isPaused()) return;
-  await worker.pause(true);
-  setTimeout(() => worker.resume(), 500);
-});
+worker.on("error", () => {});
 
 process.on("SIGTERM", async () => {
   await worker.close();

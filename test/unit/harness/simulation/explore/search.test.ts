@@ -220,6 +220,40 @@ describe("a failover that loses a write", () => {
   });
 });
 
+describe("a busy loop", () => {
+  const spins = (hasLoopEnded) => (schedule) =>
+    schedule.faults.some(({ name, ms }) => name === "partition" && ms > 1_000) && {
+      ...broken("no busy loop"),
+      hasLoopEnded,
+    };
+
+  test("that ends with its fault is one limit, and is not run again", async () => {
+    const { verdict, limits, orders } = await searched(spins(true), { timeMs: 600 });
+    expect([verdict, limits]).toEqual([
+      "passed",
+      [
+        {
+          property: "no busy loop",
+          message: expect.stringMatching(/a sent SET, and was cut off.*partition last only/),
+        },
+      ],
+    ]);
+    expect(orders.slice(200).filter(({ schedule }) => spins(true)(schedule))).toEqual([]);
+  });
+
+  test("that ends hides no later finding", async () => {
+    const behave = (schedule) => spins(true)(schedule) || (schedule.faults.length > 1 && broken());
+    expect((await searched(behave, { timeMs: 600 })).confirmed.violation.property).toBe("paid once");
+  });
+
+  test.each([
+    ["goes on", spins(false), {}],
+    ["ends with a fault that the user names", spins(true), { faults: ["partition"] }],
+  ])("that %s is a violation", async (_, behave, options) => {
+    expect(await searched(behave, options)).toMatchObject({ verdict: "failed", limits: [] });
+  });
+});
+
 describe("a violation that a fresh process does not show", () => {
   const unlessRecorded =
     (recorded) =>
