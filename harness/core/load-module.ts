@@ -131,12 +131,22 @@ export function exportedFunction<Fn>(module: Record<string, unknown>, name: stri
 }
 
 /**
- * The line of the module in which an error happened: `line 2`. Undefined if it is not known. The column is left out, because it is wrong after the
+ * Where an error happened: `line 2` of the module, or `FILE:2` in a file of the user that it requires or calls. Undefined if it is not known. The column is left out, because it is wrong after the
  * translation. For a syntax error in an ES module, only the command `node` prints the line, so it is started.
  */
 export function placeOfError(error: unknown, path: string): string | undefined {
   if (!(error instanceof Error)) return undefined;
-  return placeIn(error.stack ?? "", path) ?? (error.name === "SyntaxError" ? placeIn(checked(path), path) : undefined);
+  const stack = error.stack ?? "";
+  const inModule = placeIn(stack, path);
+  if (inModule === undefined) return error.name === "SyntaxError" ? placeIn(checked(path), path) : undefined;
+  const [file = path, line] = firstUserFrame(stack) ?? [];
+  return file === path ? inModule : `${file}:${line}`;
+}
+
+function firstUserFrame(stack: string): string[] | undefined {
+  const isUsers = ([file = ""]: string[]) => !file.includes("node_modules") && !file.startsWith(builtFile(""));
+  const frames = [...stack.matchAll(/^\s+at (?:.*\(|async )?(?:file:\/\/)?(\/.*):(\d+):\d+\)?$/gm)];
+  return frames.map((frame) => frame.slice(1)).find(isUsers);
 }
 
 function checked(path: string): string {

@@ -42,6 +42,7 @@ const locks = [
   ["a function", withLock],
   ["a pair that connects while it loads", pair],
   ["an adapter without close", adapter],
+  ["a module that needs REDIS_URL", ["--lock", fixture("needs-url.mjs"), "--call", "withLock(name, ttlMs, work)"]],
 ] as const;
 
 test.each(locks)("%s passes in virtual time", async (_, lock) => {

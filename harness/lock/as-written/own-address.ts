@@ -1,4 +1,13 @@
-import { LOCAL } from "../../simulation/scene/redis-layout.ts";
+import { ENVIRONMENT, LOCAL } from "../../simulation/scene/redis-layout.ts";
+
+/** Sets the usual variables that are missing, since many modules do not load without them. Returns the function that removes them. */
+export function offerAddress(): () => void {
+  const missing = Object.entries(ENVIRONMENT).filter(([name]) => process.env[name] === undefined);
+  for (const [name, value] of missing) process.env[name] = value;
+  return () => {
+    for (const [name] of missing) delete process.env[name];
+  };
+}
 
 /**
  * Returns the function that notes each address of Redis that a module has chosen itself. All lead to one server, and a lock that

@@ -7,6 +7,7 @@ import { addressIn } from "../../simulation/real/redirect.ts";
 import { LOCAL } from "../../simulation/scene/redis-layout.ts";
 import { REDIS_PORTS } from "../../simulation/scene/switchboard.ts";
 import { withoutEncryption } from "../../simulation/scene/tls.ts";
+import { offerAddress } from "./own-address.ts";
 
 type Address = Pick<LockNode, "host" | "port">;
 
@@ -31,6 +32,8 @@ const inLock = new AsyncLocalStorage<true>();
 /** Leads the connections of a lock to the run's Redis, whatever address they name. Call it after `markConnections`, which needs the new address. */
 export function redirectLock(redirection: Redirection): void {
   current = redirection;
+  // A job of the user would take this address for its own server.
+  const withdrawAddress = redirection.sharesProcess ? undefined : offerAddress();
   const { connect } = net.Socket.prototype;
   net.Socket.prototype.connect = function (this: net.Socket, ...args: unknown[]) {
     const flat = args.flat();
@@ -49,6 +52,7 @@ export function redirectLock(redirection: Redirection): void {
   Object.assign(tls, { connect: connectTls });
   syncBuiltinESMExports();
   restore = () => {
+    withdrawAddress?.();
     net.Socket.prototype.connect = connect;
     Object.assign(tls, { connect: encrypted });
     syncBuiltinESMExports();

@@ -14,6 +14,7 @@ import { Loader, type LoaderHost, prepareLoader, SLOW_TO_LOAD } from "../../simu
 import { withoutEncryption } from "../../simulation/scene/tls.ts";
 import { SimulatedServer } from "../../simulation/servers.ts";
 import { VirtualProcess, VirtualTime } from "../../simulation/virtual-time.ts";
+import { offerAddress } from "../as-written/own-address.ts";
 import { redirectInNetwork } from "../as-written/redirect-virtual.ts";
 import type { Workloads } from "../worker/connected-worker.ts";
 import { createLockOf, jobOf } from "../worker/lock-worker.ts";
@@ -137,6 +138,7 @@ async function countTimers(path: string, copy: number, loadAll: LoadWorkloads): 
   setSimulation({ time, random, network });
   const loader = new VirtualProcess("loader", time);
   redirectInNetwork(network, new SimulatedServer("node:1", time, network).port).set(loader, () => {});
+  offerAddress();
   let isLoaded = false;
   const start = async () => {
     await loadAll();

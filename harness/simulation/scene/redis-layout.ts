@@ -1,6 +1,9 @@
 import { z } from "zod";
 
 export const REDIS_ADDRESS = { host: "localhost", port: 6379 } as const;
+const REDIS_URL = `redis://${REDIS_ADDRESS.host}:${REDIS_ADDRESS.port}`;
+/** What a simulation and its processes find in their environment. */
+export const ENVIRONMENT = { REDIS_URL, REDIS_HOST: REDIS_ADDRESS.host, REDIS_PORT: String(REDIS_ADDRESS.port) };
 export const LOCAL = /^(localhost|127\.[\d.]+|0\.0\.0\.0|::1?)$/;
 
 /** `host:port`. All names of this machine are one. */

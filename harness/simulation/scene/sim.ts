@@ -11,13 +11,10 @@ import { Actor } from "./actor.ts";
 import { answerWith } from "./http.ts";
 import { resolveFile } from "./loader.ts";
 import { ENDS } from "./properties.ts";
-import { REDIS_ADDRESS } from "./redis-layout.ts";
+import { ENVIRONMENT, REDIS_ADDRESS } from "./redis-layout.ts";
 import type { Scene } from "./scene.ts";
 import { TEST } from "./traffic.ts";
 
-const REDIS_URL = `redis://${REDIS_ADDRESS.host}:${REDIS_ADDRESS.port}`;
-/** What a simulation and its processes find in their environment. */
-export const ENVIRONMENT = { REDIS_URL, REDIS_HOST: REDIS_ADDRESS.host, REDIS_PORT: String(REDIS_ADDRESS.port) };
 const HTTP_PORT = "3000";
 const MOST_PROCESSES = 1_000;
 /** A simulation that waits this long for something other than `sim` waits for ever. */
@@ -57,7 +54,7 @@ export async function perform(scene: Scene, file: string, definition: Simulation
     });
   };
   const sim: Sim = {
-    redis: { url: REDIS_URL, ...REDIS_ADDRESS },
+    redis: { url: ENVIRONMENT.REDIS_URL, ...REDIS_ADDRESS },
     get output() {
       return scene.output.read();
     },

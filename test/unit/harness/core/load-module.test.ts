@@ -59,6 +59,12 @@ test.each([
   expect(await messageFor(file, text)).toMatch(message);
 });
 
+test("an error in a file that the module requires is placed there", async () => {
+  writeFileSync(join(placeFolder, "config.cjs"), "\nthrow new Error('no key');");
+  const message = await messageFor("requires.cjs", "require('./config.cjs');");
+  expect(message).toBe("requires.cjs could not be loaded: no key (config.cjs:2)");
+});
+
 test("of a syntax error in an ES module, which does not say where, the line is found", () => {
   const path = join(placeFolder, "wrong.mjs");
   writeFileSync(path, wrong);
