@@ -2,8 +2,10 @@ import { readFileSync } from "node:fs";
 import { waitedForProcessorMs } from "../core/process-state.ts";
 import { descendantsOf } from "../core/supervisor/process-identity.ts";
 import type { Journal } from "../history/journal.ts";
-import { LOOK_EVERY_MS, type Stage } from "./stage.ts";
+import type { AppServers } from "./servers.ts";
+import type { Workers } from "./workers.ts";
 
+const LOOK_EVERY_MS = 100;
 const STALL_MS = 250;
 /** How often the scheduler is asked about the processes of the run, in ms. */
 const WAITS_EVERY_MS = 500;
@@ -41,7 +43,13 @@ export interface Usage {
   memoryMb: number;
 }
 
-export async function measureWorkers({ servers, workers }: Pick<Stage, "servers" | "workers">): Promise<Usage[]> {
+export async function measureWorkers({
+  servers,
+  workers,
+}: {
+  servers: AppServers;
+  workers: Workers;
+}): Promise<Usage[]> {
   const owners = (await servers.stored.clients().catch(() => [])).map(({ address }) => servers.workerAt(address));
   return workers.all.map((_, index) => {
     const pid = workers.pidOf(index + 1) ?? 0;

@@ -74,7 +74,7 @@ export interface Step {
   afterwards?: ((stage: Stage) => Promise<void>) | undefined;
 }
 
-export const LOOK_EVERY_MS = 100;
+const LOOK_EVERY_MS = 100;
 
 /** The factor for time limits on a busy machine, from 1 to 2. */
 export const slowdown = (): number => Math.min(2, Math.max(1, (loadavg()[0] ?? 0) / availableParallelism()));
