@@ -93,9 +93,14 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
 function keepOutput(folder: string): string | undefined {
   const [from, to] = [join(folder, "output"), join(dirname(folder), "failed-start")];
   if (!existsSync(from)) return undefined;
-  rmSync(to, { recursive: true, force: true });
-  renameSync(from, to);
-  return to;
+  try {
+    rmSync(to, { recursive: true, force: true });
+    renameSync(from, to);
+    return to;
+  } catch {
+    // Another run keeps its output at the same moment. This must not hide why the program could not be tested.
+    return undefined;
+  }
 }
 
 /** @param given the user's faults, which the second round has */
