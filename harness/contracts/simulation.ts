@@ -102,7 +102,15 @@ export interface RedisDeclaration {
   sameAs?: string | undefined;
 }
 
+/**
+ * What makes the tables: a function, SQL files or folders of them, or a command such as `npx prisma migrate deploy`. True: an empty database.
+ * It runs once, and what it leaves is the start of each schedule.
+ */
+export type PostgresOption = true | (() => unknown) | string | URL | readonly (string | URL)[] | { command: string };
+
 export interface SimulationOptions {
+  /** Gives the simulation a private PostgreSQL, at `DATABASE_URL` and at any other address. */
+  postgres?: PostgresOption | undefined;
   /** Further servers and replicas, beside that of `sim.redis`. */
   redis?: readonly RedisDeclaration[] | undefined;
   /** The wall clock at the start: `"2026-03-29T00:59:00Z"`. Default: 2026-01-01 at 00:00 UTC, and the search also tries moments before midnight. */

@@ -66,6 +66,8 @@ export class VirtualTime {
   /** Some locks use the process id in their token, and the checks ignore very short tokens. So ids have six digits. */
   private lastPid = 100_000;
   private failure: { error: unknown } | undefined;
+  /** Settles when the events may go on. */
+  private standstill: Promise<void> | undefined;
 
   constructor(startNs = 0) {
     this.nowNs = startNs;
@@ -133,6 +135,15 @@ export class VirtualTime {
     this.failure ??= { error };
   }
 
+  /** No further event happens until the returned function is called. So work in real time takes no virtual time. */
+  standStill(): () => void {
+    let goOn = () => {};
+    this.standstill = new Promise((resolve) => {
+      goOn = resolve;
+    });
+    return goOn;
+  }
+
   /**
    * Runs events until `isOver` returns true, or until no event is left. In the second case it waits for some real time,
    * because a library may still be compiling WebAssembly.
@@ -181,7 +192,7 @@ export class VirtualTime {
       // After an error, the rest of the queues still belongs to the process of the last event.
       let hasRest = false;
       const goOn = (): void => {
-        for (;;) {
+        while (!this.standstill) {
           if (!hasRest && (this.failure || isOver() || !this.step())) {
             this.switchTo(orchestrator);
             resolve();
@@ -198,7 +209,9 @@ export class VirtualTime {
             throw error;
           }
         }
-        goOnSoon();
+        if (this.standstill) void this.standstill.then(goOnSoon);
+        else goOnSoon();
+        this.standstill = undefined;
       };
       goOnSoon();
     });

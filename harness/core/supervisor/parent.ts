@@ -169,8 +169,8 @@ export function endForeign({ runId }: Supervisor): void {
  * Makes a temporary folder that only this user can read. It is always removed at the end of the run, because it is registered with the supervisor
  * before it exists.
  */
-export function makeOwnedFolder(supervisor: Supervisor): string {
-  const folder = join(realpathSync(tmpdir()), `holdfast-${randomBytes(6).toString("hex")}`);
+export function makeOwnedFolder(supervisor: Supervisor, parent = tmpdir()): string {
+  const folder = join(realpathSync(parent), `holdfast-${randomBytes(6).toString("hex")}`);
   supervisor.ownFolder(folder);
   mkdirSync(folder, { mode: 0o700 });
   return folder;

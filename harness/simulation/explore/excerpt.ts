@@ -13,7 +13,7 @@ const REACTION_ROWS = 4;
 const HTTP_REQUEST = /^(GET|HEAD|OPTIONS|POST|PUT|PATCH|DELETE) [\w.:-]+\/\S*$/;
 const BLOCKING = /^(B[LRZ]\w*(POP|MOVE)\w*|XREAD\w*|WAIT\w*) /;
 /** These can change something, though Redis gives them no `write` flag or does not know them. */
-const OTHER_WRITES = /^(exec|eval|fcall|s?publish|post|put|patch|delete)$/;
+const OTHER_WRITES = /^(exec|eval|fcall|s?publish|post|put|patch|delete|insert|update|merge|commit|rollback)$/;
 /** The text of a command lacks some of its arguments: see `shownCommand`. */
 const ABRIDGED = /…|\(\d+ bytes\)|^EVAL ("[^"]*"|\w+)$|^(?!EVAL )(\S+ ){7}/;
 

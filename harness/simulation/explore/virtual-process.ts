@@ -1,6 +1,7 @@
 import { deserialize } from "node:v8";
 import { HarnessError } from "../../core/errors.ts";
 import { oneAtATime } from "../one-at-a-time.ts";
+import { withPostgres } from "../postgres/provide.ts";
 import type { SimulationRef } from "../scene/definition.ts";
 import type { RunOrder } from "../scene/observed.ts";
 import {
@@ -29,7 +30,8 @@ const EXAMINED_MS = 120_000;
 const stalling = new WeakSet<SimulationRef>();
 
 export function startSimulationProcess(simulation: SimulationRef, owner: ProcessOwner): SimulationProcess {
-  const start = () => startWatchedProcess<typeof virtualRunner>("harness/simulation/virtual/entry.js", "ignore", owner);
+  const start = () =>
+    withPostgres(startWatchedProcess("harness/simulation/virtual/entry.js", "ignore", owner), simulation, owner);
   let child = start();
   let [isExamining, isEnded, longestMs] = [stalling.has(simulation), false, 0];
   const replace = () => {

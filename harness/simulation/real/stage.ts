@@ -9,13 +9,14 @@ import { installWallClock } from "../../faults/wall-clock.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { arrangeReplication } from "../../redis/node-handle.ts";
 import { startNodes } from "../../redis/topologies/topology.ts";
+import { startPlainPostgres } from "../postgres/start-plain.ts";
 import type { Trouble } from "../redis/commands/server.ts";
 import { loadDefinition, type SimulationRef } from "../scene/definition.ts";
 import { type InjectionTarget, injectFaults } from "../scene/injection.ts";
 import type { Observed } from "../scene/observed.ts";
-import { ENVIRONMENT, findReplicas, ONE_SERVER, type RedisLayout } from "../scene/redis-layout.ts";
+import { findReplicas, ONE_SERVER, type RedisLayout } from "../scene/redis-layout.ts";
 import { Scene } from "../scene/scene.ts";
-import { perform } from "../scene/sim.ts";
+import { listVariables, perform } from "../scene/sim.ts";
 import type { Accept, InjectedWorker, Launch, ProcessEvents, Stage, StagedProcess, Wire } from "../scene/stage.ts";
 import { TEST } from "../scene/traffic.ts";
 import type { FaultSchedule } from "../search/strategy.ts";
@@ -78,6 +79,10 @@ export async function runReal(
     joinsAddresses: true,
   });
   stage.scene = scene;
+  const setup = virtual.options?.postgres;
+  const postgres =
+    setup && (await startPlainPostgres(setup, simulation.file, supervisor, ({ message }) => scene.giveUp(message)));
+  stage.postgres = postgres;
   const { ownPorts } = scene.switchboard;
   redirectSockets({
     gatewayPort,
@@ -87,7 +92,7 @@ export async function runReal(
   });
   gateway.on("connection", (socket) => takeCall(socket, scene));
   confineProcess({ isHarness: isStageWork, giveUp: ({ message }) => scene.giveUp(message) });
-  Object.assign(process.env, ENVIRONMENT, { TZ: "UTC" });
+  Object.assign(process.env, listVariables(stage), { TZ: "UTC" });
   process
     .on("uncaughtException", (error) => scene.threw(error))
     .on("unhandledRejection", (error) => scene.threw(error));
@@ -98,12 +103,17 @@ export async function runReal(
     installWallClock({ shiftsTimeOrigin: false }).change({ offsetMs: stage.clockOffsetMs });
   }
   const definition = await asSimulation(() => loadDefinition(simulation, scene, realHost));
+  if (typeof definition.postgres === "function") {
+    await asSimulation(definition.postgres);
+    scene.timeline!.clear();
+  }
   stage.startMs = performance.now();
   void asSimulation(() => perform(scene, simulation.file, definition));
   while (!scene.isOver) {
     await new Promise((resolve) => setTimeout(resolve, CHECK_EVERY_MS));
     asSimulation(() => scene.check());
   }
+  postgres?.end();
   return scene.observed();
 }
 
@@ -148,6 +158,7 @@ function pipe(socket: net.Socket, to: Wire): void {
 class RealStage implements Stage {
   scene: Scene | undefined;
   readonly layout: RedisLayout;
+  postgres: Stage["postgres"];
   startMs = 0;
   /** How far the wall clocks of the simulation and its processes are from the true one, which Redis keeps. */
   clockOffsetMs = 0;

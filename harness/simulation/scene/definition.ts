@@ -3,6 +3,7 @@ import { z } from "zod";
 import { COMMAND_FAULTS } from "../../contracts/command-fault.ts";
 import { defineSimulation, type SimulationDefinition } from "../../contracts/simulation.ts";
 import { HarnessError, messageOf, UsageError } from "../../core/errors.ts";
+import { postgresSetupSchema } from "../postgres/setup.ts";
 import { Loader, type LoaderHost } from "./loader.ts";
 import { assertionAt, placeIn, watchedAssert } from "./properties.ts";
 import { redisLayoutSchema } from "./redis-layout.ts";
@@ -25,6 +26,7 @@ const startSchema = z
 
 const optionsSchema = z.strictObject({
   redis: redisLayoutSchema.optional(),
+  postgres: postgresSetupSchema.optional(),
   start: startSchema.optional(),
   faults: z.union([z.literal("none"), z.array(z.enum(COMMAND_FAULTS))]).optional(),
   schedules: z.int().positive().optional(),
@@ -85,7 +87,7 @@ export function optionsOf({ simulate: _, ...options }: SimulationDefinition, { f
   const parsed = optionsSchema.safeParse(options);
   if (parsed.success) return parsed.data;
   throw new UsageError(
-    `${file}: the options of defineSimulation are wrong: ${messageOf(parsed.error)}. They are redis (a list of { address, replicaOf, sameAs }), start (a time), schedules (a number) and faults ("none", or a list of ${COMMAND_FAULTS.join(", ")}).`,
+    `${file}: the options of defineSimulation are wrong: ${messageOf(parsed.error)}. They are redis (a list of { address, replicaOf, sameAs }), postgres (its setup), start (a time), schedules (a number) and faults ("none", or a list of ${COMMAND_FAULTS.join(", ")}).`,
     { code: "BAD_SIMULATION" },
   );
 }

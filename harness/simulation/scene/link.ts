@@ -2,6 +2,8 @@ import { type CommandFault, fateOfCommand } from "../../contracts/command-fault.
 import { blankSecretShapes } from "../../core/secrets.ts";
 import { ReplyFramer } from "../../faults/proxy/resp/framers.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import { type Batch, Batcher } from "../postgres/batches.ts";
+import { classifyStatement, StatementLog } from "../postgres/statement-log.ts";
 import { RequestParser } from "../redis/resp.ts";
 import type { Actor } from "./actor.ts";
 import type { Accept, Wire } from "./stage.ts";
@@ -27,13 +29,15 @@ class Gate {
   }
 }
 
-/** A command to Redis, or an HTTP request. */
+/** A command to Redis, a batch for PostgreSQL, or an HTTP request. */
 export interface Request {
   bytes: Buffer;
   /** Undefined: no fault is aimed at it. */
   kind: string | undefined;
   /** Only a command has them. */
   words?: readonly string[];
+  /** Only what goes to PostgreSQL has it. */
+  batch?: Batch;
 }
 
 /** Who connects, and to what: the host of an HTTP server, or the index of a Redis server. */
@@ -41,6 +45,7 @@ export interface LinkEnds {
   actor: Actor | undefined;
   host?: string;
   server?: number;
+  isToPostgres?: boolean;
 }
 
 /** What a link asks and tells. */
@@ -79,6 +84,8 @@ export class Link implements Wire {
   /** The host of an HTTP server. Undefined: the server is Redis. */
   private readonly host: string | undefined;
   private readonly parser = new RequestParser();
+  private readonly batcher: Batcher | undefined;
+  private readonly statements: StatementLog | undefined;
   private readonly start: number | undefined;
   private rest: Buffer | undefined;
   private isCut = false;
@@ -92,6 +99,8 @@ export class Link implements Wire {
     this.start = to.actor?.starts;
     this.host = to.host;
     this.redisServer = to.server ?? 0;
+    this.batcher = to.isToPostgres ? new Batcher() : undefined;
+    this.statements = this.batcher && watcher.record && new StatementLog((...entry) => watcher.record!(this, ...entry));
     this.client = client;
     this.watcher = watcher;
     this.server = accept({
@@ -105,11 +114,15 @@ export class Link implements Wire {
     return this.host === undefined;
   }
 
+  get isToPostgres(): boolean {
+    return this.batcher !== undefined;
+  }
+
   receive(bytes: Buffer): void {
     const { onFirstBytes } = this;
     this.onFirstBytes = undefined;
     if (onFirstBytes) return void onFirstBytes();
-    for (const request of this.isToRedis ? this.commandsIn(bytes) : [this.httpRequestIn(bytes)]) {
+    for (const request of this.requestsIn(bytes)) {
       const { kind } = request;
       this.incoming.pass(() => {
         if (this.isCut) return;
@@ -131,17 +144,27 @@ export class Link implements Wire {
     if (fate) this.cut();
   }
 
-  private forward({ bytes, kind, words }: Request): void {
+  private forward({ bytes, kind, words, batch }: Request): void {
     this.up.pass(() => {
       const { record } = this.watcher;
       if (kind !== undefined) this.watcher.arriving(this, kind);
-      if (record && (words || kind)) {
+      if (batch) this.statements?.sent(batch);
+      else if (record && (words || kind)) {
         const text = kind && (words ? shownCommand(words, kind) : this.shownRequest(bytes));
         this.unanswered.push(text ? record(this, "command", text, bytes.toString("latin1")) : undefined);
         this.isSubscribed ||= /^[PS]?SUBSCRIBE /.test(kind ?? "");
       }
       this.server.receive(bytes);
     });
+  }
+
+  private requestsIn(bytes: Buffer): Request[] {
+    if (!this.batcher) return this.isToRedis ? this.commandsIn(bytes) : [this.httpRequestIn(bytes)];
+    return this.batcher.push(bytes).map((batch) => ({
+      bytes: Buffer.concat(batch.messages),
+      kind: batch.sql ? classifyStatement(batch.sql) : undefined,
+      batch,
+    }));
   }
 
   private commandsIn(chunk: Buffer): Request[] {
@@ -171,7 +194,8 @@ export class Link implements Wire {
 
   private reply(bytes: Buffer): void {
     if (this.isCut) return;
-    if (this.watcher.record) this.recordReply(bytes);
+    if (this.statements) this.statements.received(bytes);
+    else if (this.watcher.record) this.recordReply(bytes);
     this.client.receive(bytes);
     const { afterReply } = this;
     this.afterReply = undefined;

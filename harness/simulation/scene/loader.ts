@@ -170,7 +170,7 @@ function namespaceOf(exports: unknown, importer: string): unknown {
  * that they make. Every other package is evaluated anew for each process.
  */
 export const SLOW_TO_LOAD =
-  /[/\\]node_modules[/\\](@?ioredis|iovalkey|@?redis|bull(mq)?|@nestjs|reflect-metadata|rxjs|express|fastify|zod|lodash|luxon|date-fns)[/\\](?!.*node_modules)/;
+  /[/\\]node_modules[/\\](@?ioredis|iovalkey|@?redis|bull(mq)?|@nestjs|reflect-metadata|rxjs|express|fastify|zod|lodash|luxon|date-fns|pg|drizzle-orm|typeorm|knex|kysely|sequelize|@prisma)[/\\](?!.*node_modules)/;
 
 const loadedFiles = new Set<string>();
 
@@ -264,7 +264,7 @@ export class Loader {
   private fromNode(file: string): unknown {
     if (file.endsWith(".node")) return nodeRequire(file);
     const module = nodeRequire.cache[file];
-    return module?.loaded ? module.exports : this.host.outside(() => nodeRequire(file));
+    return module?.loaded ? module.exports : this.host.outside(() => onDisk(() => nodeRequire(file)));
   }
 
   private withoutFile(name: string): unknown {

@@ -7,14 +7,19 @@ import type { ProcessGroup, Sim, SimDuration, SimulationDefinition, SpawnOptions
 import { parseDurationMs } from "../../core/config/units.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { learnSecrets } from "../../core/secrets.ts";
+import { POSTGRES_ENVIRONMENT } from "../postgres/address.ts";
 import { Actor } from "./actor.ts";
 import { answerWith } from "./http.ts";
 import { resolveFile } from "./loader.ts";
 import { ENDS } from "./properties.ts";
 import { ENVIRONMENT, REDIS_ADDRESS } from "./redis-layout.ts";
 import type { Scene } from "./scene.ts";
+import type { Stage } from "./stage.ts";
 import { TEST } from "./traffic.ts";
 
+/** What a simulation and its processes find in their environment. */
+export const listVariables = ({ postgres }: Pick<Stage, "postgres">): Record<string, string> =>
+  postgres ? { ...ENVIRONMENT, ...POSTGRES_ENVIRONMENT } : ENVIRONMENT;
 const HTTP_PORT = "3000";
 const MOST_PROCESSES = 1_000;
 /** A simulation that waits this long for something other than `sim` waits for ever. */
@@ -152,7 +157,7 @@ function spawn(scene: Scene, file: string, options: SpawnOptions): ProcessGroup 
   const started = Array.from({ length: count }, () => {
     const name = `${group}-${actors.filter((other) => other.group === group).length + 1}`;
     const number = actors.length + 1;
-    const environment = { HOSTNAME: name, PORT: HTTP_PORT, ...ENVIRONMENT, ...env };
+    const environment = { HOSTNAME: name, PORT: HTTP_PORT, ...listVariables(scene.stage), ...env };
     const launch = { name, file, args, env: environment, seed: scene.seed + 2 ** 32 * number };
     const actor = new Actor(launch, { group, number, restarts: restart }, scene.stage, scene.actorEvents);
     actors.push(actor);

@@ -36,10 +36,20 @@ export interface StagedProcess {
   changeClock(change: ClockChange): void;
 }
 
+/** The PostgreSQL of a stage. */
+export interface StagedPostgres {
+  /** @param process the name of the client's process */
+  accept(client: Wire, process: string): Wire;
+  /** Ends the connections of these processes as a fast shutdown does. Their transactions roll back. */
+  shutDown(isHit: (process: string) => boolean): void;
+}
+
 /** Where a simulation takes place: in virtual time, or on real processes and a real Redis. Everything in this folder works on both. */
 export interface Stage {
   /** Each `server` below is an index into its servers. */
   readonly layout: RedisLayout;
+  /** Undefined: the simulation has none. */
+  readonly postgres?: StagedPostgres | undefined;
   nowMs(): number;
   /** Runs a function later, outside all processes. Returns a function that cancels it. */
   after(ms: number, act: () => void): () => void;

@@ -1,8 +1,10 @@
+import { isPostgres } from "../postgres/protocol.ts";
 import { remembered } from "../remembered.ts";
 import type { Actor } from "./actor.ts";
 import { isHttp, isResp, Link, type LinkEnds, type LinkWatcher } from "./link.ts";
 import { FIRST_ADDRESS, LOCAL, nameAddress } from "./redis-layout.ts";
 import type { Accept, Stage, Wire } from "./stage.ts";
+import { TEST } from "./traffic.ts";
 
 export const REDIS_PORTS = new Set([6379, 6380]);
 
@@ -91,6 +93,13 @@ export class Switchboard {
     return this.link(client, (wire) => this.stage.dialRedis(wire, actor?.number ?? 0, server), { actor, server });
   }
 
+  private toPostgres(client: Wire, actor: Actor | undefined, address: string): Wire | undefined {
+    const { postgres } = this.stage;
+    if (!postgres) return void this.escaped(lacksPostgres(actor, address));
+    const accept: Accept = (wire) => postgres.accept(wire, actor?.name ?? TEST);
+    return this.link(client, accept, { actor, host: "postgres", isToPostgres: true });
+  }
+
   private link(client: Wire, accept: Accept, to: LinkEnds): Link {
     const link = new Link(client, accept, to, this.watcher);
     if (to.actor) {
@@ -100,7 +109,7 @@ export class Switchboard {
     return link;
   }
 
-  /** A project names its Redis as it likes. Only what the client says first shows that it means Redis. */
+  /** A project names its Redis as it likes. Only what the client says first shows that it means Redis, or PostgreSQL. */
   private byFirstBytes(
     client: Wire,
     from: Actor | undefined,
@@ -111,7 +120,7 @@ export class Switchboard {
     let server: Wire | undefined;
     const refuse = (bytes?: Buffer) => {
       // Nobody listens there at the moment, as after a kill.
-      const isDown = bytes && (isResp(bytes) || (isHttp(bytes) && remote === undefined));
+      const isDown = bytes && (isResp(bytes) || isPostgres(bytes) || (isHttp(bytes) && remote === undefined));
       if (!isDown)
         this.escaped(notSimulated(from, remote ?? `localhost:${port}`, bytes !== undefined && isHttp(bytes)));
       server = CLOSED;
@@ -123,6 +132,7 @@ export class Switchboard {
       receive: (bytes) => {
         cancel();
         if (!server && isResp(bytes)) server = toRedis()?.(client);
+        if (!server && isPostgres(bytes)) server = this.toPostgres(client, from, remote ?? `localhost:${port}`);
         if (!server) refuse(bytes);
         server!.receive(bytes);
       },
@@ -150,9 +160,13 @@ function undeclared(from: Actor | undefined, one: string, other: string): string
   );
 }
 
+const lacksPostgres = (from: Actor | undefined, address: string): string =>
+  `${from?.name ?? "The simulation"} connects to PostgreSQL at ${address}. Give the simulation a private server in the options of ` +
+  `defineSimulation: { postgres: true } for an empty one, or { postgres: "./schema.sql" }.`;
+
 function notSimulated(from: Actor | undefined, address: string, speaksHttp: boolean): string {
   const advice = speaksHttp
     ? `Give it a stand-in: sim.service(${JSON.stringify(address.replace(/:\d+$/, ""))}, handler).`
-    : "Only Redis and HTTP are simulated. Replace that client, or test the program with `harness app`.";
+    : "Only Redis, PostgreSQL and HTTP are simulated. Replace that client, or test the program with `harness app`.";
   return `${from?.name ?? "The simulation"} connects to ${address}, which the simulation does not have. ${advice}`;
 }

@@ -96,6 +96,11 @@ export class Timeline {
     return entry;
   }
 
+  clear(): void {
+    this.entries.length = 0;
+    this.hashes.length = 0;
+  }
+
   /** Puts one entry in the place of the third quarter. */
   private shorten(): void {
     const [from, count] = [MOST_ENTRIES / 2, MOST_ENTRIES / 4];

@@ -1,4 +1,5 @@
 // The process in which simulations run in virtual time.
+import "../postgres/real.ts";
 import { PROGRAM_ESCAPES } from "../scene/program-escapes.ts";
 import { serve } from "../serve.ts";
 

@@ -1,9 +1,13 @@
-import { UsageError } from "../../core/errors.ts";
+import { UnavailableError, UsageError } from "../../core/errors.ts";
+import { readTextFile } from "../../core/text-file.ts";
+import { Cluster } from "../postgres/cluster.ts";
+import { NEEDS_POSTGRES, type PostgresSetup } from "../postgres/setup.ts";
 import { type CheckedOptions, loadDefinition, optionsOf, type SimulationRef } from "../scene/definition.ts";
 import { filesLoaded } from "../scene/loader.ts";
 import type { Observed, RunOrder } from "../scene/observed.ts";
 import { perform } from "../scene/sim.ts";
 import { withCpuMs } from "../search/pool.ts";
+import { EPOCH_MS } from "../virtual-time.ts";
 import type { EventSize } from "./endless-event.ts";
 import { hasKeptHttpAlive } from "./http-client.ts";
 import { type Setup, SetupNeeded, VirtualStage } from "./stage.ts";
@@ -27,11 +31,12 @@ type Watch = (stage: VirtualStage, describeRun: () => Run) => void;
 
 /** The longest event without faults. */
 let usual: EventSize | undefined;
+let cluster: Cluster | undefined;
 
 /** The functions of a process that runs simulations. */
 export const virtualRunner = {
   run: (simulation: SimulationRef, order: RunOrder): Promise<VirtualRun> =>
-    withCpuMs(() => runWith({}, simulation, order)),
+    withCpuMs(() => runWith({ cluster }, simulation, order)),
 
   /** The same, for a schedule with an event that may never end. Then the process ends, and its last words are the run. */
   async examine(simulation: SimulationRef, order: RunOrder): Promise<VirtualRun> {
@@ -39,7 +44,7 @@ export const virtualRunner = {
     await prepareEventWatch();
     let watch: InstanceType<typeof EventWatch> | undefined;
     const runWatched = (wanted: RunOrder, reference: EventSize) =>
-      runWith({}, simulation, wanted, (stage, describeRun) => {
+      runWith({ cluster }, simulation, wanted, (stage, describeRun) => {
         watch = new EventWatch(stage, reference, () => ({ cpuMs: 0, ...describeRun() }));
       }).finally(() => watch?.stop());
     const { seed, faults } = order.schedule;
@@ -49,7 +54,31 @@ export const virtualRunner = {
     }
     return await withCpuMs(() => runWatched(order, faults.length > 0 ? usual! : WITHOUT_REFERENCE));
   },
+
+  /** Runs the option `postgres` on a new server if it is a function, as a schedule without faults. Gives the option for the parent to run. */
+  async setUpPostgres(simulation: SimulationRef, folder: string): Promise<{ setup: PostgresSetup; startMs: number }> {
+    const fresh = await Cluster.open(folder);
+    const order: RunOrder = { schedule: { seed: SETUP_SEED, faults: [] }, keeps: "commands" };
+    const { violation, gap, options } = await runWith({ cluster: fresh, isSetup: true }, simulation, order).finally(
+      () => fresh.close(),
+    );
+    const refuse = (message: string) => new UsageError(message, { code: "BAD_SIMULATION" });
+    if (violation ?? gap)
+      throw refuse(`The option postgres of ${simulation.file} failed: ${violation?.message ?? gap}`);
+    if (!options?.postgres)
+      throw refuse(`${simulation.file} needs PostgreSQL. Add { postgres: true } to the options of defineSimulation.`);
+    return { setup: options.postgres, startMs: options.start?.getTime() ?? EPOCH_MS };
+  },
+
+  /** Each further schedule uses this server, which has what the setup left. */
+  async usePostgres(folder: string): Promise<void> {
+    cluster = await Cluster.open(folder);
+  },
 };
+
+/** Unlike the seeds that users choose, so that a schedule does not draw the ids of the setup's rows again. */
+const SETUP_SEED = 0x7f3d_19a5;
+const needsPostgres = () => new UnavailableError("This run needs PostgreSQL", { code: NEEDS_POSTGRES });
 
 /** Stands for the run without faults where that run itself is examined. */
 const WITHOUT_REFERENCE: EventSize = { steps: 500_000, cpuMs: 1_500 };
@@ -69,16 +98,21 @@ async function attempt(setup: Setup, simulation: SimulationRef, order: RunOrder,
   const stage = new VirtualStage(order, simulation.file, setup);
   const { scene } = stage;
   let options: CheckedOptions | undefined;
+  let isLoaded = false;
   const begin = async () => {
     replicas?.addReplicas(stage);
     await injection?.addInjector(stage);
     const definition = await loadDefinition(simulation, scene, stage.host);
+    isLoaded = true;
     const given = optionsOf(definition, simulation);
+    if (given.postgres && !setup.cluster) return scene.fail(needsPostgres());
     const { redis, start } = given;
     // The file may have read the clock or connected while it was loaded.
     if ((redis && !setup.redis) || (start && !setup.start)) return scene.fail(new SetupNeeded({ redis, start }));
     if (order.keeps) options = { ...given, start: setup.start };
-    await perform(scene, simulation.file, definition);
+    const { postgres } = definition;
+    const setUp = () => typeof postgres === "function" && postgres();
+    await perform(scene, simulation.file, setup.isSetup ? { simulate: setUp } : definition);
   };
   const describeRun = (): Run => ({
     files: order.keeps && filesLoaded(),
@@ -92,7 +126,14 @@ async function attempt(setup: Setup, simulation: SimulationRef, order: RunOrder,
   });
   watch?.(stage, describeRun);
   stage.inTest(0, () => begin().catch((error: unknown) => scene.threw(error)));
-  await stage.run();
+  try {
+    await stage.run();
+  } finally {
+    await stage.lockstep?.end();
+    if (!setup.isSetup) await setup.cluster?.reset();
+  }
+  // A file may need DATABASE_URL, or the server, before its options can be read.
+  if (!isLoaded && !setup.cluster && /\bpostgres\s*[:,}]/.test(readTextFile(simulation.file))) throw needsPostgres();
   if (!scene.isOver)
     throw new UsageError(`${simulation.file} never finishes loading. Move its top-level await into the simulation.`);
   return describeRun();

@@ -3,15 +3,18 @@ import { describeFault } from "../../contracts/command-fault.ts";
 import { Random } from "../../core/random-stream.ts";
 import { type Simulation, setSimulation } from "../current-simulation.ts";
 import { type Listener, type Side, VirtualNetwork } from "../network.ts";
+import type { Cluster } from "../postgres/cluster.ts";
+import { Lockstep } from "../postgres/lockstep.ts";
 import { NotSimulatedError, type Trouble } from "../redis/commands/server.ts";
 import type { CommandTable } from "../redis/commands/table.ts";
 import type { ReplicatingNode } from "../replication.ts";
 import { type CheckedOptions, LIBRARY } from "../scene/definition.ts";
 import { Loader, type LoaderHost, SLOW_TO_LOAD } from "../scene/loader.ts";
 import type { RunOrder } from "../scene/observed.ts";
-import { ENVIRONMENT, ONE_SERVER, type RedisLayout } from "../scene/redis-layout.ts";
+import { ONE_SERVER, type RedisLayout } from "../scene/redis-layout.ts";
 import { Scene } from "../scene/scene.ts";
-import type { Accept, InjectedWorker, Launch, ProcessEvents, Stage, Wire } from "../scene/stage.ts";
+import { listVariables } from "../scene/sim.ts";
+import type { Accept, InjectedWorker, Launch, ProcessEvents, Stage, StagedPostgres, Wire } from "../scene/stage.ts";
 import { withTitles } from "../scene/timeline.ts";
 import { TEST } from "../scene/traffic.ts";
 import { withTransports } from "../scene/transports.ts";
@@ -56,6 +59,9 @@ export interface Injector {
 export interface Setup extends Pick<CheckedOptions, "redis" | "start"> {
   /** True: the simulation injects faults itself. Few do, and the proxy makes a run slower. */
   injects?: boolean;
+  cluster?: Cluster | undefined;
+  /** True: the option `postgres` runs in place of the simulation. */
+  isSetup?: boolean;
 }
 
 /** The simulation needs more than its stage has. The run must begin again with this. */
@@ -79,6 +85,8 @@ export class VirtualStage implements Stage {
   readonly scene: Scene;
   readonly host: LoaderHost;
   readonly counter: EventCounter;
+  readonly lockstep: Lockstep | undefined;
+  readonly postgres: StagedPostgres | undefined;
   isOutOfTime = false;
   injector: Injector | undefined;
   /** No fault reaches it. It carries the bytes of all links. */
@@ -88,7 +96,7 @@ export class VirtualStage implements Stage {
   private readonly usedPorts = new Set<number>();
   private readonly inherited = process.env;
 
-  constructor(order: RunOrder, file: string, { redis = ONE_SERVER, start, injects = false }: Setup) {
+  constructor(order: RunOrder, file: string, { redis = ONE_SERVER, start, injects = false, cluster }: Setup) {
     const { time } = this;
     const { seed, startMs } = order.schedule;
     time.epochMs = startMs ?? start?.getTime() ?? time.epochMs;
@@ -124,7 +132,22 @@ export class VirtualStage implements Stage {
       };
       return server;
     });
-    this.test = new Program({ name: TEST, file, args: [], env: ENVIRONMENT, seed }, this.inherited, time, {
+    const lockstep =
+      cluster &&
+      new Lockstep({
+        cluster,
+        network: this.network,
+        process: this.outside,
+        seed,
+        note: scene.timeline && ((name, text) => scene.note(name, "life", text)),
+        onTimeout: (ms) => scene.timeoutsMs.add(ms),
+      });
+    this.lockstep = lockstep;
+    this.postgres = lockstep && {
+      accept: (client, name) => this.wireOf(lockstep.accept(sideOf(client, this.outside), name)),
+      shutDown: (isHit) => void this.after(0, () => lockstep.shutDown(isHit)),
+    };
+    this.test = new Program({ name: TEST, file, args: [], env: listVariables(this), seed }, this.inherited, time, {
       printed: (text) => scene.note(TEST, "output", text.trimEnd()),
       sent() {},
       listens: (port, accept) =>

@@ -1,0 +1,23 @@
+/** The superuser of the private server. A user name that is no role leads to it. */
+export const SUPERUSER = "postgres";
+/** A name that is no database of the setup leads to this one. */
+export const MAIN_DATABASE = "app";
+/** Only Holdfast itself connects to it. */
+export const OWN_DATABASE = "postgres";
+export const POSTGRES_PORT = 5432;
+
+export const socketIn = (folder: string): string => `${folder}/.s.PGSQL.${POSTGRES_PORT}`;
+
+export function makeEnvironment(host: string, port: number, password: string): Record<string, string> {
+  return {
+    DATABASE_URL: `postgres://${SUPERUSER}:${password}@${host}:${port}/${MAIN_DATABASE}`,
+    PGHOST: host,
+    PGPORT: String(port),
+    PGUSER: SUPERUSER,
+    PGPASSWORD: password,
+    PGDATABASE: MAIN_DATABASE,
+  };
+}
+
+/** What a simulation with PostgreSQL and its processes find in their environment. */
+export const POSTGRES_ENVIRONMENT = makeEnvironment("localhost", POSTGRES_PORT, "postgres");

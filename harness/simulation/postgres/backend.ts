@@ -1,0 +1,124 @@
+import type { Socket } from "node:net";
+import { UnavailableError } from "../../core/errors.ts";
+import { SUPERUSER, socketIn } from "./address.ts";
+import type { IsLast } from "./batches.ts";
+import {
+  encode,
+  encodeStartup,
+  Framer,
+  isReady,
+  type Row,
+  readField,
+  readTexts,
+  readType,
+  readValues,
+} from "./protocol.ts";
+import { real } from "./real.ts";
+
+/** The real time that a statement may take. The watchdog of a simulating process ends it after 30 s without work. */
+export const PATIENCE_MS = 25_000;
+
+/** A real connection of the superuser, and the process of the server behind it. */
+export class Backend {
+  pid = 0;
+  readonly database: string;
+  /** What the server reports at the start, such as its version. */
+  readonly parameters = new Map<string, string>();
+  /** What has come of a reply so far. */
+  inbox: Buffer[] = [];
+  isClosed = false;
+  private readonly socket: Socket;
+  private isLast: IsLast | undefined;
+  private wake = () => {};
+
+  private constructor(folder: string, database: string) {
+    const framer = new Framer("server");
+    this.database = database;
+    this.socket = real.connect(socketIn(folder));
+    this.socket.on("data", (chunk) => {
+      for (const message of framer.push(chunk)) {
+        this.inbox.push(message);
+        if (this.isLast?.(message)) this.isLast = undefined;
+      }
+      if (!this.isLast) this.wake();
+    });
+    this.socket.on("error", () => {});
+    this.socket.on("close", () => {
+      this.isClosed = true;
+      this.wake();
+    });
+  }
+
+  static async open(folder: string, database: string): Promise<Backend> {
+    const backend = new Backend(folder, database);
+    for (const message of await backend.ask(encodeStartup(Object.entries({ user: SUPERUSER, database })), isReady)) {
+      if (readType(message) === "K") backend.pid = message.readInt32BE(5);
+      if (readType(message) === "S") backend.parameters.set(...(readTexts(message) as [string, string]));
+    }
+    return backend;
+  }
+
+  /** True: a reply is still to come. */
+  get isBusy(): boolean {
+    return this.isLast !== undefined && !this.isClosed;
+  }
+
+  signal(name: NodeJS.Signals): void {
+    if (!this.isClosed) real.kill(this.pid, name);
+  }
+
+  send(bytes: Buffer, isLast: IsLast | undefined): void {
+    this.isLast = isLast;
+    this.socket.write(bytes);
+  }
+
+  /** The whole reply. Undefined: it has not come within this real time. */
+  async reply(withinMs: number): Promise<Buffer[] | undefined> {
+    if (this.isBusy) {
+      let timer: NodeJS.Timeout | undefined;
+      await new Promise<void>((resolve) => {
+        this.wake = resolve;
+        timer = real.setTimeout(resolve, withinMs);
+      });
+      real.clearTimeout(timer);
+    }
+    if (this.isClosed) throw new UnavailableError(`PostgreSQL closed a connection. ${findError(this.inbox) ?? ""}`);
+    if (this.isLast) return undefined;
+    const { inbox } = this;
+    this.inbox = [];
+    return inbox;
+  }
+
+  async ask(bytes: Buffer, isLast: IsLast, withinMs = PATIENCE_MS): Promise<Buffer[]> {
+    this.send(bytes, isLast);
+    const reply = await this.reply(withinMs);
+    if (!reply) throw new UnavailableError(`PostgreSQL has not answered for ${withinMs / 1_000} s.`);
+    return reply;
+  }
+
+  /** Sends each text as a query of its own, all in one round trip. Gives the rows of all. */
+  async query(...texts: string[]): Promise<Row[]> {
+    let left = texts.length;
+    const bytes = Buffer.concat(texts.map((text) => encode("Q", text)));
+    const reply = await this.ask(bytes, (message) => isReady(message) && --left === 0);
+    const error = findError(reply);
+    if (error) throw new UnavailableError(`PostgreSQL refused "${texts[0]!.trim().slice(0, 60)}": ${error}`);
+    return reply.filter((message) => readType(message) === "D").map((message) => readValues(message));
+  }
+
+  /** The server closes its end after it has rolled back and given up its locks. */
+  async close(): Promise<void> {
+    if (this.isClosed) return;
+    const closed = new Promise((resolve) => this.socket.once("close", resolve));
+    if (this.isBusy) {
+      this.signal("SIGTERM");
+      this.signal("SIGCONT");
+    } else this.socket.end();
+    await closed;
+  }
+}
+
+export function findError(reply: readonly Buffer[]): string | undefined {
+  const error = reply.find((message) => readType(message) === "E");
+  return error && readField(error, "M");
+}

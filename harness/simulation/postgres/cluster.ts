@@ -1,0 +1,141 @@
+import { createHash } from "node:crypto";
+import { UnavailableError } from "../../core/errors.ts";
+import { remembered } from "../remembered.ts";
+import { OWN_DATABASE } from "./address.ts";
+import { Backend } from "./backend.ts";
+import { ClockFile } from "./clock.ts";
+import { DIRECTORY, type Directory, KEPT_PREFIX, readDirectory } from "./logins.ts";
+import { AS_KEEPER, KEEP } from "./snapshot.ts";
+import { quoteName } from "./sql-text.ts";
+
+/** TRUNCATE leaves dead rows in the catalog, and empty files until a checkpoint. */
+const TIDY_EVERY = 50;
+
+const nameCopy = (database: string): string =>
+  KEPT_PREFIX + createHash("sha1").update(database).digest("hex").slice(0, 12);
+
+/** The databases of a private server. It outlives the schedules, and so do its connections: a new one costs more than most schedules. */
+export class Cluster {
+  readonly clock: ClockFile;
+  /** Looks at the locks of the others. */
+  readonly observer: Backend;
+  /** The databases and the roles as they are now. */
+  directory: Directory;
+  /** The databases that a reset must make anew, because a statement has changed their statistics or their files. */
+  readonly reorganised = new Set<string>();
+  private readonly folder: string;
+  private readonly atStart: Directory;
+  private readonly idle = new Map<string, Backend[]>();
+  private readonly keepers = new Map<string, Backend>();
+  private readonly used = new Set<string>();
+  private readonly flushCounters: string[];
+  private resets = 0;
+
+  private constructor(folder: string, observer: Backend, directory: Directory) {
+    this.folder = folder;
+    this.clock = new ClockFile(folder);
+    this.observer = observer;
+    this.directory = directory;
+    this.atStart = directory;
+    const canFlush = Number.parseInt(observer.parameters.get("server_version")!, 10) >= 15;
+    this.flushCounters = canFlush ? ["select pg_stat_force_next_flush()"] : [];
+  }
+
+  static async open(folder: string): Promise<Cluster> {
+    const observer = await Backend.open(folder, OWN_DATABASE);
+    return new Cluster(folder, observer, await readDirectory(observer));
+  }
+
+  async take(database: string): Promise<Backend> {
+    this.used.add(database);
+    return this.idle.get(database)?.pop() ?? (await Backend.open(this.folder, database));
+  }
+
+  async giveBack(backend: Backend, isInTransaction: boolean): Promise<void> {
+    await backend.query(...(isInTransaction ? ["rollback"] : []), "discard all", ...this.flushCounters);
+    remembered(this.idle, backend.database, () => []).push(backend);
+  }
+
+  /** Holdfast's own connection to a database. */
+  async reach(database: string): Promise<Backend> {
+    let keeper = this.keepers.get(database);
+    if (!keeper) {
+      keeper = await Backend.open(this.folder, database);
+      await keeper.query(AS_KEEPER);
+      this.keepers.set(database, keeper);
+    }
+    return keeper;
+  }
+
+  /** A database can be copied or dropped only while nobody is connected to it. */
+  async closeIdle(): Promise<void> {
+    const backends = [...this.keepers.values(), ...[...this.idle.values()].flat()];
+    this.keepers.clear();
+    this.idle.clear();
+    await Promise.all(backends.map((backend) => backend.close()));
+  }
+
+  async close(): Promise<void> {
+    this.clock.close();
+    await Promise.all([this.closeIdle(), this.observer.close()]);
+  }
+
+  /** What the databases hold now is the start of each schedule. */
+  async keep(): Promise<void> {
+    await this.observer.query(KEEP_SETTINGS);
+    for (const database of this.directory.databases) {
+      await (await this.reach(database)).query(KEEP);
+      await this.closeIdle();
+      await this.observer.query(`create database ${nameCopy(database)} template ${quoteName(database)}`);
+    }
+  }
+
+  /** Brings back the start. Call it when no connection is in use. */
+  async reset(): Promise<void> {
+    const { atStart, reorganised } = this;
+    const isTidy = ++this.resets % TIDY_EVERY === 0;
+    const changed: string[] = [];
+    let now = this.directory;
+    for (const database of atStart.databases) {
+      if (!now.databases.includes(database) || reorganised.has(database)) changed.push(database);
+      else if (this.used.has(database)) {
+        const keeper = await this.reach(database);
+        const [[isDone, directory]] = (await keeper.query(RESET, ...(isTidy ? TIDY : []))) as [[string, string]];
+        if (isDone !== "t") changed.push(database);
+        now = JSON.parse(directory);
+      }
+    }
+    this.used.clear();
+    reorganised.clear();
+    if (changed.length > 0 || JSON.stringify(now) !== JSON.stringify(atStart)) await this.rebuild(changed, now);
+    this.directory = atStart;
+  }
+
+  private async rebuild(changed: readonly string[], now: Directory): Promise<void> {
+    const { atStart, observer } = this;
+    const added = (list: "databases" | "roles") => now[list].filter((name) => !atStart[list].includes(name));
+    await this.closeIdle();
+    for (const database of [...added("databases"), ...changed])
+      await observer.query(`drop database if exists ${quoteName(database)}`);
+    for (const database of changed)
+      await observer.query(
+        `create database ${quoteName(database)} template ${nameCopy(database)}`,
+        `update pg_database d set datdba = k.datdba, datacl = k.datacl from holdfast.databases k where k.datname = d.datname`,
+      );
+    for (const role of added("roles"))
+      await observer.query(`drop owned by ${quoteName(role)}`, `drop role ${quoteName(role)}`);
+    await observer.query(RESTORE_SETTINGS);
+    if (String((await readDirectory(observer)).roles) !== String(atStart.roles))
+      throw new UnavailableError("A schedule drops or renames a role of PostgreSQL. Do that in the option postgres.");
+  }
+}
+
+const RESET = `select holdfast.reset(), ${DIRECTORY}`;
+const TIDY = ["vacuum pg_class", "checkpoint"];
+
+/** A copy of a database has neither its owner nor its settings. */
+const KEEP_SETTINGS = `create schema holdfast;
+create table holdfast.databases as select datname, datdba, datacl from pg_database;
+create table holdfast.settings as select datname, setrole, setconfig from pg_db_role_setting left join pg_database on oid = setdatabase`;
+const RESTORE_SETTINGS = `delete from pg_db_role_setting;
+insert into pg_db_role_setting select coalesce(oid, 0), setrole, setconfig from holdfast.settings left join pg_database using (datname)`;

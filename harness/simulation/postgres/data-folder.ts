@@ -1,0 +1,116 @@
+import { execFile } from "node:child_process";
+import { createHash, randomBytes } from "node:crypto";
+import { chownSync, existsSync, mkdirSync, renameSync, rmSync, statfsSync, statSync, writeFileSync } from "node:fs";
+import { join, relative } from "node:path";
+import { UnavailableError } from "../../core/errors.ts";
+import { cacheFolder } from "../../core/folders.ts";
+import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
+import { MAIN_DATABASE, OWN_DATABASE, SUPERUSER } from "./address.ts";
+import type { PostgresInstallation } from "./find.ts";
+import { CLOCK_FILE, SHADOWS } from "./shadows.ts";
+
+/** The programs of PostgreSQL, and how to run them. */
+export interface Runnable {
+  bin: string;
+  env: NodeJS.ProcessEnv;
+  /** Undefined: the user of this process. */
+  user: { uid: number; gid: number } | undefined;
+  /** The same for the same programs, wherever they lie now. */
+  identity: string;
+  supervisor: Supervisor;
+}
+
+type Call = Partial<Pick<Runnable, "env" | "user" | "supervisor">> & { input?: string };
+
+function run(file: string, args: readonly string[], { env, user, supervisor, input }: Call = {}): Promise<string> {
+  return new Promise((resolve, reject) => {
+    const options = { ...user, env: { ...(env ?? process.env), ...supervisor?.childEnv }, cwd: "/" };
+    const child = execFile(file, args, options, (error, stdout, stderr) => {
+      if (error) reject(new UnavailableError(`${file} failed: ${stderr.trim().slice(0, 500) || error.message}`));
+      else resolve(stdout);
+    });
+    child.stdin?.on("error", () => {}).end(input);
+  });
+}
+
+/** PostgreSQL refuses to run as root. So root runs it as `nobody`, from a copy if that user cannot read the programs. */
+export async function makeRunnable(found: PostgresInstallation, supervisor: Supervisor): Promise<Runnable> {
+  const { size, mtimeMs } = statSync(join(found.bin, "postgres"));
+  const at = (move: (path: string) => string, user: Runnable["user"]): Runnable => ({
+    bin: move(found.bin),
+    env: { PATH: process.env.PATH, LC_ALL: "C", LD_LIBRARY_PATH: found.libraries.map(move).join(":") },
+    user,
+    identity: `${found.bin} ${size} ${mtimeMs} ${user?.uid}`,
+    supervisor,
+  });
+  if (process.getuid?.() !== 0) return at(String, undefined);
+  const [uid, gid] = await Promise.all(["-u", "-g"].map((flag) => run("id", [flag, "nobody"])));
+  const user = { uid: Number(uid), gid: Number(gid) };
+  const inPlace = at(String, user);
+  const canRun = await run(join(found.bin, "postgres"), ["--version"], inPlace).then(Boolean, () => false);
+  if (canRun) return inPlace;
+  const folder = makeOwnedFolder(supervisor);
+  chownSync(folder, user.uid, user.gid);
+  await run("cp", ["-a", found.root, join(folder, "root")], { supervisor });
+  return at((path) => join(folder, "root", relative(found.root, path)), user);
+}
+
+const MEMORY = "/dev/shm";
+/** A container has 64 MB there, which one server fills. */
+const LEAST_FREE_BYTES = 2 ** 30;
+
+/** In memory where there is room: each reset makes and removes files. */
+export function makeServerFolder({ user }: Runnable, supervisor: Supervisor): string {
+  const space = existsSync(MEMORY) ? statfsSync(MEMORY) : undefined;
+  const hasRoom = space !== undefined && space.bavail * space.bsize >= LEAST_FREE_BYTES;
+  const folder = makeOwnedFolder(supervisor, hasRoom ? MEMORY : undefined);
+  if (user) chownSync(folder, user.uid, user.gid);
+  return folder;
+}
+
+const INITDB = `-U ${SUPERUSER} -A trust -E UTF8 --locale=C --no-sync --wal-segsize=1`.split(" ");
+/** Sorts and changes case as most servers do, and needs no locale of this machine. It takes version 15, built with ICU. */
+const ENGLISH = ["--locale-provider=icu", "--icu-locale=en-US"];
+
+/** Fills `data` in the folder of a server. `initdb` is slow, so its result is kept for later runs. */
+export async function copyData(
+  programs: Runnable,
+  folder: string,
+  kind: "lockstep" | "plain",
+  source: string | undefined,
+): Promise<void> {
+  const { supervisor } = programs;
+  const data = join(folder, "data");
+  const shadows = kind === "lockstep" ? SHADOWS : "";
+  const hash = createHash("sha1").update([programs.identity, ...INITDB, ...ENGLISH, shadows].join());
+  const cached = join(cacheFolder(), "postgres-data", hash.digest("hex").slice(0, 16));
+  if (source !== undefined || existsSync(cached))
+    return void (await run("cp", ["-a", source ?? cached, data], { supervisor }));
+  await initialise(programs, data, shadows);
+  const fresh = `${cached}.making-${randomBytes(4).toString("hex")}`;
+  supervisor.ownFolder(fresh);
+  try {
+    mkdirSync(join(cached, ".."), { recursive: true });
+    await run("cp", ["-a", data, fresh], { supervisor });
+    renameSync(fresh, cached);
+  } catch {
+    // Another run was faster, or the cache cannot be written. This server has its data all the same.
+    rmSync(fresh, { recursive: true, force: true });
+  }
+  supervisor.disownFolder(fresh);
+}
+
+async function initialise(programs: Runnable, data: string, shadows: string): Promise<void> {
+  const initdb = (more: readonly string[]) =>
+    run(join(programs.bin, "initdb"), ["-D", data, ...INITDB, ...more], programs);
+  await initdb(ENGLISH).catch(() => initdb([]));
+  const alone = ["--single", "-F", "-j", "-c", "exit_on_error=on", "-D", data];
+  const runSql = (database: string, input: string) =>
+    run(join(programs.bin, "postgres"), [...alone, database], { ...programs, input });
+  if (shadows) {
+    for (const template of ["template0", "template1"]) await runSql(template, shadows.replace(/\n+/g, "\n"));
+    writeFileSync(join(data, CLOCK_FILE), "");
+    if (programs.user) chownSync(join(data, CLOCK_FILE), programs.user.uid, programs.user.gid);
+  }
+  await runSql(OWN_DATABASE, `create database ${MAIN_DATABASE}`);
+}

@@ -1,0 +1,47 @@
+// What an observing connection can tell about the locks of the others.
+import type { Backend } from "./backend.ts";
+
+/** True: it sleeps until it gets a lock, and holds no inner lock of the server. So it may be stopped. */
+export async function isWaiting(observer: Backend, pid: number): Promise<boolean> {
+  const [row] = await observer.query(
+    `select case when pg_blocking_pids(${pid}) <> '{}' then (select wait_event_type from pg_stat_get_activity(${pid})) end`,
+  );
+  return row![0] === "Lock";
+}
+
+/** For each of these backends, those that hold its lock or stand before it in the queue. */
+export async function findBlockers(observer: Backend, pids: readonly number[]): Promise<Map<number, number[]>> {
+  const [row] = await observer.query(`select ${pids.map((pid) => `pg_blocking_pids(${pid})`).join(", ")}`);
+  return new Map(row!.map((list, index) => [pids[index]!, (list!.match(/\d+/g) ?? []).map(Number)]));
+}
+
+/** The table "Conflicting Lock Modes" of PostgreSQL's manual. */
+const CONFLICTS: Readonly<Record<string, string>> = {
+  AccessShareLock: ".......X",
+  RowShareLock: "......XX",
+  RowExclusiveLock: "....XXXX",
+  ShareUpdateExclusiveLock: "...XXXXX",
+  ShareLock: "..XX.XXX",
+  ShareRowExclusiveLock: "..XXXXXX",
+  ExclusiveLock: ".XXXXXXX",
+  AccessExclusiveLock: "XXXXXXXX",
+};
+const MODES = Object.keys(CONFLICTS);
+
+/** For each waiting backend, only those that hold its lock. */
+export async function findHolders(observer: Backend): Promise<Map<number, number[]>> {
+  const pairs = await observer.query(`with l as (select pid, mode, granted,
+    row(locktype, database, relation, page, tuple, virtualxid, transactionid, classid, objid, objsubid)::text object from pg_locks)
+    select w.pid, w.mode, h.pid, h.mode from l w join l h using (object) where not w.granted and h.granted and h.pid <> w.pid`);
+  const holders = new Map<number, number[]>();
+  for (const [waiter, wanted, holder, held] of pairs)
+    if (CONFLICTS[wanted!]?.[MODES.indexOf(held!)] === "X")
+      holders.set(Number(waiter), [...(holders.get(Number(waiter)) ?? []), Number(holder)]);
+  return holders;
+}
+
+export function isInCycle(pid: number, waitsFor: ReadonlyMap<number, readonly number[]>): boolean {
+  const reached = new Set(waitsFor.get(pid));
+  for (const other of reached) for (const next of waitsFor.get(other) ?? []) reached.add(next);
+  return reached.has(pid);
+}

@@ -1,0 +1,356 @@
+import { UnavailableError } from "../../core/errors.ts";
+import type { Side, VirtualNetwork } from "../network.ts";
+import type { VirtualProcess } from "../virtual-time.ts";
+import { PATIENCE_MS } from "./backend.ts";
+import { type Batch, watchForEnd } from "./batches.ts";
+import { formatTime } from "./clock.ts";
+import type { Cluster } from "./cluster.ts";
+import { ERRORS } from "./errors.ts";
+import { logIn } from "./handshake.ts";
+import { findBlockers, findHolders, isInCycle, isWaiting } from "./locks.ts";
+import { Logins, readDirectory } from "./logins.ts";
+import * as wire from "./protocol.ts";
+import { real } from "./real.ts";
+import { describeSpecialTime, isNow, rewriteForVirtualTime } from "./rewrite.ts";
+import { Session } from "./session.ts";
+import { NOTICES } from "./shadows.ts";
+import type { TimeoutName } from "./timeouts.ts";
+
+const CLOSE: Batch = { messages: [], type: "X" };
+/** Above every real process id, so that none can be taken for a simulated one. */
+const FIRST_PID = 5_000_001;
+const NAMES_A_DATABASE = /\b(create|drop|alter)\s+database\b/i;
+const CHANGES_DIRECTORY = /^(DO|(CREATE|ALTER|DROP) (DATABASE|ROLE))$/;
+const REORGANISES = /^(VACUUM|ANALYZE|CLUSTER|REINDEX|TRUNCATE TABLE)$/;
+const OUTLIVES_A_SCHEDULE = /^\s*alter\s+system\b/i;
+const CATCHES = String.raw`when\s[\w\s'']*(others|deadlock_detected|lock_not_available|transaction_rollback|40P01|55P03)`;
+
+export interface LockstepOptions {
+  cluster: Cluster;
+  network: VirtualNetwork;
+  /** The server's side of each connection runs in it. */
+  process: VirtualProcess;
+  seed: number;
+  /** Adds to the lane of a process. Undefined: the run keeps no timeline. */
+  note: ((process: string, text: string) => void) | undefined;
+  /** A client has set a timeout. */
+  onTimeout(ms: number): void;
+}
+
+/**
+ * A real PostgreSQL within one schedule. Virtual time stands still while a backend runs, and only one backend runs at a time. One that waits
+ * for a lock is stopped by a signal. Otherwise two of them would race for a row when a transaction ends.
+ */
+export class Lockstep {
+  private readonly sessions: Session[] = [];
+  /** In the order in which they began to wait. */
+  private readonly waiting: Session[] = [];
+  private readonly logins = new Logins();
+  private readonly options: LockstepOptions;
+  private readonly cluster: Cluster;
+
+  constructor(options: LockstepOptions) {
+    this.options = options;
+    this.cluster = options.cluster;
+  }
+
+  /** Each function of the result must be called in an event of its own. */
+  accept(client: Side, name: string): Side {
+    const session = new Session(client, FIRST_PID + this.sessions.length, name, this.options.onTimeout);
+    this.sessions.push(session);
+    const take = (batches: Batch[]) => {
+      session.queue.push(...batches);
+      this.work(() => this.advance(session));
+    };
+    return {
+      process: this.options.process,
+      receive: (bytes) => take(session.batcher.push(bytes)),
+      // As on a real server, a statement that waits for a lock outlives its client.
+      finished: () => take([CLOSE]),
+      lost: () => take([CLOSE]),
+    };
+  }
+
+  /** Ends these connections as a fast shutdown does. Call it in an event of its own. */
+  shutDown(isHit: (process: string) => boolean): void {
+    this.work(async () => {
+      for (const session of this.sessions) if (isHit(session.name)) await this.terminate(session, ERRORS.shutdown);
+    });
+  }
+
+  /** Ends all transactions. Call it after the schedule. */
+  async end(): Promise<void> {
+    await Promise.all(this.sessions.map((session) => this.release(session)));
+  }
+
+  private work(job: () => Promise<void>): void {
+    const { time } = this.options.process;
+    const goOn = time.standStill();
+    job()
+      .then(() => this.wakeWaiting())
+      .then(() => this.passNotifications())
+      .catch((error: unknown) => time.fail(error))
+      .then(goOn);
+  }
+
+  /** Does a job when a timeout of a session is over, unless the session has taken a step since. */
+  private startTimer(session: Session, name: TimeoutName, sinceNs: number, job: () => Promise<void>): void {
+    const { process } = this.options;
+    const { step } = session;
+    const ms = session.timeouts.get(name);
+    if (ms > 0) process.time.at(sinceNs + ms * 1e6, () => session.step === step && this.work(job), process);
+  }
+
+  private get nowNs(): number {
+    return this.options.process.time.nowNs;
+  }
+
+  private formatTime(ns: number): string {
+    return formatTime(this.options.process.time.epochMs, ns);
+  }
+
+  private async advance(session: Session): Promise<void> {
+    while (session.queue.length > 0 && !session.isClosed && !this.waiting.includes(session)) {
+      const batch = session.queue.shift()!;
+      session.step += 1;
+      if (batch.type === "X") await this.close(session);
+      else if (batch.type === wire.OPENING) await this.greet(session, batch.messages[0]!);
+      else await this.run(session, batch);
+    }
+  }
+
+  private async greet(session: Session, message: Buffer): Promise<void> {
+    const code = message.readInt32BE(4);
+    // TLS within a simulation is a plain connection.
+    if (wire.asksForEncryption(message)) return this.send(session, [Buffer.from(code === wire.SSL ? "S" : "N")]);
+    if (code === wire.CANCEL) {
+      await this.signal(NOTICES.cancel, message.readInt32BE(8));
+      return await this.close(session);
+    }
+    const reply = await logIn(session, message, {
+      cluster: this.cluster,
+      logins: this.logins,
+      seed: this.options.seed,
+    });
+    this.send(session, reply);
+    if (wire.isReady(reply.at(-1)!)) this.watchIdle(session);
+    else await this.close(session);
+  }
+
+  private async run(session: Session, batch: Batch): Promise<void> {
+    const { messages, sql = "", bind } = batch;
+    const refuse = (what: string) => this.refuse(session, what);
+    session.begin(sql, this.nowNs);
+    if (OUTLIVES_A_SCHEDULE.test(sql)) refuse("ALTER SYSTEM, which would outlive the schedule. Use ALTER DATABASE");
+    const special = bind && wire.readBoundValues(bind).find(isNow);
+    if (special) refuse(describeSpecialTime(`'${special}'`));
+    if (NAMES_A_DATABASE.test(sql)) await this.cluster.closeIdle();
+    const context = { now: () => this.formatTime(session.transactionNs), refuse };
+    const rewritten = messages.map((one) => wire.changeSql(one, (text) => rewriteForVirtualTime(text, context)));
+    this.setClock(session);
+    session.backend!.send(Buffer.concat(rewritten), watchForEnd(batch, session.skips));
+    await this.follow(session);
+  }
+
+  private refuse({ name }: Session, what: string): never {
+    throw new UnavailableError(`${name} uses in PostgreSQL what cannot be simulated: ${what}.`);
+  }
+
+  private setClock({ transactionNs, statementNs, pid }: Session): void {
+    const { nowNs } = this;
+    const now = this.formatTime(nowNs);
+    const format = (ns: number) => (ns === nowNs ? now : this.formatTime(ns));
+    this.cluster.clock.set(format(transactionNs), format(statementNs), now, pid);
+  }
+
+  /** Waits until the backend has answered, or waits for a lock. When it is looked at changes nothing, since no other backend runs. */
+  private async follow(session: Session): Promise<void> {
+    const backend = session.backend!;
+    for (let [ms, totalMs] = [1, 0]; totalMs < PATIENCE_MS; [ms, totalMs] = [Math.min(2 * ms, 64), totalMs + ms]) {
+      const reply = await backend.reply(ms);
+      if (reply) return await this.answer(session, reply);
+      if (await isWaiting(this.cluster.observer, backend.pid)) return await this.park(session);
+    }
+    this.refuse(session, `a statement that has neither ended nor waited for a lock in ${PATIENCE_MS / 1_000} s`);
+  }
+
+  private async park(session: Session): Promise<void> {
+    const backend = session.backend!;
+    backend.signal("SIGSTOP");
+    this.waiting.push(session);
+    session.step += 1;
+    // What the backend has said before its wait may lie in the socket still.
+    await new Promise((resolve) => real.setImmediate(resolve));
+    backend.inbox = this.obeyNotices(session, backend.inbox);
+    await this.noteWait(session);
+    const cancelAfter = (name: "lock_timeout" | "statement_timeout", sinceNs: number) =>
+      this.startTimer(session, name, sinceNs, () => this.cancel(session, ERRORS[name]));
+    cancelAfter("statement_timeout", session.statementNs);
+    cancelAfter("lock_timeout", this.nowNs);
+    this.startTimer(session, "deadlock_timeout", this.nowNs, () => this.checkDeadlock(session));
+    this.terminateAfter(session, "transaction_timeout", session.transactionNs);
+  }
+
+  private async noteWait({ name, backend }: Session): Promise<void> {
+    const { note } = this.options;
+    if (!note) return;
+    const pids = (await findBlockers(this.cluster.observer, [backend!.pid])).get(backend!.pid)!;
+    const blockers = this.sessions.filter((other) => other.backend && pids.includes(other.backend.pid));
+    const names = new Set(blockers.map((other) => (other.name === name ? "another of its connections" : other.name)));
+    note(name, `waits for a PostgreSQL lock of ${[...names].join(" and ") || "a prepared transaction"}`);
+  }
+
+  private findBlockers(): Promise<Map<number, number[]>> {
+    const pids = this.waiting.map(({ backend }) => backend!.pid);
+    return findBlockers(this.cluster.observer, pids);
+  }
+
+  private async checkDeadlock(session: Session): Promise<void> {
+    const { pid } = session.backend!;
+    if (!isInCycle(pid, await this.findBlockers())) return;
+    const holders = await findHolders(this.cluster.observer);
+    if (isInCycle(pid, holders)) return await this.cancel(session, ERRORS.deadlock);
+    // The cycle goes through the order of a queue. If others are in a true one, their own check ends it.
+    if (![...holders.keys()].some((other) => isInCycle(other, holders)))
+      this.refuse(session, "a cycle of lock waits that the server would solve by reordering a queue");
+  }
+
+  /** Who gives up a lock also grants it, before its own reply. So the table of locks is right while the new owner is still stopped. */
+  private async wakeWaiting(): Promise<void> {
+    while (this.waiting.length > 0) {
+      const blockers = await this.findBlockers();
+      const session = this.waiting.find(({ backend }) => blockers.get(backend!.pid)!.length === 0);
+      if (!session) return;
+      this.stopWaiting(session);
+      this.setClock(session);
+      session.backend!.signal("SIGCONT");
+      await this.follow(session);
+      await this.advance(session);
+    }
+  }
+
+  private stopWaiting(session: Session): void {
+    const index = this.waiting.indexOf(session);
+    if (index >= 0) this.waiting.splice(index, 1);
+    session.step += 1;
+  }
+
+  /** Ends the wait of a statement with an error. */
+  private async cancel(session: Session, error: wire.SqlError): Promise<void> {
+    const backend = session.backend!;
+    this.stopWaiting(session);
+    this.setClock(session);
+    backend.signal("SIGINT");
+    backend.signal("SIGCONT");
+    const reply = (await backend.reply(PATIENCE_MS)) ?? this.refuse(session, "a statement that cannot be cancelled");
+    const isError = (message: Buffer) => wire.readType(message) === "E";
+    if (error.code !== ERRORS.cancel.code) await this.refuseIfCaught(session, reply.find(isError), error);
+    await this.answer(
+      session,
+      reply.map((message) => (isError(message) ? wire.encodeError("ERROR", error) : message)),
+    );
+    await this.advance(session);
+  }
+
+  /** The backend has seen a cancellation. A handler of PL/pgSQL for the true error has not run. */
+  private async refuseIfCaught(session: Session, seen: Buffer | undefined, { text }: wire.SqlError): Promise<void> {
+    const context = seen ? wire.readField(seen, "W") : "PL/pgSQL function inline_code_block";
+    const names = [...context.matchAll(/PL\/pgSQL function (?:\w+\.)?(\w+)/g)].map(([, name]) => name);
+    if (names.length === 0) return;
+    const keeper = await this.cluster.reach(session.backend!.database);
+    const catching = await keeper.query(
+      `select from pg_proc where proname = any('{${names}}') and prosrc ~* '${CATCHES}'`,
+    );
+    if (!seen || catching.length > 0 || new RegExp(CATCHES, "i").test(session.sql))
+      this.refuse(session, `a handler of PL/pgSQL that may catch "${text}"`);
+  }
+
+  /** Does what a CancelRequest, `pg_cancel_backend` or `pg_terminate_backend` asks for. */
+  private async signal(code: string, pid: number): Promise<void> {
+    const target = this.sessions.find((session) => session.pid === pid || session.backend?.pid === pid);
+    if (target && code === NOTICES.terminate) await this.terminate(target, ERRORS.shutdown);
+    else if (target && this.waiting.includes(target)) await this.cancel(target, ERRORS.cancel);
+  }
+
+  /** Gives the messages that are for the client. */
+  private obeyNotices(session: Session, messages: readonly Buffer[]): Buffer[] {
+    const { process } = this.options;
+    return messages.filter((message) => {
+      const code = wire.readType(message) === "N" ? wire.readField(message, "C") : "";
+      if (!code.startsWith("HF")) return true;
+      const text = wire.readField(message, "M");
+      if (code === NOTICES.refusal) this.refuse(session, text);
+      if (code === NOTICES.timeout) {
+        const [name, isLocal, ...value] = text.split(" ");
+        session.timeouts.set(name as TimeoutName, value.join(" "), isLocal === "true" ? "local" : "session");
+      } else process.time.at(this.nowNs, () => this.work(() => this.signal(code, Number(text))), process);
+      return false;
+    });
+  }
+
+  /** The listeners have their signal before the COMMIT is answered. The reply to a Sync comes after what the signal makes them send. */
+  private async passNotifications(): Promise<void> {
+    for (const session of this.sessions) {
+      const { listens, backend, isIdle } = session;
+      if (!listens || !backend || !isIdle || this.waiting.includes(session)) continue;
+      const reply = await backend.ask(wire.encode("S"), wire.isReady);
+      for (const message of reply) if (wire.readType(message) === "A") this.send(session, [message]);
+    }
+  }
+
+  private async answer(session: Session, whole: readonly Buffer[]): Promise<void> {
+    const { cluster } = this;
+    const reply = this.obeyNotices(session, whole);
+    const tags = session.learn(reply);
+    if (tags.some((tag) => REORGANISES.test(tag))) cluster.reorganised.add(session.backend!.database);
+    if (tags.some((tag) => CHANGES_DIRECTORY.test(tag))) cluster.directory = await readDirectory(cluster.observer);
+    if (reply.length > 0) this.send(session, reply);
+    this.watchIdle(session);
+  }
+
+  private watchIdle(session: Session): void {
+    const { isIdle, isMidway, transactionNs } = session;
+    const idleness = isIdle ? "idle_session_timeout" : "idle_in_transaction_session_timeout";
+    if (!isMidway) this.terminateAfter(session, idleness, this.nowNs);
+    if (!isIdle) this.terminateAfter(session, "transaction_timeout", transactionNs);
+  }
+
+  private terminateAfter(session: Session, name: TimeoutName & keyof typeof ERRORS, sinceNs: number): void {
+    this.startTimer(session, name, sinceNs, () => this.terminate(session, ERRORS[name]));
+  }
+
+  private async terminate(session: Session, error: wire.SqlError): Promise<void> {
+    if (session.isClosed) return;
+    if (session.backend) this.send(session, [wire.encodeError("FATAL", error)]);
+    await this.close(session);
+  }
+
+  private send({ way, client }: Session, messages: readonly Buffer[]): void {
+    for (const message of messages) if (wire.readType(message) === "A") this.hideRealPid(message);
+    const bytes = Buffer.concat(messages);
+    this.options.network.send(way, client.process, () => client.receive(bytes));
+  }
+
+  private hideRealPid(notification: Buffer): void {
+    const pid = notification.readInt32BE(5);
+    notification.writeInt32BE(this.sessions.find(({ backend }) => backend?.pid === pid)?.pid ?? 0, 5);
+  }
+
+  private async close(session: Session): Promise<void> {
+    await this.release(session);
+    this.options.network.send(session.way, session.client.process, () => session.client.finished());
+  }
+
+  private async release(session: Session): Promise<void> {
+    const { backend } = session;
+    const wasWaiting = this.waiting.includes(session);
+    this.stopWaiting(session);
+    session.isClosed = true;
+    session.backend = undefined;
+    if (!backend) return;
+    // A Sync would commit what a broken connection rolls back.
+    if (wasWaiting || session.isMidway || !session.isReusable || backend.isBusy || backend.isClosed)
+      await backend.close();
+    else await this.cluster.giveBack(backend, session.status !== "I");
+  }
+}

@@ -1,0 +1,67 @@
+import { UnavailableError } from "../../core/errors.ts";
+import { MAIN_DATABASE, OWN_DATABASE, SUPERUSER } from "./address.ts";
+import type { Backend } from "./backend.ts";
+
+/** The copies from which databases are made anew have such names. */
+export const KEPT_PREFIX = "holdfast_kept_";
+
+/** The databases and the roles of a server. */
+export interface Directory {
+  databases: string[];
+  roles: string[];
+  /** What ALTER DATABASE and ALTER ROLE have set, the most specific last. Null: for all. */
+  settings: { database: string | null; role: string | null; values: string[] }[];
+}
+
+/** One value of JSON. */
+export const DIRECTORY = `json_build_object(
+  'databases', array(select datname from pg_database where not datistemplate and datname <> '${OWN_DATABASE}' and datname !~ '^${KEPT_PREFIX}' order by 1),
+  'roles', array(select rolname from pg_authid where rolname !~ '^pg_' order by 1),
+  'settings', array(select json_build_object('database', datname, 'role', rolname, 'values', setconfig) from pg_db_role_setting
+    left join pg_database d on d.oid = setdatabase left join pg_authid a on a.oid = setrole order by setrole <> 0, setdatabase <> 0, datname, rolname))`;
+
+export async function readDirectory(backend: Backend): Promise<Directory> {
+  return JSON.parse((await backend.query(`select ${DIRECTORY}`))[0]![0]!);
+}
+
+export interface Login {
+  database: string;
+  user: string;
+}
+
+/** Decides where the names of a program's own configuration lead, within one run. */
+export class Logins {
+  /** The name that stands for the main database. */
+  private alias: string | undefined;
+
+  /** @throws UnavailableError for a second name that is no database */
+  resolve(startup: ReadonlyMap<string, string>, { databases, roles }: Directory): Login {
+    const name = startup.get("user") ?? SUPERUSER;
+    const user = roles.includes(name) ? name : SUPERUSER;
+    const database = startup.get("database") ?? name;
+    if (databases.includes(database)) return { database, user };
+    if (database !== OWN_DATABASE && !/^template[01]$/.test(database)) {
+      this.alias ??= database;
+      if (this.alias !== database) throw new UnavailableError(describeAmbiguity(this.alias, database));
+    }
+    return { database: MAIN_DATABASE, user };
+  }
+}
+
+const describeAmbiguity = (one: string, other: string): string =>
+  `The simulation uses the PostgreSQL databases ${one} and ${other}, and its setup has made neither. ` +
+  `One such name leads to the database of DATABASE_URL. For the other, run CREATE DATABASE in the option postgres.`;
+
+/** The settings with which a connection begins. Later ones override earlier ones. */
+export function listSettings(startup: ReadonlyMap<string, string>, login: Login, { settings }: Directory): string[][] {
+  const stored = settings
+    .filter(
+      ({ database, role }) => (database ?? login.database) === login.database && (role ?? login.user) === login.user,
+    )
+    .flatMap(({ values }) => values.map((setting) => /^(.*?)=(.*)$/s.exec(setting)!.slice(1)));
+  const options = [...(startup.get("options") ?? "").matchAll(/(?:-c ?|--)([\w.-]+)=((?:\\.|\S)*)/g)].map(
+    ([, name = "", value = ""]) => [name.replaceAll("-", "_"), value.replace(/\\(.)/g, "$1")],
+  );
+  const given = [...startup].filter(([name]) => !/^(user|database|options|client_encoding|replication)$/.test(name));
+  return [...stored, ...options, ...given];
+}

@@ -1,0 +1,163 @@
+import type { Socket } from "node:net";
+import type { Wire } from "../scene/stage.ts";
+import { OWN_DATABASE, socketIn } from "./address.ts";
+import { Backend } from "./backend.ts";
+import { type Batch, Batcher, ReplyCutter } from "./batches.ts";
+import { isWaiting } from "./locks.ts";
+import { Logins, readDirectory } from "./logins.ts";
+import * as wire from "./protocol.ts";
+import { real } from "./real.ts";
+
+/** A statement that takes longer no longer holds back the others. */
+const LONGEST_TURN_MS = 500;
+const LOOK_EVERY_MS = 2;
+const CLEARTEXT_PASSWORD = 3;
+
+export interface PlainOptions {
+  /** With it, the clients are programs outside the simulation: they must log in, and get no TLS. */
+  password?: string;
+  rewrite?(sql: string): string;
+  fail(error: Error): void;
+}
+
+interface Connection {
+  client: Wire;
+  replies: ReplyCutter;
+  /** The process of its client. */
+  name: string;
+  startup?: Buffer;
+  socket?: Socket;
+  pid?: number | undefined;
+  /** How many of its batches have no reply yet. */
+  open: number;
+}
+
+/**
+ * Leads connections to a server whose backends run freely, under any name of a user or a database. It keeps the order of the statements: each
+ * is sent when the one before it has been answered, or waits for a lock.
+ */
+export class PlainServer {
+  private readonly connections = new Set<Connection>();
+  private readonly logins = new Logins();
+  private readonly folder: string;
+  private readonly observer: Backend;
+  private readonly options: PlainOptions;
+  private lastTurn: Promise<void> = Promise.resolve();
+
+  private constructor(folder: string, observer: Backend, options: PlainOptions) {
+    this.folder = folder;
+    this.observer = observer;
+    this.options = options;
+  }
+
+  static async open(folder: string, options: PlainOptions): Promise<PlainServer> {
+    return new PlainServer(folder, await Backend.open(folder, OWN_DATABASE), options);
+  }
+
+  accept(client: Wire, name = ""): Wire {
+    const batcher = new Batcher();
+    const connection: Connection = { client, name, replies: new ReplyCutter(() => {}), open: 0 };
+    this.connections.add(connection);
+    const end = () =>
+      this.inTurn(async () => {
+        if (connection.socket) connection.socket.end();
+        else client.finished();
+      });
+    return {
+      receive: (bytes) => {
+        for (const batch of batcher.push(bytes)) this.inTurn(() => this.take(connection, batch));
+      },
+      finished: end,
+      lost: end,
+    };
+  }
+
+  /** Ends these connections as a fast shutdown does: by SIGTERM to their backends. */
+  shutDown(isHit: (process: string) => boolean): void {
+    this.inTurn(async () => {
+      const pids = [...this.connections].flatMap(({ name, pid }) => (pid && isHit(name) ? [pid] : []));
+      await this.observer.query(`select pg_terminate_backend(unnest('{${pids}}'::int[]))`);
+    });
+  }
+
+  async close(): Promise<void> {
+    await this.lastTurn;
+    const sockets = [...this.connections].flatMap(({ socket }) => socket ?? []);
+    await Promise.all(sockets.map((socket) => new Promise((resolve) => socket.once("close", resolve).end())));
+    await this.observer.close();
+  }
+
+  private inTurn(job: () => Promise<void>): void {
+    this.lastTurn = this.lastTurn.then(job).catch(this.options.fail);
+  }
+
+  private async take(connection: Connection, batch: Batch): Promise<void> {
+    const { client, socket, startup } = connection;
+    const { password, rewrite = String } = this.options;
+    const message = batch.messages[0]!;
+    try {
+      if (socket) {
+        const messages = batch.messages.map((one) => wire.changeSql(one, rewrite));
+        await this.send(connection, { ...batch, messages });
+      } else if (wire.asksForEncryption(message)) client.receive(Buffer.from(password === undefined ? "S" : "N"));
+      else if (startup && batch.type === "p" && wire.readTexts(message)[0] === password)
+        await this.connect(connection, startup);
+      else if (startup || batch.type !== wire.OPENING) {
+        client.receive(wire.encodeError("FATAL", { code: "28P01", text: "password authentication failed" }));
+        client.finished();
+      } else if (password === undefined || message.readInt32BE(4) === wire.CANCEL)
+        await this.connect(connection, message);
+      else {
+        connection.startup = message;
+        client.receive(wire.encode("R", wire.int32(CLEARTEXT_PASSWORD)));
+      }
+    } catch (error) {
+      client.lost();
+      throw error;
+    }
+  }
+
+  private async connect(connection: Connection, message: Buffer): Promise<void> {
+    const { client, replies } = connection;
+    let first = message;
+    if (message.readInt32BE(4) !== wire.CANCEL) {
+      const startup = wire.readStartup(message);
+      const login = this.logins.resolve(startup, await readDirectory(this.observer));
+      first = wire.encodeStartup(new Map([...startup, ...Object.entries(login)]));
+    }
+    connection.socket = real
+      .connect(socketIn(this.folder))
+      .on("data", (bytes) => {
+        client.receive(bytes);
+        replies.push(bytes);
+      })
+      .on("error", () => {})
+      .on("close", () => {
+        this.connections.delete(connection);
+        client.finished();
+      });
+    replies.expect({ messages: [first], type: wire.OPENING }, (reply) => {
+      connection.pid = reply.find((one) => wire.readType(one) === "K")?.readInt32BE(5);
+    });
+    connection.socket.write(first);
+  }
+
+  private async send(connection: Connection, batch: Batch): Promise<void> {
+    const { socket, replies, pid } = connection;
+    let wake = () => {};
+    connection.open += 1;
+    replies.expect(batch, () => {
+      connection.open -= 1;
+      wake();
+    });
+    socket!.write(Buffer.concat(batch.messages));
+    const isRunning = () => connection.open > 0 && this.connections.has(connection);
+    for (let ms = 0; isRunning() && ms < LONGEST_TURN_MS; ms += LOOK_EVERY_MS) {
+      await new Promise<void>((resolve) => {
+        wake = resolve;
+        real.setTimeout(resolve, LOOK_EVERY_MS);
+      });
+      if (isRunning() && pid && (await isWaiting(this.observer, pid))) return;
+    }
+  }
+}

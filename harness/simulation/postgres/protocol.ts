@@ -1,0 +1,109 @@
+// The messages of PostgreSQL's protocol, version 3: https://www.postgresql.org/docs/current/protocol-message-formats.html
+
+/** The codes of a client's first message. */
+export const STARTUP = 196_608;
+export const CANCEL = 80_877_102;
+export const SSL = 80_877_103;
+export const GSS = 80_877_104;
+/** The first messages of a client have no letter. They begin with their length, whose first byte is zero. */
+export const OPENING = "\0";
+
+export const isPostgres = (bytes: Buffer): boolean =>
+  bytes.length >= 8 && bytes[0] === 0 && [STARTUP, CANCEL, SSL, GSS].includes(bytes.readInt32BE(4));
+
+export const int32 = (value: number): Buffer => Buffer.from([value >>> 24, value >>> 16, value >>> 8, value]);
+export const readType = (message: Buffer): string => String.fromCharCode(message[0]!);
+export const isReady = (message: Buffer): boolean => readType(message) === "Z";
+/** The texts of a message from this offset on. Each ends with a zero. */
+export const readTexts = (message: Buffer, from = 5): string[] => message.toString("utf8", from).split("\0");
+
+export function encode(type: string, ...parts: (Buffer | string)[]): Buffer {
+  const body = Buffer.concat(parts.map((part) => (typeof part === "string" ? Buffer.from(`${part}\0`) : part)));
+  return Buffer.concat([Buffer.from(type), int32(body.length + 4), body]);
+}
+
+export const encodeStartup = (parameters: Iterable<readonly [string, string]>): Buffer =>
+  encode("", int32(STARTUP), ...[...parameters].flat(), "");
+
+export function readStartup(message: Buffer): Map<string, string> {
+  const pairs = message.toString("utf8", 8).matchAll(/([^\0]+)\0([^\0]*)\0/g);
+  return new Map([...pairs].map(([, name = "", value = ""]) => [name, value]));
+}
+
+/** An error of the server, by its SQLSTATE. */
+export interface SqlError {
+  code: string;
+  text: string;
+}
+
+export const encodeError = (severity: "ERROR" | "FATAL", { code, text }: SqlError): Buffer =>
+  encode("E", `S${severity}`, `V${severity}`, `C${code}`, `M${text}`, "");
+
+/** A field of an error or a notice: C is its code, M its message, W where it happened. */
+export const readField = (error: Buffer, letter: "C" | "M" | "W"): string =>
+  (readTexts(error).find((text) => text[0] === letter) ?? "").slice(1);
+
+export type Row = (string | null)[];
+
+/** The values of a row or of a Bind, from the offset of their count. */
+export function readValues(message: Buffer, from = 5): Row {
+  let at = from + 2;
+  return Array.from({ length: message.readUInt16BE(from) }, () => {
+    const length = message.readInt32BE(at);
+    at += 4 + Math.max(0, length);
+    return length < 0 ? null : message.toString("utf8", at - length, at);
+  });
+}
+
+export function readBoundValues(bind: Buffer): Row {
+  const formats = bind.indexOf(0, bind.indexOf(0, 5) + 1) + 1;
+  return readValues(bind, formats + 2 + 2 * bind.readUInt16BE(formats));
+}
+
+/** The OIDs of the types of the columns in a RowDescription. */
+export function readColumnTypes(description: Buffer): number[] {
+  let at = 7;
+  return Array.from({ length: description.readUInt16BE(5) }, () => {
+    at = description.indexOf(0, at) + 19;
+    return description.readUInt32BE(at - 12);
+  });
+}
+
+/** Gives a Query or a Parse another text. Other messages stay as they are. */
+export function changeSql(message: Buffer, change: (sql: string) => string): Buffer {
+  const type = readType(message);
+  if (type !== "Q" && type !== "P") return message;
+  const from = type === "P" ? message.indexOf(0, 5) + 1 : 5;
+  const to = message.indexOf(0, from);
+  const sql = message.toString("utf8", from, to);
+  const changed = change(sql);
+  return changed === sql ? message : encode(type, message.subarray(5, from), changed, message.subarray(to + 1));
+}
+
+/** Cuts bytes into messages. */
+export class Framer {
+  private rest: Buffer = Buffer.alloc(0);
+  private isOpening: boolean;
+
+  constructor(from: "client" | "server") {
+    this.isOpening = from === "client";
+  }
+
+  push(chunk: Buffer): Buffer[] {
+    const messages: Buffer[] = [];
+    this.rest = this.rest.length > 0 ? Buffer.concat([this.rest, chunk]) : chunk;
+    while (this.rest.length >= 5) {
+      const end = Math.max(5, this.isOpening ? this.rest.readUInt32BE(0) : this.rest.readUInt32BE(1) + 1);
+      if (this.rest.length < end) break;
+      const message = this.rest.subarray(0, end);
+      this.rest = this.rest.subarray(end);
+      this.isOpening &&= asksForEncryption(message);
+      messages.push(message);
+    }
+    return messages;
+  }
+}
+
+/** The answer to it is one byte, and no message. */
+export const asksForEncryption = (message: Buffer): boolean =>
+  message.length === 8 && message[0] === 0 && [SSL, GSS].includes(message.readInt32BE(4));

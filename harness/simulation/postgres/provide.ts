@@ -1,0 +1,89 @@
+// The parent's part: it starts the servers of the processes that simulate, which can start no process themselves.
+import { HarnessError } from "../../core/errors.ts";
+import type { Supervisor } from "../../core/supervisor/parent.ts";
+import { remembered } from "../remembered.ts";
+import type { SimulationRef } from "../scene/definition.ts";
+import type { ProcessOwner, WatchedProcess } from "../simulation-process.ts";
+import type { virtualRunner } from "../virtual/runner.ts";
+import { Cluster } from "./cluster.ts";
+import { makeRunnable, type Runnable } from "./data-folder.ts";
+import { findPostgres } from "./find.ts";
+import { runSetup } from "./run-setup.ts";
+import { type PostgresServer, startPostgres } from "./server.ts";
+import { NEEDS_POSTGRES } from "./setup.ts";
+
+type Runner = typeof virtualRunner;
+type Child = WatchedProcess<Runner>;
+
+/** What the setup of a simulation has left. Each of its servers starts from a copy. */
+interface Prepared {
+  programs: Runnable;
+  data: string;
+}
+
+/** By the supervisor, whose end removes the folders. */
+const prepared = new WeakMap<Supervisor, Map<string, Promise<Prepared>>>();
+
+/** The same process, which gets a server of its own as soon as it asks for one. The server ends with it. */
+export function withPostgres(child: Child, simulation: SimulationRef, owner: ProcessOwner): Child {
+  const { supervisor } = owner;
+  const ofRun = remembered(prepared, supervisor, () => new Map());
+  const key = `${simulation.file}#${simulation.member}`;
+  let [server, isEnded]: [PostgresServer | undefined, boolean] = [undefined, false];
+  let connected: Promise<void> | undefined;
+  const connect = async () => {
+    const preparing = remembered(ofRun, key, () => prepare(child, simulation, owner));
+    const { programs, data } = await preparing.catch((error: unknown) => {
+      ofRun.delete(key);
+      throw error;
+    });
+    server = await startPostgres({ programs, supervisor, kind: "lockstep", data });
+    if (isEnded) server.end();
+    await child.call("usePostgres", server.folder);
+  };
+  return {
+    ...child,
+    async call(name, ...args): Promise<Awaited<ReturnType<Runner[typeof name]>>> {
+      if (!connected && !ofRun.has(key)) {
+        try {
+          return await child.call(name, ...args);
+        } catch (error) {
+          if (!(error instanceof HarnessError) || error.code !== NEEDS_POSTGRES) throw error;
+        }
+      }
+      connected ??= connect();
+      await connected;
+      return await child.call(name, ...args);
+    },
+    end() {
+      isEnded = true;
+      child.end();
+      server?.end();
+    },
+  };
+}
+
+async function prepare(
+  child: Child,
+  simulation: SimulationRef,
+  { supervisor, signal }: ProcessOwner,
+): Promise<Prepared> {
+  const onProgress = (line: string) => process.stderr.write(`${line}\n`);
+  const programs = await makeRunnable(await findPostgres({ supervisor, onProgress }), supervisor);
+  const server = await startPostgres({ programs, supervisor, kind: "lockstep" });
+  const { folder } = server;
+  signal.addEventListener("abort", server.end);
+  try {
+    const { setup, startMs } = await child.call("setUpPostgres", simulation, folder);
+    if (setup) await runSetup(setup, { file: simulation.file, folder, supervisor, startMs });
+    const cluster = await Cluster.open(folder);
+    await cluster.keep().finally(() => cluster.close());
+    await server.stop();
+    return { programs, data: `${folder}/data` };
+  } catch (error) {
+    server.end();
+    throw error;
+  } finally {
+    signal.removeEventListener("abort", server.end);
+  }
+}

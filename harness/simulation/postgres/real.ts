@@ -1,0 +1,17 @@
+// The functions of Node as they are before `prepareThread` replaces them. Only the way to PostgreSQL uses them.
+import fs from "node:fs";
+import net from "node:net";
+
+const { Socket } = net;
+const { connect } = Socket.prototype;
+
+export const real = {
+  connect: (path: string): net.Socket => Reflect.apply(connect, new Socket(), [{ path }]),
+  kill: process.kill.bind(process),
+  openSync: fs.openSync,
+  closeSync: fs.closeSync,
+  writeSync: fs.writeSync,
+  setTimeout,
+  clearTimeout,
+  setImmediate,
+};

@@ -1,0 +1,95 @@
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { UnavailableError } from "../../core/errors.ts";
+import type { Supervisor } from "../../core/supervisor/parent.ts";
+import { copyData, makeServerFolder, type Runnable } from "./data-folder.ts";
+import { DEFAULT_DEADLOCK_MS, TIMEOUT_NAMES } from "./timeouts.ts";
+
+/** Nothing is durable, and there is no TCP port. */
+const SETTINGS =
+  `listen_addresses= fsync=off synchronous_commit=off full_page_writes=off wal_level=minimal max_wal_senders=0
+  max_logical_replication_workers=0 checkpoint_timeout=1d max_wal_size=64MB shared_buffers=16MB max_connections=300 timezone=UTC jit=off
+  update_process_title=off dynamic_shared_memory_type=mmap log_min_messages=log log_checkpoints=off`.split(/\s+/);
+
+/** Nothing happens by itself, or by the real clock. */
+const IN_LOCKSTEP = [
+  ..."autovacuum=off max_parallel_workers_per_gather=0 max_parallel_maintenance_workers=0".split(" "),
+  ..."synchronize_seqscans=off deadlock_timeout=1d".split(" "),
+  ...TIMEOUT_NAMES.map((name) => `holdfast.${name}=${name === "deadlock_timeout" ? DEFAULT_DEADLOCK_MS : 0}`),
+];
+
+/**
+ * When its input ends, even by `kill -9` of the harness, this shell ends the server and removes the folder. After a line, it keeps the folder.
+ * The supervisor cannot do that: its SIGKILL would leave the server's segment of shared memory behind.
+ */
+const KEEPER = `
+folder=$1 server=$2; shift 2
+trap '' PIPE
+"$server" -D "$folder/data" -k "$folder" "$@" >&2 &
+exec 2>/dev/null
+if read -r _; then kill -INT $!; wait; exit; fi
+backends=$(cat /proc/$!/task/$!/children || pgrep -P $!)
+kill -QUIT $!; kill -CONT $backends; wait
+rm -rf "$folder"`;
+
+const WAIT_FOR_KEEPER = 'n=0; while [ -e "$1" ] && [ $((n += 1)) -lt 500 ]; do sleep 0.02; done';
+
+export interface PostgresServer {
+  /** Holds the socket, and the data in `data`. */
+  folder: string;
+  /** Ends the server, and removes the folder. */
+  end(): void;
+  /** Shuts the server down, and leaves the folder until the run ends. Other servers can start from its data. */
+  stop(): Promise<void>;
+}
+
+export interface ServerOptions {
+  programs: Runnable;
+  supervisor: Supervisor;
+  /** `lockstep`: for virtual time. `plain`: PostgreSQL as it comes, with the true time. */
+  kind: "lockstep" | "plain";
+  /** The data folder of a stopped server of the same kind. Default: one empty database. */
+  data?: string | undefined;
+}
+
+/** Starts a private server, which listens only on a socket in a folder of its own. It ends with this process at the latest. */
+export async function startPostgres({ programs, supervisor, kind, data }: ServerOptions): Promise<PostgresServer> {
+  const folder = makeServerFolder(programs, supervisor);
+  await copyData(programs, folder, kind, data);
+  const settings = [...SETTINGS, ...(kind === "lockstep" ? IN_LOCKSTEP : [])].flatMap((setting) => ["-c", setting]);
+  const { user, env, bin } = programs;
+  const keeper = spawn("sh", ["-c", KEEPER, "sh", folder, `${bin}/postgres`, ...settings], {
+    ...user,
+    env,
+    cwd: "/",
+    detached: true,
+    stdio: ["pipe", "ignore", "pipe"],
+  });
+  keeper.stdin.on("error", () => {});
+  const waitForKeeper = ["sh", "-c", WAIT_FOR_KEEPER, "sh", folder];
+  const end = () => {
+    supervisor.ownCommand(waitForKeeper);
+    keeper.stdin.end();
+  };
+  keeper.on("exit", () => supervisor.disownCommand(waitForKeeper));
+  let log = "";
+  await new Promise<void>((resolve, reject) => {
+    const fail = () => reject(new UnavailableError(`${bin}/postgres did not start: ${log.trim()}`));
+    keeper.on("error", reject);
+    keeper.stderr.on("end", fail).on("data", (chunk) => {
+      log = (log + chunk).slice(-2_000);
+      if (log.includes("ready to accept connections")) resolve();
+    });
+  }).catch((error: unknown) => {
+    end();
+    throw error;
+  });
+  return {
+    folder,
+    end,
+    async stop() {
+      keeper.stdin.end("stop\n");
+      await once(keeper, "exit");
+    },
+  };
+}

@@ -1,0 +1,130 @@
+// SQL that puts functions of virtual time and seeded chance in the place of those of PostgreSQL.
+import { ANY_TIMEOUT } from "./timeouts.ts";
+
+/** The file in the data folder that tells the running backend its time and its process id. */
+export const CLOCK_FILE = "holdfast-clock";
+
+/** The codes of the notices by which these functions speak to the simulation. No client gets them. */
+export const NOTICES = { refusal: "HF000", timeout: "HF001", cancel: "HF002", terminate: "HF003" } as const;
+
+/** Built-in functions cannot be replaced, only renamed. Some exist only in later versions. */
+function shadow(signature: string, returns: string, body: string, traits = "volatile"): string {
+  const plain = signature.replace(/ = [^,)]+/g, "");
+  const name = /\w+/.exec(signature)![0];
+  return `do $do$ begin if to_regprocedure('pg_catalog.${plain}') is not null then
+    alter function pg_catalog.${plain} rename to real_${name};
+    ${define(signature, returns, body, traits)}
+  end if; end $do$;`;
+}
+
+const define = (signature: string, returns: string, body: string, traits = "volatile"): string =>
+  `create function pg_catalog.${signature} returns ${returns} ${traits} language plpgsql as $$ begin ${body}; end $$;`;
+
+const readClock = (field: number): string => `split_part(pg_read_file('${CLOCK_FILE}'), ' ', ${field})`;
+const [TRANSACTION, STATEMENT] = [1, 2].map((field) => `return ${readClock(field)}::timestamptz`) as [string, string];
+const READS_CLOCK = "stable security definer";
+const ROUNDED = "return to_timestamp(round(extract(epoch from now())::numeric, $1))";
+const tell = (code: string, text: string): string => `raise info using errcode = '${code}', message = ${text}`;
+const refuse = (what: string): string =>
+  `${tell(NOTICES.refusal, `'${what}'`)}; raise feature_not_supported using message = 'A simulation cannot run ${what}'`;
+
+/** `random()` is seeded for each connection. */
+const RANDOM_HEX = "md5(random()::text)";
+const toUuid = (hex: string, version: number): string =>
+  `overlay(overlay(${hex} placing '${version}' from 13) placing '8' from 17)::uuid`;
+const UUID_4 = toUuid(RANDOM_HEX, 4);
+/** As in PostgreSQL, 12 bits hold the fraction of the ms. A counter follows, so that the ids of one moment ascend. */
+const uuid7 = (time: string): string => `declare us bigint := extract(epoch from ${time}) * 1e6; begin
+  return ${toUuid(
+    `lpad(to_hex(us / 1000), 12, '0') || lpad(to_hex(us % 1000 * 4096 / 1000), 4, '0')
+    || lpad(to_hex(nextval('holdfast.uuids')), 7, '0') || left(${RANDOM_HEX}, 9)`,
+    7,
+  )}; end`;
+
+const SLEEPS = ["pg_sleep(float8)", "pg_sleep_for(interval)", "pg_sleep_until(timestamptz)"];
+const TRANSACTION_IDS = { txid_current: "bigint", pg_current_xact_id: "xid8" };
+
+const BUILT_IN = [
+  shadow("now()", "timestamptz", TRANSACTION, READS_CLOCK),
+  shadow("transaction_timestamp()", "timestamptz", TRANSACTION, READS_CLOCK),
+  shadow("statement_timestamp()", "timestamptz", STATEMENT, READS_CLOCK),
+  shadow("clock_timestamp()", "timestamptz", `return ${readClock(3)}::timestamptz`, "volatile security definer"),
+  shadow("pg_backend_pid()", "int", `return ${readClock(4)}`, READS_CLOCK),
+  shadow("timeofday()", "text", "return to_char(clock_timestamp(), 'Dy Mon DD HH24:MI:SS.US YYYY TZ')"),
+  ...["timestamptz", "timestamp"].map((type) =>
+    shadow(`age(${type})`, "interval", `return age(now()::date::${type}, $1)`, "stable"),
+  ),
+  // `rewrite.ts` turns the keywords into calls of these.
+  ...Object.entries({
+    current_timestamp: "timestamptz",
+    localtimestamp: "timestamp",
+    current_time: "timetz",
+    localtime: "time",
+    current_date: "date",
+  }).flatMap(([name, type]) => [
+    define(`"${name}"()`, type, `return now()::${type}`, "stable"),
+    define(`"${name}"(int)`, type, `${ROUNDED}::${type}`, "stable"),
+  ]),
+  shadow("gen_random_uuid()", "uuid", `return ${UUID_4}`),
+  shadow("uuidv4()", "uuid", `return ${UUID_4}`),
+  shadow("uuidv7()", "uuid", uuid7("clock_timestamp()"), "volatile security definer"),
+  shadow("uuidv7(interval)", "uuid", uuid7("clock_timestamp() + $1"), "volatile security definer"),
+  shadow(
+    "set_config(text, text, boolean)",
+    "text",
+    `if $1 !~* '^(${ANY_TIMEOUT})$' then return real_set_config($1, $2, $3); end if;
+    ${tell(NOTICES.timeout, "concat_ws(' ', lower($1), coalesce($3, false)::text, coalesce($2, 'default'))")};
+    return real_set_config('holdfast.' || $1, $2, $3)`,
+  ),
+  shadow("pg_cancel_backend(int)", "boolean", `${tell(NOTICES.cancel, "$1")}; return true`, "strict"),
+  shadow("pg_terminate_backend(int, bigint = 0)", "boolean", `${tell(NOTICES.terminate, "$1")}; return true`, "strict"),
+  ...SLEEPS.map((signature) =>
+    shadow(signature, "void", refuse(`${/\w+/.exec(signature)![0]}(), which waits in real time. Wait in the program`)),
+  ),
+  ...Object.entries(TRANSACTION_IDS).map(([name, type]) =>
+    shadow(`${name}()`, type, refuse(`${name}(), whose value differs from one run to the next`)),
+  ),
+];
+
+/** The bodies for the functions of uuid-ossp and pgcrypto that use the real clock or real chance. */
+const OF_EXTENSIONS: Readonly<Record<string, string>> = {
+  uuid_generate_v4: `return ${UUID_4}`,
+  uuid_generate_v1: `return ${toUuid(RANDOM_HEX, 1)}`,
+  uuid_generate_v1mc: `return ${toUuid(RANDOM_HEX, 1)}`,
+  gen_random_uuid: `return ${UUID_4}`,
+  gen_random_bytes: `return substr(decode(string_agg(${RANDOM_HEX}, ''), 'hex'), 1, $1) from generate_series(0, $1 / 16)`,
+  gen_salt: `declare rounds int := 6; begin ROUNDS
+    if $1 = 'md5' then return '$1$' || left(${RANDOM_HEX}, 8); end if;
+    if $1 = 'bf' then return '$2a$' || lpad(rounds::text, 2, '0') || '$' || left(${RANDOM_HEX}, 21) || 'e'; end if;
+    ${refuse("gen_salt() for other types than bf and md5")}; end`,
+  ...Object.fromEntries(
+    ["pgp_sym_encrypt", "pgp_sym_encrypt_bytea", "pgp_pub_encrypt", "pgp_pub_encrypt_bytea"].map((name) => [
+      name,
+      refuse(`${name}(), whose result differs from one run to the next`),
+    ]),
+  ),
+};
+
+const bodies = Object.entries(OF_EXTENSIONS).map(([name, body]) => `('${name}', $body$${body}$body$)`);
+
+/** Counts the statements that may have changed the schema, also those within functions, and replaces the functions of a new extension. */
+const AFTER_DDL = `
+create function holdfast.after_ddl() returns event_trigger security definer language plpgsql as $do$ declare f record; begin
+  perform nextval('holdfast.ddl');
+  if tg_tag <> 'CREATE EXTENSION' then return; end if;
+  for f in select p.oid, pronamespace, proname, pronargs, body from pg_proc p join (values ${bodies.join(", ")}) v (name, body) on proname = name
+    where probin ~ '(uuid-ossp|pgcrypto)$'
+  loop
+    execute format('create or replace function %s.%I(%s) returns %s strict language plpgsql as %L',
+      f.pronamespace::regnamespace, f.proname, pg_get_function_arguments(f.oid), pg_get_function_result(f.oid),
+      'begin ' || replace(f.body, 'ROUNDS', case f.pronargs when 2 then 'rounds := $2;' else '' end) || '; end');
+  end loop;
+end $do$;
+create event trigger holdfast on ddl_command_end execute function holdfast.after_ddl();`;
+
+/** Runs once in each template, so that every database has it. */
+export const SHADOWS = [
+  "create schema holdfast; create sequence holdfast.ddl; create sequence holdfast.uuids;",
+  ...BUILT_IN,
+  AFTER_DDL,
+].join("\n");

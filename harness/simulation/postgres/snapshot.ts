@@ -1,0 +1,72 @@
+// SQL that keeps what a setup has left in one database, and brings it back after a schedule.
+
+const CATALOGS =
+  `attribute attrdef proc constraint trigger type enum rewrite policy extension description sequence statistic inherits
+  default_acl largeobject_metadata`.split(/\s+/);
+
+/** Differs after each change of the schema. TRUNCATE writes to pg_class, so only some of its columns count. */
+const SCHEMA = `concat_ws(' ',
+  ${CATALOGS.map((name) => `(select row(count(*), sum(xmin::text::bigint)) from pg_${name})`).join(", ")},
+  (select string_agg(concat(nspname, nspacl), ',' order by oid) from pg_namespace where nspname !~ '^pg_'),
+  (select md5(string_agg(row(relname, relnamespace, relowner, relacl, reloptions, relrowsecurity, relforcerowsecurity,
+    case relkind when 'm' then relfilenode end)::text, ',' order by oid)) from pg_class where oid >= 16384))`;
+
+/**
+ * Only the tables that a schedule has written are emptied and filled again. One that began empty shows it by its size. For the others the
+ * server's counters tell, which only version 15 and later can bring up to date on request.
+ *
+ * TRUNCATE leaves the same pages and statistics each time, so that plans and the order of rows repeat. It looks for foreign keys only where a
+ * table has triggers. With that flag off for a moment, the tables that refer to a written one can stay as they are.
+ */
+const RESET = `
+create function holdfast.reset(everything boolean = false) returns boolean language plpgsql as $$
+declare written regclass[]; flagged oid[]; r record; counts boolean := current_setting('server_version_num')::int >= 150000;
+begin
+  if pg_sequence_last_value('holdfast.ddl') is not null and not everything then
+    if holdfast.describe_schema() <> (select schema from holdfast.kept) then return false; end if;
+  end if;
+  written := array(select t from holdfast.tables where everything or case when refill is null then pg_relation_size(t) > 0
+    else not counts or pg_stat_get_tuples_inserted(t) + pg_stat_get_tuples_updated(t) + pg_stat_get_tuples_deleted(t) > 0 end);
+  if written <> '{}' then
+    flagged := array(select t from holdfast.tables where is_referred_to and t = any(written));
+    if flagged <> '{}' then update pg_class set relhastriggers = false where oid = any(flagged); end if;
+    execute 'truncate only ' || array_to_string(written, ', only ');
+    if flagged <> '{}' then update pg_class set relhastriggers = true where oid = any(flagged); end if;
+    for r in select t, refill from holdfast.tables where refill is not null and t = any(written) loop
+      execute r.refill;
+      if counts then perform pg_stat_reset_single_table_counters(r.t); end if;
+    end loop;
+  end if;
+  perform setval(s, coalesce(was, first), was is not null) from holdfast.sequences where pg_sequence_last_value(s) is distinct from was;
+  return true;
+end $$;`;
+
+export const KEEP = `
+create table holdfast.tables as
+  select oid::regclass t, null::text refill, relhastriggers and oid in (select confrelid from pg_constraint) is_referred_to from pg_class
+  where relkind = 'r' and relpersistence <> 't' and oid >= 16384 and relnamespace <> 'holdfast'::regnamespace order by oid;
+do $$ declare r record; columns text; begin
+  for r in select t from holdfast.tables where pg_relation_size(t) > 0 loop
+    select string_agg(quote_ident(attname), ',' order by attnum) into columns
+      from pg_attribute where attrelid = r.t and attnum > 0 and not attisdropped and attgenerated = '';
+    execute format('create table holdfast.t%s as select %s from only %s', r.t::oid, columns, r.t);
+    update holdfast.tables set refill =
+      format('insert into %s %s overriding system value select * from holdfast.t%s', r.t, '(' || columns || ')', r.t::oid) where t = r.t;
+  end loop;
+end $$;
+select setval('holdfast.ddl', 1, false);
+create table holdfast.sequences (s regclass, was bigint, first bigint);
+do $$ declare s regclass; begin
+  for s in select seqrelid from pg_sequence loop
+    execute format('insert into holdfast.sequences select $1, case when is_called then last_value end, last_value from %s', s) using s;
+  end loop;
+end $$;
+create table holdfast.kept (schema text);
+create function holdfast.describe_schema() returns text language sql as $$ select ${SCHEMA} $$;
+${RESET}
+select holdfast.reset(true);
+insert into holdfast.kept select holdfast.describe_schema();`;
+
+/** No trigger and no foreign key sees a reset, and the server does not count its writes. */
+export const AS_KEEPER =
+  "set session_replication_role = replica; set track_counts = off; set client_min_messages = error; set search_path = public";

@@ -1,0 +1,21 @@
+import type { Supervisor } from "../../core/supervisor/parent.ts";
+import type { StagedPostgres } from "../scene/stage.ts";
+import { makeRunnable } from "./data-folder.ts";
+import { findPostgres } from "./find.ts";
+import { PlainServer } from "./plain-server.ts";
+import { runSetup } from "./run-setup.ts";
+import { startPostgres } from "./server.ts";
+import type { PostgresSetup } from "./setup.ts";
+
+/** Starts the PostgreSQL of `replay --real`, and runs a setup that is no function. @param file that of the simulation */
+export async function startPlainPostgres(
+  setup: PostgresSetup,
+  file: string,
+  supervisor: Supervisor,
+  fail: (error: Error) => void,
+): Promise<StagedPostgres & { end(): void }> {
+  const programs = await makeRunnable(await findPostgres({ supervisor }), supervisor);
+  const { folder, end } = await startPostgres({ programs, supervisor, kind: "plain" });
+  await runSetup(setup, { file, folder, supervisor });
+  return Object.assign(await PlainServer.open(folder, { fail }), { end });
+}

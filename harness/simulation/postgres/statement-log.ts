@@ -1,0 +1,100 @@
+import { createHash } from "node:crypto";
+import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import { remembered } from "../remembered.ts";
+import { cut } from "../scene/timeline.ts";
+import { type Batch, ReplyCutter } from "./batches.ts";
+import { readBoundValues, readColumnTypes, readField, readTexts, readType, readValues } from "./protocol.ts";
+import { STRING, withoutComments } from "./sql-text.ts";
+
+const simplify = (sql: string): string =>
+  withoutComments(sql)
+    .replace(/"public"\.|"/g, "")
+    .replace(/\s+/g, " ")
+    .replace(/^ | ?;? ?$/g, "");
+
+const VALUE = new RegExp(String.raw`${STRING}|\$?\b\w*\d[\w.]*`, "g");
+const WITHOUT_TABLE = /^(BEGIN|START|COMMIT|END|ROLLBACK|SAVEPOINT|RELEASE|SET)$/;
+const MOST_KINDS = 5_000;
+const kinds = new Map<string, string>();
+
+/** What a statement does, without its values: `UPDATE accounts #3fa2`. The hash tells two statements on one table apart. */
+export function classifyStatement(sql: string): string {
+  if (kinds.size >= MOST_KINDS) kinds.clear();
+  return remembered(kinds, sql, () => {
+    const shape = simplify(sql).replace(VALUE, "?");
+    const verb = /\w+/.exec(shape)?.[0].toUpperCase() ?? "SQL";
+    if (WITHOUT_TABLE.test(verb) && !shape.includes(";")) return verb;
+    const table = /\b(?:from|into|update) ([\w.]+)/i.exec(shape)?.[1];
+    const hash = createHash("sha1").update(shape.replace(/\?(, ?\?)+/g, "?"));
+    return `${verb}${table ? ` ${table}` : ""} #${hash.digest("hex").slice(0, 4)}`;
+  });
+}
+
+function showStatement(sql: string, values: readonly (string | null)[]): string {
+  const text = simplify(sql)
+    .replace(/^\w+/, (verb) => verb.toUpperCase())
+    // The columns that an ORM lists would hide the table and the condition.
+    .replace(/^SELECT (?:(?! from ).){40,}?(?= from )/i, "SELECT …")
+    .replace(/\b(password )'[^']*'/gi, "$1'***'")
+    .replace(/\$(\d+)/g, (_, nth: string) => showValue(values[Number(nth) - 1] ?? null, 12));
+  return cut(text, 90);
+}
+
+const showValue = (value: string | null, most: number): string =>
+  value === null ? "null" : /[\p{Cc}\uFFFD]/u.test(value) ? `(${value.length} bytes)` : cut(value, most);
+
+/** A reply in a few words: its error, its first row, or its tag. */
+function showReply(reply: readonly Buffer[]): string {
+  const ofType = (type: string) => reply.filter((message) => readType(message) === type);
+  const [[error], [row, ...further], tag] = [ofType("E"), ofType("D"), ofType("C").at(-1)];
+  if (error) return cut(`${readField(error, "C")} ${readField(error, "M")}`, 60);
+  if (!row) return tag ? readTexts(tag)[0]!.replace(/^SELECT 0$/, "no rows") : "";
+  const values = readValues(row).map((value) => showValue(value, 40));
+  return `(${cut(values.join(", "), 40)})${further.length > 0 ? ` and ${further.length} more` : ""}`;
+}
+
+/** The types oid and oid[]. A table that a schedule makes gets another OID each time. */
+const OID_TYPES = new Set([26, 1028]);
+
+export type Recorder = (kind: TimelineEntry["kind"], text: string, whole?: string) => TimelineEntry;
+
+/** Puts the statements of one connection into the timeline, with their results. */
+export class StatementLog {
+  private readonly record: Recorder;
+  private readonly replies: ReplyCutter;
+  private columnTypes: number[] = [];
+
+  constructor(record: Recorder) {
+    this.record = record;
+    this.replies = new ReplyCutter((message) => {
+      if (readType(message) === "A") record("reply", cut(`NOTIFY ${readTexts(message, 9).join(" ").trim()}`, 60));
+      if (readType(message) === "E") record("reply", showReply([message]));
+    });
+  }
+
+  /** The server gets a batch now. Each entry of a statement is made here. */
+  sent(batch: Batch): void {
+    const { sql, bind } = batch;
+    const entry =
+      sql && this.record("command", showStatement(sql, bind ? readBoundValues(bind) : []), sql + toText(bind));
+    this.replies.expect(batch, (messages) => {
+      const whole = messages.map((message) => this.toComparable(message)).join();
+      if (entry) Object.assign(this.record("reply", entry.text, whole), { reply: showReply(messages) });
+    });
+  }
+
+  received(bytes: Buffer): void {
+    this.replies.push(bytes);
+  }
+
+  /** All of a message that must be the same in two runs. */
+  private toComparable(message: Buffer): string {
+    const type = readType(message);
+    if (type === "T") this.columnTypes = readColumnTypes(message);
+    if (type === "T" || type === "t") return type;
+    if (type !== "D" || !this.columnTypes.some((oid) => OID_TYPES.has(oid))) return toText(message);
+    return JSON.stringify(readValues(message).filter((_, column) => !OID_TYPES.has(this.columnTypes[column]!)));
+  }
+}
+
+const toText = (message: Buffer | undefined): string => message?.toString("latin1") ?? "";

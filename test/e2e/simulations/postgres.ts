@@ -1,0 +1,41 @@
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { onTestFinished } from "vitest";
+import { startSupervisor } from "../../../harness/core/supervisor/parent.ts";
+import { startSimulationProcess } from "../../../harness/simulation/explore/virtual-process.ts";
+import { project } from "./project.ts";
+
+export const readFixture = (name) => readFileSync(join("test/fixtures/simulation/postgres", name), "utf8");
+
+export async function startOwner() {
+  const supervisor = await startSupervisor({ runId: `postgres-test-${process.pid}-${Math.random()}` });
+  onTestFinished(() => supervisor.close());
+  return { supervisor, signal: new AbortController().signal };
+}
+
+/** The text of a simulation. `connect` gives a client, and `query` the rows of a statement on a new one. @param options as code */
+export const simulationWith = (options, body) => `import assert from "node:assert/strict";
+import { defineSimulation } from "holdfast";
+import pg from "pg";
+const connect = async (config) => { const client = new pg.Client(config).on("error", () => {}); await client.connect(); return client; };
+const query = async (text, config) => { const client = await connect(config); const result = await client.query(text); await client.end(); return [result].flat().at(-1).rows; };
+const print = (value) => console.log(JSON.stringify(value));
+export default defineSimulation(async (sim) => {
+${body}
+}, ${options});`;
+
+/** Starts a process for the simulation `a.sim.mjs` of these files, and gives a function that runs a schedule in it. */
+export async function startSimulation(files, owner, packages = []) {
+  const folder = typeof files === "string" ? files : project(files, ["pg", ...packages]);
+  const process = startSimulationProcess(
+    { file: join(folder, "a.sim.mjs"), member: "default" },
+    owner ?? (await startOwner()),
+  );
+  onTestFinished(() => process.end());
+  const run = async (schedule = { seed: 1, faults: [] }, keeps = "timeline") => {
+    const observed = await process.run({ schedule, keeps });
+    const entries = observed.timeline?.entries ?? [];
+    return { ...observed, entries, lines: entries.filter(({ kind }) => kind === "output").map(({ text }) => text) };
+  };
+  return Object.assign(run, { folder });
+}
