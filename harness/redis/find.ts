@@ -14,6 +14,7 @@ import {
   SERVER_NAMES,
   thisMachine,
 } from "./find-system.ts";
+import { REDIS_PACKAGES } from "./packages.ts";
 import { findPrivateCopy, hasApt, makePrivateCopy, type PrivateCopyOptions } from "./private-copy.ts";
 
 export interface FindRedisOptions {
@@ -50,7 +51,7 @@ export async function findRedis(options: FindRedisOptions = {}): Promise<RedisIn
   if (hasApt(system)) {
     onProgress?.(`No Redis on PATH: fetching a private copy from this system's packages, once, into ${copy.cache}`);
     try {
-      return await makePrivateCopy(copy);
+      return await makePrivateCopy(REDIS_PACKAGES, copy);
     } catch (error) {
       tried.push(`a private copy from this system's packages: ${messageOf(error)}`);
     }
@@ -76,7 +77,7 @@ export async function findInstalledRedis(
   const named = options.redisBin || system.env.HARNESS_REDIS_BIN;
   if (named) return findNamed(system, named, options.optionName ?? "--redis-bin");
   const onPathFound = await findOnPath(system, tried);
-  return onPathFound ?? findPrivateCopy({ system, cache: options.cache ?? cacheFolder(system.env) });
+  return onPathFound ?? findPrivateCopy(REDIS_PACKAGES, { system, cache: options.cache ?? cacheFolder(system.env) });
 }
 
 async function findEngine(options: FindRedisOptions, system: FindSystem): Promise<RedisInstallation> {

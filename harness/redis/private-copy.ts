@@ -1,21 +1,28 @@
 import { randomBytes } from "node:crypto";
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { messageOf } from "../core/errors.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
-import {
-  type FindSystem,
-  type FoundHow,
-  inspectServer,
-  isAccepted,
-  OLDEST_VERSION,
-  onPath,
-  type Ran,
-  type RedisInstallation,
-  versionOfPackage,
-} from "./find-system.ts";
+import { type FindSystem, type FoundHow, onPath, type Ran } from "./find-system.ts";
 
 const MANIFEST = "holdfast.json";
+
+/** The packages of one version of a server. */
+export interface Offer {
+  packages: readonly string[];
+  /** The files in them whose shared libraries must be there. The first is the server. */
+  programs: readonly string[];
+}
+
+/** How to get one kind of server from Debian's packages. */
+export interface Recipe<Found extends object> {
+  /** The folder of its copies in the cache. */
+  name: string;
+  /** Undefined: the package lists do not know it. A text: why none of their versions will do. */
+  choose(apt: Apt): Promise<Offer | string | undefined>;
+  /** A text: why this binary does not work. */
+  inspect(system: FindSystem, server: string, how: FoundHow, env: Record<string, string>): Promise<Found | string>;
+}
 
 export interface PrivateCopyOptions {
   system: FindSystem;
@@ -26,8 +33,11 @@ export interface PrivateCopyOptions {
 }
 
 /** The private copy of an earlier run, if it still works. */
-export async function findPrivateCopy(options: PrivateCopyOptions): Promise<RedisInstallation | undefined> {
-  const found = await openCopy(options.system, copyFolder(options), "private copy");
+export async function findPrivateCopy<Found extends object>(
+  recipe: Recipe<Found>,
+  options: PrivateCopyOptions,
+): Promise<Found | undefined> {
+  const found = await openCopy(recipe, options.system, copyFolder(recipe, options), "private copy");
   return typeof found === "string" ? undefined : found;
 }
 
@@ -36,21 +46,24 @@ export async function findPrivateCopy(options: PrivateCopyOptions): Promise<Redi
  * neither a kill nor a second harness leaves half a copy.
  * @throws Error that says which step failed
  */
-export async function makePrivateCopy(options: PrivateCopyOptions): Promise<RedisInstallation> {
+export async function makePrivateCopy<Found extends object>(
+  recipe: Recipe<Found>,
+  options: PrivateCopyOptions,
+): Promise<Found> {
   const { system, onProgress, supervisor } = options;
-  const folder = copyFolder(options);
+  const folder = copyFolder(recipe, options);
   const fresh = `${folder}.making-${process.pid}-${randomBytes(4).toString("hex")}`;
   supervisor?.ownFolder(fresh);
   mkdirSync(fresh, { recursive: true, mode: 0o700 });
   removeAbandoned(folder);
   try {
-    const programs = await fetchPrograms(system, createApt(system, join(fresh, "apt")), fresh, onProgress);
+    const programs = await fetchPrograms(recipe, system, createApt(system, join(fresh, "apt")), fresh, onProgress);
     for (const used of ["apt", "packages"]) rmSync(join(fresh, used), { recursive: true, force: true });
     writeFileSync(join(fresh, MANIFEST), `${JSON.stringify(programs, null, 2)}\n`);
-    const trial = await openCopy(system, fresh, "private copy made now");
+    const trial = await openCopy(recipe, system, fresh, "private copy made now");
     if (typeof trial === "string") throw new Error(trial);
-    await moveIntoPlace(system, fresh, folder);
-    const found = await openCopy(system, folder, "private copy made now");
+    await moveIntoPlace(recipe, system, fresh, folder);
+    const found = await openCopy(recipe, system, folder, "private copy made now");
     if (typeof found === "string") throw new Error(found);
     return found;
   } finally {
@@ -60,13 +73,18 @@ export async function makePrivateCopy(options: PrivateCopyOptions): Promise<Redi
 }
 
 /** One copy per system release: a copy needs that system's own libraries. */
-function copyFolder({ system, cache }: PrivateCopyOptions): string {
+function copyFolder(recipe: Recipe<object>, { system, cache }: PrivateCopyOptions): string {
   const release = system.osRelease();
   const field = (name: string) => new RegExp(`^${name}="?([\\w.-]+)`, "m").exec(release)?.[1] ?? "unknown";
-  return join(cache, "redis", `${field("ID")}-${field("VERSION_ID")}-${system.architecture}`);
+  return join(cache, recipe.name, `${field("ID")}-${field("VERSION_ID")}-${system.architecture}`);
 }
 
-async function openCopy(system: FindSystem, folder: string, how: FoundHow): Promise<RedisInstallation | string> {
+async function openCopy<Found extends object>(
+  recipe: Recipe<Found>,
+  system: FindSystem,
+  folder: string,
+  how: FoundHow,
+): Promise<Found | string> {
   let server: string;
   let libraries: string;
   try {
@@ -77,15 +95,15 @@ async function openCopy(system: FindSystem, folder: string, how: FoundHow): Prom
   } catch (error) {
     return `${folder} holds no private copy: ${messageOf(error)}`;
   }
-  return inspectServer(system, server, how, { LD_LIBRARY_PATH: libraries });
+  return recipe.inspect(system, server, how, { LD_LIBRARY_PATH: libraries });
 }
 
-async function moveIntoPlace(system: FindSystem, fresh: string, folder: string): Promise<void> {
+async function moveIntoPlace(recipe: Recipe<object>, system: FindSystem, fresh: string, folder: string): Promise<void> {
   try {
     renameSync(fresh, folder);
   } catch {
     // Another harness has made the copy already, or an old copy that no longer works is there.
-    if (typeof (await openCopy(system, folder, "private copy")) !== "string") return;
+    if (typeof (await openCopy(recipe, system, folder, "private copy")) !== "string") return;
     const broken = `${fresh}-broken`;
     renameSync(folder, broken);
     rmSync(broken, { recursive: true, force: true });
@@ -111,14 +129,6 @@ function exists(pid: number): boolean {
   }
 }
 
-/** The packages of Redis and Valkey. Both packages are needed: the server's binary may be a link into the tools package. */
-const FAMILIES = [
-  { server: "redis-server", tools: "redis-tools", programs: ["redis-server", "redis-cli", "redis-benchmark"] },
-  { server: "valkey-server", tools: "valkey-tools", programs: ["valkey-server", "valkey-cli", "valkey-benchmark"] },
-] as const;
-
-type Family = (typeof FAMILIES)[number];
-
 const MAX_ROUNDS = 8;
 
 interface FetchedPrograms {
@@ -130,32 +140,33 @@ interface FetchedPrograms {
 }
 
 /**
- * Downloads Redis and the shared libraries that this machine lacks, as Debian packages, and unpacks them.
+ * Downloads a server and the shared libraries that this machine lacks, as Debian packages, and unpacks them.
  *
  * @param folder an empty folder: the programs come into `root` in it
  * @throws Error that says which step failed, in apt's own words
  */
 export async function fetchPrograms(
+  recipe: Recipe<object>,
   system: FindSystem,
   apt: Apt,
   folder: string,
   onProgress: (line: string) => void = () => {},
 ): Promise<FetchedPrograms> {
-  const family = await chooseFamily(apt, onProgress);
+  const offer = await findOffer(recipe, apt, onProgress);
   const root = join(folder, "root");
   const packages = new Set<string>();
   const fetch = async (names: readonly string[]) => {
     await fetchPackages(apt, names, folder, packages.size === 0);
     for (const name of names) packages.add(name);
   };
-  await fetch([family.server, family.tools]);
+  await fetch(offer.packages);
 
   for (let round = 0; round < MAX_ROUNDS; round++) {
-    const missing = await stillMissing(system, root, family);
+    const missing = await stillMissing(system, root, offer);
     if (missing.length === 0) {
       const relative = (path: string) => path.slice(folder.length + 1);
       return {
-        server: relative(join(root, "usr/bin", family.server)),
+        server: relative(join(root, offer.programs[0]!)),
         libraries: libraryFolders(root).map(relative),
         packages: [...packages],
       };
@@ -168,27 +179,15 @@ export async function fetchPrograms(
   throw new Error("shared libraries are still missing after all that was downloaded");
 }
 
-async function chooseFamily(apt: Apt, onProgress: (line: string) => void): Promise<Family> {
-  let found = await offered(apt);
-  if (found.length === 0) {
+async function findOffer(recipe: Recipe<object>, apt: Apt, onProgress: (line: string) => void): Promise<Offer> {
+  let found = await recipe.choose(apt);
+  if (found === undefined) {
     onProgress("This machine has no package lists yet: fetching some of our own");
     mustWork("apt-get update", await apt.updatePrivately());
-    found = await offered(apt);
+    found = await recipe.choose(apt);
   }
-  const accepted = found.find(({ version }) => isAccepted(version));
-  if (accepted) return accepted.family;
-  if (found.length === 0)
-    throw new Error("the package lists of this system know neither redis-server nor valkey-server");
-  const versions = found.map(({ family, version }) => `${family.server} ${version}`).join(" and ");
-  throw new Error(`the package lists of this system have ${versions}; ${OLDEST_VERSION} or later is needed`);
-}
-
-async function offered(apt: Apt): Promise<{ family: Family; version: string }[]> {
-  const candidates = await apt.candidates(FAMILIES.flatMap(({ server, tools }) => [server, tools]));
-  return FAMILIES.flatMap((family) => {
-    const version = versionOfPackage(candidates.get(family.server) ?? "");
-    return version && candidates.has(family.tools) ? [{ family, version }] : [];
-  });
+  if (typeof found === "object") return found;
+  throw new Error(`the package lists of this system have ${found ?? `no ${recipe.name}`}`);
 }
 
 /**
@@ -208,12 +207,12 @@ async function fetchPackages(apt: Apt, names: readonly string[], folder: string,
   }
 }
 
-async function stillMissing(system: FindSystem, root: string, family: Family): Promise<string[]> {
+async function stillMissing(system: FindSystem, root: string, offer: Offer): Promise<string[]> {
   const missing = new Set<string>();
   const env = { ...system.env, LC_ALL: "C", LD_LIBRARY_PATH: libraryFolders(root).join(":") };
-  for (const program of family.programs) {
-    const { stdout, stderr, exitCode } = await system.run("ldd", [join(root, "usr/bin", program)], { env });
-    if (exitCode !== 0) throw new Error(`ldd ${program}: ${stderr.trim() || stdout.trim()}`);
+  for (const program of offer.programs) {
+    const { stdout, stderr, exitCode } = await system.run("ldd", [join(root, program)], { env });
+    if (exitCode !== 0) throw new Error(`ldd ${basename(program)}: ${stderr.trim() || stdout.trim()}`);
     for (const library of missingLibraries(stdout)) missing.add(library);
   }
   return [...missing];

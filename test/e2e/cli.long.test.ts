@@ -385,6 +385,7 @@ describe("looking around", () => {
     expect(findings.map(({ topic }: { topic: string }) => topic)).toEqual([
       "node",
       "redis",
+      "postgres",
       "ports",
       "machine",
       "timers",

@@ -9,8 +9,11 @@ import { impossible, messageOf, UnavailableError, UsageError } from "../../core/
 import type { NodeAddress } from "../../core/redis-url.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { findRedis } from "../../redis/find.ts";
+import { thisMachine } from "../../redis/find-system.ts";
 import { findLeftoverRuns, isRunName, type LeftoverSearch, removeLeftoverRun } from "../../redis/leftover-keys.ts";
+import { hasApt } from "../../redis/private-copy.ts";
 import { withExternalServer } from "../../redis/topologies/external.ts";
+import { type FindPostgresOptions, findInstalledPostgres, HOW_TO_INSTALL } from "../../simulation/postgres/find.ts";
 import { quantile, sorted } from "../../statistics/quantiles.ts";
 import { defineCommand } from "../command.ts";
 
@@ -51,6 +54,7 @@ export const command = defineCommand({
     const findings = [
       examineNode(),
       await examineRedis(values.redisBin, (line) => io.progress.note(line)),
+      await examinePostgres(),
       ...(await Promise.all(redis.map((server) => examineExternal(server, { removeKeysOf })))),
       await examinePorts(),
       examineMachine(),
@@ -212,6 +216,24 @@ async function examineRedis(redisBin: string | undefined, onProgress: (line: str
     if (!(error instanceof UnavailableError)) throw error;
     return { topic: "redis", state: "missing", text: error.message };
   }
+}
+
+/** Only some simulations need PostgreSQL. So none is fetched here, and the machine is ready without it. */
+export async function examinePostgres(options: FindPostgresOptions = {}): Promise<DoctorFinding> {
+  const topic = "postgres";
+  try {
+    const found = await findInstalledPostgres(options);
+    if (found) {
+      const { version, how, bin } = found;
+      return { topic, state: "fine", text: `${version}, found by ${how}: ${bin}`, facts: { version, how, bin } };
+    }
+  } catch (error) {
+    if (!(error instanceof UsageError)) throw error;
+    return { topic, state: "mind", text: error.message };
+  }
+  return hasApt(options.system ?? thisMachine())
+    ? { topic, state: "fine", text: "none yet. The first simulation that needs it fetches a private copy" }
+    : { topic, state: "mind", text: `none. Only simulations with the option postgres need it. ${HOW_TO_INSTALL}` };
 }
 
 /** The command that starts this Redis by hand. A private copy needs its own libraries. */

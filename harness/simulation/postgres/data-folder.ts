@@ -51,8 +51,9 @@ export async function makeRunnable(found: PostgresInstallation, supervisor: Supe
   if (canRun) return inPlace;
   const folder = makeOwnedFolder(supervisor);
   chownSync(folder, user.uid, user.gid);
-  await run("cp", ["-a", found.root, join(folder, "root")], { supervisor });
-  return at((path) => join(folder, "root", relative(found.root, path)), user);
+  const parts = ["bin", "lib", "lib64", "share", "usr"].map((part) => join(found.root, part)).filter(existsSync);
+  await run("cp", ["-a", ...parts, folder], { supervisor });
+  return at((path) => join(folder, relative(found.root, path)), user);
 }
 
 const MEMORY = "/dev/shm";

@@ -1,25 +1,144 @@
 import { existsSync, readdirSync, realpathSync } from "node:fs";
-import { dirname, join } from "node:path";
-import { UnavailableError } from "../../core/errors.ts";
-import { onPath, thisMachine } from "../../redis/find-system.ts";
+import { basename, dirname, join, resolve } from "node:path";
+import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
+import { cacheFolder } from "../../core/folders.ts";
+import { requireSignals } from "../../core/platform.ts";
+import type { Supervisor } from "../../core/supervisor/parent.ts";
+import { type FindSystem, type FoundHow, onPath, thisMachine } from "../../redis/find-system.ts";
+import { findPrivateCopy, hasApt, makePrivateCopy, type Recipe } from "../../redis/private-copy.ts";
+
+const OLDEST_MAJOR = 14;
+/** Debian keeps the programs of each version here, and not on PATH. */
+const DEBIAN = "/usr/lib/postgresql";
 
 /** Programs of PostgreSQL that can be run here. */
 export interface PostgresInstallation {
+  how: FoundHow | "Debian's folder";
+  /** `15.14`. */
+  version: string;
   /** The folder of `postgres` and `initdb`. */
   bin: string;
-  /** A folder that holds all that they need beside the system's libraries. */
+  /** Its `bin`, `lib`, `share` and `usr` hold all that they need beside the system's libraries. */
   root: string;
   libraries: string[];
 }
 
-export async function findPostgres(_options: object = {}): Promise<PostgresInstallation> {
-  const debian = "/usr/lib/postgresql";
-  const versions = existsSync(debian) ? readdirSync(debian).map((version) => join(debian, version, "bin")) : [];
-  const initdb = onPath(thisMachine(), "initdb");
-  const bin = process.env.HARNESS_POSTGRES_BIN ?? (initdb ? dirname(realpathSync(initdb)) : versions.at(-1));
-  if (bin) return { bin, root: dirname(bin), libraries: [] };
-  throw new UnavailableError(
-    "This simulation needs PostgreSQL. Install it, or set HARNESS_POSTGRES_BIN to the folder of initdb.",
-    { code: "NO_POSTGRES" },
-  );
+export interface FindPostgresOptions {
+  /** Gets a line of text when something takes long. */
+  onProgress?: ((line: string) => void) | undefined;
+  /** Ends a download if the harness is killed. */
+  supervisor?: Supervisor | undefined;
+  system?: FindSystem;
+  cache?: string;
+  /** In place of Debian's folder. */
+  versionsFolder?: string;
 }
+
+/**
+ * Finds the programs of PostgreSQL: in the folder of HARNESS_POSTGRES_BIN; on PATH; in Debian's folder; a private copy fetched earlier; on
+ * Debian and Ubuntu a private copy fetched now.
+ *
+ * @throws UsageError when the named folder has none
+ * @throws UnavailableError when none are found. The message says what to do
+ */
+export async function findPostgres(options: FindPostgresOptions = {}): Promise<PostgresInstallation> {
+  requireSignals();
+  const { onProgress, supervisor, system = thisMachine(supervisor), cache = cacheFolder(system.env) } = options;
+  const tried: string[] = [];
+  const installed = await findInstalledPostgres({ ...options, system, cache }, tried);
+  if (installed) return installed;
+  let problem = "only on Debian and Ubuntu";
+  if (hasApt(system)) {
+    onProgress?.(
+      `No PostgreSQL is installed: fetching a private copy from this system's packages, once, into ${cache}`,
+    );
+    try {
+      return await makePrivateCopy(POSTGRES_PACKAGES, { system, cache, onProgress, supervisor });
+    } catch (error) {
+      problem = messageOf(error);
+    }
+  }
+  const lines = [
+    `This simulation needs PostgreSQL ${OLDEST_MAJOR} or later, and none was found. Tried:`,
+    ...[...tried, `a private copy from this system's packages: ${problem}`].map((line) => `  - ${line}`),
+    HOW_TO_INSTALL,
+  ];
+  throw new UnavailableError(lines.join("\n"), { code: "NO_POSTGRES" });
+}
+
+export const HOW_TO_INSTALL = `Install its programs with the line for your system. No server has to run:
+  Debian, Ubuntu:  sudo apt-get install postgresql
+  Fedora, RHEL:    sudo dnf install postgresql-server postgresql-contrib
+  Alpine:          sudo apk add postgresql postgresql-contrib
+  macOS:           brew install postgresql@17 && export HARNESS_POSTGRES_BIN="$(brew --prefix postgresql@17)/bin"
+  Without root:    conda create --prefix ./pg --channel conda-forge postgresql && export HARNESS_POSTGRES_BIN="$PWD/pg/bin"`;
+
+/**
+ * Like `findPostgres`, but fetches nothing. Undefined: this machine has none.
+ * @param tried gets a line for each way that gave nothing
+ */
+export async function findInstalledPostgres(
+  options: FindPostgresOptions = {},
+  tried: string[] = [],
+): Promise<PostgresInstallation | undefined> {
+  const { system = thisMachine(options.supervisor), versionsFolder = DEBIAN } = options;
+  const named = system.env.HARNESS_POSTGRES_BIN;
+  if (named) {
+    const bin = /^(postgres|initdb)$/.test(basename(named)) && !system.isFolder(named) ? dirname(named) : named;
+    const found = await inspectFolder(system, resolve(bin), "environment");
+    if (typeof found !== "string") return found;
+    throw new UsageError(`HARNESS_POSTGRES_BIN: ${found}. Name the folder of postgres and initdb, or unset it.`, {
+      code: "BAD_POSTGRES_BIN",
+    });
+  }
+  const initdb = onPath(system, "initdb");
+  if (!initdb) tried.push("initdb: not on PATH");
+  const majors = existsSync(versionsFolder) ? readdirSync(versionsFolder).sort((a, b) => Number(b) - Number(a)) : [];
+  const places = [
+    ...(initdb ? [[dirname(followLinks(initdb)), "path"] as const] : []),
+    ...majors.map((major) => [join(versionsFolder, major, "bin"), "Debian's folder"] as const),
+  ];
+  for (const [bin, how] of places) {
+    const found = await inspectFolder(system, bin, how);
+    if (typeof found !== "string") return found;
+    tried.push(found);
+  }
+  return findPrivateCopy(POSTGRES_PACKAGES, { system, cache: options.cache ?? cacheFolder(system.env) });
+}
+
+const followLinks = (path: string): string => (existsSync(path) ? realpathSync(path) : path);
+
+/** A text: why the programs of this folder will not do. */
+async function inspectFolder(
+  system: FindSystem,
+  bin: string,
+  how: PostgresInstallation["how"],
+  env: Record<string, string> = {},
+): Promise<PostgresInstallation | string> {
+  const lacking = ["postgres", "initdb"].find((name) => !system.isExecutable(join(bin, name)));
+  if (lacking) return `${bin} has no program ${lacking}`;
+  const server = join(bin, "postgres");
+  const { stdout, stderr } = await system.run(server, ["--version"], { env: { ...system.env, ...env } });
+  const version = /\(PostgreSQL\) (\d[\w.]*)/.exec(stdout)?.[1];
+  if (!version)
+    return `${server} --version does not answer like PostgreSQL: ${(stderr || stdout).trim().split("\n")[0]}`;
+  if (Number.parseInt(version, 10) < OLDEST_MAJOR) return `${server} is version ${version}; ${TOO_OLD}`;
+  const real = dirname(followLinks(server));
+  const root = real.replace(/\/usr\/lib\/postgresql\/\d+\/bin$|\/[^/]+$/, "") || "/";
+  return { how, version, bin: real, root, libraries: env.LD_LIBRARY_PATH?.split(":").map(followLinks) ?? [] };
+}
+
+const TOO_OLD = `${OLDEST_MAJOR} or later is needed`;
+
+const POSTGRES_PACKAGES: Recipe<PostgresInstallation> = {
+  name: "postgresql",
+  inspect: (system, server, how, env) => inspectFolder(system, dirname(server), how, env),
+  async choose(apt) {
+    // The package without a number has the version of the system's usual one.
+    const major = /^\d+/.exec((await apt.candidates(["postgresql"])).get("postgresql") ?? "")?.[0];
+    if (major === undefined) return undefined;
+    if (Number(major) < OLDEST_MAJOR) return `postgresql ${major}; ${TOO_OLD}`;
+    const files = ["bin/postgres", "bin/initdb", "lib/pgcrypto.so", "lib/uuid-ossp.so"];
+    return { packages: [`postgresql-${major}`], programs: files.map((file) => `.${DEBIAN}/${major}/${file}`) };
+  },
+};

@@ -2,6 +2,7 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, w
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { beforeEach, describe, expect, it, onTestFinished } from "vitest";
+import { REDIS_PACKAGES } from "../../../../harness/redis/packages.ts";
 import {
   type Apt,
   createApt,
@@ -54,39 +55,43 @@ const copies = () => readdirSync(join(cache, "redis"));
 describe("a private copy", () => {
   it("is made once and found later, one per system release and architecture", async () => {
     const { system } = debian();
-    expect(await findPrivateCopy({ system, cache })).toBeUndefined();
-    const made = await makePrivateCopy({ system, cache });
+    expect(await findPrivateCopy(REDIS_PACKAGES, { system, cache })).toBeUndefined();
+    const made = await makePrivateCopy(REDIS_PACKAGES, { system, cache });
     expect(made).toMatchObject({
       how: "private copy made now",
       version: "7.0.15",
       server: join(cache, "redis/debian-12-x64/root/usr/bin/redis-server"),
     });
-    expect(await findPrivateCopy({ system, cache })).toEqual({ ...made, how: "private copy" });
+    expect(await findPrivateCopy(REDIS_PACKAGES, { system, cache })).toEqual({ ...made, how: "private copy" });
     expect(copies()).toEqual(["debian-12-x64"]);
     expect(readdirSync(join(cache, "redis/debian-12-x64")).sort()).toEqual(["holdfast.json", "root"]);
-    expect(await findPrivateCopy({ system: { ...system, architecture: "arm64" }, cache })).toBeUndefined();
+    expect(
+      await findPrivateCopy(REDIS_PACKAGES, { system: { ...system, architecture: "arm64" }, cache }),
+    ).toBeUndefined();
   });
 
   it("leaves nothing behind when its server does not run", async () => {
     const { system } = debian(() => false);
-    await expect(makePrivateCopy({ system, cache })).rejects.toThrow("error while loading shared libraries");
+    await expect(makePrivateCopy(REDIS_PACKAGES, { system, cache })).rejects.toThrow(
+      "error while loading shared libraries",
+    );
     expect(copies()).toEqual([]);
   });
 
   it("is not found when it no longer works, and is replaced", async () => {
-    await makePrivateCopy({ system: debian().system, cache });
+    await makePrivateCopy(REDIS_PACKAGES, { system: debian().system, cache });
     const copy = join(cache, "redis/debian-12-x64");
     writeFileSync(join(copy, "old"), "");
     const { system } = debian((server) => !server.startsWith(`${copy}/`) || !existsSync(join(copy, "old")));
-    expect(await findPrivateCopy({ system, cache })).toBeUndefined();
-    await makePrivateCopy({ system, cache });
+    expect(await findPrivateCopy(REDIS_PACKAGES, { system, cache })).toBeUndefined();
+    await makePrivateCopy(REDIS_PACKAGES, { system, cache });
     expect(existsSync(join(copy, "old"))).toBe(false);
     expect(copies()).toEqual(["debian-12-x64"]);
   });
 
   it("may be made by several harnesses at once: all get a whole one", async () => {
     const { system } = debian();
-    const made = await Promise.all([1, 2, 3].map(() => makePrivateCopy({ system, cache })));
+    const made = await Promise.all([1, 2, 3].map(() => makePrivateCopy(REDIS_PACKAGES, { system, cache })));
     expect(new Set(made.map(({ server }) => server)).size).toBe(1);
     expect(copies()).toEqual(["debian-12-x64"]);
   });
@@ -96,7 +101,7 @@ describe("a private copy", () => {
     const abandoned = join(cache, "redis", "debian-12-x64.making-999999999-aa");
     const busy = join(cache, "redis", `debian-12-x64.making-${process.ppid}-bb`);
     for (const folder of [abandoned, busy]) mkdirSync(folder, { recursive: true });
-    await makePrivateCopy({ system, cache });
+    await makePrivateCopy(REDIS_PACKAGES, { system, cache });
     expect(copies().sort()).toEqual(["debian-12-x64", basename(busy)]);
   });
 
@@ -111,7 +116,7 @@ describe("a private copy", () => {
       },
       disownFolder: (path: string) => charges.delete(path),
     };
-    await makePrivateCopy({ system, cache, supervisor });
+    await makePrivateCopy(REDIS_PACKAGES, { system, cache, supervisor });
     expect(seen).toHaveLength(1);
     expect(charges.size).toBe(0);
   });
@@ -184,7 +189,7 @@ describe("fetchPrograms", () => {
       dependencies: ["adduser", "libjemalloc2", "liblua5.1-0"],
       needs: { "libjemalloc.so.2": "libjemalloc2", "liblua5.1.so.0": "liblua5.1-0" },
     });
-    expect(await fetchPrograms(system, apt, folder)).toEqual({
+    expect(await fetchPrograms(REDIS_PACKAGES, system, apt, folder)).toEqual({
       server: "root/usr/bin/redis-server",
       libraries: ["root/usr/lib/x"],
       packages: ["redis-server", "redis-tools", "libjemalloc2", "liblua5.1-0"],
@@ -195,20 +200,20 @@ describe("fetchPrograms", () => {
   it("fetches lists of its own where the system has none, and says so", async () => {
     const { apt, system, steps } = repository({ packages: REDIS, listsFrom: "an update" });
     const lines: string[] = [];
-    await fetchPrograms(system, apt, folder, (line) => lines.push(line));
+    await fetchPrograms(REDIS_PACKAGES, system, apt, folder, (line) => lines.push(line));
     expect(steps).toEqual(["update", "download redis-server redis-tools"]);
     expect(lines).toEqual(["This machine has no package lists yet: fetching some of our own"]);
   });
 
   it("fetches lists of its own when the system's name files that are gone", async () => {
     const { apt, system, steps } = repository({ packages: REDIS, failingDownloads: 1 });
-    await fetchPrograms(system, apt, folder);
+    await fetchPrograms(REDIS_PACKAGES, system, apt, folder);
     expect(steps).toEqual(["download redis-server redis-tools", "update", "download redis-server redis-tools"]);
   });
 
   it("repeats apt's own words when a download fails for good", async () => {
     const { apt, system } = repository({ packages: REDIS, failingDownloads: 2 });
-    await expect(fetchPrograms(system, apt, folder)).rejects.toThrow(
+    await expect(fetchPrograms(REDIS_PACKAGES, system, apt, folder)).rejects.toThrow(
       "apt-get download redis-server redis-tools ended with exit code 100: E: Failed to fetch it  404  Not Found",
     );
   });
@@ -221,14 +226,14 @@ describe("fetchPrograms", () => {
       "valkey-tools": "8.1.1",
     };
     const { apt, system } = repository({ packages });
-    expect((await fetchPrograms(system, apt, folder)).server).toBe("root/usr/bin/valkey-server");
+    expect((await fetchPrograms(REDIS_PACKAGES, system, apt, folder)).server).toBe("root/usr/bin/valkey-server");
   });
 
   it("says which version there is when all are too old", async () => {
     const { apt, system, steps } = repository({
       packages: { "redis-server": "5:6.0.16-1", "redis-tools": "5:6.0.16-1" },
     });
-    await expect(fetchPrograms(system, apt, folder)).rejects.toThrow(
+    await expect(fetchPrograms(REDIS_PACKAGES, system, apt, folder)).rejects.toThrow(
       /redis-server 6\.0\.16; 6\.2\.0 or later is needed/,
     );
     expect(steps).toEqual([]);
@@ -240,12 +245,14 @@ describe("fetchPrograms", () => {
       dependencies: ["adduser", "libodd-name9"],
       needs: { "libstrange.so.4": "libodd-name9" },
     });
-    expect((await fetchPrograms(system, apt, folder)).packages).toContain("libodd-name9");
+    expect((await fetchPrograms(REDIS_PACKAGES, system, apt, folder)).packages).toContain("libodd-name9");
   });
 
   it("gives up when a library is nowhere to be had", async () => {
     const { apt, system } = repository({ packages: REDIS, needs: { "libgone.so.1": "libgone1" } });
-    await expect(fetchPrograms(system, apt, folder)).rejects.toThrow("no package was found for libgone.so.1");
+    await expect(fetchPrograms(REDIS_PACKAGES, system, apt, folder)).rejects.toThrow(
+      "no package was found for libgone.so.1",
+    );
   });
 });
 
