@@ -9,6 +9,7 @@
 // npm run soak -- defects [npm|broken|LOCK ...] [--seed N] [--real [--at-once N]]
 // npm run soak -- simulations [NAME ...] [--seeds N] [--real N] [--schedules N] [--twice N]
 // npm run soak -- simulated-bugs [PACKAGE[@VERSION] ...] [--real]
+// npm run soak -- depth [PAIR ...] [--seeds N] [--bin PATH] [--fixed]
 // Long runs that look for what a test cannot: each file says what. All end with 1 when something is wrong.
 import { soakAccused } from "./accused.ts";
 import { soakAgree } from "./agree.ts";
@@ -18,6 +19,7 @@ import { soakKnownBugs } from "./known-bugs.ts";
 import { soakMatrix } from "./matrix.ts";
 import { soakModel } from "./model.ts";
 import { soakFaults } from "./random-faults.ts";
+import { soakDepth } from "./simulations/depth.ts";
 import { soakPublicBugs } from "./simulations/public-bugs.ts";
 import { soakShipped } from "./simulations/shipped.ts";
 import { soakVirtual } from "./virtual.ts";
@@ -34,6 +36,7 @@ const soaks: Readonly<Record<string, (args: string[]) => Promise<number>>> = {
   "known-bugs": soakKnownBugs,
   simulations: soakShipped,
   "simulated-bugs": soakPublicBugs,
+  depth: soakDepth,
 };
 
 const [name = "", ...args] = process.argv.slice(2);

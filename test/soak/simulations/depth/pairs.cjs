@@ -42,8 +42,15 @@ const retries = (needs) => ({
   async program({ redis, isBroken }) {
     const job = await redis.lindex("jobs", 0);
     if (!job) return;
-    for (let attempt = 1; attempt <= needs || !isBroken; attempt++) {
-      if (await redis.sadd("done", job).then(String, () => "")) break;
+    for (let failures = 0; failures < needs || !isBroken; ) {
+      const error = await redis.sadd("done", job).then(
+        () => undefined,
+        (reason) => reason,
+      );
+      if (!error) break;
+      // A refusal is no attempt. Else one spell of OOM would use up all of them.
+      if (error.name === "ReplyError") await sleep(100);
+      else failures += 1;
       while (redis.status !== "ready") await once(redis, "ready").catch(() => {});
     }
     await redis.lrem("jobs", 1, job);
