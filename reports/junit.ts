@@ -1,5 +1,4 @@
 import type { BenchResult } from "../harness/results/bench-schema.ts";
-import type { Status } from "../harness/results/common-schema.ts";
 import type { CompareResult } from "../harness/results/compare-schema.ts";
 import type { ConvergeCrdt, ConvergeResult } from "../harness/results/converge-schema.ts";
 import type { MatrixCell, MatrixResult } from "../harness/results/matrix-schema.ts";
@@ -7,6 +6,7 @@ import type { Result } from "../harness/results/result-schema.ts";
 import type { BuiltInReporter } from "./document.ts";
 import { groupsOf, ratioText } from "./documents/bench.ts";
 import { documentOf } from "./documents/registry.ts";
+import { describeDepth } from "./documents/simulation.ts";
 import { causesOf } from "./evidence/describe.ts";
 import { escapeXml, formatFigure, visible } from "./format.ts";
 import { effectText, metricsToShow } from "./summary/compare.ts";
@@ -155,10 +155,12 @@ function benchSuites(result: BenchResult): TestSuite[] {
 }
 
 /** The verdict of the whole run as a case of its own: a run without a verdict is an error, never a pass. */
-function verdictCase(status: Status, reason: string): TestCase {
-  if (status === "passed") return { name: "verdict" };
+function verdictCase(result: Result): TestCase {
+  const { status, statusReason } = result;
+  const depth = result.kind === "simulation" ? describeDepth(result) : undefined;
+  if (status === "passed") return depth ? { name: "verdict", output: depth } : { name: "verdict" };
   const kind = status === "failed" ? "failure" : "error";
-  return { name: "verdict", outcome: { kind, type: status, message: reason } };
+  return { name: "verdict", outcome: { kind, type: status, message: statusReason, text: depth ?? "" } };
 }
 
 interface TestCase {
@@ -180,9 +182,9 @@ const maxTextLength = 20_000;
 
 /** JUnit's XML, in the dialect that CI systems share: failures are findings, errors mean that there is no verdict. */
 function renderSuites(result: Result, found: readonly TestSuite[]): string {
-  const { kind, status, statusReason, startedAt, durationMs } = result;
+  const { kind, startedAt, durationMs } = result;
   const runSeconds = Math.max(0, durationMs / 1000 - found.reduce((sum, suite) => sum + suite.seconds, 0));
-  const suites = [{ name: `${kind} run`, seconds: runSeconds, cases: [verdictCase(status, statusReason)] }, ...found];
+  const suites = [{ name: `${kind} run`, seconds: runSeconds, cases: [verdictCase(result)] }, ...found];
   const all = suites.flatMap(({ cases }) => cases);
   const seconds = suites.reduce((sum, suite) => sum + suite.seconds, 0);
   return [

@@ -59,6 +59,8 @@ export const simulationResultSchema = z.object({
   simulation: z.string(),
   mode: z.enum(["search", "replay", "real"]),
   schedules: z.int(),
+  /** How deep a search looked: at each index, the schedules in which so many of its faults struck. */
+  schedulesByFaults: z.array(z.int()).optional(),
   /** What the search covered. The commands are those of the run without faults. */
   covered: z
     .object({

@@ -11,7 +11,7 @@ import type {
   TimelineEntry,
 } from "../../harness/results/simulation-schema.ts";
 import type { Block, Cell, ReportDocument, SpokenVerdict, Table, Tone } from "../document.ts";
-import { formatLength, formatNumber, interruptedHeadline, plural, visible } from "../format.ts";
+import { enumerate, formatLength, formatNumber, interruptedHeadline, plural, visible } from "../format.ts";
 
 /** The report on a simulation: its counterexample, or what the search covered. */
 export function simulationDocument(result: SimulationResult): ReportDocument {
@@ -28,12 +28,24 @@ export function simulationDocument(result: SimulationResult): ReportDocument {
 export function simulationVerdict(result: SimulationResult): SpokenVerdict {
   const { status, statusReason, counterexample, mode } = result;
   if (status === "interrupted") return { word: undefined, headline: interruptedHeadline, reason: statusReason };
-  const reason = counterexample
-    ? mode === "real"
-      ? undefined
-      : foundSentences(counterexample)
-    : coveredSentence(result);
+  const sentences = counterexample
+    ? [mode !== "real" && foundSentences(counterexample), describeDepth(result)]
+    : [describeDepth(result), coveredSentence(result)];
+  const reason = sentences.filter(Boolean).join(" ") || undefined;
   return { word: undefined, headline: visible(statusReason, 400), reason };
+}
+
+/** How deep a search looked. It also names a depth that no schedule had. */
+export function describeDepth({ schedulesByFaults = [] }: SimulationResult): string | undefined {
+  if (schedulesByFaults.length < 2) return undefined;
+  const [, one = 0, two = 0, three = 0, ...deeper] = schedulesByFaults;
+  const more = deeper.reduce((all, count) => all + count, 0);
+  const counts = [
+    `${plural(one, "schedule")} had one fault`,
+    `${formatNumber(two)} had two`,
+    `${formatNumber(three)} had three`,
+  ];
+  return `${enumerate(more > 0 ? [...counts, `${formatNumber(more)} had more`] : counts)}.`;
 }
 
 export function counterexampleBlocks({ schedule, steps, timeline, place }: SimulationCounterexample): Block[] {

@@ -40,7 +40,7 @@ export function judgeReplay(schedule: FaultSchedule, run: Observed, property: st
   if (reason && !violation) tally.doubt(property, reason);
   return {
     properties: tally.properties(violation),
-    leftOut: violation ? [] : ["all other schedules"],
+    leftOut: violation ? tally.nameUnfinished(violation) : ["all other schedules"],
     limits: [],
     warnings: tally.warnings(),
     schedules: 1,

@@ -13,6 +13,7 @@ import type { Observed, RecordedTimeline, RunOrder } from "../scene/observed.ts"
 import type { Violation } from "../scene/properties.ts";
 import { AHEAD, runInOrder, type SearchProgress } from "../search/pool.ts";
 import { onceEach, shrink, smallerFaults } from "../search/shrink.ts";
+import { simplerFaults } from "../search/simpler-faults.ts";
 import {
   type Covered,
   type EventBudget,
@@ -58,6 +59,7 @@ export interface Explored {
   limits: Limit[];
   warnings: string[];
   schedules: number;
+  schedulesByFaults?: number[] | undefined;
   covered?: Covered | undefined;
   confirmed?: Confirmed | undefined;
   /** What happened in a replay, also if nothing was violated. */
@@ -111,6 +113,8 @@ class Search {
   private readonly isFresh: boolean;
   private readonly first: SimulationProcess;
   private strategy: Strategy | undefined;
+  /** What the shrinker may put in the place of a fault. */
+  private simpler: (faults: readonly CommandFault[]) => Iterable<CommandFault[]> = () => [];
   private budget: EventBudget | undefined;
   private isOutOfTime = false;
   private freshProcess: SimulationProcess | undefined;
@@ -133,10 +137,11 @@ class Search {
     if (!found && tally.schedules > 1 && !this.isOutOfTime) await this.checkDeterminism(calm, plain);
     return {
       properties: tally.properties(confirmed?.violation),
-      leftOut: confirmed ? [] : this.leftOut,
+      leftOut: confirmed ? tally.nameUnfinished(confirmed.violation) : this.leftOut,
       limits: this.limits,
       warnings: tally.warnings(),
       schedules: tally.schedules,
+      schedulesByFaults: tally.schedulesByFaults,
       covered: this.strategy?.covered,
       confirmed,
     };
@@ -162,6 +167,7 @@ class Search {
     if (schedules === 1 || plain.gap !== undefined) return undefined;
     if (names.length > 0 && plain.commands.length === 0) return void tally.doubt(FIRST_PASS, NO_COMMANDS);
     const variants = variantsOf(names, lengthsOf(plain.times!));
+    this.simpler = (faults) => simplerFaults(faults, names, Math.ceil(plain.times!.windowMs));
     const strategy = new Strategy(seed, plain.commands, variants, plain.options?.start === undefined);
     if (names.length > 0 && strategy.covered.variants === 0) return void tally.doubt(FIRST_PASS, noPlaceFor(names));
     this.strategy = names.length > 0 ? strategy : undefined;
@@ -265,7 +271,7 @@ class Search {
     this.limits.push({ property: NO_BUSY_LOOP, message: sentences.join(" ") });
   }
 
-  private shrunk(found: Found, smallerThan = smallerSchedules): Promise<Found> {
+  private shrunk(found: Found, smallerThan = (one: FaultSchedule) => this.smallerSchedules(one)): Promise<Found> {
     const findAgain = onceEach(async (schedule: FaultSchedule): Promise<Found | undefined> => {
       const { violation, struck, hasLoopEnded } = await this.runIn(this.first, schedule);
       // A loop that goes on must not shrink to one that ends.
@@ -273,6 +279,13 @@ class Search {
       return isSame ? { schedule: { ...schedule, faults: struck }, violation } : undefined;
     });
     return shrink(found, smallerThan, findAgain);
+  }
+
+  private *smallerSchedules(schedule: FaultSchedule): Generator<FaultSchedule> {
+    const { startMs, ...atUsualStart } = schedule;
+    if (startMs !== undefined) yield atUsualStart;
+    for (const faults of [...smallerFaults(schedule.faults), ...this.simpler(schedule.faults)])
+      yield { ...schedule, faults };
   }
 
   private async confirm(found: Found): Promise<Confirmed | undefined> {
@@ -329,12 +342,6 @@ const noPlaceFor = (names: readonly CommandFaultName[]): string =>
   `No process sent a command during sim.run at which ${names.join(" or ")} could strike. Choose other faults.`;
 const KEEPS_STATE =
   "The code keeps state from one schedule to the next, such as in a module of Node or a built-in object.";
-
-function* smallerSchedules(schedule: FaultSchedule): Generator<FaultSchedule> {
-  const { startMs, ...atUsualStart } = schedule;
-  if (startMs !== undefined) yield atUsualStart;
-  for (const faults of smallerFaults(schedule.faults)) yield { ...schedule, faults };
-}
 
 function* withFewerFaults(schedule: FaultSchedule): Generator<FaultSchedule> {
   const { faults } = schedule;

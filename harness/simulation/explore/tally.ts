@@ -8,13 +8,17 @@ const MOST_CRASHES = 3;
 /** Makes the table of properties from the runs of one simulation. */
 export class Tally {
   schedules = 0;
+  /** At each index, the schedules in which so many faults struck. */
+  readonly schedulesByFaults: number[] = [];
   private readonly held = new Map<string, number>();
   private readonly situations = new Map<string, number>();
   private readonly doubts = new Map<string, string>();
   private readonly crashes = new Set<string>();
 
-  add({ checked, situations, violation, gap, crashes }: Observed): void {
+  add({ checked, situations, violation, gap, crashes, struck }: Observed): void {
     this.schedules += 1;
+    while (this.schedulesByFaults.length <= struck.length) this.schedulesByFaults.push(0);
+    this.schedulesByFaults[struck.length]! += 1;
     if (gap !== undefined) {
       this.doubt(ENDS, gap);
       return;
@@ -34,12 +38,12 @@ export class Tally {
     if (!this.doubts.has(name)) this.doubts.set(name, message);
   }
 
-  /** The violated property comes first, and those that every simulation has come last. */
+  /** The violated property comes first, and those that every simulation has come last. Beside a violation, none counts as held. */
   properties(violation?: Violation): Property[] {
     const rows = new Map<string, Property>();
-    for (const [name, schedules] of [...this.held, ...this.situations]) {
+    for (const [name, schedules] of violation ? [] : [...this.held, ...this.situations]) {
       if (schedules > 0) rows.set(name, { name, state: "held", tested: { schedules } });
-      else if (!violation) rows.set(name, { name, state: "not tested", message: NOT_REACHED });
+      else rows.set(name, { name, state: "not tested", message: NOT_REACHED });
     }
     for (const [name, message] of this.doubts) rows.set(name, { name, state: "not tested", message });
     if (violation) {
@@ -48,6 +52,15 @@ export class Tally {
     }
     const rank = ({ name, state }: Property) => (state === "violated" ? -1 : Number(isBuiltIn(name)));
     return [...rows.values()].sort((a, b) => rank(a) - rank(b));
+  }
+
+  /** The properties that a violation has kept from being tested to the end, as an entry of `leftOut`. */
+  nameUnfinished({ property }: Violation): string[] {
+    const names = [...new Set([...this.held.keys(), ...this.situations.keys()])].filter(
+      (name) => name !== property && !this.doubts.has(name) && !isBuiltIn(name),
+    );
+    const listed = names.length > 0 ? ` (${names.map((name) => `"${name}"`).join(", ")})` : "";
+    return [`the other properties${listed}, because the first violation ends the run`];
   }
 
   warnings(): string[] {

@@ -5,10 +5,13 @@ import {
   type CommandTrait,
   type FaultVariant,
   SEARCH_FAULTS,
+  writeFault,
 } from "../../contracts/command-fault.ts";
 import { type RandomStream, randomStream } from "../../core/random-stream.ts";
 import { remembered } from "../remembered.ts";
 import { findStartsBeforeMidnight, type Moment } from "./midnights.ts";
+import { drawOvertaking } from "./overtaking.ts";
+import { Repeats } from "./repeats.ts";
 
 /** A process may have `eventsPerSecond` for any time, and `events` beyond that. */
 export interface EventBudget {
@@ -50,7 +53,10 @@ export interface Times {
 
 /** Longer than a round trip, and shorter than any sensible timeout. */
 export const SHORT_MS = 30;
-const MOST_FAULTS = 3;
+const MOST_FAULTS = 5;
+const MOST_REMEMBERED = 50_000;
+/** So often a schedule is drawn again if it has run before. */
+const MOST_DRAWS = 100;
 const MOST_TARGETS = 2_000;
 const MOST_PLACES = 50;
 /** After the first pass, one schedule in so many puts a midnight at a further command. */
@@ -129,26 +135,36 @@ export interface Covered {
   branches: number;
 }
 
+/** A schedule of the systematic part, and the command that it is for. */
+interface Single {
+  schedule: FaultSchedule;
+  command: SeenCommand;
+}
+
 /**
- * Chooses the schedules of a search. First midnight comes, and each fault strikes, at one command of each kind. Then two ways take turns: each fault at each
- * further command, and faults at the branches that were tried least. A branch that only a fault reveals, such as a recovery, is a target, too.
+ * Chooses the schedules of a search. First each fault strikes, and midnight comes, at one command of each kind. Then each fault at each further
+ * command takes turns with the ways that combine faults.
  */
 export class Strategy {
   private readonly random: RandomStream;
   private readonly variants: readonly FaultVariant[];
   private readonly commands: readonly SeenCommand[];
-  private readonly singles: Iterator<FaultSchedule, undefined>;
-  /** Schedules without faults that start shortly before midnight: for the first command of each kind, and for the others. */
-  private readonly midnights: Record<"first" | "further", Iterator<FaultSchedule, undefined>>;
-  /** The command of each single fault that was drawn, and whether it belongs to the first pass. */
+  private readonly firstPass: Iterator<Single, undefined>;
+  private readonly singles: Iterator<Single, undefined>;
+  private readonly midnights: Iterator<Single, undefined>;
+  /** The command of each systematic schedule that was drawn, and whether it belongs to the first pass. */
   private readonly aims = new WeakMap<FaultSchedule, { command: SeenCommand; isFirst: boolean }>();
-  /** How many single faults have still to run at a command, and in the first pass at a kind. Those that had all are not here. */
+  /** How many single faults have still to run at a command, and how much of the first pass at a kind. Those that had all are not here. */
   private readonly leftAtCommand = new Map<SeenCommand, number>();
   private readonly leftAtKind = new Map<string, number>();
   private readonly kinds: number;
-  private readonly firstPass: number;
   private readonly targets = new Map<string, Target>();
+  private readonly repeats = new Repeats<FaultSchedule>();
+  /** The kind of each command, by its process and its name. */
+  private readonly kindAt = new Map<string, string>();
   private readonly short = new Set<CommandFaultName>();
+  private readonly known = new Set<string>();
+  private readonly longestMs: number;
   private readonly seed: number;
   private drawn = 0;
 
@@ -161,23 +177,34 @@ export class Strategy {
     this.random = randomStream(seed, "strategy");
     this.variants = variants;
     this.commands = commands;
+    this.longestMs = Math.max(SHORT_MS, ...variants.map(({ ms = 0 }) => ms));
     const [first = [], ...further] = inTurns(commands, ({ kind }) => kind);
     this.kinds = first.length;
-    this.midnights = {
-      first: this.atMidnight(movesStart ? first : []),
-      further: this.atMidnight(movesStart ? further.flat() : []),
-    };
-    const turns = variants.map((variant) =>
-      inTurns(
+    this.midnights = this.atMidnight(movesStart ? further.flat() : []);
+    const aimed = variants.map((variant) => ({
+      variant,
+      turns: inTurns(
         commands.filter((command) => canStrike(variant, command)),
         ({ kind }) => kind,
       ),
+    }));
+    for (const { turns } of aimed) for (const command of turns.flat()) count(this.leftAtCommand, command, 1);
+    // The faults that fit every command find the most, so they come first.
+    const general = aimed.filter(({ variant }) => SEARCH_FAULTS[variant.name].needs === undefined);
+    const special = aimed.filter((one) => !general.includes(one));
+    // Each special fault is tried once well before its other commands, so that a busy loop that it causes is known when those are drawn.
+    const [scouts = [], ...others] = inTurns([...this.eachAtEach(special, 0, 1)], ({ schedule }) =>
+      writeFault(schedule.faults[0]!),
     );
-    const firsts = turns.flatMap(([turn = []]) => turn);
-    for (const { kind } of firsts) count(this.leftAtKind, kind, 1);
-    for (const command of turns.flat(2)) count(this.leftAtCommand, command, 1);
-    this.firstPass = firsts.length;
-    this.singles = this.eachAtEach(turns);
+    const firstPass = [
+      ...this.eachAtEach(general, 0, 1),
+      ...scouts,
+      ...this.atMidnight(movesStart ? first : []),
+      ...others.flat(),
+    ];
+    for (const { command } of firstPass) count(this.leftAtKind, command.kind, 1);
+    this.firstPass = firstPass.values();
+    this.singles = inSequence(this.eachAtEach(general, 1), this.eachAtEach(special, 1));
     this.learn({ seed, faults: [] }, commands);
   }
 
@@ -192,33 +219,27 @@ export class Strategy {
     this.short.add(name);
   }
 
-  private draw(): FaultSchedule {
-    const first = this.midnights.first.next().value;
-    if (first) return first;
-    const isFirstPass = ++this.drawn <= this.firstPass;
-    const further = !isFirstPass && this.drawn % MIDNIGHT_EVERY === 0 && this.midnights.further.next().value;
-    if (further) return further;
-    const single = isFirstPass || this.drawn % 2 === 0 ? this.singles.next().value : undefined;
-    if (single) return single;
-    const way = this.random.float();
-    if (way < 0.05 || this.firstPass === 0) return { seed: this.random.whole(0, 0x7fff_ffff), faults: [] };
-    return way < 0.25 ? this.atRandom() : this.guided();
-  }
-
   /** Takes note of a schedule that has run. @param commands those after its last fault */
   learn(schedule: FaultSchedule, commands: readonly SeenCommand[]): void {
     const aim = this.aims.get(schedule);
-    if (aim) count(this.leftAtCommand, aim.command, -1);
+    const last = schedule.faults.at(-1);
+    if (aim && last) count(this.leftAtCommand, aim.command, -1);
     if (aim?.isFirst) count(this.leftAtKind, aim.command.kind, -1);
     const depth = schedule.faults.length + Number(schedule.startMs !== undefined);
     if (depth >= MOST_FAULTS) return;
     for (const command of commands) {
-      const { at, branch } = command;
+      const { at, branch, kind } = command;
+      if (this.kindAt.size < MOST_REMEMBERED) this.kindAt.set(`${at.process} ${at.command}`, kind);
       const isKnown = this.targets.has(branch);
       if (!isKnown && (this.targets.size >= MOST_TARGETS || this.variantsAt(command).length === 0)) continue;
       const target = remembered(this.targets, branch, () => this.newTarget(depth, command));
       if (depth < target.depth) Object.assign(target, { depth, places: [] });
       if (depth === target.depth && target.places.length < MOST_PLACES) target.places.push({ schedule, at });
+    }
+    const kind = last && this.kindAt.get(`${last.at.process} ${last.at.command}`);
+    if (last && kind !== undefined) {
+      const open = commands.filter((command) => canStrike(last, command));
+      this.repeats.learn(schedule, kind, open);
     }
   }
 
@@ -244,30 +265,65 @@ export class Strategy {
     return this.variants.filter((variant) => canStrike(variant, command));
   }
 
-  /** @param turns for each variant, the commands at which it can strike */
-  private *eachAtEach(turns: readonly SeenCommand[][][]): Generator<FaultSchedule, undefined> {
-    for (let turn = 0; turns.some(({ length }) => turn < length); turn++) {
-      for (const [index, variant] of this.variants.entries()) {
-        for (const command of turns[index]![turn] ?? []) {
-          const schedule = { seed: this.seed, faults: [{ at: command.at, ...variant }] };
-          this.aims.set(schedule, { command, isFirst: turn === 0 });
-          yield schedule;
-        }
-      }
+  private draw(): FaultSchedule {
+    const first = this.firstPass.next().value;
+    const single = first ?? (++this.drawn % 2 === 0 ? this.singles.next().value : undefined);
+    if (single) {
+      this.aims.set(single.schedule, { command: single.command, isFirst: single === first });
+      this.isNew(single.schedule);
+      return single.schedule;
     }
+    const midnight = this.drawn % MIDNIGHT_EVERY === 0 && this.midnights.next().value;
+    if (midnight) return midnight.schedule;
+    for (let tries = 0; tries < MOST_DRAWS && this.targets.size > 0; tries++) {
+      const schedule = this.combine();
+      if (schedule && this.isNew(schedule)) return schedule;
+    }
+    return { seed: this.drawSeed(), faults: [] };
   }
 
-  private *atMidnight(commands: readonly SeenCommand[]): Generator<FaultSchedule, undefined> {
+  /** The same schedule always shows the same. */
+  private isNew(schedule: FaultSchedule): boolean {
+    const text = JSON.stringify(schedule);
+    if (this.known.has(text)) return false;
+    if (this.known.size < MOST_REMEMBERED) this.known.add(text);
+    return true;
+  }
+
+  /** `npm run soak -- depth` measures these shares. A way that has nothing to try leaves its share to the others. */
+  private combine(): FaultSchedule | undefined {
+    const way = this.random.float();
+    if (way < 0.3) return this.repeats.next();
+    if (way < 0.65) return this.guided();
+    if (way < 0.8) return this.withOtherSeed();
+    return way < 0.9 ? this.overtaking() : this.swarm();
+  }
+
+  /** The faults at the commands of these turns. Turn 0 has the first command of each kind. */
+  private *eachAtEach(
+    aimed: readonly { variant: FaultVariant; turns: SeenCommand[][] }[],
+    from: number,
+    until = Number.POSITIVE_INFINITY,
+  ): Generator<Single, undefined> {
+    for (let turn = from; turn < until && aimed.some(({ turns }) => turn < turns.length); turn++)
+      for (const { variant, turns } of aimed)
+        for (const command of turns[turn] ?? [])
+          yield { command, schedule: { seed: this.seed, faults: [{ at: command.at, ...variant }] } };
+  }
+
+  private *atMidnight(commands: readonly SeenCommand[]): Generator<Single, undefined> {
     for (const command of commands)
-      for (const startMs of findStartsBeforeMidnight(command)) yield { seed: this.seed, faults: [], startMs };
+      for (const startMs of findStartsBeforeMidnight(command))
+        yield { command, schedule: { seed: this.seed, faults: [], startMs } };
   }
 
   private newTarget(depth: number, command: SeenCommand): Target {
     const drawn = this.variantsAt(command).map((variant) => ({ variant, rank: this.random.float() }));
-    const variants = drawn.sort((a, b) => a.rank - b.rank).map(({ variant }) => variant);
-    return { depth, tries: 0, variants, places: [] };
+    const shuffled = drawn.sort((a, b) => a.rank - b.rank).map(({ variant }) => variant);
+    return { depth, tries: 0, variants: inTurns(shuffled, ({ name }) => name).flat(), places: [] };
   }
 
+  /** One more fault, at the branch that was tried least. A branch that only a fault reveals, such as a recovery, is a target, too. */
   private guided(): FaultSchedule {
     const cost = ({ tries, depth }: Target) => tries * (1 + depth);
     let target: Target | undefined;
@@ -280,19 +336,44 @@ export class Strategy {
     return { ...schedule, faults: [...schedule.faults, fault] };
   }
 
-  /** Two faults can do harm together although neither shows a new branch. */
-  private atRandom(): FaultSchedule {
-    const commands = new Set(Array.from({ length: this.random.whole(2, 3) }, () => this.random.pick(this.commands)));
-    const faults = [...commands].flatMap((command) => {
-      const variants = this.variantsAt(command);
-      return variants.length > 0 ? [{ at: command.at, ...this.random.pick(variants) }] : [];
-    });
-    return { seed: this.seed, faults };
+  /** The way to a branch, with other random numbers for the code under test and its packets. */
+  private withOtherSeed(): FaultSchedule {
+    const { places } = this.random.pick([...this.targets.values()]);
+    return { ...this.random.pick(places).schedule, seed: this.drawSeed() };
   }
 
-  /** From a quarter to twice the length. Some times of the code are neither a TTL nor a timeout. */
+  private overtaking(): FaultSchedule | undefined {
+    if (!this.variants.some(({ name }) => name === "delay-request") || this.commands.length === 0) return undefined;
+    const faults = drawOvertaking(this.commands, this.random.whole(1, MOST_FAULTS), this.random);
+    return faults.length > 0 ? { seed: this.seed, faults } : undefined;
+  }
+
+  /** Faults can do harm together although none shows a new branch. With few kinds in a schedule, many of one kind come together. */
+  private swarm(): FaultSchedule | undefined {
+    const { random } = this;
+    if (this.commands.length === 0) return undefined;
+    const names = Array.from({ length: random.whole(1, 3) }, () => random.pick(this.variants).name);
+    const commands = new Set(Array.from({ length: random.whole(2, MOST_FAULTS) }, () => random.pick(this.commands)));
+    const faults = [...commands].flatMap((command) => {
+      const variants = this.variantsAt(command).filter(({ name }) => names.includes(name));
+      return variants.length > 0 ? [{ at: command.at, ...this.withOtherLength(random.pick(variants)) }] : [];
+    });
+    return { seed: random.float() < 0.5 ? this.seed : this.drawSeed(), faults };
+  }
+
+  private drawSeed(): number {
+    return this.random.whole(0, 0x7fff_ffff);
+  }
+
+  /** Some times of the code are neither a TTL nor a timeout. Each order of magnitude is as likely, from a third of the short length on. */
   private withOtherLength(variant: FaultVariant): FaultVariant {
     if (variant.ms === undefined) return variant;
-    return { ...variant, ms: Math.round(variant.ms * 2 ** (3 * this.random.float() - 2)) };
+    const leastMs = SHORT_MS / 3;
+    const ms = Math.round(leastMs * (this.longestMs / leastMs) ** this.random.float());
+    return { ...variant, ms: Math.sign(variant.ms) * ms };
   }
+}
+
+function* inSequence<Item>(...parts: Iterable<Item>[]): Generator<Item, undefined> {
+  for (const part of parts) yield* part;
 }

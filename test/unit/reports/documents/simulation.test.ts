@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { counterexampleBlocks, simulationVerdict } from "../../../../reports/documents/simulation.ts";
+import { junit } from "../../../../reports/junit.ts";
 import { simulationResult } from "../../../fixtures/results/simulation-result.ts";
 
 test.each([
@@ -18,6 +19,17 @@ test.each([
   const covered = { variants: 29, commands: 10, commandsCovered, kinds: 4, kindsCovered, branches: 15 };
   const { reason } = simulationVerdict({ ...simulationResult(), status: "passed", counterexample: undefined, covered });
   expect(reason).toBe(`${sentences} It reached 15 different pairs of successive commands.`);
+});
+
+test.each([
+  [[1, 1], "1 schedule had one fault, 0 had two and 0 had three."],
+  [[9, 1_200, 30, 20, 4, 1], "1,200 schedules had one fault, 30 had two, 20 had three and 5 had more."],
+])("a verdict says how deep the search looked: %j", (schedulesByFaults, sentence) => {
+  const failed = { ...simulationResult(), schedulesByFaults };
+  for (const result of [failed, { ...failed, status: "passed", counterexample: undefined }]) {
+    expect(simulationVerdict(result).reason).toContain(sentence);
+    expect(junit.onResult(result).files["junit.xml"]).toContain(sentence);
+  }
 });
 
 test("the kinds of faults and a counterexample are given in the fault language", () => {

@@ -120,10 +120,10 @@ test("what is not simulated makes the verdict unknown, with or without a fault",
   expect([late.verdict, Object.values(late.doubts)]).toEqual(["unknown", ["No UDP."]]);
 });
 
-test("a violation without faults fails at once, and nothing counts as left out", async () => {
+test("a violation without faults fails at once, and the other properties count as left out", async () => {
   const told = [];
   const result = await searched(() => broken(), { onFound: (violation) => told.push(violation) });
-  expect(result).toMatchObject({ verdict: "failed", schedules: 1, leftOut: [] });
+  expect(result).toMatchObject({ verdict: "failed", schedules: 1, leftOut: [expect.stringMatching(/^the other/)] });
   expect(result.confirmed).toMatchObject({ schedule: { seed: 1, faults: [] }, foundAfter: 1, needsExactTiming: false });
   expect(result.orders.filter(({ follows }) => follows)).toEqual([]);
   expect(told).toEqual([broken().violation]);
@@ -137,6 +137,31 @@ test("a pause past the TTL is tried, and is shrunk only while it breaks the same
   });
   expect([verdict, doubts]).toEqual(["failed", {}]);
   expect(confirmed).toMatchObject({ ...broken(), schedule: { faults: [{ ms: 1_100 }] }, needsExactTiming: false });
+});
+
+describe("the shrinker", () => {
+  const lasts = (schedule, name) => schedule.faults.some((fault) => fault.name === name && fault.ms > 1_000);
+  const shrunkTo = async (behave, faults) =>
+    (await searched(behave, { faults, timeMs: 600 })).confirmed.schedule.faults.map(({ name }) => name);
+
+  test("takes a simpler kind of fault, but only one of the search", async () => {
+    const behave = (schedule) => (lasts(schedule, "partition") || lasts(schedule, "delay-reply")) && broken();
+    expect(await shrunkTo(behave, ["partition", "delay-reply"])).toEqual(["delay-reply"]);
+    expect(await shrunkTo(behave, ["partition"])).toEqual(["partition"]);
+  });
+
+  test("takes one delay in place of a lost reply and an outage", async () => {
+    const behave = (schedule) => {
+      if (has(schedule, "lose-reply"))
+        return has(schedule, "redis-kill", "UNDO") ? broken() : { commands: commandsNamed("UNDO") };
+      // The search has tried the delay at other lengths.
+      return schedule.faults.some(({ name, ms }) => name === "delay-reply" && isShrinking && ms > 20) && broken();
+    };
+    let isShrinking = false;
+    const options = { faults: ["lose-reply", "redis-kill", "delay-reply"], onFound: () => (isShrinking = true) };
+    const { confirmed } = await searched(behave, options);
+    expect(confirmed.schedule.faults.map(({ name }) => name)).toEqual(["delay-reply"]);
+  });
 });
 
 test("a violation that the delays of real packets hide is marked", async () => {
@@ -186,27 +211,24 @@ describe("a failover that loses a write", () => {
     const { verdict, limits } = await searched(
       ({ faults }) => {
         if (faults.some(isShortPause)) return broken();
-        return (
-          has({ faults }, "redis-failover") &&
-          faults.some(({ name, ms }) => name === "worker-stop" && ms > 1_000) &&
-          broken()
-        );
+        if (!faults.some(({ name, ms }) => name === "worker-stop" && ms === 1_100)) return {};
+        return has({ faults }, "redis-failover") ? broken() : { commands: commandsNamed("UNDO") };
       },
-      { timeMs: 3_000 },
+      { timeMs: 1_000 },
     );
     expect([verdict, limits]).toEqual(["failed", []]);
   });
 
   /** The bug needs two faults that the search first draws together with a failover. */
   async function bugBesideFailover(isAlsoLimit) {
-    const { orders } = await searched(undefined, { timeMs: 1_000 });
+    const { orders } = await searched(undefined, { timeMs: 3_000 });
     const isFailover = ({ name }) => name === "redis-failover";
     const mixed = orders
       .map(({ schedule }) => schedule)
       .find(({ faults }) => faults.length === 3 && faults.filter(isFailover).length === 1);
     const needed = mixed.faults.filter((fault) => !isFailover(fault)).map((fault) => JSON.stringify(fault));
     const isBug = ({ faults }) => needed.every((fault) => JSON.stringify(faults).includes(fault));
-    return searched((schedule) => (isBug(schedule) ? broken() : isAlsoLimit && needsLoss(schedule)), { timeMs: 1_000 });
+    return searched((schedule) => (isBug(schedule) ? broken() : isAlsoLimit && needsLoss(schedule)), { timeMs: 3_000 });
   }
 
   test.each([

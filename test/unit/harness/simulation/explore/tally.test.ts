@@ -24,7 +24,17 @@ test("a run that stopped at a violation counts neither for this property nor for
     { checked: ["other", "paid once", ENDS], violation },
   );
   expect(tally.properties()).toEqual([held("other", 2), held("paid once", 1), held(ENDS, 1)]);
-  expect(tally.properties(violation)).toEqual([violated, held("other", 2), held(ENDS, 1)]);
+});
+
+test("beside a violation no property is held, and those of the user are named as left out", () => {
+  const tally = tallied({ checked: ["other", "paid once", ENDS], situations: { retry: true } }, { violation });
+  expect(tally.properties(violation)).toEqual([violated]);
+  expect(tally.nameUnfinished(violation)).toEqual([expect.stringContaining('the other properties ("other", "retry")')]);
+});
+
+test("a schedule counts by the faults that struck", () => {
+  const withFaults = (count) => ({ struck: Array(count).fill({ name: "reset" }) });
+  expect(tallied(...[0, 1, 3, 1].map(withFaults)).schedulesByFaults).toEqual([1, 2, 0, 1]);
 });
 
 test("a run that met something unsimulated counts for nothing, and the first reason stays", () => {

@@ -1,4 +1,6 @@
 import { expect, test } from "vitest";
+import { randomStream } from "../../../../../harness/core/random-stream.ts";
+import { drawOvertaking } from "../../../../../harness/simulation/search/overtaking.ts";
 import { lengthsOf, Strategy, variantsOf } from "../../../../../harness/simulation/search/strategy.ts";
 import { commandsNamed } from "./fake-runs.ts";
 
@@ -66,11 +68,12 @@ test("a command is covered when its last fault has run, and not when it is drawn
   });
 });
 
-test("a recovery gets a second fault, and its recovery a third, but no schedule has four", () => {
+test("a recovery gets a second fault, and so on, but no schedule has six", () => {
   const reveals = ({ faults }) => (faults.length > 0 ? commandsNamed(`UNDO-${faults.length}-`) : []);
   const schedules = drawn(new Strategy(7, commandsNamed("SET"), variants), 100, reveals);
   const places = schedules.map(({ faults }) => faults.map(({ at }) => at.command).join(" "));
-  expect(new Set(places)).toEqual(new Set(["", "SET", "SET UNDO-1-", "SET UNDO-1- UNDO-2-"]));
+  const deepest = ["SET", "UNDO-1-", "UNDO-2-", "UNDO-3-", "UNDO-4-"];
+  expect(new Set(places)).toEqual(new Set([0, 1, 2, 3, 4, 5].map((depth) => deepest.slice(0, depth).join(" "))));
   const count = (wanted) => places.filter((place) => place === wanted).length;
   expect(count("SET UNDO-1-")).toBeGreaterThan(count("SET UNDO-1- UNDO-2-"));
 });
@@ -89,24 +92,49 @@ test("a branch is attacked by way of the fewest faults, with the seed that reach
   expect(new Set(attacks.map(({ seed }) => seed))).toEqual(new Set([2, 4]));
 });
 
-test("a branch gets each fault as it is, and only then other lengths, from a quarter to double", () => {
+test("a branch gets each fault as it is, and only then other lengths, from 10 ms to the longest", () => {
   const strategy = new Strategy(7, commandsNamed("SET"), variants);
   strategy.learn({ seed: 8, faults: [] }, commandsNamed("UNDO"));
   const faults = drawn(strategy, 400).flatMap(({ seed, faults }) => (seed === 8 ? faults : []));
   expect(faults.slice(0, 2).map(({ at, ...variant }) => variant)).toEqual(expect.arrayContaining(variants));
   expect(faults.filter(({ name }) => name === "reset").every((fault) => !("ms" in fault))).toBe(true);
   const lengths = faults.flatMap(({ ms }) => ms ?? []).sort((a, b) => a - b);
-  expect(lengths[0]).toSatisfy((ms) => ms >= 250 && ms < 350);
-  expect(lengths.at(-1)).toSatisfy((ms) => ms > 1_500 && ms <= 2_000);
+  expect(lengths[0]).toSatisfy((ms) => ms >= 10 && ms < 20);
+  expect(lengths.at(-1)).toBe(1_000);
 });
 
 test("faults are also combined where no new branch shows, and some schedules only change the seed", () => {
   const schedules = drawn(new Strategy(7, commandsNamed(..."ABCDEFGHIJ"), variants), 1_000);
   const withFaults = (count) => schedules.filter(({ faults }) => faults.length === count);
-  for (const count of [0, 2, 3]) expect(withFaults(count).length).toSatisfy((n) => n > 20 && n < 150);
+  for (const count of [0, 2, 3, 4]) expect(withFaults(count).length).toBeGreaterThan(20);
   expect(new Set(withFaults(0).map(({ seed }) => seed)).size).toBe(withFaults(0).length);
-  expect(withFaults(2).every(({ seed, faults }) => seed === 7 && faults.every(({ name, at }) => name && at))).toBe(
-    true,
+  expect(new Set(withFaults(2).map(({ seed }) => seed === 7))).toEqual(new Set([true, false]));
+});
+
+test("no schedule runs twice", () => {
+  const schedules = drawn(new Strategy(7, commandsNamed("SET", "DEL"), variants), 300);
+  expect(new Set(schedules.map((schedule) => JSON.stringify(schedule))).size).toBe(300);
+});
+
+test("a fault strikes each retry of its command, although no retry is a new branch", () => {
+  const retryAfter = ({ faults }) => commandsNamed(...Array(faults.length + 1).fill("INCR")).slice(-1);
+  const schedules = drawn(new Strategy(7, commandsNamed("INCR"), variants), 30, retryAfter).map(told);
+  expect(schedules).toContain("reset INCR1, reset INCR2, reset INCR3");
+});
+
+test("a command is held until a conflicting one of another process has passed", () => {
+  const commands = [
+    ["a", "SET row", ["redis", "write"]],
+    ["b", "GET other", ["redis"]],
+    ["c", "GET row", ["redis"]],
+  ].map(([process, command, traits], index) => ({
+    ...{ at: { process, command, nth: 1 }, kind: command, branch: command },
+    ...{ traits, atMs: 100 * index },
+  }));
+  const random = randomStream(1, "test");
+  const drawnFaults = Array.from({ length: 50 }, () => drawOvertaking(commands, 2, random)).flat();
+  expect(new Set(drawnFaults.map(({ at, name, ms }) => `${at.process} ${name} ${ms}`))).toEqual(
+    new Set(["a delay-request 210"]),
   );
 });
 
