@@ -39,4 +39,19 @@ export const simulationRegistry: readonly ShippedSimulation[] = [
     summary: "Three replicas of a counter sync through Redis pub/sub",
     bug: "Each change is published only once",
   },
+  {
+    name: "queue-after-commit",
+    summary: "An API stores a user in PostgreSQL, and queues a mail in Redis",
+    bug: "It queues the job before the COMMIT, so the worker may find no user",
+  },
+  {
+    name: "cache-and-row",
+    summary: "Redis caches a row of PostgreSQL, and a transaction changes it",
+    bug: "It invalidates before the COMMIT, so a read caches the old row again",
+  },
+  {
+    name: "outbox",
+    summary: "Relays publish the events of a transactional outbox in PostgreSQL",
+    bug: "They read on from the highest id, but ids are not committed in their order",
+  },
 ];

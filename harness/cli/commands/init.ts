@@ -30,7 +30,8 @@ export const command = defineCommand({
   run({ options: { values }, positionals: [simulation] }, io) {
     const folder = resolve(io.cwd, values.dir);
     const application = applicationCommand(manifestOf(folder));
-    for (const { path, does, contents } of simulation ? filesOfSimulation(simulation) : filesFor(application)) {
+    const files = simulation ? filesOfSimulation(simulation) : filesFor(application);
+    for (const { path, does, contents } of files) {
       const file = join(folder, path);
       if (existsSync(file) && !values.force) {
         io.stdout(`kept   ${path} (exists already; --force replaces it)\n`);
@@ -43,7 +44,10 @@ export const command = defineCommand({
     for (const [name, source] of Object.entries({
       holdfast: "git+URL (the URL of its repository)",
       ioredis: "ioredis",
+      bullmq: "bullmq",
+      pg: "pg",
     })) {
+      if (!files.some(({ contents }) => contents.includes(`from "${name}"`))) continue;
       if (canResolve(name, folder) && isNamed(name, folder)) continue;
       io.stdout(`\nThe examples import ${name}, which this package does not name: npm i -D ${source}\n`);
     }
@@ -63,7 +67,11 @@ export const command = defineCommand({
 const filesOfSimulation = (name: string): Template[] =>
   readdirSync(shippedFolder(name)).map((file) => ({
     path: `simulations/${name}/${file}`,
-    does: file.endsWith(".sim.ts") ? "the simulation" : "the program that it tests",
+    does: file.endsWith(".sim.ts")
+      ? "the simulation"
+      : file.endsWith(".sql")
+        ? "its tables"
+        : "the program that it tests",
     contents: readFileSync(join(shippedFolder(name), file), "utf8"),
   }));
 

@@ -16,7 +16,7 @@ const explore = (cwd, file, ...args) => harness(cwd, "explore", file, "--seed", 
 test.each(simulationRegistry)(
   "$name: the broken version fails with one fault, and the correct one passes",
   async ({ name }) => {
-    const cwd = project({}, ["bullmq"]);
+    const cwd = project({}, ["bullmq", "pg"]);
     await startHarness(["init", name], cwd);
     const file = `simulations/${name}/${name}.sim.ts`;
     expect((await explore(cwd, `${file}#broken`)).counterexample.schedule.faults).toHaveLength(1);

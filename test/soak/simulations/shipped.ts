@@ -4,6 +4,8 @@ import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { COMMAND_FAULTS } from "../../../harness/contracts/command-fault.ts";
 import { Channel, childProcessPort } from "../../../harness/core/channel.ts";
+import { startSupervisor } from "../../../harness/core/supervisor/parent.ts";
+import { withPostgres } from "../../../harness/simulation/postgres/provide.ts";
 import { lengthsOf, Strategy, variantsOf } from "../../../harness/simulation/search/strategy.ts";
 import { FOR_SHORT_RUNS } from "../../../harness/simulation/simulation-process.ts";
 import { simulationRegistry } from "../../../workloads/simulations/registry.ts";
@@ -69,8 +71,11 @@ async function hashOfSchedules(name: string, schedules: number): Promise<string>
   });
   const channel = new Channel(childProcessPort(child, "The simulation"), { pulse() {} });
   const simulation = { file: resolve(`dist/workloads/simulations/${name}/${name}.sim.ts`), member: "default" };
+  const supervisor = await startSupervisor({ runId: `soak-${child.pid}` });
+  const plain = { call: (...args) => channel.call(...args), end: () => child.kill("SIGKILL") };
+  const runner = withPostgres(plain, simulation, { supervisor, signal: new AbortController().signal });
   try {
-    const { commands, times } = await channel.call("run", simulation, {
+    const { commands, times } = await runner.call("run", simulation, {
       schedule: { seed: 1, faults: [] },
       keeps: "commands",
     });
@@ -78,12 +83,13 @@ async function hashOfSchedules(name: string, schedules: number): Promise<string>
     const hashes: string[] = [];
     for (let number = 0; number < schedules; number++) {
       const schedule = strategy.next();
-      const run = await channel.call("run", simulation, { schedule, keeps: "timeline" });
+      const run = await runner.call("run", simulation, { schedule, keeps: "timeline" });
       strategy.learn(schedule, run.commands);
       hashes.push(digestOf(run.timeline.hashes));
     }
     return digestOf(hashes);
   } finally {
-    child.kill("SIGKILL");
+    runner.end();
+    await supervisor.close();
   }
 }
