@@ -9,6 +9,7 @@ import { typeScriptLoader } from "../../core/load-module.ts";
 import { onDisk } from "../disk.ts";
 import { remembered } from "../remembered.ts";
 import { classFieldsPlugin } from "./class-fields.ts";
+import { leadPackagesToLoader } from "./loaded-by-packages.ts";
 import { assignsFields } from "./tsconfig.ts";
 
 // Node evaluates a module once in a thread. A simulated process needs its own copy at each start, a thousand times a second. So each file is
@@ -25,6 +26,8 @@ export interface LoaderHost {
   global: object;
   /** Called with each file that is asked for, even if it is not found. It throws to refuse the file. */
   willLoad?(file: string): void;
+  /** Stands for the process that runs now, where a thread has several. */
+  findProcess?(): object | undefined;
 }
 
 interface LoadedModule {
@@ -57,6 +60,8 @@ let jiti: Jiti;
 /** Call it once before anything is loaded. */
 export async function prepareLoader(): Promise<void> {
   jiti = await typeScriptLoader();
+  if (!areLed) leadPackagesToLoader(() => mainLoaders.get(findProcess()!));
+  areLed = true;
 }
 
 /** The file that a module means by a name. Packages are also looked for in the working folder, because a shipped simulation lies elsewhere. */
@@ -189,6 +194,17 @@ export function preload(files: readonly string[]): void {
   }
 }
 
+/** The loader of the main file of each process. */
+const mainLoaders = new WeakMap<object, Loader>();
+let areLed = false;
+let findProcess = (): object | undefined => process;
+
+function registerMain(loader: Loader, host: LoaderHost): void {
+  findProcess = host.findProcess ?? findProcess;
+  const owner = findProcess();
+  if (owner) remembered(mainLoaders, owner, () => loader);
+}
+
 /** The modules of one process. */
 export class Loader {
   private readonly modules: Map<string, LoadedModule>;
@@ -205,6 +221,7 @@ export class Loader {
   /** Evaluates the main file of the process, and gives its exports. */
   start(file: string): Promise<unknown> {
     this.mainFile = file;
+    registerMain(this, this.host);
     this.host.willLoad?.(file);
     return this.load(file);
   }
@@ -214,6 +231,10 @@ export class Loader {
     const module = this.modules.get(file) ?? this.evaluate(file, true, []);
     await module.evaluated;
     return module.exports;
+  }
+
+  importFile(file: string): Promise<unknown> {
+    return this.import(file, [this.mainFile!]);
   }
 
   /** The modules that it has evaluated from packages. */

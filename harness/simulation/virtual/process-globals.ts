@@ -70,6 +70,8 @@ export function separateProcesses(): void {
     print(program, text);
     return Buffer.byteLength(text as string);
   });
+  // TypeORM's decorators would collect the classes of all processes and all schedules there.
+  separateGlobal("typeormMetadataArgsStorage");
   // Node warns only once in a thread, so only the first schedule would print it.
   process.removeAllListeners("warning");
   syncBuiltinESMExports();
@@ -83,19 +85,21 @@ function calledBack(args: readonly unknown[]): true {
 
 const separated = new Set<PropertyKey>();
 
+function separateGlobal(name: PropertyKey): void {
+  separated.add(name);
+  Object.defineProperty(globalThis, name, {
+    get: () => currentProgram()?.globals.get(name),
+    set: (next) => currentProgram()?.globals.set(name, next),
+    configurable: true,
+  });
+}
+
 /** `globalThis` for the user's files. A new property, such as a client that is kept there, belongs to the program that sets it. */
 export const ownGlobals: object = new Proxy(globalThis, {
   get: (target, name) => (name === "globalThis" || name === "global" ? target : Reflect.get(target, name)),
   has: (target, name) => (separated.has(name) ? (currentProgram()?.globals.has(name) ?? false) : name in target),
   set(target, name, value) {
-    if (!(name in target)) {
-      separated.add(name);
-      Object.defineProperty(target, name, {
-        get: () => currentProgram()?.globals.get(name),
-        set: (next) => currentProgram()?.globals.set(name, next),
-        configurable: true,
-      });
-    }
+    if (!(name in target)) separateGlobal(name);
     return Reflect.set(target, name, value);
   },
 });

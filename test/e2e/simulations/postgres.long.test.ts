@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { simulationWith, startSimulation } from "./postgres.ts";
+import { project, simulationOf } from "./project.ts";
 
 /** What the simulation prints, which must be the same in a second schedule on the same server. */
 async function printedBy(options, body, files = {}) {
@@ -213,3 +214,20 @@ test("what cannot be simulated is refused by name", async () => {
   for (const [index, [, message]] of cases.entries())
     expect((await run({ seed: 1, faults: [], startMs: Date.UTC(2026, 0, index + 1) })).gap).toMatch(message);
 });
+
+test.each([false, true])(
+  "an ORM that loads entities by their path gets those of its process (fresh: %s)",
+  async (isFresh) => {
+    const folder = project({
+      "node_modules/typeorm/index.js": `exports.register = (entity) => (globalThis.typeormMetadataArgsStorage ??= []).push(entity);
+      exports.load = async (path) => [require(path), await import(path), await Function("return path => import(path)")()("file://" + path)];`,
+      "entity.ts":
+        'import { register } from "typeorm"; export class Pet { name?: string } export const count = register(Pet);',
+      "app.ts": `import { load } from "typeorm"; import { Pet, count } from "./entity";
+      console.log(count, ...(await load(__dirname + "/entity.ts")).map((loaded) => loaded.Pet === Pet));`,
+      "a.sim.mjs": simulationOf('sim.spawn("./app.ts", { count: 2 }); await sim.run("1s");'),
+    });
+    const run = await startSimulation(folder);
+    expect((await run(undefined, { isFresh })).lines).toEqual(["1 true true true", "1 true true true"]);
+  },
+);

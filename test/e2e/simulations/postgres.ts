@@ -32,8 +32,8 @@ export async function startSimulation(files, owner, packages = []) {
     owner ?? (await startOwner()),
   );
   onTestFinished(() => process.end());
-  const run = async (schedule = { seed: 1, faults: [] }, keeps = "timeline") => {
-    const observed = await process.run({ schedule, keeps });
+  const run = async (schedule = { seed: 1, faults: [] }, order = {}) => {
+    const observed = await process.run({ schedule, keeps: "timeline", ...order });
     const entries = observed.timeline?.entries ?? [];
     return { ...observed, entries, lines: entries.filter(({ kind }) => kind === "output").map(({ text }) => text) };
   };

@@ -1,0 +1,36 @@
+import Module from "node:module";
+import { isAbsolute } from "node:path";
+import { fileURLToPath } from "node:url";
+
+/** Shared packages that load files of the user by their path: entities and migrations. */
+const LOADS_USER_FILES = /[/\\]node_modules[/\\](typeorm|knex)[/\\](?!.*node_modules)/;
+/** A call of `import` whose argument is computed. */
+const IMPORT_OF_A_PATH = /(?<![\w$.#])import\((?!\s*["'])/g;
+
+interface ProcessLoader {
+  require(name: string, from: string): unknown;
+  importFile(file: string): Promise<unknown>;
+}
+
+type NodeModule = Module & { _compile(source: string, file: string, ...rest: unknown[]): unknown };
+
+/**
+ * Gives these packages the copy of a file that the running process has. Node's own copy would be one for all processes, with other classes
+ * than those that the process imports, and without TypeScript.
+ */
+export function leadPackagesToLoader(findLoader: () => ProcessLoader | undefined): void {
+  const prototype = Module.prototype as NodeModule;
+  const { require, _compile } = prototype;
+  prototype.require = function (this: NodeModule, name: string) {
+    const loader = isAbsolute(name) && LOADS_USER_FILES.test(this.filename) ? findLoader() : undefined;
+    return loader ? loader.require(name, this.filename) : require.call(this, name);
+  };
+  prototype._compile = function (source, file, ...rest) {
+    const led = LOADS_USER_FILES.test(file) ? source.replace(IMPORT_OF_A_PATH, "jitiImport(") : source;
+    return _compile.call(this, led, file, ...rest);
+  };
+  // As a global, it also serves a call that `Function` compiles from a text, as TypeORM's.
+  const jitiImport = (name: string | URL) =>
+    findLoader()?.importFile(/^file:/.test(`${name}`) ? fileURLToPath(name) : `${name}`) ?? import(`${name}`);
+  Object.defineProperty(globalThis, "jitiImport", { value: jitiImport });
+}
