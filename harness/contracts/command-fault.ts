@@ -6,10 +6,10 @@ export const DOWN_MS = 100;
 export const GRACE_MS = 10_000;
 
 /**
- * What a command is: one for Redis, a write, a write that needs memory, a call of a script by its hash, or a write to a server that has
- * replicas.
+ * What a command is: one for Redis, a write, a write that needs memory, a call of a script by its hash, a write to a server that has
+ * replicas, or a statement for PostgreSQL.
  */
-export type CommandTrait = "redis" | "write" | "memory" | "hash" | "replicated";
+export type CommandTrait = "redis" | "write" | "memory" | "hash" | "replicated" | "postgres";
 
 /** A fault of a simulation's search. */
 export interface SearchFault {
@@ -115,6 +115,13 @@ const table = {
     effect: ({ length }) => `the replicas fell behind for ${length}`,
     written: { name: "partition", parameters: ["target=node:2-node:1"], ms: "for" },
     differs: "The search holds back every replica of the server that gets the command.",
+  },
+  "postgres-restart": {
+    varies: "extremes",
+    needs: "postgres",
+    effect: ({ length }) => `PostgreSQL restarted before the statement arrived, and refused connections for ${length}`,
+    written: { ms: "for" },
+    differs: "Of the fault language, only `sim.inject` has it.",
   },
 } satisfies Record<string, SearchFault>;
 

@@ -40,7 +40,7 @@ export type FaultParameters = Readonly<Record<string, number | string>>;
 /** What the machine needs. `faketime`: the library libfaketime. `small-disk`: the right to mount a file system. */
 export type MachineNeed = "faketime" | "small-disk";
 
-export type FaultGroup = "network" | "redis" | "worker";
+export type FaultGroup = "network" | "redis" | "postgres" | "worker";
 
 /**
  * What a fault does to the servers, workers and clocks that a lock relies on. The checks use only this, and never the name of a fault. A

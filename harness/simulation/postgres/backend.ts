@@ -2,6 +2,7 @@ import type { Socket } from "node:net";
 import { UnavailableError } from "../../core/errors.ts";
 import { SUPERUSER, socketIn } from "./address.ts";
 import type { IsLast } from "./batches.ts";
+import { CpuMeter } from "./cpu-meter.ts";
 import {
   encode,
   encodeStartup,
@@ -17,6 +18,9 @@ import { real } from "./real.ts";
 
 /** The real time that a statement may take. The watchdog of a simulating process ends it after 30 s without work. */
 export const PATIENCE_MS = 25_000;
+
+/** Of all backends that this process has used. */
+export const backendCpu = new CpuMeter();
 
 /** A real connection of the superuser, and the process of the server behind it. */
 export class Backend {
@@ -55,6 +59,7 @@ export class Backend {
       if (readType(message) === "K") backend.pid = message.readInt32BE(5);
       if (readType(message) === "S") backend.parameters.set(...(readTexts(message) as [string, string]));
     }
+    backendCpu.add(backend.pid);
     return backend;
   }
 
@@ -108,6 +113,7 @@ export class Backend {
 
   /** The server closes its end after it has rolled back and given up its locks. */
   async close(): Promise<void> {
+    backendCpu.remove(this.pid);
     if (this.isClosed) return;
     const closed = new Promise((resolve) => this.socket.once("close", resolve));
     if (this.isBusy) {

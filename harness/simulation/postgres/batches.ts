@@ -1,4 +1,4 @@
-import { asksForEncryption, Framer, isReady, OPENING, readTexts, readType } from "./protocol.ts";
+import { asksForEncryption, Framer, isFatal, isReady, OPENING, readTexts, readType } from "./protocol.ts";
 
 /** What a client sends before it waits: all up to a Query, Sync, Flush, the end of a COPY, or Terminate. */
 export interface Batch {
@@ -79,14 +79,17 @@ export class ReplyCutter {
   push(bytes: Buffer): void {
     const first = this.open[0]?.batch.messages[0];
     const isOneByte = first !== undefined && asksForEncryption(first);
-    if (isOneByte) this.finish();
+    if (isOneByte) {
+      this.reply.push(bytes.subarray(0, 1));
+      this.finish();
+    }
     for (const message of this.framer.push(isOneByte ? bytes.subarray(1) : bytes)) {
       const type = readType(message);
       if (type === "E" || type === "Z") this.skips = type === "E";
       if (!this.isLast || type === "A") this.unasked(message);
       else {
         this.reply.push(message);
-        if (this.isLast(message)) this.finish();
+        if (this.isLast(message) || isFatal(message)) this.finish();
       }
     }
   }

@@ -15,5 +15,6 @@ export const ERRORS = {
   idle_in_transaction_session_timeout: terminated("25P03", "idle-in-transaction timeout"),
   idle_session_timeout: terminated("57P05", "idle-session timeout"),
   transaction_timeout: terminated("25P04", "transaction timeout"),
+  startingUp: { code: "57P03", text: "the database system is starting up" },
   shutdown: terminated("57P01", "administrator command"),
 } satisfies Record<string, SqlError>;

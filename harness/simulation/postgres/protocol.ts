@@ -39,9 +39,12 @@ export interface SqlError {
 export const encodeError = (severity: "ERROR" | "FATAL", { code, text }: SqlError): Buffer =>
   encode("E", `S${severity}`, `V${severity}`, `C${code}`, `M${text}`, "");
 
-/** A field of an error or a notice: C is its code, M its message, W where it happened. */
-export const readField = (error: Buffer, letter: "C" | "M" | "W"): string =>
+/** A field of an error or a notice: V is its severity, C its code, M its message, W where it happened. */
+export const readField = (error: Buffer, letter: "V" | "C" | "M" | "W"): string =>
   (readTexts(error).find((text) => text[0] === letter) ?? "").slice(1);
+
+/** After such an error, the server closes the connection. */
+export const isFatal = (message: Buffer): boolean => readType(message) === "E" && readField(message, "V") === "FATAL";
 
 export type Row = (string | null)[];
 

@@ -10,6 +10,7 @@ export const real = {
   kill: process.kill.bind(process),
   openSync: fs.openSync,
   closeSync: fs.closeSync,
+  readSync: fs.readSync,
   writeSync: fs.writeSync,
   setTimeout,
   clearTimeout,

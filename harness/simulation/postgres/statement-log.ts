@@ -44,12 +44,14 @@ const showValue = (value: string | null, most: number): string =>
   value === null ? "null" : /[\p{Cc}\uFFFD]/u.test(value) ? `(${value.length} bytes)` : cut(value, most);
 
 /** A reply in a few words: its error, its first row, or its tag. */
-function showReply(reply: readonly Buffer[]): string {
+function showReply(reply: readonly Buffer[], columnTypes: readonly number[] = []): string {
   const ofType = (type: string) => reply.filter((message) => readType(message) === type);
   const [[error], [row, ...further], tag] = [ofType("E"), ofType("D"), ofType("C").at(-1)];
   if (error) return cut(`${readField(error, "C")} ${readField(error, "M")}`, 60);
   if (!row) return tag ? readTexts(tag)[0]!.replace(/^SELECT 0$/, "no rows") : "";
-  const values = readValues(row).map((value) => showValue(value, 40));
+  const values = readValues(row).map((value, at) =>
+    OID_TYPES.has(columnTypes[at]!) ? "an OID" : showValue(value, 40),
+  );
   return `(${cut(values.join(", "), 40)})${further.length > 0 ? ` and ${further.length} more` : ""}`;
 }
 
@@ -79,7 +81,8 @@ export class StatementLog {
       sql && this.record("command", showStatement(sql, bind ? readBoundValues(bind) : []), sql + toText(bind));
     this.replies.expect(batch, (messages) => {
       const whole = messages.map((message) => this.toComparable(message)).join();
-      if (entry) Object.assign(this.record("reply", entry.text, whole), { reply: showReply(messages) });
+      if (entry)
+        Object.assign(this.record("reply", entry.text, whole), { reply: showReply(messages, this.columnTypes) });
     });
   }
 

@@ -2,14 +2,16 @@ import { once } from "node:events";
 import net from "node:net";
 import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
 import type { ClockChange, ProcessFaultDefinition } from "../../faults/fault.ts";
-import { startFaultProxy } from "../../faults/proxy/fault-proxy.ts";
+import { type FaultProxy, startFaultProxy } from "../../faults/proxy/fault-proxy.ts";
 import { canComeFrom, sourceAddress } from "../../faults/proxy/sources.ts";
 import { faultNamed } from "../../faults/registry.ts";
 import { installWallClock } from "../../faults/wall-clock.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { arrangeReplication } from "../../redis/node-handle.ts";
 import { startNodes } from "../../redis/topologies/topology.ts";
+import { namePostgresNode } from "../postgres/faults.ts";
 import { startPlainPostgres } from "../postgres/start-plain.ts";
+import { enterTunnel, leaveTunnel } from "../postgres/tunnel.ts";
 import type { Trouble } from "../redis/commands/server.ts";
 import { loadDefinition, type SimulationRef } from "../scene/definition.ts";
 import { type InjectionTarget, injectFaults } from "../scene/injection.ts";
@@ -17,7 +19,16 @@ import type { Observed } from "../scene/observed.ts";
 import { findReplicas, ONE_SERVER, type RedisLayout } from "../scene/redis-layout.ts";
 import { Scene } from "../scene/scene.ts";
 import { listVariables, perform } from "../scene/sim.ts";
-import type { Accept, InjectedWorker, Launch, ProcessEvents, Stage, StagedProcess, Wire } from "../scene/stage.ts";
+import type {
+  Accept,
+  InjectedWorker,
+  Launch,
+  ProcessEvents,
+  Stage,
+  StagedPostgres,
+  StagedProcess,
+  Wire,
+} from "../scene/stage.ts";
 import { TEST } from "../scene/traffic.ts";
 import type { FaultSchedule } from "../search/strategy.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
@@ -82,7 +93,7 @@ export async function runReal(
   const setup = virtual.options?.postgres;
   const postgres =
     setup && (await startPlainPostgres(setup, simulation.file, supervisor, ({ message }) => scene.giveUp(message)));
-  stage.postgres = postgres;
+  stage.postgres = postgres && network ? await stage.putBehindProxy(postgres, network) : postgres;
   const { ownPorts } = scene.switchboard;
   redirectSockets({
     gatewayPort,
@@ -211,9 +222,31 @@ class RealStage implements Stage {
   dialRedis(client: Wire, from: number, server: number): Wire {
     const { direct, address } = this.target.nodes[server]!;
     if (from === 0) return withAnyLogin(this.dial(direct.port)(client));
-    return withAnyLogin(
-      this.dial(address.port, this.hasAddresses ? sourceAddress(`client:${from}`) : LOOPBACK)(client),
+    return withAnyLogin(this.dialProxy(address.port, from)(client));
+  }
+
+  private dialProxy(port: number, from: number): Accept {
+    return this.dial(port, this.hasAddresses ? sourceAddress(`client:${from}`) : LOOPBACK);
+  }
+
+  /** The same server, which the processes reach through the fault proxy. */
+  async putBehindProxy(postgres: StagedPostgres, proxy: FaultProxy): Promise<StagedPostgres> {
+    const exit = net.createServer({ noDelay: true, allowHalfOpen: true }, (socket) =>
+      pipe(
+        socket,
+        leaveTunnel(wireOf(socket), (client, name) => postgres.accept(client, name, 0)),
+      ),
     );
+    await once(exit.listen(0, LOOPBACK), "listening");
+    const upstream = { host: LOOPBACK, port: (exit.address() as net.AddressInfo).port };
+    const { port } = await proxy.addNode({ name: namePostgresNode(this.target.nodes.length), upstream });
+    return {
+      accept: (client, name, from) =>
+        from === 0
+          ? postgres.accept(client, name, 0)
+          : asStage(() => enterTunnel(client, name, this.dialProxy(port, from))),
+      shutDown: (isHit) => postgres.shutDown(isHit),
+    };
   }
 
   async flushScripts(server: number): Promise<void> {

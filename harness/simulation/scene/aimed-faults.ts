@@ -5,6 +5,7 @@ import type { Link } from "./link.ts";
 import { findReplicas } from "./redis-layout.ts";
 import type { Stage } from "./stage.ts";
 import type { Switchboard } from "./switchboard.ts";
+import { TEST } from "./traffic.ts";
 
 interface FaultEvents {
   fail(error: unknown): void;
@@ -67,6 +68,7 @@ export class AimedFaults {
       "redis-loading": () => trouble("redis-loading", this.takeRedisDown(server)),
       "redis-script-flush": () => void stage.flushScripts(server).then(link.up.hold(), this.fail),
       "reset-handshake": () => this.resetHandshakes(link, actor),
+      "postgres-restart": () => lasting(this.takePostgresDown()),
       "replica-lag": () => {
         const lags = Promise.all(findReplicas(stage.layout, server).map((replica) => stage.lag(replica)));
         const begins = lags.then((heals) => () => Promise.all(heals.map((heal) => heal())));
@@ -147,6 +149,16 @@ export class AimedFaults {
     for (const link of [...switchboard.links]) if (link.isToRedis && link.redisServer === server) link.hangUp();
     this.stage.flushScripts(server).catch(this.fail);
     return () => void switchboard.redisOutages.splice(switchboard.redisOutages.indexOf(server), 1);
+  }
+
+  /** PostgreSQL keeps what was committed. Returns the function that brings it back. */
+  takePostgresDown(): () => void {
+    const { switchboard } = this;
+    switchboard.postgresOutages += 1;
+    this.stage.postgres?.shutDown((process) => process !== TEST);
+    return () => {
+      switchboard.postgresOutages -= 1;
+    };
   }
 
   /** The replica has all that happened before this command. */

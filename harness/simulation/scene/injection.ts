@@ -4,7 +4,8 @@ import { randomStream } from "../../core/random-stream.ts";
 import { driveFaults } from "../../faults/driver.ts";
 import type { FaultDefinition, FaultWorker, SystemUnderTest } from "../../faults/fault.ts";
 import { expandFaults, readFaultPlan } from "../../faults/plan-language/fault-plan.ts";
-import { faultRegistry } from "../../faults/registry.ts";
+import { faultRegistry, definitionOf as registered } from "../../faults/registry.ts";
+import { canTarget, definePostgresRestart, namePostgresNode, sparePostgres } from "../postgres/faults.ts";
 import type { Scene } from "./scene.ts";
 import type { InjectedWorker } from "./stage.ts";
 
@@ -12,6 +13,8 @@ import type { InjectedWorker } from "./stage.ts";
 const LONGEST_MS = 6 * 86_400e3;
 /** The faults that act on a thread of one of our own workers. */
 const NEED_A_THREAD = new Set(["worker-block", "worker-slow"]);
+
+const POSTGRES_AS_TARGET = /(?<=\b(?:target|a|b)\s*=[^,()]*)\bpostgres\b/g;
 
 export interface InjectionTarget extends Omit<SystemUnderTest, "workers"> {
   definitionOf?: (name: string) => FaultDefinition;
@@ -21,34 +24,53 @@ export interface InjectionTarget extends Omit<SystemUnderTest, "workers"> {
 export async function injectFaults(
   text: string,
   workers: readonly InjectedWorker[],
-  { definitionOf, ...system }: InjectionTarget,
+  { definitionOf = registered, ...system }: InjectionTarget,
   scene: Scene,
 ): Promise<() => Promise<void>> {
+  // To the fault language, PostgreSQL is the node after those of Redis.
+  const redisNodes = system.nodes.map(({ name }) => name);
+  const postgresNode = scene.stage.postgres && namePostgresNode(redisNodes.length);
+  const restart = definePostgresRestart(() => scene.faults.takePostgresDown());
+  const findDefinition = (name: string) => (name === restart.name ? restart : definitionOf(name));
   const context = {
-    faults: faultRegistry.filter(({ name }) => !NEED_A_THREAD.has(name)),
-    counts: { nodes: system.nodes.length, workers: workers.length },
+    faults: [...faultRegistry.filter(({ name }) => !NEED_A_THREAD.has(name)), restart],
+    counts: { nodes: redisNodes.length + Number(postgresNode !== undefined), workers: workers.length },
     topology: "single",
     roundMs: LONGEST_MS,
     rounds: 1,
   } as const;
-  const plan = readFaultPlan({ name: "sim.inject", text: String(text) }, context);
+  const written = postgresNode ? String(text).replace(POSTGRES_AS_TARGET, postgresNode) : String(text);
+  const plan = readFaultPlan({ name: "sim.inject", text: written }, context);
   const refused = (what: string) => new UsageError(`sim.inject("${text}"): ${what}.`, { code: "BAD_FAULT_PLAN" });
   if (
     plan.profile !== undefined ||
     plan.specs.some((spec) => "kind" in spec || ("everyMs" in spec.timing && spec.timing.everyMs))
   )
     throw refused("name single faults, and repeat them with a loop");
-  const planned = expandFaults(plan, context, (index) => randomStream(scene.seed, "inject", index));
+  const specs = plan.specs.map((spec) => {
+    if ("kind" in spec) return spec;
+    const { fault } = spec;
+    const terms = spec.terms
+      .map((term) => ({ ...term, names: term.names.filter((name) => canTarget(fault, name, postgresNode ?? "")) }))
+      .filter(({ names }) => names.length > 0);
+    if (terms.length > 0 || spec.terms.every(({ names }) => names.length === 0)) return { ...spec, terms };
+    throw refused(
+      postgresNode ? `${fault.name} is a fault of another server` : `${fault.name} needs the option postgres`,
+    );
+  });
+  const planned = expandFaults({ specs }, context, (index) => randomStream(scene.seed, "inject", index)).map((fault) =>
+    postgresNode ? sparePostgres(fault, redisNodes) : fault,
+  );
   if (planned.some((fault) => fault.trigger.kind === "on" && !awaitsCommand(fault)))
     throw refused("the only event is on=command(NAME)");
   // The proxy knows a fault by its id.
   const faults = planned.map((fault) => ({ ...fault, id: `i${scene.injections}${fault.id}` }));
-  for (const { name } of faults) definitionOf?.(name);
+  for (const { name } of faults) findDefinition(name);
   const ending = new AbortController();
   const names = numbered("worker", workers.length);
   const driver = driveFaults({
     faults,
-    definitionOf,
+    definitionOf: findDefinition,
     system: { ...system, workers: workers.map((worker, index) => faultWorker(worker, names[index]!)) },
     onError(error) {
       if (!ending.signal.aborted) scene.giveUp(`sim.inject("${text}") did not work: ${messageOf(error)}.`);

@@ -38,8 +38,11 @@ export interface StagedProcess {
 
 /** The PostgreSQL of a stage. */
 export interface StagedPostgres {
-  /** @param process the name of the client's process */
-  accept(client: Wire, process: string): Wire;
+  /**
+   * @param process the name of the client's process
+   * @param from its number. 0: the simulation itself
+   */
+  accept(client: Wire, process: string, from: number): Wire;
   /** Ends the connections of these processes as a fast shutdown does. Their transactions roll back. */
   shutDown(isHit: (process: string) => boolean): void;
 }

@@ -1,3 +1,4 @@
+import { refuseLogin } from "../postgres/faults.ts";
 import { isPostgres } from "../postgres/protocol.ts";
 import { remembered } from "../remembered.ts";
 import type { Actor } from "./actor.ts";
@@ -21,6 +22,8 @@ export class Switchboard {
   readonly links = new Set<Link>();
   /** The Redis servers to which processes cannot connect, once for each fault. */
   readonly redisOutages: number[] = [];
+  /** How many faults keep processes from PostgreSQL. */
+  postgresOutages = 0;
   /** Called for each new connection of a process. */
   onLink: (link: Link) => void = () => {};
   /** True: all addresses of Redis that are not declared lead to the first server. */
@@ -96,7 +99,10 @@ export class Switchboard {
   private toPostgres(client: Wire, actor: Actor | undefined, address: string): Wire | undefined {
     const { postgres } = this.stage;
     if (!postgres) return void this.escaped(lacksPostgres(actor, address));
-    const accept: Accept = (wire) => postgres.accept(wire, actor?.name ?? TEST);
+    const isDown = actor !== undefined && this.postgresOutages > 0;
+    const accept: Accept = isDown
+      ? refuseLogin
+      : (wire) => postgres.accept(wire, actor?.name ?? TEST, actor?.number ?? 0);
     return this.link(client, accept, { actor, host: "postgres", isToPostgres: true });
   }
 

@@ -30,6 +30,7 @@ interface Sent {
   /** The name of the command as it was sent. An HTTP request has none. */
   name: string | undefined;
   server: number;
+  isToPostgres: boolean;
   before: Sent | undefined;
   /** The names of the commands that its script sent. */
   inner: string;
@@ -94,6 +95,7 @@ export class Traffic implements LinkWatcher {
       actor,
       name,
       server: link.redisServer,
+      isToPostgres: link.isToPostgres,
       before: this.lastOf.get(actor),
       inner: "",
     };
@@ -139,19 +141,25 @@ export class Traffic implements LinkWatcher {
   commands(all: boolean): SeenCommand[] {
     const counts = new Map<string, number>();
     const seen: SeenCommand[] = [];
-    for (const { at, atMs, actor, name, server, before, inner } of this.sent) {
+    for (const { at, atMs, actor, name, server, isToPostgres, before, inner } of this.sent) {
       const kind = `${actor.group} ${at.command}`;
       const branch = `${kind}${inner} after ${before?.at.command}${before?.inner}`;
       const count = (counts.get(branch) ?? 0) + 1;
       counts.set(branch, count);
       if (!all && count > PLACES_OF_A_BRANCH) continue;
-      const traits = name === undefined ? [] : findTraits(name, inner, this.options.hasReplicas(server));
+      const traits =
+        name === undefined
+          ? isToPostgres
+            ? OF_A_STATEMENT
+            : []
+          : findTraits(name, inner, this.options.hasReplicas(server));
       seen.push({ at, kind, branch, traits, atMs, timeZone: actor.timeZone });
     }
     return seen;
   }
 }
 
+const OF_A_STATEMENT: readonly CommandTrait[] = ["postgres"];
 const knownTraits = new Map<string, CommandTrait[]>();
 
 /** A script has the traits of the commands that it sent. */
@@ -161,6 +169,7 @@ function findTraits(name: string, inner: string, hasReplicas: boolean): CommandT
     const has = (flag: "write" | "denyoom") => names.some((one) => commandHasFlag(one, flag));
     const traits: Record<CommandTrait, boolean> = {
       redis: true,
+      postgres: false,
       write: has("write"),
       memory: has("denyoom"),
       hash: names[0]!.startsWith("evalsha"),

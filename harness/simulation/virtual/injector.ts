@@ -1,4 +1,5 @@
 import { sourceAddress } from "../../faults/proxy/sources.ts";
+import { namePostgresNode } from "../postgres/faults.ts";
 import { SimulatedProxy } from "../proxy.ts";
 import { injectFaults } from "../scene/injection.ts";
 import { simulatedFault } from "../server-faults.ts";
@@ -6,18 +7,24 @@ import { VirtualProcess } from "../virtual-time.ts";
 import { topologyOf } from "../world.ts";
 import type { VirtualStage } from "./stage.ts";
 
-/** Puts the fault proxy between the processes and Redis, so that `sim.inject` has every fault of the fault language. */
+/** Puts the fault proxy between the processes and their servers, so that `sim.inject` has every fault of the fault language. */
 export async function addInjector(stage: VirtualStage): Promise<void> {
   const { time, network, servers, scene } = stage;
   const proxy = new SimulatedProxy(new VirtualProcess("proxy", time), scene.seed);
   const topology = await topologyOf(servers, [], servers.length, proxy);
   const { nodes } = topology;
   const target = { nodes, topology, network: proxy, definitionOf: (name: string) => simulatedFault(name, servers) };
+  const ports = nodes.map(({ address }) => address.port);
+  if (stage.postgres) {
+    const port = network.freePort();
+    stage.listenForTunnel(port);
+    ports.push((await proxy.addNode(namePostgresNode(nodes.length), port)).port);
+  }
   stage.injector = {
     accept(client, from, server) {
       // The proxy knows a process by its address.
       const process = new VirtualProcess("link", time, sourceAddress(`client:${from}`));
-      return network.listeners.get(nodes[server]!.address.port)?.accept({ ...client, process });
+      return network.listeners.get(ports[server]!)?.accept({ ...client, process });
     },
     inject: (faults, workers) => injectFaults(faults, workers, target, scene),
   };

@@ -1,5 +1,6 @@
 import { UnavailableError, UsageError } from "../../core/errors.ts";
 import { readTextFile } from "../../core/text-file.ts";
+import { backendCpu } from "../postgres/backend.ts";
 import { Cluster } from "../postgres/cluster.ts";
 import { NEEDS_POSTGRES, type PostgresSetup } from "../postgres/setup.ts";
 import { type CheckedOptions, loadDefinition, optionsOf, type SimulationRef } from "../scene/definition.ts";
@@ -14,6 +15,8 @@ import { type Setup, SetupNeeded, VirtualStage } from "./stage.ts";
 
 export interface VirtualRun extends Observed {
   cpuMs: number;
+  /** The part of it that PostgreSQL used. */
+  serverCpuMs?: number;
   /** Only a run that keeps more than usual has these two. */
   options?: CheckedOptions | undefined;
   files?: string[] | undefined;
@@ -36,7 +39,7 @@ let cluster: Cluster | undefined;
 /** The functions of a process that runs simulations. */
 export const virtualRunner = {
   run: (simulation: SimulationRef, order: RunOrder): Promise<VirtualRun> =>
-    withCpuMs(() => runWith({ cluster }, simulation, order)),
+    withCpuMs(() => runWith({ cluster }, simulation, order)).then(addServerCpu),
 
   /** The same, for a schedule with an event that may never end. Then the process ends, and its last words are the run. */
   async examine(simulation: SimulationRef, order: RunOrder): Promise<VirtualRun> {
@@ -75,6 +78,12 @@ export const virtualRunner = {
     cluster = await Cluster.open(folder);
   },
 };
+
+function addServerCpu(run: VirtualRun): VirtualRun {
+  if (!cluster) return run;
+  const serverCpuMs = backendCpu.take();
+  return Object.assign(run, { serverCpuMs, cpuMs: run.cpuMs + serverCpuMs });
+}
 
 /** Unlike the seeds that users choose, so that a schedule does not draw the ids of the setup's rows again. */
 const SETUP_SEED = 0x7f3d_19a5;

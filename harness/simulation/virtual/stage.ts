@@ -5,6 +5,7 @@ import { type Simulation, setSimulation } from "../current-simulation.ts";
 import { type Listener, type Side, VirtualNetwork } from "../network.ts";
 import type { Cluster } from "../postgres/cluster.ts";
 import { Lockstep } from "../postgres/lockstep.ts";
+import { enterTunnel, leaveTunnel } from "../postgres/tunnel.ts";
 import { NotSimulatedError, type Trouble } from "../redis/commands/server.ts";
 import type { CommandTable } from "../redis/commands/table.ts";
 import type { ReplicatingNode } from "../replication.ts";
@@ -50,7 +51,7 @@ class StageNetwork extends VirtualNetwork {
 
 /** Faults that a simulation injects itself. */
 export interface Injector {
-  /** Leads a connection of a process through the fault proxy. Undefined: the proxy refuses it. */
+  /** Leads a connection of a process through the fault proxy. Undefined: the proxy refuses it. PostgreSQL is the last server. */
   accept(client: Side, from: number, server: number): Side | undefined;
   inject(faults: string, workers: readonly InjectedWorker[]): Promise<() => Promise<void>>;
 }
@@ -144,7 +145,7 @@ export class VirtualStage implements Stage {
       });
     this.lockstep = lockstep;
     this.postgres = lockstep && {
-      accept: (client, name) => this.wireOf(lockstep.accept(sideOf(client, this.outside), name)),
+      accept: (client, name, from) => this.dialPostgres(client, name, from),
       shutDown: (isHit) => void this.after(0, () => lockstep.shutDown(isHit)),
     };
     this.test = new Program({ name: TEST, file, args: [], env: listVariables(this), seed }, this.inherited, time, {
@@ -163,6 +164,7 @@ export class VirtualStage implements Stage {
       provided: { holdfast: LIBRARY },
       global: ownGlobals,
       willLoad: refuseChangedModule,
+      findProcess: currentProgram,
     });
   }
 
@@ -251,8 +253,29 @@ export class VirtualStage implements Stage {
     const server = this.servers[index]!;
     const isProxied = injector !== undefined && from > 0;
     const accepted = isProxied ? injector.accept(side, from, index) : server.isAlive && server.accept(side, from === 0);
-    if (accepted) return this.wireOf(accepted, !isProxied);
-    this.after(0, side.lost);
+    return accepted ? this.wireOf(accepted, !isProxied) : this.refuse(side);
+  }
+
+  private dialPostgres(client: Wire, name: string, from: number): Wire {
+    const { injector, outside } = this;
+    if (!injector || from === 0) return this.wireOf(this.lockstep!.accept(sideOf(client, outside), name));
+    return enterTunnel(client, name, (wire) => {
+      const side = sideOf(wire, outside);
+      const accepted = injector.accept(side, from, this.servers.length);
+      return accepted ? this.wireOf(accepted) : this.refuse(side);
+    });
+  }
+
+  /** Takes the connections of the fault proxy to PostgreSQL. */
+  listenForTunnel(port: number): void {
+    const process = this.outside;
+    const accept = (proxy: Side) =>
+      leaveTunnel(this.wireOf(proxy), (client, name) => this.dialPostgres(client, name, 0));
+    this.network.listen(port, { process, accept: (proxy) => sideOf(accept(proxy), process) });
+  }
+
+  private refuse(client: Side): Wire {
+    this.after(0, client.lost);
     return { receive: ignore, finished: ignore, lost: ignore };
   }
 

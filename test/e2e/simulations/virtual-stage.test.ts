@@ -511,7 +511,7 @@ describe("faults", () => {
     const play = (first, faults) => run(`sim.spawn("./a.mjs"); ${first}; await sim.run("14s");`, probe, faults);
 
     // `sim.inject` cannot reach the link of a replica, and in virtual time its `redis-loading` has no restart.
-    test.each(COMMAND_FAULTS.filter((name) => !/failover|lag|loading/.test(name)))("%s", async (name) => {
+    test.each(COMMAND_FAULTS.filter((name) => !/failover|lag|loading|postgres/.test(name)))("%s", async (name) => {
       const fault = { name, ...(SEARCH_FAULTS[name].written.ms && { ms: 2_000 }) };
       const place = places[name] ?? afterCommand;
       const written = writeFault(fault);

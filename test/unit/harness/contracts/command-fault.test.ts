@@ -3,10 +3,11 @@ import { COMMAND_FAULTS, nameFault, writeFault } from "../../../../harness/contr
 import { randomStream } from "../../../../harness/core/random-stream.ts";
 import { expandFaults, readFaultPlan } from "../../../../harness/faults/plan-language/fault-plan.ts";
 import { faultRegistry } from "../../../../harness/faults/registry.ts";
+import { definePostgresRestart } from "../../../../harness/simulation/postgres/faults.ts";
 import { variantsOf } from "../../../../harness/simulation/search/strategy.ts";
 
 const context = {
-  faults: faultRegistry,
+  faults: [...faultRegistry, definePostgresRestart()],
   counts: { nodes: 2, workers: 1 },
   topology: "replicated",
   roundMs: 60_000,
@@ -16,7 +17,7 @@ const context = {
 test.each(variantsOf(COMMAND_FAULTS, [1_650]))("the fault language reads the printed form of %j", (variant) => {
   const plan = readFaultPlan({ name: "test", text: writeFault(variant) }, context);
   const [{ name, parameters, forMs }] = expandFaults(plan, context, () => randomStream(1, "target"));
-  const { takesKeys } = faultRegistry.find((fault) => fault.name === name).effects(parameters);
+  const { takesKeys } = context.faults.find((fault) => fault.name === name).effects(parameters);
   expect(takesKeys).toBe(variant.name === "redis-failover" ? "failover" : undefined);
   if (variant.ms !== undefined) expect([forMs, ...Object.values(parameters)]).toContain(variant.ms);
 });
