@@ -10,6 +10,7 @@ import { convergeLibraries, convergeRunner } from "./converge/runner.ts";
 import type { Benchmark } from "./figure.ts";
 import { lateness, observerEffect, saturation } from "./lock.ts";
 import { modelScripts } from "./model.ts";
+import { postgres } from "./postgres.ts";
 import { proxyAccuracy } from "./proxy-accuracy.ts";
 import { proxyOverhead } from "./proxy-overhead.ts";
 import { simulation } from "./simulation.ts";
@@ -29,6 +30,7 @@ export const benchmarks: readonly Benchmark[] = [
   checks,
   simulation,
   simulations,
+  postgres,
   modelScripts,
   convergeRunner,
   convergeLibraries,
