@@ -85,12 +85,19 @@ function connect({ protocol, hostname, port }: Origin, done: (error: Error | nul
     new VirtualSocket().connect({ host: hostname, port: port || (protocol === "https:" ? 443 : 80) }),
   );
   socket.isTimeoutOfNode = true;
+  socket.destroy = destroyCheaply;
   socket.setTimeout(FETCH_TIMEOUT_MS).on("timeout", () => {
     // If the caller does not read, the server is not to blame.
     if (socket.readableLength > 0) socket.setTimeout(FETCH_TIMEOUT_MS);
     else socket.destroy(timeoutError(socket.hasAnswer ? "Body" : "Headers"));
   });
   socket.once("error", done).once("connect", () => done(null, socket.off("error", done) as unknown as Socket));
+}
+
+/** undici closes a connection with an error that only informs it. A stream would format the stack of each one. */
+function destroyCheaply(this: VirtualSocket, error?: NodeJS.ErrnoException): VirtualSocket {
+  if (error?.code === "UND_ERR_INFO") error.stack = `${error.name}: ${error.message}`;
+  return VirtualSocket.prototype.destroy.call(this, error);
 }
 
 const timeoutError = (part: string): Error =>

@@ -35,7 +35,8 @@ export class Program extends VirtualProcess implements StagedProcess {
     events: ProcessEvents,
   ) {
     super(name, time);
-    this.env = watchTimeZone({ ...inherited, ...env });
+    // A spread would make new hidden classes for each process.
+    this.env = watchTimeZone(Object.assign({}, inherited, env));
     this.argv = [process.execPath, file, ...args];
     this.hostname = env.HOSTNAME ?? name;
     this.numbers = new Random().seed(seed, 1);
