@@ -1,36 +1,7 @@
+import type { Babel, Node, Path } from "./syntax.ts";
+
 // jiti translates TypeScript with Babel, whose older decorators leave a call that throws in place of each decorated field. This plugin
 // gives fields the meaning that they have with tsc.
-
-/** The parts of Babel's syntax tree that are used here. jiti has no types for them. */
-interface Node {
-  type: string;
-  kind?: string;
-  key?: Node;
-  value?: Node | null;
-  decorators?: { expression: Node }[] | null;
-  static?: boolean;
-  declare?: boolean;
-  definite?: boolean;
-  computed?: boolean;
-  body?: { body: Node[] };
-  expression?: Node;
-  callee?: Node;
-}
-
-interface Path<Held = Node> {
-  node: Held;
-  scope: { generateUid(name: string): string };
-  remove(): void;
-  traverse(visitor: object): void;
-}
-
-interface Babel {
-  types: Record<"classPrivateMethod" | "classPrivateProperty" | "privateName" | "identifier", Build> &
-    Record<"blockStatement" | "memberExpression" | "thisExpression" | "cloneNode", Build>;
-  template: Record<"statement" | "expression", { ast(code: TemplateStringsArray, ...nodes: unknown[]): Node }>;
-}
-
-type Build = (...parts: unknown[]) => Node;
 
 const isField = (node: Node): boolean => /^Class(Private)?Property$/.test(node.type) && !node.static;
 

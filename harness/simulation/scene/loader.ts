@@ -1,16 +1,18 @@
-import { readFileSync, realpathSync } from "node:fs";
+import { existsSync, readFileSync, realpathSync } from "node:fs";
 import Module, { createRequire, isBuiltin } from "node:module";
 import { dirname, join, resolve as resolvePath } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { compileFunction } from "node:vm";
 import { createJiti, type Jiti, type TransformOptions } from "jiti";
 import { messageOf, UsageError } from "../../core/errors.ts";
-import { typeScriptLoader } from "../../core/load-module.ts";
+import { refuseStandardDecorators, typeScriptLoader } from "../../core/load-module.ts";
 import { onDisk } from "../disk.ts";
 import { remembered } from "../remembered.ts";
 import { classFieldsPlugin } from "./class-fields.ts";
+import { commonJsImportsPlugin } from "./commonjs-imports.ts";
+import { decoratorMetadataPlugin } from "./decorator-metadata.ts";
 import { leadPackagesToLoader } from "./loaded-by-packages.ts";
-import { assignsFields } from "./tsconfig.ts";
+import { findEmit } from "./tsconfig.ts";
 
 // Node evaluates a module once in a thread. A simulated process needs its own copy at each start, a thousand times a second. So each file is
 // translated and compiled once, and this loader calls the compiled function anew.
@@ -84,12 +86,22 @@ export function resolveFile(name: string, from: string, way: "import" | "require
         }
       }
     }
-    const advice = /^[./]/.test(name) ? "" : " Install it.";
+    const advice = onDisk(() => adviseOnMissing(name, from));
     const error = new UsageError(`Cannot find module '${name}', which ${from} imports.${advice}`);
     return Object.assign(error, { code: "MODULE_NOT_FOUND" });
   });
   if (file instanceof Error) throw file;
   return file;
+}
+
+function adviseOnMissing(name: string, from: string): string {
+  const [packageName] = /^(@[^/]+\/)?[^/]+/.exec(name) ?? [""];
+  const folders = createRequire(from).resolve.paths(packageName) ?? [];
+  const isPackage = !/^[./]/.test(name);
+  if (isPackage && !folders.some((folder) => existsSync(join(folder, packageName, "package.json"))))
+    return TYPESCRIPT.test(from) ? " Install it, or add the file if tsconfig.json leads to one." : " Install it.";
+  if (isPackage) return ` ${packageName} is installed, but lacks that file. Check its version, or install it again.`;
+  return IN_PACKAGE.test(from) ? " Run the step that builds or generates this part of the package." : "";
 }
 
 /** @param isAsync true: the module may use `await` at its top level */
@@ -127,11 +139,19 @@ function compile(file: string, isAsync: boolean): { evaluate: Evaluate; isEsm: b
 }
 
 function asTypeScript(source: string, file: string): TransformOptions {
-  const assigns = assignsFields(file);
+  const emit = findEmit(file);
+  if (!emit.experimentalDecorators) refuseStandardDecorators(file);
+  const plugins = [decoratorMetadataPlugin(emit.strictNullChecks), classFieldsPlugin(emit.assignsFields)];
+  if (emit.isCommonJs) plugins.push(commonJsImportsPlugin(emit.esModuleInterop));
   // jiti finds a stored translation by the source alone. So the source must name what else decides it.
-  const marked = `${source}\n// class fields 1: ${assigns ? "assigned" : "defined"}`;
-  return { source: marked, ts: true, babel: { plugins: [classFieldsPlugin(assigns)] } };
+  return { source: `${source}\n// plugins 2: ${JSON.stringify(emit)}`, ts: true, babel: { plugins } };
 }
+
+const requiring = new Map<string, boolean>();
+
+/** True: tsc turns the imports of this file into calls of `require`, so they get the CommonJS build of a package. */
+const importsByRequire = (file: string): boolean =>
+  remembered(requiring, file, () => TYPESCRIPT.test(file) && onDisk(() => findEmit(file).isCommonJs));
 
 /** A call of `import`, but not a method of this name. */
 const DYNAMIC_IMPORT = /(?<![\w$.#])import\((?![^()]*\)\s*\{)/g;
@@ -255,7 +275,7 @@ export class Loader {
     const from = chain.at(-1)!;
     const known = this.withoutFile(name);
     if (known !== undefined) return namespaceOf(known, from);
-    const file = this.find(name, from, "import");
+    const file = this.find(name, from, importsByRequire(from) ? "require" : "import");
     if (this.isNodes(file)) {
       try {
         return namespaceOf(this.fromNode(file), from);

@@ -1,4 +1,4 @@
-import { inspect } from "node:util";
+import { inspect, stripVTControlCharacters } from "node:util";
 import { describeFault, NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
 import type { OutputLine, ProcessExit, ProcessMessage } from "../../contracts/simulation.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
@@ -87,7 +87,7 @@ export class Scene {
     },
     printed: ({ name }, text) => {
       this.output.add({ process: name, text, atMs: this.stage.nowMs() }, text.length);
-      this.note(name, "output", text);
+      if (this.timeline) this.note(name, "output", stripVTControlCharacters(text));
     },
     sent: ({ name }, data) => {
       this.messages.add({ process: name, data, atMs: this.stage.nowMs() }, JSON.stringify(data).length);

@@ -6,7 +6,16 @@ import { messageOf } from "../../core/errors.ts";
 import { parseJson, readTextFile } from "../../core/text-file.ts";
 import { remembered } from "../remembered.ts";
 
-const optionsSchema = z.object({ target: z.string().nullish(), useDefineForClassFields: z.boolean().nullish() });
+const optionsSchema = z.object({
+  target: z.string().nullish(),
+  module: z.string().nullish(),
+  useDefineForClassFields: z.boolean().nullish(),
+  esModuleInterop: z.boolean().nullish(),
+  experimentalDecorators: z.boolean().nullish(),
+  strict: z.boolean().nullish(),
+  strictNullChecks: z.boolean().nullish(),
+});
+const packageSchema = z.object({ type: z.string().optional() });
 const configSchema = z.object({
   extends: z.union([z.string(), z.array(z.string())]).default([]),
   compilerOptions: optionsSchema.default({}),
@@ -14,12 +23,39 @@ const configSchema = z.object({
 type CompilerOptions = z.infer<typeof optionsSchema>;
 
 const BEFORE_ES2022 = /^es([356]|201\d|202[01])$/i;
+const esmByFolder = new Map<string, boolean>();
 const byFolder = new Map<string, CompilerOptions>();
 
-/** True: by the nearest tsconfig.json, the fields of a class are assigned in its constructor, and those without a value do not exist. */
-export function assignsFields(file: string): boolean {
-  const { target, useDefineForClassFields } = findOptions(dirname(file));
-  return !(useDefineForClassFields ?? !BEFORE_ES2022.test(target ?? ""));
+/** What tsc makes of a file, by the nearest tsconfig.json. */
+export interface Emit {
+  /** True: the fields of a class are assigned in its constructor, and those without a value do not exist. */
+  assignsFields: boolean;
+  isCommonJs: boolean;
+  esModuleInterop: boolean;
+  experimentalDecorators: boolean;
+  strictNullChecks: boolean;
+}
+
+export function findEmit(file: string): Emit {
+  const options = findOptions(dirname(file));
+  const module = options.module?.toLowerCase() ?? "";
+  const followsNode = module.startsWith("node");
+  const isByDefault = () => (followsNode ? !isInEsmPackage(dirname(file)) : module === "commonjs");
+  return {
+    assignsFields: !(options.useDefineForClassFields ?? !BEFORE_ES2022.test(options.target ?? "")),
+    isCommonJs: file.endsWith(".cts") || (!file.endsWith(".mts") && isByDefault()),
+    esModuleInterop: options.esModuleInterop ?? module !== "commonjs",
+    experimentalDecorators: options.experimentalDecorators ?? false,
+    strictNullChecks: options.strictNullChecks ?? options.strict ?? false,
+  };
+}
+
+function isInEsmPackage(folder: string): boolean {
+  return remembered(esmByFolder, folder, () => {
+    const path = join(folder, "package.json");
+    if (existsSync(path)) return packageSchema.parse(parseJson(readTextFile(path))).type === "module";
+    return dirname(folder) !== folder && isInEsmPackage(dirname(folder));
+  });
 }
 
 function findOptions(folder: string): CompilerOptions {

@@ -92,6 +92,69 @@ describe("a file as a process", () => {
     },
   );
 
+  test.each([true, false])("the types that decorators see are as with tsc and strictNullChecks %s", async (strict) => {
+    const compilerOptions = { experimentalDecorators: true, emitDecoratorMetadata: true, target: "ES2021", strict };
+    const main = `const seen = {};
+      const show = (type) => (Array.isArray(type) ? type.map(show).join() : String(type?.name));
+      (Reflect as any).metadata = (name, type) => (_, key) => { (seen[key ?? "class"] ??= {})[name] = show(type); };
+      const Seen = (): any => (_, key, index) => { if (typeof index === "number") console.log(String(key), index); };
+      enum Role { A = "a", B = "b" } enum Level { Low, High } enum Mixed { A = "a", B = 1 }
+      type Status = "on" | "off"; interface Event {} class Service {}
+      class Order {
+        @Seen() role: Role; @Seen() level: Level; @Seen() mixed: Mixed; @Seen() some: Role.A | Role.B;
+        @Seen() status: Status; @Seen() event: Event; @Seen() note: string | null; @Seen() parent: Order;
+        @Seen() tags: readonly string[]; @Seen() sign: -1 | 1; @Seen() id: \`id-\${number}\`; @Seen() big: bigint;
+        @Seen() other: import("x").Y; @Seen() plain = 1; @Seen() service: Service | undefined;
+        constructor(@Seen() private own: Service, @Seen() readonly size: number = 1) {}
+        @Seen() async upload(@Seen() file: Express.Multer.File, @Seen() page: number = 1, @Seen() { a }: Service, ...more: string[]) {}
+        @Seen() get total(): number { return 1; }
+      }
+      console.log(seen.class["design:paramtypes"], seen.upload["design:returntype"], seen.upload["design:paramtypes"]);
+      for (const key of Object.keys(seen).sort()) if (key !== "class") console.log(key, seen[key]["design:type"]);`;
+    const expected = [];
+    const { outputText } = ts.transpileModule(main, { compilerOptions });
+    runInNewContext(outputText, { console: { log: (...words) => expected.push(words.join(" ")) } });
+    const files = { "tsconfig.json": JSON.stringify({ compilerOptions }) };
+    expect(await printedBy("main.ts", main, { files })).toEqual(expected);
+  });
+
+  test.each([
+    [{ module: "commonjs" }, "commonjs", "set cjs function"],
+    [{ module: "commonjs", esModuleInterop: true }, "commonjs", "set cjs object"],
+    [{ module: "NodeNext" }, "commonjs", "set cjs object"],
+    [{ module: "NodeNext" }, "module", "undefined esm object"],
+  ])("imports are as with tsc and %o in a package of the type %s", async (compilerOptions, type, expected) => {
+    const files = {
+      "tsconfig.json": JSON.stringify({ compilerOptions }),
+      "package.json": JSON.stringify({ type }),
+      "settings.ts": 'export const mode = process.env.SETTING; export * from "dual";',
+      "node_modules/callable/index.js": "module.exports = () => {};",
+      "node_modules/dual/package.json": '{ "exports": { "import": "./a.mjs", "require": "./a.cjs" } }',
+      "node_modules/dual/a.mjs": 'export const build = "esm";',
+      "node_modules/dual/a.cjs": 'exports.build = "cjs";',
+    };
+    const main = `import * as callable from "callable"; import * as OnlyTypes from "missing";
+      process.env.SETTING = "set" as OnlyTypes.Mode;
+      import { mode, build } from "./settings.js";
+      console.log(mode, build, typeof callable);`;
+    expect(await printedBy("main.ts", main, { files })).toEqual([expected]);
+  });
+
+  test.each([
+    ["a.cjs", 'require("absent")', /imports\. Install it\.$/],
+    ["a.ts", 'import "absent"', /Install it, or add the file if tsconfig\.json leads to one/],
+    ["a.cjs", 'require("half/gone")', /half is installed, but lacks that file/],
+    ["a.cjs", 'require("half")', /Run the step that builds or generates/],
+    ["a.ts", "function logged(method, context: ClassMethodDecoratorContext) {}", /decorator of the present standard/],
+  ])("%s with %s is refused with the next step", async (file, text, message) => {
+    const files = { "node_modules/half/package.json": "{}", "node_modules/half/index.js": 'require(".made/client")' };
+    await expect(printedBy(file, text, { files })).rejects.toThrow(message);
+  });
+
+  test("the timeline has output without its colours", async () => {
+    expect(await printedBy("a.cjs", 'console.log("\\x1b[32mready\\x1b[39m")')).toEqual(["ready"]);
+  });
+
   test("no module, package, global or variable of the environment outlives a process, or is seen by another", async () => {
     const files = { "node_modules/state/index.js": "exports.count = 0;" };
     const main = `const state = require("state"); globalThis.seen ??= 0; process.env.SEEN = (process.env.SEEN ?? "") + "x";

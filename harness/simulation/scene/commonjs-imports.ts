@@ -1,0 +1,55 @@
+import type { Babel, Node, Path, SourceFile } from "./syntax.ts";
+
+// Where tsc writes CommonJS, an import is a call of `require` in its place, so `dotenv.config()` between two imports runs between them.
+// Babel moves all imports to the top, as in an ES module. This plugin moves them back.
+
+interface Statement extends Node {
+  source?: Node | null;
+  importKind?: string;
+  specifiers?: { type: string; local: Node }[];
+  /** Babel moves a statement with this mark to the top. */
+  _blockHoist?: number | undefined;
+}
+
+/** The `_blockHoist` of imports and exports. */
+const IMPORTS = 3;
+
+/** @param wrapsNamespaces false: `esModuleInterop` is off, so `import * as express` is the function that the package exports */
+export const commonJsImportsPlugin =
+  (wrapsNamespaces: boolean) =>
+  ({ types }: Babel): object => {
+    /** An empty statement in the place of each import, by the import's location. Babel gives that location to its translation. */
+    const places = new Map<unknown, Node>();
+
+    function markPlace(statement: Statement): Node[] {
+      const { source, specifiers: [first] = [], importKind, loc } = statement;
+      if (!source) return [statement];
+      if (!wrapsNamespaces && first?.type === "ImportNamespaceSpecifier" && importKind !== "type") {
+        const required = types.tsImportEqualsDeclaration(first.local, types.tsExternalModuleReference(source));
+        return [Object.assign(required, { loc })];
+      }
+      places.set(loc, types.emptyStatement());
+      return [places.get(loc)!, statement];
+    }
+
+    function moveBack({ node }: Path<{ body: Statement[] }>): void {
+      const moved = new Map([...places.values()].map((place) => [place, [] as Statement[]]));
+      let group: Statement[] | undefined;
+      const rest = node.body.filter((statement) => {
+        // The statements that follow a translated import, such as those of `export *`, belong to it.
+        if (statement._blockHoist !== IMPORTS) group = undefined;
+        else if (places.has(statement.loc)) group = moved.get(places.get(statement.loc)!);
+        group?.push(Object.assign(statement, { _blockHoist: undefined }));
+        return !group;
+      });
+      node.body = rest.flatMap((statement) => moved.get(statement) ?? [statement]);
+    }
+
+    return {
+      pre({ path }: SourceFile) {
+        path.node.body = path.node.body.flatMap(markPlace);
+        path.scope.crawl();
+      },
+      visitor: { Program: { exit: moveBack } },
+    };
+  };

@@ -1,0 +1,169 @@
+import type { Babel, Node, Path, SourceFile } from "./syntax.ts";
+
+// NestJS and TypeORM act on the types that tsc records for decorators. jiti records other ones for enums, aliases and unions, and throws
+// for some, such as `Express.Multer.File`. This plugin records them first, and takes the annotations away from jiti.
+
+interface TypeNode extends Node {
+  id?: Node;
+  typeAnnotation?: TypeNode | null;
+  typeName?: TypeNode;
+  left?: TypeNode;
+  right?: TypeNode;
+  types?: TypeNode[];
+  trueType?: TypeNode;
+  falseType?: TypeNode;
+  elementType?: TypeNode;
+  literal?: Node;
+  operator?: string;
+}
+
+interface Member extends TypeNode {
+  params?: Member[];
+  parameter?: Member;
+  returnType?: TypeNode;
+  async?: boolean;
+}
+
+interface Import {
+  importKind?: string;
+  specifiers: { importKind?: string; local: Node }[];
+}
+
+/** The constructor for each kind of type or literal. All others are `Object`. */
+const CONSTRUCTORS: Readonly<Record<string, RegExp>> = {
+  undefined: /^TS(Void|Undefined|Null|Never)Keyword$/,
+  Function: /^TS(Function|Constructor)Type$/,
+  Array: /^TS(Array|Tuple)Type$/,
+  Boolean: /^(TSBooleanKeyword|TSTypePredicate|BooleanLiteral)$/,
+  String: /^(TSStringKeyword|TSTemplateLiteralType|StringLiteral|TemplateLiteral)$/,
+  Number: /^(TSNumberKeyword|NumericLiteral|UnaryExpression)$/,
+  BigInt: /^(TSBigIntKeyword|BigIntLiteral)$/,
+  Symbol: /^TSSymbolKeyword$/,
+};
+
+/** The node of a parameter that has its annotation. */
+const unwrap = (parameter: Member): Member => {
+  const inner = parameter.parameter ?? parameter;
+  return inner.type === "AssignmentPattern" ? inner.left! : inner;
+};
+
+/** @param keepsNull true: `strictNullChecks` is on, so `string | null` is no string */
+export const decoratorMetadataPlugin =
+  (keepsNull: boolean) =>
+  ({ types, template }: Babel): object => {
+    /** The names of this file that mean only a type. Undefined: an interface, or a type of another file. */
+    const typeNames = new Map<string, TypeNode | undefined>();
+    let [byValue, common, className] = ["", "", ""];
+
+    const toExpression = ({ name, left, right }: TypeNode): Node =>
+      left ? types.memberExpression(toExpression(left), toExpression(right!)) : types.identifier(name);
+
+    function serializeReference(typeName: TypeNode, aliases: readonly string[]): Node {
+      const { name = "" } = typeName;
+      // The class has no name yet while its decorators run.
+      if (name !== "" && name === className)
+        return template.expression.ast`typeof $target === "function" ? $target : $target.constructor`;
+      if (!typeNames.has(name)) return template.expression.ast`${byValue}(() => ${toExpression(typeName)})`;
+      return serialize(aliases.includes(name) ? undefined : typeNames.get(name), [...aliases, name]);
+    }
+
+    function serialize(node: TypeNode | null | undefined, aliases: readonly string[] = []): Node {
+      if (!node) return types.identifier("Object");
+      if (/^TS(TypeAnnotation|ParenthesizedType)$/.test(node.type) || node.operator === "readonly")
+        return serialize(node.typeAnnotation, aliases);
+      if (node.type === "TSTypeReference") return serializeReference(node.typeName!, aliases);
+      const parts = node.trueType
+        ? [node.trueType, node.falseType!]
+        : /Union|Intersection/.test(node.type) && node.types;
+      if (parts) {
+        const ignored = keepsNull && aliases.length === 0 ? /^TSNeverKeyword$/ : /^TS(Never|Null|Undefined)Keyword$/;
+        const kept = parts.filter(({ type }) => !ignored.test(type)).map((part) => serialize(part, aliases));
+        return types.callExpression(types.identifier(common), kept);
+      }
+      const { type } = node.literal ?? node;
+      return types.identifier(Object.keys(CONSTRUCTORS).find((name) => CONSTRUCTORS[name]!.test(type)) ?? "Object");
+    }
+
+    function takeType(holder: Member): Node {
+      const { typeAnnotation } = holder;
+      holder.typeAnnotation = null;
+      return serialize(holder.type === "RestElement" ? typeAnnotation?.typeAnnotation?.elementType : typeAnnotation);
+    }
+
+    const record = (name: string, value: Node) =>
+      types.decorator(
+        template.expression
+          .ast`($target, $key) => void Reflect.metadata?.(${types.stringLiteral(`design:${name}`)}, ${value})($target, $key)`,
+      );
+
+    function takeParameterDecorators(parameter: Member, index: number): { expression: Node }[] {
+      const holders = new Set([parameter, parameter.parameter ?? parameter, unwrap(parameter)]);
+      return [...holders]
+        .flatMap((holder) => holder.decorators?.splice(0) ?? [])
+        .map(({ expression }) =>
+          types.decorator(
+            template.expression
+              .ast`((decorate) => (target, key) => void decorate(target, key, ${types.numericLiteral(index)}))(${expression})`,
+          ),
+        );
+    }
+
+    function describeMethod(method: Member, owner: Node): void {
+      const { kind, params = [], returnType } = method;
+      const decorated = kind === "constructor" ? owner : method;
+      const decorators = [...(decorated.decorators ?? []), ...params.flatMap(takeParameterDecorators)];
+      if (decorators.length === 0) return;
+      const taken = params.filter(({ name }) => name !== "this").map((parameter) => takeType(unwrap(parameter)));
+      const result = returnType ? serialize(returnType) : types.identifier(method.async ? "Promise" : "undefined");
+      decorators.push(record("paramtypes", types.arrayExpression(taken)));
+      if (kind === "method") decorators.push(record("returntype", result));
+      if (kind === "get") decorators.push(record("type", serialize(returnType)));
+      if (kind === "set") decorators.push(record("type", types.cloneNode(taken[0])));
+      decorated.decorators = decorators;
+    }
+
+    function describeClass({ node }: Path<TypeNode>): void {
+      className = node.id?.name ?? "";
+      for (const member of node.body!.body as Member[]) {
+        if (member.type === "ClassMethod") describeMethod(member, node);
+        else if (member.decorators?.length) member.decorators.push(record("type", takeType(member)));
+      }
+    }
+
+    return {
+      pre({ path }: SourceFile) {
+        let hasDecorators = false;
+        const classNames: string[] = [];
+        path.traverse({
+          Decorator() {
+            hasDecorators = true;
+          },
+          ClassDeclaration: ({ node }: Path<TypeNode>) => void classNames.push(node.id?.name ?? ""),
+          "TSTypeAliasDeclaration|TSInterfaceDeclaration": ({ node }: Path<TypeNode>) =>
+            void typeNames.set(node.id!.name!, node.typeAnnotation ?? undefined),
+          ImportDeclaration({ node }: Path<Import>) {
+            for (const { importKind, local } of node.specifiers)
+              if (importKind === "type" || node.importKind === "type") typeNames.set(local.name!, undefined);
+          },
+        });
+        if (!hasDecorators) return;
+        for (const name of classNames) typeNames.delete(name);
+        byValue = path.scope.generateUid("typeByValue");
+        common = path.scope.generateUid("commonType");
+        path.traverse({ ClassDeclaration: describeClass });
+        // Without a type checker, only the value shows whether a name is a class, an enum, or nothing but a type.
+        path.node.body.push(
+          template.statement.ast`function ${byValue}(read) {
+            let value;
+            try { value = read(); } catch {}
+            if (typeof value === "function") return value;
+            const members = Object(value) === value ? Object.keys(value).filter(isNaN).map((key) => value[key]) : [value];
+            const kinds = { string: String, number: Number };
+            return ${common}(...members.map((member) => kinds[typeof member])) ?? Object;
+          }`,
+          template.statement.ast`function ${common}(...all) { return new Set(all).size > 1 ? Object : all[0]; }`,
+        );
+        path.scope.crawl();
+      },
+    };
+  };
