@@ -1,5 +1,5 @@
 import { existsSync, readdirSync, readFileSync, readlinkSync } from "node:fs";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test } from "vitest";
 import { startHarness } from "../run-harness.ts";
 import { simulationWith, startSimulation } from "./postgres.ts";
 import { project } from "./project.ts";
@@ -83,7 +83,7 @@ describe.runIf(process.platform === "linux")("no process and no folder stays", (
       return "";
     }
   };
-  /** The processes that work in a data folder with the table of this test, as those of a server do. */
+  /** The processes that work in a data folder with the mark of this test, as those of a server do. */
   const listServers = (mark) =>
     readdirSync("/proc")
       .map((pid) => ({ pid, data: tryTo(() => readlinkSync(`/proc/${pid}/cwd`)) }))
@@ -93,12 +93,14 @@ describe.runIf(process.platform === "linux")("no process and no folder stays", (
   test.each(["SIGINT", "SIGTERM", "SIGKILL"])("after %s, while a backend is stopped", async (signal) => {
     const mark = `mark-${process.pid}-${signal}`;
     const body = `const [a, b] = [await connect(), await connect()];
-      await a.query("select lo_export(lo_create(0), '${mark}'), pg_advisory_lock(1)");
+      const { rows } = await a.query("select current_setting('data_directory') data, pg_advisory_lock(1)");
+      await a.query("copy (select 1) to '" + rows[0].data + "/${mark}'");
       b.query("select pg_advisory_lock(1)");
       for (;;) { await a.query("select 1"); await sim.sleep("1s"); }`;
     const cwd = project({ "a.sim.mjs": simulationWith("{ postgres: true }", body) }, ["pg"]);
     const run = startHarness(["explore", "a.sim.mjs", "--cores", "1", "--time", "5m"], cwd);
-    await expect.poll(() => listServers(mark).map(readState), { timeout: 120_000, interval: 200 }).toContain("T");
+    onTestFinished(() => void run.kill("SIGKILL"));
+    await expect.poll(() => listServers(mark).map(readState), { timeout: 60_000, interval: 500 }).toContain("T");
     const servers = listServers(mark);
     run.kill(signal);
     await run;
