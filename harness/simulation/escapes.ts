@@ -8,6 +8,7 @@ import zlib from "node:zlib";
 import { UnavailableError } from "../core/errors.ts";
 import { confinement } from "./confinement.ts";
 import { useSynchronousWebAssembly, useSynchronousZlibStreams } from "./native-work.ts";
+import { digest, sign, signsAlike, verify } from "./web-crypto.ts";
 
 type Call = (...args: unknown[]) => unknown;
 
@@ -23,7 +24,7 @@ export function closeEscapes(options?: EscapeOptions): void {
   useSynchronousFilePromises();
   useSynchronousZlibStreams();
   useSynchronousWebAssembly();
-  replace(crypto.webcrypto.subtle, "digest", (args) => (digest as Call)(...args));
+  useSynchronousWebCrypto();
   lookUpLocalNames();
 }
 
@@ -54,7 +55,8 @@ const REFUSED: Readonly<Record<string, RegExp>> = {
   process: /^(kill|execve)$/,
   child_process: /^(spawn|exec|fork|ChildProcess)/,
   worker_threads: /^Worker$/,
-  dgram: /^(createSocket|Socket)$/,
+  // Agents for metrics make a socket when they load, and may never use it. Only these calls open it.
+  "dgram.Socket.prototype": /^(bind|connect|send)|Membership$/,
   tls: /^(connect|createServer)$/,
   http: /^(request|get|createServer)$/,
   https: /^(request|get|createServer)$/,
@@ -64,17 +66,17 @@ const REFUSED: Readonly<Record<string, RegExp>> = {
   fs: /^(watch|watchFile|opendir|openAsBlob)$/,
   "fs.promises": /^(watch|opendir|glob)$/,
   crypto: /^generate/,
-  "crypto.subtle": /./,
+  "crypto.subtle": /^(?!importKey)/,
 };
 
 const isRefused = (path: string, name: string): boolean => REFUSED[path]?.test(name) ?? false;
 
 function refuse(path: string, pattern: RegExp, allowed: RegExp | undefined): void {
-  const [module = "", member] = path.split(".");
+  const [module = "", ...members] = path.split(".");
   const whole = process.getBuiltinModule(module) ?? globalThis;
-  const owner: object = member === undefined ? whole : Reflect.get(whole, member);
+  const owner: object = members.reduce<object>((outer, member) => Reflect.get(outer, member), whole);
   for (const name in owner) {
-    const called = owner === globalThis ? name : `${path}.${name}`;
+    const called = owner === globalThis ? name : `${path.replace(".prototype", "")}.${name}`;
     if (pattern.test(name) && !allowed?.test(called)) replace(owner, name, (_, real) => onlyForHarness(called, real));
   }
 }
@@ -217,10 +219,11 @@ function fileHandle(fd: number): object {
   return handle;
 }
 
-async function digest(algorithm: string | { name: string }, data: ArrayBuffer | NodeJS.ArrayBufferView) {
-  const name = typeof algorithm === "string" ? algorithm : algorithm.name;
-  const bytes = ArrayBuffer.isView(data) ? data : new Uint8Array(data);
-  return new Uint8Array(crypto.createHash(name.replace("-", "")).update(bytes).digest()).buffer;
+function useSynchronousWebCrypto(): void {
+  const { subtle } = crypto.webcrypto;
+  replace(subtle, "digest", (args) => (digest as Call)(...args));
+  replace(subtle, "verify", (args) => (verify as Call)(...args));
+  replace(subtle, "sign", (args, refused) => (signsAlike(args[0] as string) ? (sign as Call)(...args) : refused()));
 }
 
 /** Local names and addresses need no name server. Other names stay refused. */

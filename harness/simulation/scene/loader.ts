@@ -56,6 +56,7 @@ const IN_PACKAGE = /[/\\]node_modules[/\\]/;
 const nodeRequire = createRequire(import.meta.url);
 const resolved = new Map<string, string | Error>();
 const compiled = new Map<string, { evaluate: Evaluate; isEsm: boolean }>();
+const searchPaths = new Map<string, string[] | null>();
 const namespaces = new WeakMap<object, object>();
 let jiti: Jiti;
 
@@ -88,7 +89,7 @@ export function resolveFile(name: string, from: string, way: "import" | "require
     }
     const advice = onDisk(() => adviseOnMissing(name, from));
     const error = new UsageError(`Cannot find module '${name}', which ${from} imports.${advice}`);
-    return Object.assign(error, { code: "MODULE_NOT_FOUND" });
+    return Object.assign(error, { code: way === "import" ? "ERR_MODULE_NOT_FOUND" : "MODULE_NOT_FOUND" });
   });
   if (file instanceof Error) throw file;
   return file;
@@ -225,9 +226,25 @@ function registerMain(loader: Loader, host: LoaderHost): void {
   if (owner) remembered(mainLoaders, owner, () => loader);
 }
 
+const viewAsObject = (map: Map<string, unknown>): object =>
+  new Proxy(
+    {},
+    {
+      get: (_, key: string) => map.get(key),
+      set: (_, key: string, value) => !!map.set(key, value),
+      has: (_, key: string) => map.has(key),
+      deleteProperty: (_, key: string) => map.delete(key) || true,
+      ownKeys: () => [...map.keys()],
+      getOwnPropertyDescriptor: (_, key: string) =>
+        map.has(key) ? { value: map.get(key), enumerable: true, configurable: true, writable: true } : undefined,
+    },
+  );
+
 /** The modules of one process. */
 export class Loader {
   private readonly modules: Map<string, LoadedModule>;
+  /** `require.cache`. */
+  private readonly cache: object;
   private readonly host: LoaderHost;
   private mainFile: string | undefined;
   private main: LoadedModule | undefined;
@@ -236,6 +253,7 @@ export class Loader {
   constructor(host: LoaderHost, inherited?: ReadonlyMap<string, LoadedModule>) {
     this.host = host;
     this.modules = new Map(inherited);
+    this.cache = viewAsObject(this.modules);
   }
 
   /** Evaluates the main file of the process, and gives its exports. */
@@ -320,8 +338,12 @@ export class Loader {
   }
 
   private requireOf(file: string): NodeJS.Require {
-    const resolve = (name: string) => (isBuiltin(name) ? name : resolveFile(name, file, "require"));
-    const more = { resolve, main: this.main, cache: {}, extensions: nodeRequire.extensions };
+    const resolve = (name: string, options?: { paths?: string[] }) => {
+      if (options?.paths) return onDisk(() => createRequire(file).resolve(name, options));
+      return isBuiltin(name) ? name : resolveFile(name, file, "require");
+    };
+    resolve.paths = (name: string) => createRequire(file).resolve.paths(name);
+    const more = { resolve, main: this.main, cache: this.cache, extensions: nodeRequire.extensions };
     return Object.assign((name: string) => this.require(name, file), more) as unknown as NodeJS.Require;
   }
 
@@ -339,7 +361,7 @@ export class Loader {
       loaded: false,
       parent,
       children: [],
-      paths: [],
+      paths: remembered(searchPaths, path, () => createRequire(file).resolve.paths("package")),
       isEsm,
     } as unknown as LoadedModule;
     if (file === this.mainFile) this.main = module;

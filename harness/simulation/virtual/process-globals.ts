@@ -1,6 +1,7 @@
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
+import { parseEnv } from "node:util";
 import { currentSimulation } from "../current-simulation.ts";
 import { replace } from "../escapes.ts";
 import { isTransportWriting } from "../scene/transports.ts";
@@ -15,6 +16,10 @@ export function currentProgram(): Program | undefined {
 const LISTENING = "on once off addListener prependListener prependOnceListener removeListener removeAllListeners".split(
   " ",
 );
+
+/** Node emits these for the thread, whichever program ran last. */
+const EMITTED_BY_NODE =
+  /^(uncaughtException(Monitor)?|unhandledRejection|rejectionHandled|multipleResolves|warning|(before)?exit|(internal)?message|disconnect|(new|remove)Listener)$/i;
 
 /** Gives each program its own `process`: environment, arguments, signals, exit, output and messages. */
 export function separateProcesses(): void {
@@ -36,6 +41,13 @@ export function separateProcesses(): void {
     Reflect.apply(Reflect.get(program.listeners, name), program.listeners, args);
   for (const name of LISTENING) route(process, name, (...args) => listen(name)(...args) && process);
   for (const name of ["listeners", "listenerCount"]) route(process, name, listen(name));
+  replace(process, "emit", (args, real) => {
+    const program = EMITTED_BY_NODE.test(String(args[0])) ? undefined : currentProgram();
+    return program ? listen("emit")(program, args as never[]) : real();
+  });
+  route(process, "loadEnvFile", ({ env }, [path = ".env"]: string[]) => {
+    for (const [name, value] of Object.entries(parseEnv(fs.readFileSync(path, "utf8")))) env[name] ??= value;
+  });
   route(process, "exit", (program, [code]) => {
     program.exit(code === undefined ? undefined : Number(code));
     // The code after `process.exit` must not run.

@@ -27,6 +27,7 @@ export class Program extends VirtualProcess implements StagedProcess {
   private exitCode: number | undefined;
   private turns = 0;
   private isWatched = false;
+  private hasWarnedOfExit = false;
 
   constructor(
     { name, file, args, env, seed }: Launch,
@@ -103,11 +104,16 @@ export class Program extends VirtualProcess implements StagedProcess {
       process.exitCode = undefined;
     }
     const turn = ++this.turns;
+    this.hasWarnedOfExit &&= this.isIdle;
     if (this.isWatched || !this.isIdle) return;
     this.isWatched = true;
     const look = () => {
       this.isWatched = false;
-      if (this.turns === turn && this.isIdle) this.exit();
+      if (this.turns !== turn || !this.isIdle) return;
+      // Its listeners may add work. They are called again only if that was more than promises.
+      if (this.hasWarnedOfExit || this.listeners.listenerCount("beforeExit") === 0) return this.exit();
+      this.hasWarnedOfExit = true;
+      this.listeners.emit("beforeExit", this.exitCode ?? 0);
     };
     this.time.at(this.time.nowNs + IDLE_NS, look, this);
   }

@@ -9,14 +9,14 @@ export function useTimeZone(zone = "UTC"): void {
   env.TZ = zone;
 }
 
-/** The same environment, in which a change of `TZ` takes effect at once, as in Node. */
+/** The same environment, as in Node: a new value becomes text, and a change of `TZ` takes effect at once. */
 export function watchTimeZone(own: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   const follow = (isDone: boolean) => {
     useTimeZone(own.TZ);
     return isDone;
   };
   return new Proxy(own, {
-    set: (_, name, value) => follow(Reflect.set(own, name, value)),
+    set: (_, name, value) => follow(Reflect.set(own, name, String(value))),
     deleteProperty: (_, name) => follow(Reflect.deleteProperty(own, name)),
   });
 }

@@ -63,7 +63,7 @@ const IS_REAL = 'Date.now() > Date.parse("2026-01-02")';
 test.each([
   ["worker_threads.Worker", "a.cjs", 'new (require("worker_threads").Worker)(CODE, { eval: true })'],
   ["child_process.execFileSync", "a.cjs", 'require("child_process").execFileSync(process.execPath, ["-e", CODE])'],
-  ["dgram.createSocket", "a.cjs", 'require("dgram").createSocket("udp4").close()'],
+  ["dgram.Socket.bind", "a.cjs", 'require("dgram").createSocket("udp4").bind(0, "127.0.0.1").close()'],
   ["child_process.spawn", "own.cjs", 'require("child_process").spawn(process.execPath, ["-e", CODE])'],
 ])("a real run refuses %s in %s", async (name, file, call) => {
   const server = await usersServer();

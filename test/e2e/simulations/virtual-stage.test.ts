@@ -260,15 +260,17 @@ describe("a file as a process", () => {
 });
 
 describe("Node as it behaves", () => {
-  const probes = resolve("test/fixtures/simulation/node-probes.mjs");
-  const body = `sim.spawn(${JSON.stringify(probes)}); await sim.run("9s");`;
-
-  test("the probes print the same as in real Node, and a schedule repeats to the byte", async () => {
-    const expected = execFileSync(process.execPath, [probes], { encoding: "utf8" });
-    const [first, second] = [await run(body), await run(body)];
-    expect(first.lines).toEqual(expected.trimEnd().split("\n"));
-    expect(second.timeline).toEqual(first.timeline);
-  });
+  test.each(["node-probes.mjs", "module-probes.cjs"])(
+    "%s prints the same as in real Node, and repeats to the byte",
+    async (name) => {
+      const probes = resolve("test/fixtures/simulation", name);
+      const body = `sim.spawn(${JSON.stringify(probes)}); await sim.run("9s");`;
+      const expected = execFileSync(process.execPath, [probes], { encoding: "utf8" });
+      const [first, second] = [await run(body), await run(body)];
+      expect(first.lines).toEqual(expected.trimEnd().split("\n"));
+      expect(second.timeline).toEqual(first.timeline);
+    },
+  );
 
   const server = `require("http").createServer((request, response) => response.end(request.headers.connection)).listen(80);`;
   const client = `const text = (response) => response.text ? response.text() : require("stream/consumers").text(response);
