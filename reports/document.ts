@@ -1,6 +1,6 @@
 import type { Reporter, ReporterContext, ReporterOutput } from "../harness/contracts/reporter.ts";
 import type { Cause, ShownFinding } from "../harness/results/causes.ts";
-import type { Status } from "../harness/results/common-schema.ts";
+import type { SourceExcerpt, Status } from "../harness/results/common-schema.ts";
 import type { Result } from "../harness/results/result-schema.ts";
 import type { FaultSpan } from "./evidence/lanes.ts";
 import type { Markup } from "./html/markup.ts";
@@ -19,6 +19,8 @@ export interface ReportDocument {
   figures?: Table | undefined;
   /** The causes that the rows of violated properties open to. Default: those of the result's findings. */
   causes?: readonly ShownCause[];
+  /** The lines of code that annotations point to. */
+  sources?: readonly SourceExcerpt[] | undefined;
   /** Warnings besides those of the result. */
   warnings?: readonly string[];
   /** A section without content is left out. */
@@ -56,6 +58,8 @@ export interface ShownCause extends Cause {
   faults?: readonly FaultSpan[];
   /** The steps that lead to the failure, as sentences. */
   steps?: readonly string[];
+  /** The code of these steps and of the evidence. */
+  sources?: readonly SourceExcerpt[] | undefined;
   /** What the same mistake did in other schedules of a search. */
   consequences?: readonly ShownFinding[];
   /** A counterexample, which is shown instead of the events. */

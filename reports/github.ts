@@ -3,6 +3,7 @@ import type { MatrixResult } from "../harness/results/matrix-schema.ts";
 import type { Result } from "../harness/results/result-schema.ts";
 import type { BuiltInReporter } from "./document.ts";
 import { documentOf } from "./documents/registry.ts";
+import { readLineNumber } from "./evidence/source.ts";
 import { visible } from "./format.ts";
 import { metricWithEffect } from "./summary/compare.ts";
 import { cellWeights, onPurposeOf } from "./summary/matrix.ts";
@@ -16,9 +17,22 @@ export const github: BuiltInReporter = {
   writes: "stdout",
   onResult: (result) => {
     const warnings = result.warnings.map((message): Annotation => ({ level: "warning", title: "Holdfast", message }));
-    return { stdout: renderAnnotations([...verdictAnnotations(result), ...annotationsOf(result), ...warnings]) };
+    const all = [...verdictAnnotations(result), ...annotateSources(result), ...annotationsOf(result), ...warnings];
+    return { stdout: renderAnnotations(all) };
   },
 };
+
+/** An error at each line of the repository that met a fault, or at which a property broke. */
+function annotateSources(result: Result): Annotation[] {
+  return (documentOf(result).sources ?? []).flatMap((source): Annotation[] => {
+    const { pathInRepository: file, notes } = source;
+    if (file === undefined || notes.length === 0) return [];
+    const message = [...notes, `Run it again: ${result.replay}`].join(" ");
+    return [
+      { level: "error", title: spokenVerdict(result).headline, message, at: { file, line: readLineNumber(source) } },
+    ];
+  });
+}
 
 function annotationsOf(result: Result): Annotation[] {
   const table = propertyTableOf(result, documentOf(result));
@@ -99,6 +113,7 @@ interface Annotation {
   level: "error" | "warning" | "notice";
   title: string;
   message: string;
+  at?: { file: string; line: number };
 }
 
 const most = 10;
@@ -112,7 +127,10 @@ export function renderAnnotations(annotations: readonly Annotation[]): string {
       const left = all.length - most + 1;
       return [...all.slice(0, most - 1), { level, title: "Holdfast", message: `${left} more; see the report.` }];
     })
-    .map(({ level, title, message }) => `::${level} title=${property(title)}::${data(visible(message, 1000))}\n`)
+    .map(({ level, title, message, at }: Annotation) => {
+      const where = at ? `file=${property(at.file)},line=${at.line},` : "";
+      return `::${level} ${where}title=${property(title)}::${data(visible(message, 1000))}\n`;
+    })
     .join("");
 }
 

@@ -189,8 +189,8 @@ export function fateOfCommand({ name, isBefore }: FaultVariant, isToRedis: boole
   return isToRedis ? "lost" : undefined;
 }
 
-/** The fault as a sentence. */
-export function describeFault(fault: CommandFault): string {
+/** The fault as a sentence. @param place the line of code that sent the command */
+export function describeFault(fault: CommandFault, place?: string): string {
   const { process, command, nth } = fault.at;
-  return `${process} sent ${command}${nth === 1 ? "" : ` (no. ${nth})`}, and ${effectOf(fault)}.`;
+  return `${process} sent ${command}${nth === 1 ? "" : ` (no. ${nth})`}${place ? ` at ${place}` : ""}, and ${effectOf(fault)}.`;
 }

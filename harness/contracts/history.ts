@@ -134,6 +134,8 @@ export type TraceDetail =
       worker?: number | undefined;
       /** The server ran the command at most this long before the time of the event, ns. Absent: `serverMs` tells when it did. */
       timeErrorNs?: number | undefined;
+      /** `file:line` of the call that sent the command or its script. Only the defects of a search have it. */
+      place?: string | undefined;
       /** For `lua`: the arguments of the script. */
       scriptArgs?: readonly string[] | undefined;
     }

@@ -1,6 +1,9 @@
 /** Groups values by name. The groups are in the order of their first values. */
-export function groupBy<Value>(values: Iterable<Value>, nameOf: (value: Value) => string): Map<string, Value[]> {
-  const groups = new Map<string, Value[]>();
+export function groupBy<Value, Name = string>(
+  values: Iterable<Value>,
+  nameOf: (value: Value) => Name,
+): Map<Name, Value[]> {
+  const groups = new Map<Name, Value[]>();
   for (const value of values) {
     const name = nameOf(value);
     const group = groups.get(name);

@@ -31,6 +31,20 @@ export const findingSchema = z.object({
   ),
 });
 
+export const stackFrameSchema = z.object({ name: z.string().optional(), place: z.string() });
+
+/** The code around a place. */
+export const sourceExcerptSchema = z.object({
+  /** `file:line`, from the folder of the run's command. */
+  place: z.string(),
+  /** Absent: the file is outside the repository, or in a package. */
+  pathInRepository: z.string().optional(),
+  /** The faults and the violation at this line, one sentence each. */
+  notes: z.array(z.string()),
+  firstLine: z.int(),
+  lines: z.array(z.string()),
+});
+
 export const toolSchema = z.object({
   version: z.string(),
   commit: z.string().nullable(),
@@ -68,4 +82,6 @@ export const envelopeShape = {
   ...verdictShape,
 } as const;
 
+export type StackFrame = z.infer<typeof stackFrameSchema>;
+export type SourceExcerpt = z.infer<typeof sourceExcerptSchema>;
 export type Status = z.infer<typeof statusSchema>;

@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { envelopeShape } from "./common-schema.ts";
+import { envelopeShape, sourceExcerptSchema } from "./common-schema.ts";
 import { cellFaultSchema } from "./matrix-schema.ts";
 
 /** A mistake of the lock, with the smallest schedule that shows it. */
@@ -14,6 +14,8 @@ const defectSchema = z.object({
   consequences: z.array(z.int()).optional(),
   /** What had to go wrong before the mistake happened, one sentence each. */
   steps: z.array(z.string()),
+  /** The code of the commands that met these faults, and of those in the evidence. Only a lock of the user has it. */
+  sources: z.array(sourceExcerptSchema).optional(),
   /** When these faults lasted, for the picture. */
   faults: z.array(cellFaultSchema).optional(),
   /** How many faults the first schedule with this mistake had. */

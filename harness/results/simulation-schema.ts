@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { commandFaultSchema } from "../contracts/command-fault.ts";
-import { envelopeShape } from "./common-schema.ts";
+import { envelopeShape, sourceExcerptSchema, stackFrameSchema } from "./common-schema.ts";
 
 const timelineEntrySchema = z.object({
   atMs: z.number(),
@@ -10,6 +10,12 @@ const timelineEntrySchema = z.object({
   kind: z.enum(["command", "reply", "output", "fault", "life", "violation"]),
   text: z.string(),
   reply: z.string().optional(),
+  /** `file:line` of the call that sent the command, or of the error. */
+  place: z.string().optional(),
+  /** What the fault did that this command met. */
+  fault: z.string().optional(),
+  /** Of an error that nobody caught, the innermost frame first. */
+  stack: z.array(stackFrameSchema).optional(),
   /** True: the process repeats a command whose reply was lost. */
   isSentAgain: z.boolean().optional(),
   /** How many entries before this one are left out. */
@@ -41,6 +47,8 @@ const counterexampleSchema = z.object({
   steps: z.array(z.string()),
   /** The entries that explain most. `timeline.txt` in the run folder has all. */
   timeline: z.array(timelineEntrySchema),
+  /** The code at the faults, at the violation, and at the other entries of `timeline`. */
+  sources: z.array(sourceExcerptSchema).optional(),
   /** The number of the schedule that first showed it. Absent: it was given. */
   foundAfter: z.int().optional(),
   /** True: with packets as slow as real ones, it did not happen. So a real run may miss it. */

@@ -19,6 +19,14 @@ export interface Listener {
   accept(client: Side): Side;
 }
 
+/** Is told what the sockets of processes do. */
+export interface SocketWatcher {
+  /** The other end will get this very buffer. */
+  sending(socket: object, packet: Buffer): void;
+  /** Until the next event, code runs because this socket has got bytes. */
+  receiving(socket: object): void;
+}
+
 /** The network of a simulation. Each packet has a random delay. Packets in one direction keep their order. */
 export class VirtualNetwork {
   readonly listeners = new Map<number, Listener>();
@@ -26,6 +34,7 @@ export class VirtualNetwork {
   lastClientPort = 40_000;
   /** The port that a server last saw of a client whose own port it does not learn. */
   lastUnnamedPort = 50_000;
+  watcher: SocketWatcher | undefined;
   private lastPort = 20_000;
   private readonly time: VirtualTime;
   private readonly random: () => number;

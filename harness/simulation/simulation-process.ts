@@ -35,6 +35,8 @@ export interface ProcessOwner {
   signal: AbortSignal;
   /** True: nothing else runs beside this process. So V8 may optimize code and collect garbage on the other cores. */
   isAlone?: boolean;
+  /** True: a debugger may stop the process for any time, so no watchdog looks at it. */
+  isDebugged?: boolean;
 }
 
 export interface WatchedProcess<Offered extends Functions<Offered>> {
@@ -51,7 +53,7 @@ export interface WatchedProcess<Offered extends Functions<Offered>> {
 export function startWatchedProcess<Offered extends Functions<Offered>>(
   entry: string,
   stderr: "inherit" | "ignore",
-  { supervisor, signal, isAlone }: ProcessOwner,
+  { supervisor, signal, isAlone, isDebugged }: ProcessOwner,
 ): WatchedProcess<Offered> {
   const { child, port } = startNodeChild(entry, {
     name: "The process that simulates",
@@ -65,7 +67,7 @@ export function startWatchedProcess<Offered extends Functions<Offered>>(
   let [openCalls, isWatched] = [0, false];
   const watch = (isRunning: boolean) => {
     watchdog.reset();
-    isWatched = isRunning && openCalls > 0;
+    isWatched = isRunning && openCalls > 0 && !isDebugged;
   };
   const listener: ParentListener = { pulse: watch, crashed: (message) => channel.close(new Error(message)) };
   const channel = new Channel<Offered, ParentListener>(port, listener);

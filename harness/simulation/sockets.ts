@@ -98,6 +98,7 @@ export class VirtualSocket extends Duplex implements Side {
     this.idle?.refresh();
     this.bytesRead += bytes.length;
     this.hasAnswer = true;
+    this.network.watcher?.receiving(this);
     if (this.onread) readInto(this.onread, bytes);
     else this.push(bytes);
   }
@@ -136,6 +137,7 @@ export class VirtualSocket extends Duplex implements Side {
     const copy = Buffer.from(bytes as string, encoding);
     this.bytesWritten += copy.length;
     this.hasAnswer = false;
+    this.network.watcher?.sending(this, copy);
     this.send((peer) => peer.receive(copy));
     done();
   }

@@ -16,6 +16,7 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
     kind: "search for defects",
     setting: `${visible(lock, 60)} in virtual time, lease ${formatDuration(ttlMs)}, seed ${result.seed}, ${formatDuration(durationMs)} in all.`,
     causes: causesOfSearch(result),
+    sources: defects.flatMap(({ sources = [] }) => sources),
     warnings: suspicions.map(warningOf),
     evidence: worst ? [{ causes: [causeOfDefect(result, worst)] }] : [],
     sections: [
@@ -111,6 +112,7 @@ export function causeOfDefect(result: ExploreResult, defect: ExploredDefect): Sh
   return {
     ...cause,
     fix: fix && defect === worstDefect(result) ? `${fix} ${SEARCH_AGAIN}` : fix,
+    sources: defect.sources,
     steps: [...steps, foundSentence(defect)],
     consequences: (defect.consequences ?? []).map((place) => result.findings[place]!),
     faults: cellFaultsNear(faults, cause.findings[0]),

@@ -11,7 +11,9 @@ import type {
   TimelineEntry,
 } from "../../harness/results/simulation-schema.ts";
 import type { Block, Cell, ReportDocument, SpokenVerdict, Table, Tone } from "../document.ts";
+import { formatFrame, showPlace } from "../evidence/source.ts";
 import { enumerate, formatLength, formatNumber, interruptedHeadline, plural, visible } from "../format.ts";
+import { drawSources } from "../html/source.ts";
 
 /** The report on a simulation: its counterexample, or what the search covered. */
 export function simulationDocument(result: SimulationResult): ReportDocument {
@@ -21,6 +23,7 @@ export function simulationDocument(result: SimulationResult): ReportDocument {
     kind: "simulation",
     setting: `${visible(simulation, 200)} ${where}, seed ${seed}, ${formatLength(durationMs)}.`,
     evidence: counterexample ? counterexampleBlocks(counterexample) : [],
+    sources: counterexample?.sources,
     sections: [],
   };
 }
@@ -48,13 +51,28 @@ export function describeDepth({ schedulesByFaults = [] }: SimulationResult): str
   return `${enumerate(more > 0 ? [...counts, `${formatNumber(more)} had more`] : counts)}.`;
 }
 
-export function counterexampleBlocks({ schedule, steps, timeline, place }: SimulationCounterexample): Block[] {
+export function counterexampleBlocks({ schedule, steps, timeline, place, sources }: SimulationCounterexample): Block[] {
   const faults = steps.length === 0 ? ["The search needed no fault for this."] : steps.map((step) => `Fault: ${step}`);
   if (schedule.startMs !== undefined)
     faults.push(`Start: the clocks began at ${new Date(schedule.startMs).toISOString()}.`);
   if (schedule.faults.some((fault) => writeFault(fault) !== fault.name))
     faults.push(`The schedule in the fault language: ${schedule.faults.map(writeFault).join(", ")}`);
-  return [{ list: faults }, { table: lanesOf(timeline, place) }];
+  return [
+    { list: faults },
+    { table: lanesOf(timeline, place) },
+    ...showStacks(timeline),
+    { picture: () => drawSources(sources) },
+  ];
+}
+
+/** A process that crashes at each start has one stack. */
+function showStacks(timeline: readonly TimelineEntry[]): Block[] {
+  const crashes = new Map(timeline.map((entry) => [JSON.stringify(entry.stack ?? []), entry]));
+  return [...crashes.values()].flatMap(({ kind, process, text, stack = [] }): Block[] => {
+    if (stack.length === 0) return [];
+    const title = kind === "violation" ? "The stack of the error:" : `${process} ${text}`;
+    return [{ list: [title, ...stack.map(formatFrame)] }];
+  });
 }
 
 function foundSentences({ property, foundAfter, needsExactTiming, test }: SimulationCounterexample): string {
@@ -103,11 +121,13 @@ const MARKS: Record<TimelineEntry["kind"], { sign: string; tone: Tone }> = {
   violation: { sign: "✗ ", tone: "bad" },
 };
 
-const textOf = ({ kind, text, reply, isSentAgain }: TimelineEntry): string =>
-  visible(
-    `${MARKS[kind].sign}${text}${reply === undefined ? "" : ` → ${reply}`}${isSentAgain ? " (sent again)" : ""}`,
-    300,
-  );
+const findMark = ({ kind, fault }: TimelineEntry) => MARKS[fault === undefined ? kind : "fault"];
+
+function textOf(entry: TimelineEntry): string {
+  const { text, reply, isSentAgain, fault } = entry;
+  const command = `${text}${reply === undefined ? "" : ` → ${reply}`}${isSentAgain ? " (sent again)" : ""}`;
+  return visible(`${findMark(entry).sign}${command}${fault === undefined ? "" : `: ${fault}`}`, 400);
+}
 
 const timeOf = ({ atMs }: TimelineEntry): string => `${(atMs / 1_000).toFixed(3)} s`;
 
@@ -119,13 +139,25 @@ function lanesOf(timeline: readonly TimelineEntry[], place: string | undefined):
   const rows = timeline.map((entry): Cell[] => {
     const isViolation = entry.kind === "violation";
     const lane = isViolation && !lanes.includes(entry.process) ? acting.at(-1)?.process : entry.process;
-    const text = isViolation ? `✗ violated${place ? ` (${visible(place.replace(/.*\//, ""))})` : ""}` : textOf(entry);
+    const text = isViolation ? "✗ violated" : textOf(entry);
+    const line = showPlace(isViolation ? place : entry.place);
     const time = `${entry.skipped ? "… " : ""}${timeOf(entry)}`;
-    return [time, ...lanes.map((name) => (name === lane ? { text, tone: MARKS[entry.kind].tone } : ""))];
+    return [time, ...lanes.map((name) => (name === lane ? { text, tone: findMark(entry).tone } : "")), line];
   });
-  return { head: ["", ...lanes.map((name) => visible(name, 40))], align: `r${"t".repeat(lanes.length)}`, rows };
+  return {
+    head: ["", ...lanes.map((name) => visible(name, 40)), "line"],
+    align: `r${"t".repeat(lanes.length)}l`,
+    rows,
+  };
 }
 
-/** A whole timeline, one line for each entry. */
+/** A whole timeline, one line for each entry and for each frame of a stack. */
 export const timelineText = (entries: readonly TimelineEntry[]): string =>
-  entries.map((entry) => `${timeOf(entry).padStart(12)}  ${entry.process.padEnd(12)}  ${textOf(entry)}\n`).join("");
+  entries
+    .map((entry) => {
+      const { process, place, stack = [] } = entry;
+      const line = `${timeOf(entry).padStart(12)}  ${process.padEnd(12)}  ${textOf(entry)}`;
+      const frames = stack.map((frame) => `${" ".repeat(32)}${formatFrame(frame)}\n`);
+      return `${line}${place ? `  (${visible(place, 400)})` : ""}\n${frames.join("")}`;
+    })
+    .join("");

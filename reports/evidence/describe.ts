@@ -297,6 +297,7 @@ function factsOf(
   if (event.fencingToken !== undefined) facts.push(`fence ${event.fencingToken}`);
   if (event.validUntilMs !== undefined && event.wallMs !== undefined)
     facts.push(`valid ${formatDuration(event.validUntilMs - event.wallMs)} more`);
+  if (typeof event.detail?.place === "string") facts.push(`at ${visible(event.detail.place, 200)}`);
   if (event.error !== undefined) facts.push(`error: ${visible(event.error, 160)}`);
   return facts;
 }

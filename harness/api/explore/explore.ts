@@ -45,6 +45,7 @@ import { type RequestContext, type ResolvedRequest, resolveRequest } from "../re
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import { searchLine } from "../search-progress.ts";
 import { addCall, findMatrixLocks, matrixWorkloads } from "../workloads.ts";
+import { explainDefect, withRelativePlaces } from "./defect-source.ts";
 
 export const exploreTable = { ...exploreOptions, ...commonOptions } as const;
 
@@ -235,7 +236,7 @@ function storeDefects(
   const findings = inOrder.flatMap((defect) => [...defect.findings, ...defect.consequences]);
   return {
     defects: inOrder.map((defect, index) => store(defect, { number: index + 1, findings, request, run, cwd })),
-    findings: findings.map(storedFinding),
+    findings: findings.map((finding) => storedFinding(withRelativePlaces(finding, cwd))),
   };
 }
 
@@ -246,7 +247,7 @@ export const storedFinding = (finding: Finding) => ({
 
 /** Writes the plan of the smallest schedule into the run's folder, and a test that plays it. */
 function store(
-  { findings, consequences, schedule, ...defect }: Defect,
+  { findings, consequences, schedule, faultCalls, ...defect }: Defect,
   {
     number,
     findings: all,
@@ -281,7 +282,7 @@ function store(
     test: testFiles[0]?.name,
     findings: findings.map((finding) => all.indexOf(finding)),
     consequences: consequences.map((finding) => all.indexOf(finding)),
-    steps: stepsOf(schedule),
+    ...explainDefect({ schedule, findings, faultCalls }, cwd),
     replay: storePlan(file, planOf(schedule, subject), run, cwd),
   };
 }

@@ -1,6 +1,6 @@
 import { relative, resolve } from "node:path";
 import { convergeOptions } from "../../converge/options.ts";
-import { flag, type Resolved, shellQuote } from "../../core/config/option.ts";
+import { flag, isGiven, option, type Resolved, shellQuote, whole } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
 import { peekJson } from "../../core/text-file.ts";
 import { faultRegistry } from "../../faults/registry.ts";
@@ -26,6 +26,21 @@ const real = flag({
   summary: "Run a defect of harness explore on a real Redis, and say whether it happens there, too",
 });
 
+const inspect = flag({
+  group: "Debugging",
+  summary: "Wait for a debugger, and run the counterexample of a simulation under it without a time limit",
+});
+const inspectPort = option({
+  group: "Debugging",
+  summary: "The port on 127.0.0.1 at which --inspect waits; 0 is any free one",
+  type: whole({ min: 0, max: 65_535 }),
+  default: "9229",
+});
+const breakAtFaults = flag({
+  group: "Debugging",
+  summary: "As --inspect, and stop at each call whose command meets a fault",
+});
+
 export const replayTable = {
   redis,
   redisBin,
@@ -33,6 +48,9 @@ export const replayTable = {
   allowFaultsOnExternal,
   virtual,
   real,
+  inspect,
+  inspectPort,
+  break: breakAtFaults,
   emitTest: convergeOptions.emitTest,
   ...commonOptions,
 } as const;
@@ -58,12 +76,22 @@ export async function makeReplay(
       `--real needs a defect of harness explore in the folder of its run, such as harness-results/latest/defect-1.json, or counterexample.json for a simulation. ${named ?? path} is not one. Without --real, a plan runs on real processes, too.`,
     );
   }
+  const debugging =
+    values.inspect || values.break ? { port: values.inspectPort, breaksAtFaults: values.break } : undefined;
+  if (!debugging && isGiven(origins.inspectPort))
+    throw impossible("--inspect-port needs --inspect or --break: add one.");
+  if (debugging && kind !== "simulation")
+    throw impossible(
+      `--inspect and --break need the counterexample.json of a simulation, and ${named ?? path} is not one. Leave them out.`,
+    );
+  if (debugging && values.real)
+    throw impossible("--inspect and --break need virtual time, which stands still at a breakpoint: leave out --real.");
   const redisBin = pathOf(values.redisBin, origins.redisBin, context);
   switch (kind) {
     case "simulation":
       if (values.redis.length > 0) throw impossible("A simulation starts its own Redis: leave out --redis.");
       return simulationReplay(
-        { ...output, path, real: values.real ? { redisBin, runtime: values.runtime } : undefined },
+        { ...output, path, debugging, real: values.real ? { redisBin, runtime: values.runtime } : undefined },
         cwd,
       );
     case "replicas":

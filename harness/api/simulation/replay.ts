@@ -1,11 +1,12 @@
 import { existsSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
 import type { FindRedisOptions } from "../../redis/find.ts";
 import { runOnRealStage } from "../../simulation/explore/real-process.ts";
-import { judgeReplay, runOnce } from "../../simulation/explore/replay.ts";
+import { type Debugging, judgeReplay, runDebugged, runOnce } from "../../simulation/explore/replay.ts";
 import type { CommandIo } from "../io.ts";
 import type { PreparedRun, RunRequest } from "../run.ts";
 import { findRunFolder, lastingPath, namesFile } from "../stored-run.ts";
@@ -25,10 +26,12 @@ export interface ReplayRequest extends RunRequest {
   path: string;
   /** Undefined: in virtual time. */
   real: Pick<FindRedisOptions, "redisBin" | "runtime"> | undefined;
+  /** Undefined: without a debugger. */
+  debugging?: Omit<Debugging, "tell"> | undefined;
 }
 
 /** Reads the counterexample of a simulation for `harness replay`. Starts nothing. */
-export function simulationReplay({ path, real, ...output }: ReplayRequest, cwd: string): PreparedRun {
+export function simulationReplay({ path, real, debugging, ...output }: ReplayRequest, cwd: string): PreparedRun {
   const { simulation, known } = readCounterexample(path, cwd);
   const { property, ...schedule } = known;
   if (real && property === NO_BUSY_LOOP)
@@ -44,13 +47,21 @@ export function simulationReplay({ path, real, ...output }: ReplayRequest, cwd: 
   } as const;
   const record = (io: CommandIo) =>
     recordExplored(request, io, async (owner, run) => {
-      const virtual = await runOnce(simulation, schedule, owner);
+      const tell = (text: string) => io.stderr(`${text}\n`);
+      const virtual = await (debugging
+        ? runDebugged(simulation, schedule, owner, { tell, ...debugging })
+        : runOnce(simulation, schedule, owner));
       if (!real || virtual.gap !== undefined) return judgeReplay(schedule, virtual, property);
       const redis = await run.findRedis(real);
       io.progress.note(
         `Running on real processes. This takes about ${Math.ceil(virtual.endMs / 1_000)} s, as long as the simulation says.`,
       );
       const observed = await runOnRealStage({ simulation, schedule, virtual, redis }, owner);
+      // Real processes take no stacks, and their faults strike at the same commands.
+      for (const struck of observed.timeline?.faults ?? []) {
+        const same = virtual.timeline?.faults.find(({ fault }) => isDeepStrictEqual(fault.at, struck.fault.at));
+        Object.assign(struck, { place: same?.place, caller: same?.caller });
+      }
       const why = virtual.violation
         ? "It happens in virtual time. Real delays vary, so another run may show it. timeline.txt in the run's folder has this one."
         : "It no longer happens in virtual time either.";

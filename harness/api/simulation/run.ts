@@ -4,7 +4,7 @@ import { plural } from "../../../reports/format.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import { blankSecretsIn } from "../../core/secrets.ts";
 import type { SimulationCounterexample, SimulationResult } from "../../results/simulation-schema.ts";
-import { excerptOf, withReplies, withResends } from "../../simulation/explore/excerpt.ts";
+import { explainViolation, listEntries } from "../../simulation/explore/explain.ts";
 import { judgeReplay, runOnce } from "../../simulation/explore/replay.ts";
 import { type Confirmed, type Explored, searchSimulation } from "../../simulation/explore/search.ts";
 import type { ProcessOwner } from "../../simulation/simulation-process.ts";
@@ -86,7 +86,7 @@ export function recordExplored(
       ...explored
     } = await work({ supervisor: await run.supervisor(), signal: io.signal }, run, soFar);
     if (timeline) {
-      const entries = blankSecretsIn(withResends(withReplies(timeline.entries)));
+      const entries = blankSecretsIn(listEntries(timeline, io.cwd));
       run.storing(() => run.folder.writeFile(TIMELINE_FILE, timelineText(entries)));
     }
     const counterexample = confirmed && store(confirmed, request, run, io.cwd);
@@ -132,8 +132,7 @@ function store(
     message,
     place: place && relative(cwd, place),
     schedule,
-    steps: timeline.steps,
-    timeline: excerptOf(withResends(withReplies(timeline.entries))),
+    ...explainViolation(violation, timeline, cwd),
     foundAfter,
     needsExactTiming,
     replay: `npx harness replay ${shellQuote(relative(cwd, join(run.folder.path, COUNTEREXAMPLE_FILE)))}`,

@@ -4,6 +4,7 @@ import { groupByCause, tagOf } from "../../results/causes.ts";
 import type { CellFault } from "../../results/matrix-schema.ts";
 import { classOf } from "../checks/registry.ts";
 import { aimAtWarning } from "./aimed-at-warnings.ts";
+import type { FaultCall } from "./lock-calls.ts";
 import type { Outcome } from "./observe.ts";
 import { provoke } from "./random-schedules.ts";
 import { hasSameFix, isSameMistake, mayHaveReason, outlivedLease, type Seen } from "./same-mistake.ts";
@@ -16,6 +17,8 @@ export interface Defect extends Example {
   inherent: boolean;
   /** When the faults of `schedule` lasted. */
   faults: CellFault[];
+  /** The call that each of them met. */
+  faultCalls?: readonly (FaultCall | undefined)[] | undefined;
   /** How many faults `schedule` had before it was shrunk. */
   faultsBefore: number;
   /** The number of the first schedule that showed the defect. */
@@ -54,13 +57,13 @@ const MAX_AIMS = 3;
 const MAX_CANDIDATES = 20;
 
 /** One cause in one schedule. */
-interface Cause extends Seen, Pick<Defect, "faults"> {
+interface Cause extends Seen, Pick<Defect, "faults" | "faultCalls"> {
   kind: "violation" | "limit" | "warning";
 }
 
 type Found = Cause & Pick<Defect, "foundAfter" | "foundAfterMs">;
 
-function causesOf(schedule: Schedule, { findings, warnings, faults }: Outcome): Cause[] {
+function causesOf(schedule: Schedule, { findings, warnings, faults, faultCalls }: Outcome): Cause[] {
   return [findings, warnings].flatMap((all) =>
     groupByCause(all, classOf).map((cause) => ({
       kind: all === warnings ? "warning" : cause.inherent ? "limit" : "violation",
@@ -68,6 +71,7 @@ function causesOf(schedule: Schedule, { findings, warnings, faults }: Outcome): 
       findings: all.filter((finding: Finding) => cause.findings.includes(finding)),
       schedule,
       faults,
+      ...(faultCalls && { faultCalls }),
     })),
   );
 }
@@ -149,10 +153,13 @@ export class Defects {
       shrunkInMs: cpuMs() - startedMs,
     };
     if (known ? !isBetter(defect, known) : joinOther(defect)) return;
-    if (!inherent && !(await this.finderOf(seen, this.options.confirm)(defect.schedule))) {
+    const confirmed = inherent ? defect : await this.finderOf(seen, this.options.confirm)(defect.schedule);
+    if (!confirmed) {
       this.unconfirmed.add(seen.tag);
       return;
     }
+    // Only the fresh process knows the lines of code.
+    if (confirmed.faultCalls) Object.assign(defect, { findings: confirmed.findings, faultCalls: confirmed.faultCalls });
     const isShown = (one: Finding) => defect.findings.some((other) => tagOf(other) === tagOf(one));
     const shrunk = { ...defect, consequences: defect.consequences.filter((one) => !isShown(one)) };
     this.reported.set(name, inherent ? shrunk : withConsequences(shrunk, seen));

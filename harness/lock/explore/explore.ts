@@ -86,7 +86,8 @@ async function searchAndMeasure(
       async confirm(schedule) {
         confirmer ??= start(options);
         await confirmer.call("load", subject, known?.defect.tag);
-        return (await confirmer.call("run", schedule)).outcome;
+        // The code of a shipped lock is bundled, and nobody is to change it.
+        return (await confirmer.call("run", schedule, subject.lock.family === "own")).outcome;
       },
     };
     const searched = await (known ? searchAgain(known, searchOptions) : search(searchOptions));

@@ -15,7 +15,8 @@ import { loadChecks } from "../own-checks.ts";
 import { type LoadWorkloads, loadCopies } from "../virtual/load-copies.ts";
 import { simulateRounds } from "../virtual/simulate.ts";
 import type { StartProcess } from "../virtual/worker.ts";
-import { written } from "./faults.ts";
+import { type Fault, written } from "./faults.ts";
+import type { FaultCall, LockCalls } from "./lock-calls.ts";
 import { MAX_WORKERS, type Schedule, scenarioOf } from "./schedule.ts";
 
 /** What a search must know of the lock and of what surrounds it. */
@@ -86,10 +87,12 @@ export interface PlayedSchedule {
   leftOut: string[];
   /** Set if a check threw an error, as a sentence. Then the schedule may have a defect that nobody saw. */
   checkError: string | undefined;
+  /** For each fault of the schedule. Absent: nobody took stacks. */
+  faultCalls?: (FaultCall | undefined)[] | undefined;
 }
 
 /** Plays a schedule in virtual time. Undefined: its faults get in each other's way. */
-export type Player = (schedule: Schedule) => Promise<PlayedSchedule | undefined>;
+export type Player = (schedule: Schedule, calls?: LockCalls) => Promise<PlayedSchedule | undefined>;
 
 /** @param defect a tag that counts as a violation, also if it is a warning or a limit */
 export function createPlayer(subject: Subject, defect?: string): Player {
@@ -104,14 +107,20 @@ export function createPlayer(subject: Subject, defect?: string): Player {
     const job = jobOf(await loadModule(path), path);
     return async (worker) => ({ ...(await loaded[worker - 1]!()), job });
   }
-  return async (schedule) => {
+  return async (schedule, calls) => {
     const plan = planIfPossible(schedule, subject);
     if (!plan) return undefined;
     const startProcess = await remembered(startersByJob, plan.job.path, starterFor);
     checks ??= loadChecks(plan);
     await checks;
     const { areTimersExact } = schedule;
-    const armRounds = await simulateRounds({ plan, startProcess, areTimersExact });
+    const onWorld = calls?.watch.bind(calls);
+    const armRounds = await simulateRounds({ plan, startProcess, areTimersExact, onWorld }).finally(() =>
+      calls?.stop(),
+    );
+    const { events } = armRounds[0]!;
+    calls?.addPlaces(events);
+    const planAlone = (fault: Fault) => planOf({ ...schedule, faults: [fault] }, subject).rounds[0]!.faults[0]!;
     const { findings, limits, checkErrors, ...judged } = judgeLock(
       { plan, armRounds },
       { defect, checks: await checks },
@@ -126,6 +135,7 @@ export function createPlayer(subject: Subject, defect?: string): Player {
       leftOut,
       broke,
       checkError: checkErrors[0],
+      faultCalls: calls && schedule.faults.map((fault) => calls.findCall(planAlone(fault), events)),
     };
   };
 }

@@ -1,4 +1,5 @@
 import { withCpuMs } from "../../simulation/search/pool.ts";
+import { LockCalls } from "./lock-calls.ts";
 import { type Observed, type Outcome, observe, outcomeOf } from "./observe.ts";
 import { createPlayer, type Player, type Subject } from "./play.ts";
 import { LONG_JOB, type Schedule } from "./schedule.ts";
@@ -24,9 +25,10 @@ export class ScheduleRunner {
     return observe(this.loaded!.subject.lock, this.loaded!.play);
   }
 
-  run(schedule: Schedule): Promise<Ran> {
+  /** @param findsPlaces true: the commands get their lines of code, which is slow */
+  run(schedule: Schedule, findsPlaces = false): Promise<Ran> {
     return withCpuMs(async () => {
-      const judged = await this.loaded!.play(schedule);
+      const judged = await this.loaded!.play(schedule, findsPlaces ? new LockCalls() : undefined);
       return { outcome: judged && outcomeOf(judged) };
     });
   }

@@ -24,7 +24,7 @@ import { traceServers } from "./trace.ts";
 import { SimulatedWitness } from "./witness.ts";
 import { type StartProcess, startSimulatedWorker } from "./worker.ts";
 
-export interface ToSimulate extends Pick<RoundToSimulate, "areTimersExact"> {
+export interface ToSimulate extends Pick<RoundToSimulate, "areTimersExact" | "onWorld"> {
   plan: LockPlan;
   /** Default: that of the plan. */
   seed?: number;
@@ -54,6 +54,8 @@ export interface RoundToSimulate {
   /** True: timers fire without their usual delay. */
   areTimersExact?: boolean | undefined;
   startProcess: StartProcess;
+  /** Called before anything happens in the world of the round. */
+  onWorld?: ((world: World) => void) | undefined;
 }
 
 /**
@@ -76,9 +78,10 @@ interface RoundWithQueue extends RoundToSimulate {
 async function runInVirtualTime(options: RoundWithQueue, onEvent: OnEvent): Promise<void> {
   const { round, arm, seed, startNs = 0 } = options;
   const random = randomStream(seed, "simulation", arm.name, round.round).float;
-  await runWorld({ random, startNs, areTimersExact: options.areTimersExact }, (world) =>
-    runRound(options, world, onEvent),
-  );
+  await runWorld({ random, startNs, areTimersExact: options.areTimersExact }, (world) => {
+    options.onWorld?.(world);
+    return runRound(options, world, onEvent);
+  });
 }
 
 type OnEvent = (event: HistoryEvent) => void;

@@ -1,107 +1,48 @@
 import { exists, hasFlag } from "@ioredis/commands";
-import { effectOf } from "../../contracts/command-fault.ts";
-import type { TimelineEntry } from "../../results/simulation-schema.ts";
-import { withoutIds } from "../scene/timeline.ts";
+import { findPackage } from "../places.ts";
+import { type RecordedEntry, withoutIds } from "../scene/timeline.ts";
+import { TEST } from "../scene/traffic.ts";
+import { BLOCKING, HTTP_REQUEST } from "./join-entries.ts";
 
 /** As many rows as a reader takes in at a glance. */
 const MOST_ROWS = 16;
-/** A reply that comes within this time stands with its command. */
-const PROMPT_MS = 20;
 /** So many entries of a process after its fault, or after the end of that fault, show how it reacts. */
 const REACTION_ROWS = 4;
+/** So many commands before a write are taken for what it was computed from. */
+const SOURCE_ROWS = 2;
+/** A command that finds nothing this often is a poll. */
+const LEAST_POLLS = 3;
 
-const HTTP_REQUEST = /^(GET|HEAD|OPTIONS|POST|PUT|PATCH|DELETE) [\w.:-]+\/\S*$/;
-const BLOCKING = /^(B[LRZ]\w*(POP|MOVE)\w*|XREAD\w*|WAIT\w*) /;
 /** These can change something, though Redis gives them no `write` flag or does not know them. */
 const OTHER_WRITES = /^(exec|eval|fcall|s?publish|post|put|patch|delete|insert|update|merge|commit|rollback)$/;
-/** The text of a command lacks some of its arguments: see `shownCommand`. */
-const ABRIDGED = /…|\(\d+ bytes\)|^EVAL ("[^"]*"|\w+)$|^(?!EVAL )(\S+ ){7}/;
+const NOTHING = /^(nil|0|\[[0 ]*\]|\[0 0( \d+)+…?\]|no rows|\w+ 0|PONG)?$/;
 
-function isWrite({ kind, text }: TimelineEntry): boolean {
+function isWrite({ kind, text }: RecordedEntry): boolean {
   const name = text.split(" ", 1)[0]!.toLowerCase();
   return kind === "command" && (OTHER_WRITES.test(name) || (exists(name) && hasFlag(name, "write")));
 }
 
-/** Whether this is the command at which `lose-reply` struck. */
-function hasLostReply(entries: readonly TimelineEntry[], index: number): boolean {
-  const [fault, command] = [entries[index - 1], entries[index]!];
-  if (fault?.kind !== "fault" || command.kind !== "command" || fault.process !== command.process) return false;
-  return fault.text.endsWith(effectOf({ name: "lose-reply" }));
-}
+const isFault = ({ kind, fault }: RecordedEntry): boolean => kind === "fault" || fault !== undefined;
+const isOfLibrary = ({ place = "" }: RecordedEntry): boolean => findPackage(place) !== undefined;
 
-/** Puts each prompt reply into the entry of its command. */
-export function withReplies(entries: readonly TimelineEntry[]): TimelineEntry[] {
-  const joined: TimelineEntry[] = [];
-  for (const entry of entries) {
-    const command = entry.kind === "reply" ? commandOf(entry, joined) : undefined;
-    if (command) command.reply = entry.reply;
-    else joined.push({ ...entry });
-  }
-  return joined;
-}
-
-function commandOf(
-  { atMs, process, text }: TimelineEntry,
-  before: readonly TimelineEntry[],
-): TimelineEntry | undefined {
-  let found: TimelineEntry | undefined;
-  for (let index = before.length - 1; index >= 0 && atMs - before[index]!.atMs <= PROMPT_MS; index--) {
-    const one = before[index]!;
-    if (found && one.process === process && hasLostReply(before, index)) break;
-    if (one.kind === "command" && one.process === process && one.text === text && one.reply === undefined) found = one;
-  }
-  // What has happened since such a request may have caused its reply.
-  const waits = HTTP_REQUEST.test(text) || BLOCKING.test(text);
-  return waits && found !== before.at(-1) ? undefined : found;
-}
-
-/** Marks each command that repeats one whose reply was lost. @param entries with their replies */
-export function withResends(entries: readonly TimelineEntry[]): TimelineEntry[] {
-  const resends = new Set(entries.map((_, index) => hasLostReply(entries, index) && resendOf(entries, index)));
-  return entries.map((entry) => (resends.has(entry) ? { ...entry, isSentAgain: true } : entry));
-}
-
-/** The same command, if the process sends it before any new work. An `EXEC` is the same if its whole transaction is. */
-function resendOf(entries: readonly TimelineEntry[], lostAt: number): TimelineEntry | undefined {
-  const { process, text } = entries[lostAt]!;
-  const isOwn = (one: TimelineEntry) => one.kind === "command" && one.process === process;
-  const before = entries.slice(0, lostAt + 1).filter(isOwn);
-  const lost = before.slice(text === "EXEC" ? before.findLastIndex((one) => one.text === "MULTI") : -1);
-  if (lost.some((one) => ABRIDGED.test(one.text) || HTTP_REQUEST.test(one.text))) return undefined;
-  // A client sends again all that was unanswered, which may begin before the lost command.
-  const unanswered = before.slice(before.findLastIndex(({ reply }) => reply !== undefined) + 1);
-  const repeatable = new Set([...unanswered, ...lost].map((one) => one.text));
-  const since: TimelineEntry[] = [];
-  for (const one of entries.slice(lostAt + 1)) {
-    if (one.kind === "life" && one.process === process) break;
-    if (one.kind === "command" && (isOwn(one) ? !repeatable.has(one.text) : HTTP_REQUEST.test(one.text))) break;
-    if (!isOwn(one)) continue;
-    since.push(one);
-    if (lost.every((original, at) => since.at(at - lost.length)?.text === original.text)) return one;
-  }
-  return undefined;
-}
-
-const WEIGHT: Record<TimelineEntry["kind"], number> = {
+const WEIGHT: Record<RecordedEntry["kind"], number> = {
   violation: 100,
   fault: 100,
-  life: 7,
+  life: 9,
   output: 3,
   reply: 1,
   command: 1.5,
 };
 
 /** The entries next to a fault or the violation, and the first ones of a process after its fault. */
-function decisiveOf(entries: readonly TimelineEntry[]): Set<TimelineEntry | undefined> {
-  const decisive = new Set<TimelineEntry | undefined>();
+function findDecisive(entries: readonly RecordedEntry[]): Set<RecordedEntry | undefined> {
+  const decisive = new Set<RecordedEntry | undefined>();
   const rowsLeft = new Map<string, number>();
   for (const [index, entry] of entries.entries()) {
     const { kind, process } = entry;
     const left = rowsLeft.get(process);
-    if (kind === "fault" || kind === "violation") decisive.add(entries[index - 1]);
-    // One more, for the command at which the fault strikes.
-    if (kind === "fault") rowsLeft.set(process, REACTION_ROWS + 1);
-    else if (kind === "life" && left !== undefined) rowsLeft.set(process, REACTION_ROWS);
+    if (isFault(entry) || kind === "violation") decisive.add(entries[index - 1]);
+    if (isFault(entry) || (kind === "life" && left !== undefined)) rowsLeft.set(process, REACTION_ROWS);
     else if (left) {
       decisive.add(entry);
       rowsLeft.set(process, left - 1);
@@ -110,27 +51,87 @@ function decisiveOf(entries: readonly TimelineEntry[]): Set<TimelineEntry | unde
   return decisive;
 }
 
-/**
- * The entries that explain most: the faults and the violation, how a process reacts to its fault, and writes before reads.
- * Among the rest, what is near the former and what is not mere polling.
- */
-export function excerptOf(entries: readonly TimelineEntry[]): TimelineEntry[] {
-  const sortOf = ({ kind, text, reply = "" }: TimelineEntry) =>
-    withoutIds(`${kind}:${text}:${reply}`.replaceAll(" ", ":"));
+/** The keys, tables and hosts that the faults and the violation are about. */
+function findSubjects(entries: readonly RecordedEntry[]): Set<string> {
+  const commands = entries.filter(({ kind }) => kind === "command");
+  const ofProcesses = commands.filter(({ process }) => process !== TEST);
+  // An assertion judges what the simulation has read last, or what its stand-ins have got.
+  const lastOwn = commands.filter(({ process }) => process === TEST).slice(-REACTION_ROWS);
+  const judged = [
+    ...lastOwn.filter((entry) => !isWrite(entry)),
+    ...ofProcesses.filter((entry) => isWrite(entry) && HTTP_REQUEST.test(entry.text)),
+  ];
+  const ofViolation = new Set(judged.flatMap(({ touches = [] }) => touches));
+  const subjects = new Set([...ofViolation, ...entries.filter(isFault).flatMap(({ touches = [] }) => touches)]);
+  const recent = new Map<string, RecordedEntry[]>();
+  for (const entry of ofProcesses.filter((one) => !isOfLibrary(one))) {
+    const before = recent.get(entry.process) ?? [];
+    // A wrong value may come from another key.
+    if (isWrite(entry) && entry.touches?.some((key) => ofViolation.has(key)))
+      for (const key of before.flatMap((one) => (isWrite(one) ? [] : (one.touches ?? [])))) subjects.add(key);
+    recent.set(entry.process, [...before, entry].slice(-SOURCE_ROWS));
+  }
+  return subjects;
+}
+
+function countBy(entries: readonly RecordedEntry[], name: (entry: RecordedEntry) => string) {
   const counts = new Map<string, number>();
-  for (const entry of entries) counts.set(sortOf(entry), (counts.get(sortOf(entry)) ?? 0) + 1);
-  const anchors = entries.flatMap(({ kind }, index) => (WEIGHT[kind] >= WEIGHT.life ? [index] : [])).slice(-50);
-  const decisive = decisiveOf(entries);
-  const scoreOf = (entry: TimelineEntry, index: number) => {
-    const distance = Math.min(...anchors.map((anchor) => Math.abs(anchor - index)));
-    const rarity = 1 / Math.sqrt(counts.get(sortOf(entry))!);
+  for (const entry of entries) counts.set(name(entry), (counts.get(name(entry)) ?? 0) + 1);
+  return (entry: RecordedEntry): number => counts.get(name(entry)) ?? 0;
+}
+
+/** Commands that look for work and find none, and those in which a library waits for it. Their late replies, too. */
+function findIdlePolls(entries: readonly RecordedEntry[]): Set<RecordedEntry> {
+  const waitsOfLibraries = new Set(
+    entries.filter((one) => isOfLibrary(one) && BLOCKING.test(one.text)).map(({ text }) => text),
+  );
+  const empty = entries.filter(({ kind, text, reply }) =>
+    reply === undefined ? kind === "command" && BLOCKING.test(text) : NOTHING.test(reply),
+  );
+  const countAlike = countBy(empty, ({ text }) => text);
+  return new Set([
+    ...empty.filter((entry) => countAlike(entry) >= LEAST_POLLS || isOfLibrary(entry)),
+    ...entries.filter(({ text }) => waitsOfLibraries.has(text)),
+  ]);
+}
+
+/**
+ * The entries that explain most: the faults and the violation, what touches their subjects, and how a process reacts to its fault.
+ * Writes go before reads, the user's calls before those of a library, and what is rare or near a fault before the rest.
+ */
+export function excerptOf(entries: readonly RecordedEntry[]): RecordedEntry[] {
+  const countAlike = countBy(entries, ({ kind, text, reply = "" }) =>
+    withoutIds(`${kind}:${text}:${reply}`.replaceAll(" ", ":")),
+  );
+  const isAnchor = (entry: RecordedEntry) => isFault(entry) || WEIGHT[entry.kind] >= WEIGHT.life;
+  const anchors = entries.flatMap((entry, index) => (isAnchor(entry) ? [index] : [])).slice(-50);
+  const [decisive, subjects, idle] = [findDecisive(entries), findSubjects(entries), findIdlePolls(entries)];
+  // What a fault's command does a second time is often the harm itself.
+  const struck = new Set(entries.filter(isFault).map(({ text }) => text));
+  const setUpRows = entries.findIndex(({ process }) => process !== TEST);
+  const score = (entry: RecordedEntry, index: number) => {
+    if (isFault(entry) || entry.isSentAgain) return WEIGHT.fault;
+    const isOnSubject = entry.touches?.some((key) => subjects.has(key)) && !isOfLibrary(entry);
+    if (idle.has(entry) && !(isOnSubject && decisive.has(entry))) return undefined;
+    if (index < setUpRows && entry.reply !== undefined && !isOnSubject) return undefined;
     const isRead = entry.kind === "command" && !isWrite(entry);
-    const weight = entry.isSentAgain ? WEIGHT.fault : isRead ? 0 : WEIGHT[entry.kind];
-    return weight + (decisive.has(entry) ? 4 : 0) + 4 / (1 + distance) + (isRead ? 1.5 : 3) * rarity;
+    const rarity = 1 / Math.sqrt(countAlike(entry));
+    const distance = Math.min(...anchors.map((anchor) => Math.abs(anchor - index)));
+    return (
+      (isRead ? 1.5 * rarity : WEIGHT[entry.kind] + 3 * rarity) +
+      (isOnSubject ? (isRead ? 2 : 3) * (1 + rarity) : 0) +
+      (struck.has(entry.text) ? 3 * rarity : 0) +
+      (decisive.has(entry) ? 4 : 0) +
+      4 / (1 + distance) -
+      (isOfLibrary(entry) ? 2 : 0)
+    );
   };
   const shown = entries
-    .map((entry, index) => ({ index, score: scoreOf(entry, index) }))
-    .sort((a, b) => b.score - a.score || b.index - a.index)
+    .flatMap((entry, index) => {
+      const points = score(entry, index);
+      return points === undefined ? [] : { index, points };
+    })
+    .sort((a, b) => b.points - a.points || b.index - a.index)
     .slice(0, MOST_ROWS)
     .map(({ index }) => index)
     .sort((a, b) => a - b);

@@ -1,12 +1,22 @@
 import { describeFault } from "../../contracts/command-fault.ts";
 import type { SimulationRef } from "../scene/definition.ts";
-import type { Observed } from "../scene/observed.ts";
+import type { Observed, RunOrder } from "../scene/observed.ts";
 import type { FaultSchedule } from "../search/strategy.ts";
 import type { ProcessOwner } from "../simulation-process.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
 import type { Explored } from "./search.ts";
 import { Tally } from "./tally.ts";
 import { startSimulationProcess } from "./virtual-process.ts";
+
+const makeOrder = (schedule: FaultSchedule): RunOrder => ({
+  schedule,
+  isFresh: true,
+  keeps: "timeline",
+  findsPlaces: true,
+  skipsStarting: !schedule.waitsForStarts,
+  closesHttp: !schedule.keepsHttpAlive,
+  joinsAddresses: true,
+});
 
 /** Runs one schedule in a fresh process. */
 export async function runOnce(
@@ -16,12 +26,42 @@ export async function runOnce(
 ): Promise<VirtualRun> {
   const process = startSimulationProcess(simulation, owner);
   try {
-    const asStored = {
-      skipsStarting: !schedule.waitsForStarts,
-      closesHttp: !schedule.keepsHttpAlive,
-      joinsAddresses: true,
-    };
-    return await process.run({ schedule, isFresh: true, keeps: "timeline", isSuspect: !!schedule.budget, ...asStored });
+    return await process.run({ isSuspect: !!schedule.budget, ...makeOrder(schedule) });
+  } finally {
+    process.end();
+  }
+}
+
+/** How a replay runs under a debugger. */
+export interface Debugging {
+  /** 0: any free one. */
+  port: number;
+  /** True: it stops at each call whose command meets a fault. */
+  breaksAtFaults: boolean;
+  /** Gets what the user must know, as sentences. */
+  tell(text: string): void;
+}
+
+/** Runs one schedule in a process that waits for a debugger. */
+export async function runDebugged(
+  simulation: SimulationRef,
+  schedule: FaultSchedule,
+  owner: ProcessOwner,
+  { port, breaksAtFaults, tell }: Debugging,
+): Promise<VirtualRun> {
+  // Which call a fault meets is known only after the call. So a first run finds out.
+  const first = breaksAtFaults ? await runOnce(simulation, schedule, owner) : undefined;
+  const stopsAt = first?.timeline?.faults.flatMap(({ stop }) => stop ?? []);
+  if (stopsAt?.length === 0) tell("No fault strikes in this run, so --break has no place to stop. Set a breakpoint.");
+  // A copy has no history of events that did not end, whose steps would be counted and timed.
+  const process = startSimulationProcess({ ...simulation }, { ...owner, isDebugged: true });
+  try {
+    await process.awaitDebugger(port, (url) =>
+      tell(
+        `Waiting for a debugger at ${url}. Attach with VS Code, chrome://inspect or node inspect ${new URL(url).host}.`,
+      ),
+    );
+    return await process.run({ stopsAt, ...makeOrder(schedule) });
   } finally {
     process.end();
   }

@@ -292,7 +292,7 @@ class Search {
     this.options.onFound?.(found.violation);
     this.freshProcess ??= this.start();
     const { schedule } = await this.shrunk(found);
-    const run = await this.recorded(schedule, this.freshProcess);
+    const run = await this.recorded(schedule, this.freshProcess, { findsPlaces: true });
     const { violation, timeline } = run;
     if (violation) {
       const isBusy = violation.property === NO_BUSY_LOOP;
@@ -330,8 +330,13 @@ class Search {
     this.tally.doubt(DETERMINISTIC, difference ?? KEEPS_STATE);
   }
 
-  private async recorded(schedule: FaultSchedule, process: SimulationProcess) {
-    const run = await this.runIn(process, schedule, { isFresh: true, keeps: "timeline", mostCpuMs: undefined });
+  private async recorded(schedule: FaultSchedule, process: SimulationProcess, more?: Pick<RunOrder, "findsPlaces">) {
+    const run = await this.runIn(process, schedule, {
+      isFresh: true,
+      keeps: "timeline",
+      mostCpuMs: undefined,
+      ...more,
+    });
     return { ...run, timeline: run.timeline! };
   }
 }

@@ -1,5 +1,5 @@
 import { deserialize } from "node:v8";
-import { HarnessError } from "../../core/errors.ts";
+import { HarnessError, impossible } from "../../core/errors.ts";
 import { oneAtATime } from "../one-at-a-time.ts";
 import { withPostgres } from "../postgres/provide.ts";
 import type { SimulationRef } from "../scene/definition.ts";
@@ -16,6 +16,8 @@ import type { VirtualRun, virtualRunner } from "../virtual/runner.ts";
 /** A process that runs one simulation in virtual time, as often as it is asked to. */
 export interface SimulationProcess {
   run(order: RunOrder): Promise<VirtualRun>;
+  /** Resolves when a debugger has attached. @throws UsageError if the port is not free */
+  awaitDebugger(port: number, onWaiting: (url: string) => void): Promise<void>;
   end(): void;
 }
 
@@ -81,6 +83,12 @@ export function startSimulationProcess(simulation: SimulationRef, owner: Process
           .replace(/ `harness .*/, "");
         throw new HarnessError(message, error);
       }),
+    async awaitDebugger(port, onWaiting) {
+      const url = await child.call("openInspector", port);
+      if (!url) throw impossible(`The debugger's port ${port} is not free. Choose another one with --inspect-port.`);
+      onWaiting(url);
+      await child.call("waitForDebugger");
+    },
     end() {
       isEnded = true;
       child.end();

@@ -2,6 +2,8 @@ import { type CommandFault, fateOfCommand } from "../../contracts/command-fault.
 import { blankSecretShapes } from "../../core/secrets.ts";
 import { ReplyFramer } from "../../faults/proxy/resp/framers.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import { noteRequest } from "../calls.ts";
+import type { SentRequest } from "../match-requests.ts";
 import { type Batch, Batcher } from "../postgres/batches.ts";
 import { classifyStatement, StatementLog } from "../postgres/statement-log.ts";
 import { RequestParser } from "../redis/resp.ts";
@@ -32,6 +34,8 @@ class Gate {
 /** A command to Redis, a batch for PostgreSQL, or an HTTP request. */
 export interface Request {
   bytes: Buffer;
+  /** Only in a run that finds places. */
+  sent?: SentRequest | undefined;
   /** Undefined: no fault is aimed at it. */
   kind: string | undefined;
   /** Only a command has them. */
@@ -77,6 +81,8 @@ export class Link implements Wire {
   readonly down = new Gate();
   /** Called once, when the next reply has passed. */
   afterReply: (() => void) | undefined;
+  /** The request that a fault may strike now, or that the server gets now. */
+  request: Request | undefined;
   private readonly incoming = new Gate();
   private readonly client: Wire;
   private readonly server: Wire;
@@ -124,6 +130,8 @@ export class Link implements Wire {
     if (onFirstBytes) return void onFirstBytes();
     for (const request of this.requestsIn(bytes)) {
       const { kind } = request;
+      if (this.watcher.record)
+        request.sent = noteRequest(bytes, request.bytes, request.words?.[0] ?? kind?.split(" ")[0]);
       this.incoming.pass(() => {
         if (this.isCut) return;
         if (kind === undefined) return this.forward(request);
@@ -138,14 +146,17 @@ export class Link implements Wire {
 
   private send(request: Request, kind: string): void {
     if (this.isCut || this.actor?.starts !== this.start) return;
+    this.request = request;
     const fault = this.watcher.sending(this, kind, request.words?.[0]);
     const fate = fault && fateOfCommand(fault, this.isToRedis);
     if (fate !== "lost") this.forward(request);
     if (fate) this.cut();
   }
 
-  private forward({ bytes, kind, words, batch }: Request): void {
+  private forward(request: Request): void {
+    const { bytes, kind, words, batch } = request;
     this.up.pass(() => {
+      this.request = request;
       const { record } = this.watcher;
       if (kind !== undefined) this.watcher.arriving(this, kind);
       if (batch) this.statements?.sent(batch);

@@ -110,15 +110,17 @@ function compile(file: string, isAsync: boolean): { evaluate: Evaluate; isEsm: b
   const source = readFileSync(file, "utf8").replace(/^\uFEFF?(#!.*)?/, "");
   const wrap = (code: string, prefix: string) => {
     // In the inner function, a module may declare `require` or `__dirname` itself.
-    const body = `return (${prefix}function () {${code}\n}).call(this)`;
-    return compileFunction(body, PARAMETERS.split(" "), { filename: file }) as Evaluate;
+    const head = `const $mport = jitiImport; return (${prefix}function () {`;
+    // The source map of a minified file needs its columns. So `$mport` is as long as `import`.
+    const position = { filename: file, columnOffset: -head.length };
+    return compileFunction(`${head}${code}\n}).call(this)`, PARAMETERS.split(" "), position) as Evaluate;
   };
   if (file.endsWith(".json"))
     return { evaluate: wrap(`module.exports = JSON.parse(${JSON.stringify(source)})`, ""), isEsm: false };
   const ts = TYPESCRIPT.test(file);
   if (!ts && !file.endsWith(".mjs")) {
     try {
-      return { evaluate: wrap(source.replace(DYNAMIC_IMPORT, "jitiImport("), ""), isEsm: false };
+      return { evaluate: wrap(source.replace(DYNAMIC_IMPORT, "$$mport("), ""), isEsm: false };
     } catch {
       // It is an ES module, or the translation will say what is wrong with it.
     }

@@ -1,8 +1,9 @@
 import type { CommandFault } from "../../contracts/command-fault.ts";
-import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import type { Stop } from "../origins.ts";
 import type { FaultSchedule, SeenCommand, Times } from "../search/strategy.ts";
 import type { Violation } from "./properties.ts";
 import type { TimedCommand } from "./steering.ts";
+import type { RecordedEntry } from "./timeline.ts";
 
 /** What to run, and how much to keep of it. */
 export interface RunOrder {
@@ -17,6 +18,10 @@ export interface RunOrder {
   joinsAddresses?: boolean | undefined;
   /** `commands`: all commands, and the times of the code. `timeline`: also all that happened. Default: only what guides a search. */
   keeps?: "commands" | "timeline" | undefined;
+  /** True: the entries of the timeline get their lines of code. This takes a stack for each promise. */
+  findsPlaces?: boolean | undefined;
+  /** A debugger stops at these calls. */
+  stopsAt?: readonly Stop[] | undefined;
   /** True: an event of this run may never end, so its steps are counted. */
   isSuspect?: boolean | undefined;
   /** The run is given up when it has used this much processor time. */
@@ -53,12 +58,20 @@ export interface Observed {
   endMs: number;
 }
 
+export interface StruckFault {
+  fault: CommandFault;
+  /** The line that sent its command, and the line that called that function. */
+  place: string | undefined;
+  caller: string | undefined;
+  stop: Stop | undefined;
+}
+
 export interface RecordedTimeline {
-  entries: TimelineEntry[];
+  entries: RecordedEntry[];
   /** For each entry, a hash of all its bytes. */
   hashes: string[];
-  /** The faults that struck, as sentences. */
-  steps: string[];
+  /** The faults that struck, with the titles of their scripts, and the calls that sent their commands. */
+  faults: StruckFault[];
   /** The commands in the order in which they were sent. */
   order: TimedCommand[];
   /** How many processes were started, with restarts. */

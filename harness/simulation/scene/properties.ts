@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
-import { fileURLToPath } from "node:url";
 import { inspect, stripVTControlCharacters } from "node:util";
 import { callerOf } from "../caller.ts";
+import { findOwnPlace, findPackage, parseFrames } from "../places.ts";
 import { remembered } from "../remembered.ts";
 import { cut } from "./timeline.ts";
 
@@ -18,18 +18,11 @@ export interface Violation {
 }
 
 const assertions = new Map<string, string>();
-const HOLDFAST_FILE = /[/\\]dist[/\\](chunks|harness)[/\\]/;
-export const isHoldfastFile = (path: string): boolean => HOLDFAST_FILE.test(path);
-const PACKAGE = /[/\\]node_modules[/\\](?!holdfast[/\\]dist[/\\]workloads)/;
 
-/** The innermost `file:line` of a stack that is in a file of the user. */
+/** The innermost `file:line` of a stack that is in a file of the user. It follows no source map, since it names a property. */
 export function placeIn(stack: string | undefined): string | undefined {
-  for (const [, where = "", line] of (stack ?? "").matchAll(
-    /^ +at (?:.*? \(|async )?((?:file:|\/).*?):(\d+):\d+\)?$/gm,
-  ))
-    if (!PACKAGE.test(where) && !isHoldfastFile(where))
-      return `${where.startsWith("file:") ? fileURLToPath(where) : where}:${line}`;
-  return undefined;
+  const frame = parseFrames(stack).find(({ file }) => !findPackage(file));
+  return frame && `${frame.file}:${frame.line}`;
 }
 
 const STRINGS = /"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|`(?:[^`\\]|\\.)*`/g;
@@ -73,7 +66,7 @@ export function violationOf(error: unknown, property: string, atMs: number): Vio
   const text = isAssertion(error) ? error.message : `${error.name}: ${error.message}${causeOf(error)}`;
   // Node quotes the code of `assert.ok` from the file, at a column that the translation has moved.
   const message = stripVTControlCharacters(text).replace(/^(The expression evaluated to a falsy value).*/s, "$1");
-  return { property, message: cut(message.trim(), 1_000), place: placeIn(error.stack), atMs };
+  return { property, message: cut(message.trim(), 1_000), place: findOwnPlace(error.stack), atMs };
 }
 
 const causeOf = ({ cause }: Error): string => (cause instanceof Error ? ` (${cause.message})` : "");

@@ -1,9 +1,10 @@
 import { inspect, stripVTControlCharacters } from "node:util";
-import { describeFault, NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
+import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
 import type { OutputLine, ProcessExit, ProcessMessage } from "../../contracts/simulation.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
 import { blankSecretsIn } from "../../core/secrets.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import { findOwnPlace, listFrames } from "../places.ts";
 import type { Actor, ActorEvents } from "./actor.ts";
 import { AimedFaults } from "./aimed-faults.ts";
 import { BoundedLog } from "./bounded-log.ts";
@@ -75,8 +76,12 @@ export class Scene {
     });
   }
 
-  note(process: string, kind: TimelineEntry["kind"], text: string): void {
-    if (!this.isOver) this.timeline?.add({ atMs: this.stage.nowMs(), process, kind, text: cut(text, 200) }, text);
+  /** @param uncaught an error whose stack belongs to the entry */
+  note(process: string, kind: TimelineEntry["kind"], text: string, uncaught?: unknown): void {
+    if (this.isOver) return;
+    const entry = this.timeline?.add({ atMs: this.stage.nowMs(), process, kind, text: cut(text, 200) }, text);
+    const stack = entry && readStack(uncaught);
+    if (stack) Object.assign(entry, { place: findOwnPlace(stack), stack: listFrames(stack) });
   }
 
   readonly actorEvents: ActorEvents = {
@@ -96,7 +101,7 @@ export class Scene {
     listens: () => this.tellListening(),
     ended: (actor, exit, error) => {
       this.exits.push(exit);
-      if (exit.signal !== "SIGKILL") this.note(actor.name, "life", endOf(exit));
+      if (exit.signal !== "SIGKILL") this.note(actor.name, "life", endOf(exit), error);
       if (exit.code) this.crashed(actor, exit, error);
       this.tellListening();
     },
@@ -114,7 +119,7 @@ export class Scene {
       const last =
         exit.error === undefined ? this.output.entries.findLast(({ process }) => process === name) : undefined;
       const message = `${name} ${endOf(exit)}${last ? `, after it printed: ${cut(last.text, 300)}` : ""}`;
-      this.violate({ property: NO_CRASH, message, place: placeIn((error as Error)?.stack), atMs: exit.atMs }, name);
+      this.violate({ property: NO_CRASH, message, place: findOwnPlace(readStack(error)), atMs: exit.atMs }, name);
     }
   }
 
@@ -124,13 +129,14 @@ export class Scene {
     else if (error instanceof HarnessError) this.giveUp(error.message);
     if (this.isOver) return;
     const violation = violationOf(error, ENDS, this.stage.nowMs());
-    const { place } = violation;
-    this.violate(isAssertion(error) && place ? { ...violation, property: assertionAt(place) } : violation);
+    const place = isAssertion(error) && placeIn(readStack(error));
+    if (place) this.violate({ ...violation, property: assertionAt(place) });
+    else this.violate(violation, TEST, error);
   }
 
-  violate(violation: Violation, process = TEST): void {
+  violate(violation: Violation, process = TEST, uncaught?: unknown): void {
     if (this.isOver) return;
-    this.note(process, "violation", violation.property);
+    this.note(process, "violation", violation.property, uncaught);
     this.checked.add(violation.property);
     this.violation = blankSecretsIn(violation);
     this.isOver = true;
@@ -187,7 +193,7 @@ export class Scene {
       timeline: timeline && {
         entries: timeline.entries.map((entry) => ({ ...entry, text: withTitles(entry.text) })),
         hashes: timeline.hashes,
-        steps: traffic.struck.map((fault) => withTitles(describeFault(fault))),
+        faults: traffic.requests.listFaults(),
         order: traffic.order,
         starts,
       },
@@ -195,6 +201,11 @@ export class Scene {
       endMs: this.stage.nowMs(),
     };
   }
+}
+
+function readStack(error: unknown): string | undefined {
+  const { stack } = Object(error);
+  return typeof stack === "string" ? stack : undefined;
 }
 
 const isTooLong = (name: string): string =>

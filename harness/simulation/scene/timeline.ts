@@ -75,12 +75,20 @@ export function cut(whole: string, most: number): string {
   return text.length > most ? `${text.slice(0, most - 1)}…` : text;
 }
 
+/** An entry with what only the choice of the excerpt needs. */
+export interface RecordedEntry extends TimelineEntry {
+  /** The keys, channels, tables or hosts of its command. */
+  touches?: readonly string[] | undefined;
+  /** True: this fault stands in the entry of its command. */
+  isWithCommand?: boolean | undefined;
+}
+
 /** A longer timeline loses entries from its middle. */
 export const MOST_ENTRIES = 200_000;
 
 /** What happened in a run, for a reader and for the comparison of two runs. */
 export class Timeline {
-  readonly entries: TimelineEntry[] = [];
+  readonly entries: RecordedEntry[] = [];
   /** For each entry, a hash of all its bytes. */
   readonly hashes: string[] = [];
   /** True: it takes no entry but the violation. */
@@ -88,7 +96,7 @@ export class Timeline {
   private leftOut = 0;
 
   /** @param whole all that the text stands for */
-  add(entry: TimelineEntry, whole = entry.text): TimelineEntry {
+  add(entry: RecordedEntry, whole = entry.text): RecordedEntry {
     if (this.isClosed && entry.kind !== "violation") return entry;
     if (this.entries.length >= MOST_ENTRIES) this.shorten();
     this.entries.push(entry);

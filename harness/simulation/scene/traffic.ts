@@ -14,6 +14,7 @@ import { remembered } from "../remembered.ts";
 import type { SeenCommand } from "../search/strategy.ts";
 import type { Actor } from "./actor.ts";
 import type { Link, LinkWatcher } from "./link.ts";
+import { RequestLog } from "./request-log.ts";
 import type { TimedCommand } from "./steering.ts";
 import { MOST_ENTRIES, type Timeline } from "./timeline.ts";
 
@@ -54,6 +55,7 @@ export class Traffic implements LinkWatcher {
   readonly struck: CommandFault[] = [];
   readonly order: TimedCommand[] = [];
   readonly ttlsMs = new Set<number>();
+  readonly requests = new RequestLog();
   shape = 0;
   readonly record: LinkWatcher["record"];
   readonly closed: LinkWatcher["closed"];
@@ -69,8 +71,11 @@ export class Traffic implements LinkWatcher {
     this.closed = options.closed;
     this.record =
       timeline &&
-      (({ actor }, kind, text, whole) =>
-        timeline.add({ atMs: nowMs(), process: actor?.name ?? TEST, kind, text }, whole));
+      ((link, kind, text, whole) => {
+        const entry = timeline.add({ atMs: nowMs(), process: link.actor?.name ?? TEST, kind, text }, whole);
+        if (kind === "command") this.requests.addCommand(link, entry);
+        return entry;
+      });
   }
 
   admit({ actor }: Link, command: string, go: () => void): void {
@@ -112,7 +117,8 @@ export class Traffic implements LinkWatcher {
     const note = (kind: TimelineEntry["kind"], text: string) => this.record?.(link, kind, text);
     this.struck.push(fault);
     this.sent = [];
-    note("fault", `${fault.at.command}: ${effectOf(fault)}`);
+    const entry = note("fault", `${fault.at.command}: ${effectOf(fault)}`);
+    if (entry) this.requests.addFault(link, fault, entry);
     this.options.strike(fault, link, actor, () => note("life", `${nameFault(fault)} is over`));
   }
 

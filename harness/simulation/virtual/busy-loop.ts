@@ -1,7 +1,7 @@
 import { relative } from "node:path";
 import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
+import { findOwnPlace, isHoldfastFile } from "../places.ts";
 import { remembered } from "../remembered.ts";
-import { isHoldfastFile, placeIn } from "../scene/properties.ts";
 import type { Scene } from "../scene/scene.ts";
 import { withTitles } from "../scene/timeline.ts";
 import type { VirtualProcess, VirtualTime } from "../virtual-time.ts";
@@ -25,7 +25,7 @@ export function takeStack(): string {
 /** The frames of the code under test, from the stack that says most: one with a file of the user, or else the longest. */
 export function showStack(stacks: readonly string[]): { frames: string[]; place: string | undefined } {
   const shown = stacks.map((stack) => ({
-    place: placeIn(stack),
+    place: findOwnPlace(stack),
     frames: stack.split("\n").filter((line) => /^ +at (.* \(|async )?(file:|\/)/.test(line) && !isHoldfastFile(line)),
   }));
   shown.sort((a, b) => Number(!a.place) - Number(!b.place) || b.frames.length - a.frames.length);

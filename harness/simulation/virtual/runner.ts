@@ -1,5 +1,7 @@
 import { UnavailableError, UsageError } from "../../core/errors.ts";
 import { readTextFile } from "../../core/text-file.ts";
+import { Calls } from "../calls.ts";
+import { debuggee, stopAt } from "../debugger.ts";
 import { backendCpu } from "../postgres/backend.ts";
 import { Cluster } from "../postgres/cluster.ts";
 import { NEEDS_POSTGRES, type PostgresSetup } from "../postgres/setup.ts";
@@ -38,6 +40,8 @@ let cluster: Cluster | undefined;
 
 /** The functions of a process that runs simulations. */
 export const virtualRunner = {
+  ...debuggee,
+
   run: (simulation: SimulationRef, order: RunOrder): Promise<VirtualRun> =>
     withCpuMs(() => runWith({ cluster }, simulation, order)).then(addServerCpu),
 
@@ -106,6 +110,8 @@ async function attempt(setup: Setup, simulation: SimulationRef, order: RunOrder,
   const replicas = hasReplicas ? await import("./replicas.ts") : undefined;
   const stage = new VirtualStage(order, simulation.file, setup);
   const { scene } = stage;
+  const calls = order.findsPlaces ? new Calls(stage.time, stage.network) : undefined;
+  if (order.stopsAt) stopAt(order.stopsAt, stage.time);
   let options: CheckedOptions | undefined;
   let isLoaded = false;
   const begin = async () => {
@@ -133,11 +139,15 @@ async function attempt(setup: Setup, simulation: SimulationRef, order: RunOrder,
     isOutOfTime: stage.isOutOfTime,
     ...scene.observed(),
   });
-  watch?.(stage, describeRun);
+  watch?.(stage, () => {
+    calls?.finish();
+    return describeRun();
+  });
   stage.inTest(0, () => begin().catch((error: unknown) => scene.threw(error)));
   try {
     await stage.run();
   } finally {
+    calls?.finish();
     await stage.lockstep?.end();
     if (!setup.isSetup) await setup.cluster?.reset();
   }

@@ -236,7 +236,7 @@ function formMatcher(form: string): (command: Command) => boolean {
 }
 
 /** Whether a script is sent as text or as its hash makes no difference. */
-const scriptCommands = new Map([
+export const scriptCommands = new Map([
   ["EVAL", ["EVAL", "EVALSHA", "EVAL_RO", "EVALSHA_RO"]],
   ["FCALL", ["FCALL", "FCALL_RO"]],
 ]);

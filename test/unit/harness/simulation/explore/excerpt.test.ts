@@ -1,21 +1,23 @@
 import { expect, test } from "vitest";
-import { excerptOf, withReplies, withResends } from "../../../../../harness/simulation/explore/excerpt.ts";
+import { excerptOf } from "../../../../../harness/simulation/explore/excerpt.ts";
+import { joinEntries } from "../../../../../harness/simulation/explore/join-entries.ts";
 import { timelineText } from "../../../../../reports/documents/simulation.ts";
 
 const entry = (atMs, process, kind, text) => ({ atMs, process, kind, text });
 const sent = (atMs, text, process = "a-1") => entry(atMs, process, "command", text);
 const answer = (atMs, text, reply, process = "a-1") => ({ ...entry(atMs, process, "reply", text), reply });
 const asked = (atMs, text, reply, process = "a-1") => [sent(atMs, text, process), answer(atMs, text, reply, process)];
+const LOST = "the command was carried out, but the connection broke before the reply";
 const lost = (atMs, text) => [
-  entry(atMs, "a-1", "fault", `${text}: the command was carried out, but the connection broke before the reply`),
-  sent(atMs, text),
+  { ...entry(atMs, "a-1", "fault", `${text}: ${LOST}`), isWithCommand: true },
+  { ...sent(atMs, text), fault: LOST },
 ];
 const linesOf = (entries) =>
   timelineText(entries)
     .trimEnd()
     .split("\n")
     .map((line) => line.slice(28));
-const shown = (entries) => linesOf(excerptOf(withResends(withReplies(entries))));
+const shown = (entries) => linesOf(excerptOf(joinEntries(entries)));
 
 const transaction = (atMs, n) => [
   ...asked(atMs, "MULTI", "OK"),
@@ -30,8 +32,8 @@ const violation = entry(9_000, "test", "violation", "it counts once");
 test("a transaction that is sent again after a lost reply is kept, and marked", () => {
   const later = [2, 3, 4].flatMap((n) => transaction(200 + n, n));
   const lines = shown([...lostTransaction, ...transaction(132, 1), ...reads(140), ...later, violation]);
-  expect(lines.slice(3, 8)).toEqual([
-    "EXEC",
+  expect(lines.slice(2, 7)).toEqual([
+    `! EXEC: ${LOST}`,
     "MULTI → OK",
     "INCR count:1 → QUEUED",
     "EXEC → [132] (sent again)",
@@ -52,8 +54,8 @@ test("writes, and what the faulted process does next, go before other reads", ()
 });
 
 test("the reply to a command that is sent again at once does not stand with the lost one", () => {
-  expect(shown([...lost(1, "INCR n"), ...asked(2, "INCR n", "2")]).slice(1)).toEqual([
-    "INCR n",
+  expect(shown([...lost(1, "INCR n"), ...asked(2, "INCR n", "2")])).toEqual([
+    `! INCR n: ${LOST}`,
     "INCR n → 2 (sent again)",
   ]);
 });
@@ -86,4 +88,28 @@ test.each([
 test("the reply to any other command stands with it", () => {
   const entries = [sent(1, "GET n"), ...asked(1, "SET n 1", "OK", "b-1"), answer(1, "GET n", "nil")];
   expect(shown(entries)).toEqual(["GET n → nil", "SET n 1 → OK"]);
+});
+
+const on = (key, entries) => entries.map((one) => (one.kind === "command" ? { ...one, touches: [key] } : one));
+const writes = (atMs) =>
+  [..."abcdefghijklmnopqrst"].flatMap((key) => on(key, asked(atMs, `SET ${key} 1`, "OK", "b-1")));
+
+test("what the violation has read is followed back to the key from which it was computed", () => {
+  const lines = shown([
+    entry(1, "a-1", "fault", "was killed"),
+    ...writes(2),
+    ...on("sum", asked(3, "INCRBY sum 10", "40", "c-1")),
+    ...writes(4),
+    ...on("sum", asked(5, "GET sum", "40", "d-1")),
+    ...on("total", asked(5, "SET total 40", "OK", "d-1")),
+    ...writes(6),
+    ...on("total", asked(7, "GET total", "40", "test")),
+    violation,
+  ]);
+  expect(lines).toEqual(expect.arrayContaining(["INCRBY sum 10 → 40", "GET sum → 40", "SET total 40 → OK"]));
+});
+
+test("idle polls are left out, also if there is room", () => {
+  const polls = [100, 200, 300].flatMap((atMs) => on("jobs", asked(atMs, "RPOP jobs", "nil")));
+  expect(shown([...polls, ...asked(400, "RPOP jobs", "7"), violation])).toEqual(["RPOP jobs → 7", "✗ it counts once"]);
 });

@@ -1,0 +1,43 @@
+import { relative } from "node:path";
+import type { Evidence, Finding } from "../../contracts/check.ts";
+import type { Defect } from "../../lock/explore/defects.ts";
+import { written } from "../../lock/explore/faults.ts";
+import { stepsOf } from "../../lock/explore/schedule.ts";
+import type { ExploredDefect } from "../../results/explore-schema.ts";
+import { mentionCall, nameCall, quoteSource } from "../../simulation/quote-source.ts";
+
+const readPlace = ({ detail }: Evidence): string | undefined =>
+  typeof detail?.place === "string" ? detail.place : undefined;
+
+/** The steps of a defect with the lines of their commands, and the code of these and of its evidence. */
+export function explainDefect(
+  { schedule, findings, faultCalls = [] }: Pick<Defect, "schedule" | "findings" | "faultCalls">,
+  cwd: string,
+): Pick<ExploredDefect, "steps" | "sources"> {
+  const struck = schedule.faults.map((fault, index) => ({ told: written(fault).told, call: faultCalls[index] }));
+  const steps = stepsOf(schedule).map((step) => {
+    const { call } = struck.find(({ told }) => told === step) ?? {};
+    return call?.place ? `${step} That ${call.command} is sent at ${nameCall(call, cwd)}.` : step;
+  });
+  const evidence = findings[0]?.evidence ?? [];
+  // The commands before it only set the scene.
+  const harm = evidence.findLast((event) => event.note !== undefined && readPlace(event) !== undefined);
+  const sources = quoteSource(
+    [
+      ...struck.flatMap(({ told, call = {} }) => mentionCall(call, `Fault: ${told}`, cwd)),
+      { place: harm && readPlace(harm), note: `${harm?.detail?.command}: ${harm?.note}.` },
+      ...evidence.map((event) => ({ place: readPlace(event) })),
+    ],
+    cwd,
+  );
+  return sources.length > 0 ? { steps, sources } : { steps };
+}
+
+/** The finding with its places as paths from the working folder. */
+export const withRelativePlaces = (finding: Finding, cwd: string): Finding => ({
+  ...finding,
+  evidence: finding.evidence.map((event) => {
+    const place = readPlace(event);
+    return place === undefined ? event : { ...event, detail: { ...event.detail, place: relative(cwd, place) } };
+  }),
+});

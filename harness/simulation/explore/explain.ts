@@ -1,0 +1,41 @@
+import { relative } from "node:path";
+import { describeFault } from "../../contracts/command-fault.ts";
+import type { SimulationCounterexample, TimelineEntry } from "../../results/simulation-schema.ts";
+import { mentionCall, nameCall, quoteSource } from "../quote-source.ts";
+import type { RecordedTimeline } from "../scene/observed.ts";
+import type { Violation } from "../scene/properties.ts";
+import type { RecordedEntry } from "../scene/timeline.ts";
+import { excerptOf } from "./excerpt.ts";
+import { joinEntries } from "./join-entries.ts";
+
+/** A whole timeline, as a reader gets it. */
+export const listEntries = ({ entries }: RecordedTimeline, cwd: string): TimelineEntry[] =>
+  joinEntries(entries).map((entry) => toStored(entry, cwd));
+
+/** What a report says about the run of a violation: its faults, an excerpt of its timeline, and the code of both. */
+export function explainViolation(
+  { property, message, place }: Violation,
+  timeline: RecordedTimeline,
+  cwd: string,
+): Pick<SimulationCounterexample, "steps" | "timeline" | "sources"> {
+  const excerpt = excerptOf(joinEntries(timeline.entries));
+  const mentions = [
+    ...timeline.faults.flatMap(({ fault, ...where }) => mentionCall(where, `Fault: ${describeFault(fault)}`, cwd)),
+    ...excerpt.flatMap(({ kind, place, process, text }) =>
+      kind === "life" ? { place, note: `${process} ${text}` } : [],
+    ),
+    { place, note: `"${property}" is violated: ${message.split("\n", 1)[0]}` },
+    ...excerpt,
+  ];
+  return {
+    steps: timeline.faults.map(({ fault, ...where }) => describeFault(fault, nameCall(where, cwd))),
+    timeline: excerpt.map((entry) => toStored(entry, cwd)),
+    sources: quoteSource(mentions, cwd),
+  };
+}
+
+const toStored = ({ touches: _, place, stack, ...entry }: RecordedEntry, cwd: string): TimelineEntry => ({
+  ...entry,
+  ...(place && { place: relative(cwd, place) }),
+  ...(stack && { stack: stack.map((frame) => ({ ...frame, place: relative(cwd, frame.place) })) }),
+});
