@@ -219,8 +219,8 @@ async function stillMissing(system: FindSystem, root: string, offer: Offer): Pro
 }
 
 /**
- * The packages of the missing libraries. They are found by Debian's naming policy. If that fails, all `lib*`
- * dependencies are taken.
+ * The packages of the missing libraries. They are found by Debian's naming policy. If that fails, by the
+ * start of their names, as `libicuuc.so.72` is in `libicu72`. At last, all `lib*` dependencies are taken.
  */
 async function packagesFor(missing: readonly string[], apt: Apt, holders: readonly string[]): Promise<string[]> {
   const depended = await apt.dependencies(holders);
@@ -230,8 +230,13 @@ async function packagesFor(missing: readonly string[], apt: Apt, holders: readon
     const known = await apt.candidates(missing.flatMap(packagesOfLibrary));
     for (const name of known.keys()) wanted.add(name);
   }
-  if (wanted.size === 0) for (const name of depended) if (name.startsWith("lib")) wanted.add(name);
-  return [...wanted];
+  if (wanted.size > 0) return [...wanted];
+  // Another C library would not fit this machine's dynamic linker.
+  const libraries = [...depended].filter(
+    (name) => name.startsWith("lib") && name !== "libc6" && !holders.includes(name),
+  );
+  const alike = libraries.filter((name) => missing.some((library) => library.startsWith(name.replace(/\d.*/, ""))));
+  return alike.length > 0 ? alike : libraries;
 }
 
 function mustWork(step: string, { exitCode, stdout, stderr }: Ran): void {

@@ -248,6 +248,16 @@ describe("fetchPrograms", () => {
     expect((await fetchPrograms(REDIS_PACKAGES, system, apt, folder)).packages).toContain("libodd-name9");
   });
 
+  it("takes only the package whose name begins like the library, where there is one", async () => {
+    const { apt, system, steps } = repository({
+      packages: REDIS,
+      dependencies: ["libc6", "libicu72", "libllvm14"],
+      needs: { "libicuuc.so.72": "libicu72" },
+    });
+    await fetchPrograms(REDIS_PACKAGES, system, apt, folder);
+    expect(steps.at(-1)).toBe("download libicu72");
+  });
+
   it("gives up when a library is nowhere to be had", async () => {
     const { apt, system } = repository({ packages: REDIS, needs: { "libgone.so.1": "libgone1" } });
     await expect(fetchPrograms(REDIS_PACKAGES, system, apt, folder)).rejects.toThrow(
