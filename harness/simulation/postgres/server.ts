@@ -1,14 +1,18 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import { existsSync } from "node:fs";
 import { UnavailableError } from "../../core/errors.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { copyData, makeServerFolder, type Runnable } from "./data-folder.ts";
 import { DEFAULT_DEADLOCK_MS, TIMEOUT_NAMES } from "./timeouts.ts";
 
+/** Debian's server reads the zones of the system. Without them, as in a bare container, it knows only GMT. */
+const TIME_ZONE = existsSync("/usr/share/zoneinfo/UTC") ? "UTC" : "GMT";
+
 /** Nothing is durable, and there is no TCP port. */
 const SETTINGS =
   `listen_addresses= fsync=off synchronous_commit=off full_page_writes=off wal_level=minimal max_wal_senders=0
-  max_logical_replication_workers=0 checkpoint_timeout=1d max_wal_size=64MB shared_buffers=16MB max_connections=300 timezone=UTC jit=off
+  max_logical_replication_workers=0 checkpoint_timeout=1d max_wal_size=64MB shared_buffers=16MB max_connections=300 timezone=${TIME_ZONE} jit=off
   update_process_title=off dynamic_shared_memory_type=mmap log_min_messages=log log_checkpoints=off`.split(/\s+/);
 
 /** Nothing happens by itself, or by the real clock. */

@@ -107,10 +107,14 @@ const OF_EXTENSIONS: Readonly<Record<string, string>> = {
 
 const bodies = Object.entries(OF_EXTENSIONS).map(([name, body]) => `('${name}', $body$${body}$body$)`);
 
+/** A count of statements from which the reset does not look at the catalog. A concurrent REFRESH leaves no trace there. */
+export const SURELY_CHANGED = 1_000_000_000;
+
 /** Counts the statements that may have changed the schema, also those within functions, and replaces the functions of a new extension. */
 const AFTER_DDL = `
 create function holdfast.after_ddl() returns event_trigger security definer language plpgsql as $do$ declare f record; begin
   perform nextval('holdfast.ddl');
+  if tg_tag = 'REFRESH MATERIALIZED VIEW' then perform setval('holdfast.ddl', ${SURELY_CHANGED}); end if;
   if tg_tag <> 'CREATE EXTENSION' then return; end if;
   for f in select p.oid, pronamespace, proname, pronargs, body from pg_proc p join (values ${bodies.join(", ")}) v (name, body) on proname = name
     where probin ~ '(uuid-ossp|pgcrypto)$'

@@ -1,4 +1,5 @@
 // SQL that keeps what a setup has left in one database, and brings it back after a schedule.
+import { SURELY_CHANGED } from "./shadows.ts";
 
 const CATALOGS =
   `attribute attrdef proc constraint trigger type enum rewrite policy extension description sequence statistic inherits
@@ -13,7 +14,7 @@ const SCHEMA = `concat_ws(' ',
 
 /**
  * Only the tables that a schedule has written are emptied and filled again. One that began empty shows it by its size. For the others the
- * server's counters tell, which only version 15 and later can bring up to date on request.
+ * server's counters tell, which only version 15 and later can bring up to date on request. They miss a TRUNCATE.
  *
  * TRUNCATE leaves the same pages and statistics each time, so that plans and the order of rows repeat. It looks for foreign keys only where a
  * table has triggers. With that flag off for a moment, the tables that refer to a written one can stay as they are.
@@ -23,10 +24,12 @@ create function holdfast.reset(everything boolean = false) returns boolean langu
 declare written regclass[]; flagged oid[]; r record; counts boolean := current_setting('server_version_num')::int >= 150000;
 begin
   if pg_sequence_last_value('holdfast.ddl') is not null and not everything then
+    if pg_sequence_last_value('holdfast.ddl') >= ${SURELY_CHANGED} then return false; end if;
     if holdfast.describe_schema() <> (select schema from holdfast.kept) then return false; end if;
   end if;
   written := array(select t from holdfast.tables where everything or case when refill is null then pg_relation_size(t) > 0
-    else not counts or pg_stat_get_tuples_inserted(t) + pg_stat_get_tuples_updated(t) + pg_stat_get_tuples_deleted(t) > 0 end);
+    else not counts or pg_relation_size(t) = 0
+      or pg_stat_get_tuples_inserted(t) + pg_stat_get_tuples_updated(t) + pg_stat_get_tuples_deleted(t) > 0 end);
   if written <> '{}' then
     flagged := array(select t from holdfast.tables where is_referred_to and t = any(written));
     if flagged <> '{}' then update pg_class set relhastriggers = false where oid = any(flagged); end if;

@@ -115,8 +115,15 @@ describe("a schedule leaves nothing for the next", () => {
   const SCHEMA = `create table parent (id serial primary key, n int); insert into parent (n) values (1);
     create table child (id int references parent); insert into child values (1);
     create table part (n int) partition by list (n); create table part1 partition of part for values in (1);
+    create materialized view seen as select id from parent; create unique index on seen (id);
+    create function wipe() returns void language sql as 'truncate child';
     create function grow() returns void language plpgsql as 'begin create table made (); end'`;
-  const LOOK = `print(await query("select (select json_agg(row(ctid, id, n)) from parent) parent, (select count(*) from child) child, (select count(*) from part) part, " +
+  test("a TRUNCATE within a function", async () => {
+    const body = 'print(await query("table child")); await query("select wipe()");';
+    expect(await printedBy('{ postgres: "./a.sql" }', body, { "a.sql": SCHEMA })).toEqual([[{ id: 1 }]]);
+  });
+
+  const LOOK = `print(await query("select (select json_agg(row(ctid, id, n)) from parent) parent, (select count(*) from child) child, (select count(*) from part) part, (select count(*) from seen) seen, " +
     "to_regclass('made')::text made, current_setting('my.tenant', true) tenant, current_setting('work_mem') memory"));`;
 
   test.each([
@@ -125,6 +132,7 @@ describe("a schedule leaves nothing for the next", () => {
     "truncate parent cascade",
     "create type mood as enum ('ok'); create table made (m mood); insert into made values ('ok') returning m, tableoid",
     "select grow()",
+    "insert into parent (n) values (5); refresh materialized view concurrently seen",
     "alter table parent rename n to m",
     "set my.tenant = 'a'",
     "create database more",
@@ -134,7 +142,7 @@ describe("a schedule leaves nothing for the next", () => {
       await assert.rejects(query("insert into child values (99)"), { code: "23503" }); await query("select ctid, * from parent");`;
     const [[start]] = await printedBy('{ postgres: "./a.sql" }', body, { "a.sql": SCHEMA });
     const parent = [{ f1: "(0,1)", f2: 1, f3: 1 }];
-    expect(start).toEqual({ parent, child: "1", part: "0", made: null, tenant: null, memory: "4MB" });
+    expect(start).toEqual({ parent, child: "1", part: "0", seen: "1", made: null, tenant: null, memory: "4MB" });
   });
 });
 
