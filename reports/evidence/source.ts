@@ -2,11 +2,10 @@ import type { SourceExcerpt, StackFrame } from "../../harness/results/common-sch
 import type { Cell } from "../document.ts";
 import { visible } from "../format.ts";
 
-/** A place in a narrow column: `api.ts:12`. Of one in a package, the terminal shows only the package. */
+/** A place in a narrow column: `api.ts:12`, or only the name of its package. */
 export function showPlace(place = ""): Cell {
   const name = /.*node_modules[/\\](?!holdfast[/\\])((?:@[^/\\]+[/\\])?[^/\\]+)/.exec(place)?.[1];
-  const short = visible(place.replace(/.*[/\\]/, ""), 60);
-  return name ? { text: visible(name, 60), small: short, tone: "quiet" } : { text: short, tone: "quiet" };
+  return { text: visible(name ?? place.replace(/.*[/\\]/, ""), 60), tone: "quiet" };
 }
 
 export const formatFrame = ({ name, place }: StackFrame): string =>

@@ -305,8 +305,8 @@ ${seriesNames.map((series) => `.${series}{--c:var(--${series})}`).join("\n")}
 .triple{display:grid;grid-template-columns:repeat(auto-fill,minmax(18rem,1fr));gap:0 2rem}
 .triple figure{min-width:0}
 pre{white-space:pre-wrap;overflow-wrap:anywhere;margin:.5rem 0}
-.source{margin:1rem 0 0}.source figcaption{overflow-wrap:anywhere}.source figcaption code{font-weight:650}
-.source pre{display:grid;white-space:pre;padding:.4rem 0}.source pre>*{padding:0 .75rem}
+.source{margin:1rem 0 0}.source figcaption{overflow-wrap:anywhere;font-weight:400}.source figcaption code{font-weight:650}
+.source pre{display:grid;width:100%;padding:.4rem 0}.source pre>*{padding:0 .75rem 0 calc(.75rem + 8ch);text-indent:-8ch}
 .source mark{color:inherit;background:var(--failed-bg);box-shadow:inset 3px 0 var(--failed);font-weight:650}
 .cursor{stroke:var(--ink-2);stroke-width:1;visibility:hidden}
 .f-network{--f:var(--f-network)}

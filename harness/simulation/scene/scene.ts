@@ -1,3 +1,4 @@
+import { basename } from "node:path";
 import { inspect, stripVTControlCharacters } from "node:util";
 import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
 import type { OutputLine, ProcessExit, ProcessMessage } from "../../contracts/simulation.ts";
@@ -114,8 +115,10 @@ export class Scene {
   private crashed({ name, group }: Actor, exit: ProcessExit, error: unknown): void {
     const hasHadFaults = this.injections > 0 || this.traffic.struck.length > 0;
     if (isAssertion(error) || error instanceof HarnessError) this.threw(error);
-    else if (hasHadFaults) this.crashes.add(`${group} ${endOf(exit)}`);
-    else {
+    else if (hasHadFaults) {
+      const place = findOwnPlace(readStack(error));
+      this.crashes.add(`${group} ${endOf(exit)}${place ? ` (${basename(place)})` : ""}`);
+    } else {
       const last =
         exit.error === undefined ? this.output.entries.findLast(({ process }) => process === name) : undefined;
       const message = `${name} ${endOf(exit)}${last ? `, after it printed: ${cut(last.text, 300)}` : ""}`;

@@ -165,6 +165,13 @@ test("a crash has its stack", async () => {
   for (const text of [stdout, read("timeline.txt")]) expect(text).toMatch(/at parse \(app\.mjs:2\)\s+at .*app\.mjs:4/);
 });
 
+test("a crash after a fault is a warning with its line, and has its stack in the finding", async () => {
+  const app = `${IOREDIS}\nawait fetch("http://shop.example/").catch(() => {\n  throw new Error("no shop");\n});`;
+  const { stdout } = await replay({ "app.mjs": app }, [{ name: "reset", at: at("GET shop.example/") }]);
+  expect(stdout).toContain("After a fault, app crashed: no shop (app.mjs:4)");
+  expect(stdout).toMatch(/^app-1 crashed: no shop\nat .*app\.mjs:4/m);
+});
+
 test("the excerpt has the write that was done twice, once with its fault, and no idle poll", async () => {
   const app = `import { Worker } from "bullmq";
 ${IOREDIS}
@@ -216,7 +223,7 @@ export default defineLock({
   expect(defects[0].steps.join(" ")).toMatch(/That (GET is sent at lock\.mjs:13|DEL is sent at lock\.mjs:14)\./);
   const commands = findings[0].evidence.filter(({ detail }) => detail?.kind === "command");
   expect(new Set(commands.map(({ detail }) => `${detail.command} ${detail.place}`))).toEqual(
-    new Set(["SET lock.mjs:9", "DEL lock.mjs:14"]),
+    new Set(["SET lock.mjs:9", "GET lock.mjs:13", "DEL lock.mjs:14"]),
   );
   expect(stdout).toMatch(/^::error file=lock\.mjs,line=14,/m);
   expect(read("report.html")).toMatch(/<mark>.*?await redis\.del\(key\);<\/mark>/);
