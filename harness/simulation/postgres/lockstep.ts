@@ -5,6 +5,7 @@ import { PATIENCE_MS } from "./backend.ts";
 import { type Batch, watchForEnd } from "./batches.ts";
 import { formatTime } from "./clock.ts";
 import type { Cluster } from "./cluster.ts";
+import { findRealDay } from "./day-words.ts";
 import { ERRORS } from "./errors.ts";
 import { logIn } from "./handshake.ts";
 import { findBlockers, findHolders, isInCycle, isWaiting } from "./locks.ts";
@@ -142,7 +143,9 @@ export class Lockstep {
     const refuse = (what: string) => this.refuse(session, what);
     session.begin(sql, this.nowNs);
     if (OUTLIVES_A_SCHEDULE.test(sql)) refuse("ALTER SYSTEM, which would outlive the schedule. Use ALTER DATABASE");
-    const special = bind && wire.readBoundValues(bind).find(isNow);
+    const values = bind ? wire.readBoundValues(bind) : [];
+    const reach = () => this.cluster.reach(session.backend!.database);
+    const special = values.find(isNow) ?? (await findRealDay(sql, values, reach));
     if (special) refuse(describeSpecialTime(`'${special}'`));
     if (NAMES_A_DATABASE.test(sql)) await this.cluster.closeIdle();
     const context = { now: () => this.formatTime(session.transactionNs), refuse };

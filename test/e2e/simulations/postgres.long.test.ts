@@ -162,6 +162,11 @@ test("the clock is virtual and chance is seeded, also in the usual extensions", 
   ]);
 });
 
+test("the name of a day is a usual text where no date is expected", async () => {
+  const body = `print(await query({ text: "select upper('today') a, $1::text b", values: ["tomorrow"] }));`;
+  expect(await printedBy("{ postgres: true }", body)).toEqual([[{ a: "TODAY", b: "tomorrow" }]]);
+});
+
 test("timeouts count wherever they are set, and for as long as PostgreSQL keeps them", async () => {
   const files = {
     "a.sql": "create table t (); create role slow login superuser; alter role slow set lock_timeout = '3s'",
@@ -201,6 +206,8 @@ test("what cannot be simulated is refused by name", async () => {
     [`await query("select now() > 'now'")`, /the value 'now'/],
     ['await query({ text: "select $1::timestamptz", values: ["NOW()"] })', /the value 'NOW\(\)'/],
     ['await query("do $$ begin set lock_timeout = 5; end $$")', /SET lock_timeout within a function/],
+    [`await query("select now() > 'today'")`, /the value 'today'/],
+    ['await query({ text: "select now() > $1", values: ["Yesterday"] })', /the value 'Yesterday'/],
     ['await query("alter system set work_mem = 9000")', /ALTER SYSTEM/],
     ['await connect({ database: "one" }); await connect({ database: "two" })', /databases one and two/],
     ['await query("create policy p on t using (false)"); await connect({ user: "web" })', /row-level security/],
