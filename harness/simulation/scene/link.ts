@@ -95,8 +95,8 @@ export class Link implements Wire {
   private readonly start: number | undefined;
   private rest: Buffer | undefined;
   private isCut = false;
-  /** For each request without a reply, its entry in the timeline. */
-  private readonly unanswered: (TimelineEntry | undefined)[] = [];
+  /** For each request without a reply, its entry in the timeline, or the words of a command of the handshake. */
+  private readonly unanswered: (TimelineEntry | readonly string[] | undefined)[] = [];
   private framer: ReplyFramer | undefined;
   private isSubscribed = false;
 
@@ -162,7 +162,7 @@ export class Link implements Wire {
       if (batch) this.statements?.sent(batch);
       else if (record && (words || kind)) {
         const text = kind && (words ? shownCommand(words, kind) : this.shownRequest(bytes));
-        this.unanswered.push(text ? record(this, "command", text, bytes.toString("latin1")) : undefined);
+        this.unanswered.push(text ? record(this, "command", text, bytes.toString("latin1")) : words);
         this.isSubscribed ||= /^[PS]?SUBSCRIBE /.test(kind ?? "");
       }
       this.server.receive(bytes);
@@ -219,7 +219,7 @@ export class Link implements Wire {
         const isMessage =
           this.isSubscribed && /^[*>]\d\r\n\$\d\r\n[ps]?message\r/.test(frame.toString("latin1", 0, 20));
         if (isMessage) this.watcher.record?.(this, "reply", shownReply(frame).slice(1, -1));
-        else this.answered(shownReply(frame));
+        else this.answered(shownReply(frame), frame[0] === ERROR_REPLY);
       });
       this.framer.scan(bytes);
       return;
@@ -229,9 +229,16 @@ export class Link implements Wire {
   }
 
   /** A reply stands with its request, unless something has happened in between. */
-  private answered(reply: string): void {
-    const entry = this.unanswered.shift();
+  private answered(reply: string, isError = false): void {
+    const request = this.unanswered.shift();
+    const entry = request && ("text" in request ? request : isError && this.recordFailedSelect(request));
     if (entry) Object.assign(this.watcher.record!(this, "reply", entry.text, reply), { reply });
+  }
+
+  /** The handshake is left out of the timeline. But a wrong database explains a crash, and its number is no secret. */
+  private recordFailedSelect(words: readonly string[]): TimelineEntry | undefined {
+    const text = cut(words.join(" "), 40);
+    return /^select /i.test(text) ? this.watcher.record!(this, "command", `SELECT${text.slice(6)}`) : undefined;
   }
 
   finished(): void {
@@ -266,4 +273,5 @@ export class Link implements Wire {
   }
 }
 
+const ERROR_REPLY = "-".charCodeAt(0);
 const NO_BYTES = Buffer.alloc(0);

@@ -119,9 +119,9 @@ export class Scene {
       const place = findOwnPlace(readStack(error));
       this.crashes.add(`${group} ${endOf(exit)}${place ? ` (${basename(place)})` : ""}`);
     } else {
-      const last =
-        exit.error === undefined ? this.output.entries.findLast(({ process }) => process === name) : undefined;
-      const message = `${name} ${endOf(exit)}${last ? `, after it printed: ${cut(last.text, 300)}` : ""}`;
+      const isTelling = ({ process, text }: OutputLine) => process === name && !/^\s*(at .*|\W*)$/.test(text);
+      const last = exit.error === undefined ? this.output.entries.findLast(isTelling) : undefined;
+      const message = `${name} ${endOf(exit)}${last ? `, after it printed: ${cut(stripVTControlCharacters(last.text), 300)}` : ""}`;
       this.violate({ property: NO_CRASH, message, place: findOwnPlace(readStack(error)), atMs: exit.atMs }, name);
     }
   }

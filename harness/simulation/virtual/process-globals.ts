@@ -53,6 +53,14 @@ export function separateProcesses(): void {
     // The code after `process.exit` must not run.
     throw new Error("process.exit was called");
   });
+  route(process, "abort", (program) => {
+    program.finish({ signal: "SIGABRT" });
+    throw new Error("process.abort was called");
+  });
+  route(process, "reallyExit", (program, [code]) => {
+    program.finish({ code });
+    throw new Error("process.reallyExit was called");
+  });
   replace(process, "kill", ([pid, signal = "SIGTERM"], refused) => {
     const program = currentProgram();
     if (!program || pid !== program.pid) return refused();

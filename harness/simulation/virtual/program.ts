@@ -72,7 +72,8 @@ export class Program extends VirtualProcess implements StagedProcess {
     this.finish({ code });
   }
 
-  private finish(...how: Parameters<ProcessEvents["ended"]>): void {
+  /** Ends it without calling a listener. */
+  finish(...how: Parameters<ProcessEvents["ended"]>): void {
     if (this.state === "ended") return;
     this.end();
     this.events.ended(...how);

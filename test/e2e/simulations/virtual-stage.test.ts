@@ -151,6 +151,21 @@ describe("a file as a process", () => {
     await expect(printedBy(file, text, { files })).rejects.toThrow(message);
   });
 
+  test("the timeline has a SELECT of the handshake only if it fails", async () => {
+    const program =
+      'const { Redis } = require("ioredis"); for (const db of [1, 99]) new Redis({ db }).on("error", () => {});';
+    const { timeline } = await run('sim.spawn("./a.cjs"); await sim.run("1s");', { "a.cjs": program });
+    const commands = timeline.entries.filter(({ kind }) => kind === "command");
+    expect(commands.map(({ text }) => text)).toEqual(["SELECT 99"]);
+    expect(timeline.entries.map(({ reply }) => reply).join()).toContain("DB index is out of range");
+  });
+
+  test("an exit with an error is reported with the message that was printed, and not with its stack", async () => {
+    const files = { "a.cjs": 'console.error(new Error("no provider")); process.exit(1);' };
+    const { violation } = await run('sim.spawn("./a.cjs"); await sim.run("1s");', files);
+    expect(violation.message).toBe("a-1 exited with code 1, after it printed: Error: no provider");
+  });
+
   test("the timeline has output without its colours", async () => {
     expect(await printedBy("a.cjs", 'console.log("\\x1b[32mready\\x1b[39m")')).toEqual(["ready"]);
   });
@@ -175,6 +190,13 @@ describe("a file as a process", () => {
       "kill()",
       [{ code: 0 }],
       2,
+    ],
+    ["aborts alone", 'process.once("message", () => process.abort())', "send(1)", [{ signal: "SIGABRT" }], 2],
+    [
+      "has ended even if it catches its exit and aborts, as NestJS does",
+      'process.once("message", () => { try { process.exit(0); } catch { process.abort(); } })',
+      "send(1)",
+      [{ code: 0 }],
     ],
     ["dies of a signal without a handler", "setInterval(() => {}, 99)", 'kill("SIGINT")', [{ signal: "SIGINT" }], 2],
     [
