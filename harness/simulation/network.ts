@@ -1,3 +1,4 @@
+import { Opaque } from "./opaque.ts";
 import type { VirtualProcess, VirtualTime } from "./virtual-time.ts";
 
 /** One end of a connection. The other end calls these functions. */
@@ -28,7 +29,7 @@ export interface SocketWatcher {
 }
 
 /** The network of a simulation. Each packet has a random delay. Packets in one direction keep their order. */
-export class VirtualNetwork {
+export class VirtualNetwork extends Opaque {
   readonly listeners = new Map<number, Listener>();
   /** The local port of the last connection that a client made. */
   lastClientPort = 40_000;
@@ -40,6 +41,7 @@ export class VirtualNetwork {
   private readonly random: () => number;
 
   constructor(time: VirtualTime, random: () => number) {
+    super();
     this.time = time;
     this.random = random;
   }

@@ -2,6 +2,7 @@ import type { AsyncLocalStorage } from "node:async_hooks";
 import TinyQueue from "tinyqueue";
 import type { ClockChange } from "../faults/fault.ts";
 import type { Caller } from "./caller.ts";
+import { Opaque } from "./opaque.ts";
 
 /** The usual wall clock of every simulated process when virtual time begins: 2026-01-01T00:00:00Z, ms since the epoch. */
 export const EPOCH_MS = 1_767_225_600_000;
@@ -261,7 +262,7 @@ export function useImmediates(wanted: boolean): void {
 }
 
 /** A simulated process. It has its own wall clock, and can be stopped, resumed and ended. */
-export class VirtualProcess {
+export class VirtualProcess extends Opaque {
   readonly name: string;
   readonly pid: number;
   /** The source address of its connections. */
@@ -287,6 +288,7 @@ export class VirtualProcess {
   private sinceMs = 0;
 
   constructor(name: string, time: VirtualTime, address = "127.0.0.1") {
+    super();
     this.name = name;
     this.pid = time.newPid();
     this.address = address;

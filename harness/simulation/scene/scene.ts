@@ -114,7 +114,10 @@ export class Scene {
 
   private crashed({ name, group }: Actor, exit: ProcessExit, error: unknown): void {
     const hasHadFaults = this.injections > 0 || this.traffic.struck.length > 0;
+    // A package may put the refusal of its addon into an error of its own.
+    const refusal = /The native addon .* cannot be simulated.*/.exec(exit.error ?? "")?.[0];
     if (isAssertion(error) || error instanceof HarnessError) this.threw(error);
+    else if (refusal) this.giveUp(refusal);
     else if (hasHadFaults) {
       const place = findOwnPlace(readStack(error));
       this.crashes.add(`${group} ${endOf(exit)}${place ? ` (${basename(place)})` : ""}`);

@@ -166,6 +166,17 @@ describe("a file as a process", () => {
     expect(violation.message).toBe("a-1 exited with code 1, after it printed: Error: no provider");
   });
 
+  test("a client that is serialized or printed does not show the state of the simulator", async () => {
+    const main = `const redis = new (require("ioredis"))();
+      const show = () => {
+        const seen = new Set();
+        const once = (_, value) => (Object(value) !== value ? String(value) : seen.has(value) ? 0 : seen.add(value) && value);
+        return JSON.stringify(redis, once) + require("util").inspect(redis, { depth: 9 });
+      };
+      redis.on("ready", () => { const before = show(); Math.random(); console.log(show() === before); });`;
+    expect(await printedBy("a.cjs", main)).toEqual(["true"]);
+  });
+
   test("the timeline has output without its colours", async () => {
     expect(await printedBy("a.cjs", 'console.log("\\x1b[32mready\\x1b[39m")')).toEqual(["ready"]);
   });
@@ -475,6 +486,11 @@ describe("nothing escapes", () => {
     ['new (require("ioredis"))(process.env.REDIS_URL).geoadd("a", 1, 2, "b").catch(() => {})', /GEOADD/],
     ['require("node:dns").lookup("other.example", () => {})', /calls dns\.lookup/],
     ['process.dlopen({}, "/fast.node")', /native addon \/fast\.node/],
+    [
+      'try { process.dlopen({}, "/a.node") } catch (e) { throw new Error("No luck:\\n" + e.message) }',
+      /native addon \/a\.node/,
+    ],
+    ['try { process.dlopen({}, "/libquery_engine-linux.so.node") } catch {}', /native addon \/libquery_engine/],
   ])("%s is refused by name", async (code, message) => {
     const { gap, violation, folder } = await run('sim.spawn("./a.cjs"); await sim.run("1s");', { "a.cjs": code });
     expect([gap, violation, existsSync(join(folder, "made"))]).toEqual([
