@@ -26,11 +26,11 @@ export function leadPackagesToLoader(findLoader: () => ProcessLoader | undefined
     return loader ? loader.require(name, this.filename) : require.call(this, name);
   };
   prototype._compile = function (source, file, ...rest) {
-    const led = LOADS_USER_FILES.test(file) ? source.replace(IMPORT_OF_A_PATH, "jitiImport(") : source;
+    const led = LOADS_USER_FILES.test(file) ? source.replace(IMPORT_OF_A_PATH, "$$mport(") : source;
     return _compile.call(this, led, file, ...rest);
   };
-  // As a global, it also serves a call that `Function` compiles from a text, as TypeORM's.
-  const jitiImport = (name: string | URL) =>
+  // The loader gives `import` the same name. As a global, it also serves a call that `Function` compiles from a text, as TypeORM's.
+  const importInProcess = (name: string | URL) =>
     findLoader()?.importFile(/^file:/.test(`${name}`) ? fileURLToPath(name) : `${name}`) ?? import(`${name}`);
-  Object.defineProperty(globalThis, "jitiImport", { value: jitiImport });
+  Object.defineProperty(globalThis, "$mport", { value: importInProcess });
 }
