@@ -1,11 +1,9 @@
-import { fileURLToPath } from "node:url";
-import { didYouMean } from "../core/config/nearest.ts";
-import { fileKey, type Given, type OptionTable, type Resolved, resolveOptions } from "../core/config/option.ts";
-import { formatDurationMs } from "../core/config/units.ts";
+import { type Given, type OptionTable, type Resolved, resolveOptions } from "../core/config/option.ts";
 import { UsageError } from "../core/errors.ts";
 import { blankSecrets } from "../core/secrets.ts";
 import type { commonOptions } from "./config/common-options.ts";
 import { readConfigFile, type Section } from "./config/config-file.ts";
+import { fromCode } from "./config/from-code.ts";
 import type { CommandIo } from "./io.ts";
 import type { RequestContext } from "./request.ts";
 import { createProgress, usesColour } from "./terminal.ts";
@@ -36,11 +34,6 @@ export interface RunOptions extends Omit<CodeSection<typeof commonOptions>, "jso
   /** Gets lines that say how far the run is. */
   readonly onProgress?: ((line: string) => void) | undefined;
 }
-
-/** Keys of `RunOptions` that no option table has. */
-const aboutTheCall: ReadonlySet<string> = new Set(["config", "cwd", "signal", "onProgress"]);
-/** Options of the command line that make no sense in code. */
-const commandLineOnly: ReadonlySet<string> = new Set(["json", "dryRun", "quiet", "color", "printConfig"]);
 
 /**
  * Checks the options of a call, and returns the folder for their relative paths.
@@ -74,42 +67,6 @@ export async function resolveCall<Table extends OptionTable>(
   const reports: Given = { kind: "derived", nameOf: () => "used from code", texts: { reporter: ["html"] } };
   const context = { cwd, argv, file };
   return { options: resolveOptions(table, [...sources, reports]), context, io: codeIo(given, context) };
-}
-
-/** Converts options from code to their command-line texts. */
-function fromCode(table: OptionTable, given: object, caller: string): Given {
-  const texts: Record<string, readonly string[]> = {};
-  const options = Object.entries(table).filter(([key]) => !commandLineOnly.has(key));
-  const byName = new Map(options.map(([key, option]) => [fileKey(key, option), { key, option }]));
-  for (const [name, value] of Object.entries(given)) {
-    if (value === undefined || aboutTheCall.has(name)) continue;
-    const found = byName.get(name);
-    if (found === undefined) {
-      const hint = didYouMean(name, new Set([...byName.keys(), ...aboutTheCall]));
-      throw new UsageError(`${caller} has no option "${name}".${hint}`, { code: "UNKNOWN_OPTION" });
-    }
-    const { key, option } = found;
-    const values = option.inFile?.map ? pairsOf(value) : Array.isArray(value) ? value : [value];
-    texts[key] = values.map((one) => textOf(one, option.argument === "DURATION", `${caller}: ${name}`));
-  }
-  return { kind: "code", nameOf: (key) => `${caller}: ${key}`, texts };
-}
-
-/** `{ p99: 15 }` -> `p99=15` */
-const pairsOf = (value: unknown): unknown[] =>
-  typeof value === "object" && value !== null ? Object.entries(value).map(([key, one]) => `${key}=${one}`) : [value];
-
-function textOf(value: unknown, isDuration: boolean, name: string): string {
-  if (value instanceof URL) {
-    if (value.protocol === "file:") return fileURLToPath(value);
-    return value.href;
-  }
-  if (typeof value === "number" && isDuration) return Number.isFinite(value) ? formatDurationMs(value) : String(value);
-  if (typeof value === "object" && value !== null) return JSON.stringify(value);
-  if (["string", "number", "boolean"].includes(typeof value)) return String(value);
-  throw new UsageError(`${name} is ${value === null ? "null" : `a ${typeof value}`}: leave it out, or give a value.`, {
-    code: "BAD_VALUE",
-  });
 }
 
 const width = 100;

@@ -1,8 +1,11 @@
 import type { CrdtAdapter } from "../contracts/crdt-adapter.ts";
 import type { Reporter } from "../contracts/reporter.ts";
+import type { Sim } from "../contracts/simulation.ts";
 import type { ProcessAdapterOptions } from "../converge/adapter/process-adapter.ts";
+import { UsageError } from "../core/errors.ts";
 import type { Result } from "../results/result-schema.ts";
 import type { Config } from "./config/config-file.ts";
+import type { SimulateAppOptions } from "./runs.ts";
 
 /**
  * The exports of `holdfast`: the commands as functions, and the types for your own locks, queues, jobs, CRDTs and reporters.
@@ -49,7 +52,9 @@ export type {
   MatrixRunOptions,
   Replayed,
   ReplayOptions,
+  SimulateAppOptions,
   SimulationRunOptions,
+  VirtualAppRunOptions,
 } from "./runs.ts";
 export type { Config, ProcessAdapterOptions };
 
@@ -65,7 +70,13 @@ export function defineReporter(reporter: Reporter<Result>): Reporter<Result> {
 export const runLock: typeof import("./runs.ts").runLock = async (options) =>
   (await import("./runs.ts")).runLock(options);
 
-export const runApp: typeof import("./runs.ts").runApp = async (options) => (await import("./runs.ts")).runApp(options);
+export const runApp = (async (options: never) =>
+  (await import("./runs.ts")).runApp(options)) as unknown as typeof import("./runs.ts").runApp;
+
+/** Within a simulation: starts the program, gives it work under faults, and judges it as `harness app --virtual` does. */
+export const simulateApp: (sim: Sim, options: SimulateAppOptions) => Promise<void> = () => {
+  throw new UsageError("simulateApp works only in a simulation. Run this file with harness explore, or call runApp.");
+};
 
 export const merge: typeof import("./runs.ts").merge = async (shards, options) =>
   (await import("./runs.ts")).merge(shards, options);

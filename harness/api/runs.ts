@@ -4,6 +4,7 @@ import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { exampleSentence } from "../../reports/summary/converge.ts";
 import type { appOptions } from "../app/options.ts";
+import type { virtualOptions } from "../app/virtual/options.ts";
 import type { convergeOptions } from "../converge/options.ts";
 import { type AnyContent, type Format1File, parseReplayFile, type ReplayFile } from "../converge/replay-file.ts";
 import { type RunReplayOptions, runReplay } from "../converge/run-converge.ts";
@@ -22,8 +23,9 @@ import type { MatrixResult } from "../results/matrix-schema.ts";
 import type { Result } from "../results/result-schema.ts";
 import type { SimulationResult } from "../results/simulation-schema.ts";
 import { resultText } from "../results/store.ts";
-import { appTable, makeAppRequest } from "./app/request.ts";
-import { recordAppRun } from "./app/run.ts";
+import { prepareApp } from "./app/prepare.ts";
+import { appTable } from "./app/request.ts";
+import type { SERVICE_OPTIONS } from "./app/virtual/read-options.ts";
 import { type CodeSection, givenOptions, type RunOptions, resolveCall, whatThisIs } from "./code-options.ts";
 import { compareTable, makeCompareRequest, makeTurnsRequest } from "./compare/request.ts";
 import { compareRun, compareStored } from "./compare/run.ts";
@@ -40,7 +42,7 @@ import { mergeResults, readMergeInputs } from "./merge/merge.ts";
 import { outputRequest } from "./request.ts";
 import { type RecordedRun, type RunRequest, reportRun } from "./run.ts";
 import { runFolder, storedIn } from "./run-folder.ts";
-import type { KnownCounterexample } from "./simulation/counterexample.ts";
+import { type KnownCounterexample, storedSimulationSchema } from "./simulation/counterexample.ts";
 import { makeSimulationRequest, simulationTable } from "./simulation/request.ts";
 import { recordSimulationRun } from "./simulation/run.ts";
 import { crdtOfCounterexample } from "./workloads.ts";
@@ -84,7 +86,7 @@ export interface SimulationRunOptions
   extends RunOptions,
     Omit<CodeSection<typeof exploreOptions>, "lock" | "call" | "skipFaults"> {
   /** The file of a simulation, or the name of a shipped one. */
-  readonly simulation: string | URL;
+  readonly simulation: string | URL | { readonly app: Readonly<Record<string, unknown>> };
   /** From the test that `harness explore` wrote. It is run first. If it passes, the search follows. */
   readonly counterexample?: KnownCounterexample | undefined;
 }
@@ -104,12 +106,18 @@ export async function explore(given: ExploreRunOptions | SimulationRunOptions = 
 }
 
 async function exploreSimulation({ simulation, counterexample, ...rest }: SimulationRunOptions) {
-  const named = simulation instanceof URL ? fileURLToPath(simulation) + simulation.hash : simulation;
-  if (typeof named !== "string")
-    throw new UsageError(`explore: simulation is the path of a file; this is ${whatThisIs(named)}.`, {
+  const given = simulation instanceof URL ? fileURLToPath(simulation) + simulation.hash : simulation;
+  const named = storedSimulationSchema.safeParse(given).data;
+  if (named === undefined)
+    throw new UsageError(`explore: simulation is the path of a file; this is ${whatThisIs(given)}.`, {
       code: "BAD_VALUE",
     });
-  const { options, context, io } = await resolveCall("explore", ["explore", named], simulationTable, rest);
+  const { options, context, io } = await resolveCall(
+    "explore",
+    typeof named === "string" ? ["explore", named] : ["explore"],
+    simulationTable,
+    rest,
+  );
   return await runFromCode(
     recordSimulationRun,
     await makeSimulationRequest(named, options, context, counterexample),
@@ -150,11 +158,26 @@ export interface AppRunOptions extends RunOptions, CodeSection<typeof appOptions
   readonly command: readonly string[];
 }
 
+/** The options of `harness app --virtual`. */
+export interface VirtualAppRunOptions extends AppRunOptions, CodeSection<typeof virtualOptions> {
+  readonly virtual: true;
+}
+
+/** The options of `harness app` that describe the service. */
+export interface SimulateAppOptions extends Pick<CodeSection<typeof appOptions>, (typeof SERVICE_OPTIONS)[number]> {
+  /** `"node worker.js"`, or its words. With `role`, it may be left out. */
+  readonly command?: string | readonly string[] | undefined;
+  /** The folder of the program. Default: that of the simulation. */
+  readonly cwd?: string | undefined;
+}
+
 /**
  * Runs `harness app`: your program as it is, on a real Redis, under faults.
  * Resolves with the result, even if the program failed. Rejects with a `UsageError` if an option is wrong or the program cannot be tested.
  */
-export async function runApp(given: AppRunOptions): Promise<AppResult> {
+export function runApp(given: VirtualAppRunOptions): Promise<SimulationResult>;
+export function runApp(given: AppRunOptions): Promise<AppResult>;
+export async function runApp(given: AppRunOptions): Promise<AppResult | SimulationResult> {
   givenOptions(given, "runApp");
   const { command, ...rest } = given;
   if (
@@ -168,7 +191,8 @@ export async function runApp(given: AppRunOptions): Promise<AppResult> {
     );
   }
   const { options, context, io } = await resolveCall("runApp", ["app", "--", ...command], appTable, rest);
-  return await runFromCode(recordAppRun, await makeAppRequest(options, command, context), io);
+  const { request, record } = await prepareApp(options, command, context);
+  return await runFromCode(() => record(io), request, io);
 }
 
 /**

@@ -44,9 +44,10 @@ const unused: EffectWatch = {
   async close() {},
 };
 
+/** Only effects that a command lists need the shell. */
 export async function watchEffects(
   source: EffectSource | undefined,
-  { workers, shell, onEffect }: { workers: number; shell: Shell; onEffect: OnEffect },
+  { workers, shell, onEffect }: { workers: number; shell?: Shell; onEffect: OnEffect },
 ): Promise<EffectWatch> {
   if (source === undefined) return unused;
   if (source.in === "requests") return { ...unused, ...(await startReceiver(source.identity, workers, onEffect)) };
@@ -58,7 +59,7 @@ export async function watchEffects(
   };
   if (source.in === "output") return { ...unused, read };
   if (source.in === "file") return { ...unused, close: await followFile(source.path, (line) => read(0, line)) };
-  return { ...unused, ...(await followCommand(source.command, shell, (line) => read(0, line))) };
+  return { ...unused, ...(await followCommand(source.command, shell!, (line) => read(0, line))) };
 }
 
 /**

@@ -42,8 +42,8 @@ export async function serve(server: Server): Promise<LocalServer> {
 }
 
 /** Undefined: nothing listens at this port. A service that listens at `localhost` may have either address. */
-export async function connectTo(port: number): Promise<Socket | undefined> {
-  for (const host of ["127.0.0.1", "::1"]) {
+export async function connectTo(port: number, hosts = ["127.0.0.1", "::1"]): Promise<Socket | undefined> {
+  for (const host of hosts) {
     const socket = connect({ host, port, noDelay: true }).on("error", () => {});
     if (await once(socket, "connect").catch(() => false)) return socket;
   }
@@ -51,10 +51,9 @@ export async function connectTo(port: number): Promise<Socket | undefined> {
 }
 
 interface BalancerOptions {
-  /** The port of each worker, from worker 1 on. */
-  ports: readonly number[];
-  /** False: the worker is told to end. As in a deployment, it gets no new requests. */
-  takesRequests(worker: number): boolean;
+  workers: number;
+  /** Undefined: the worker does not listen, or is told to end. As in a deployment, it then gets no new requests. */
+  connect(worker: number): Promise<Socket | undefined> | undefined;
   onAnswer(answer: Answer): void;
 }
 
@@ -67,14 +66,14 @@ export interface Balancer extends LocalServer {
 }
 
 /** One address for all workers. It takes them in turn, skips those that do not listen, and never sends a request twice. */
-export async function startBalancer({ ports, takesRequests, onAnswer }: BalancerOptions): Promise<Balancer> {
+export async function startBalancer({ workers, connect, onAnswer }: BalancerOptions): Promise<Balancer> {
   let turn = 0;
   async function pick(): Promise<{ worker: number; socket: Socket } | undefined> {
     const first = turn++;
-    for (const [tries] of ports.entries()) {
-      const index = (first + tries) % ports.length;
-      const socket = takesRequests(index + 1) ? await connectTo(ports[index] ?? 0) : undefined;
-      if (socket) return { worker: index + 1, socket };
+    for (let tries = 0; tries < workers; tries++) {
+      const worker = ((first + tries) % workers) + 1;
+      const socket = await connect(worker);
+      if (socket) return { worker, socket };
     }
     return undefined;
   }

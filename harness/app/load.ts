@@ -1,29 +1,22 @@
 import { setMaxListeners } from "node:events";
-import { existsSync } from "node:fs";
-import { createRequire } from "node:module";
-import { join } from "node:path";
-import { Cluster, Redis } from "ioredis";
-import { messageOf, UnavailableError, UsageError } from "../core/errors.ts";
+import { UsageError } from "../core/errors.ts";
 import { sleepUnlessAborted } from "../core/waiting.ts";
 import type { Journal } from "../history/journal.ts";
-import { clientOptions } from "../redis/topologies/external.ts";
+import { openQueue, type QueueAccess } from "./bullmq-queue.ts";
 import { type Balancer, sendRequest } from "./http.ts";
 import type { Work } from "./plan.ts";
-import type { AppServers } from "./servers.ts";
-import { quotedLines, runCommand, type Shell } from "./shell.ts";
+import { type CommandEnd, quotedLines } from "./shell.ts";
 
 interface LoadOptions {
   work: Work;
   /** All jobs of a run have different numbers. */
   nextId(): number;
-  isCalm: boolean;
+  isCalm(): boolean;
   /** False: no effect is expected of a request, so a redirect accepts it, too. */
   hasEffects: boolean;
-  shell: Shell;
-  /** A line of the producer's output. */
-  onLine(line: string): void;
-  journal: Journal;
-  servers: AppServers;
+  runProducer(command: string, signal: AbortSignal): Promise<CommandEnd>;
+  journal: Pick<Journal, "now" | "record">;
+  bullmq: QueueAccess;
   /** The balancer, and how long a request of the run waits for its answer. */
   http: { balancer: Balancer; timeoutMs: number } | undefined;
   /** How many requests have failed at the balancer so far. */
@@ -55,13 +48,13 @@ export interface Load {
 const STAYS_AFTER_MS = 15_000;
 
 export function createLoad(options: LoadOptions): Load {
-  const { work, nextId, isCalm, shell, onLine, journal, http, failedRequests, isClient, producedNs } = options;
+  const { work, nextId, isCalm, runProducer, journal, http, failedRequests, isClient, producedNs } = options;
   const over = new AbortController();
   const signal = AbortSignal.any([options.signal, over.signal]);
   setMaxListeners(0, signal);
   const running = new Set<Promise<unknown>>();
   const commands = new Set<Promise<unknown>>();
-  const queue = work.from === "bullmq" ? openQueue(work.queue, { ...options, signal }) : undefined;
+  const queue = work.from === "bullmq" ? openQueue(work.queue, options.bullmq, isCalm, signal) : undefined;
   let calls = 0;
   let breakWith: (error: unknown) => void = () => {};
   const broken = new Promise<never>((_, reject) => {
@@ -77,9 +70,9 @@ export function createLoad(options: LoadOptions): Load {
   /** Resolves with true when the command has succeeded, or when it has added its jobs and stays. */
   async function produce(command: string, mayFail = false): Promise<boolean> {
     const startedNs = journal.now();
-    const ending = runCommand(command, shell, { signal, onLine }).then(({ failure, wasEnded, lastLines }) => {
+    const ending = runProducer(command, signal).then(({ failure, wasEnded, lastLines }) => {
       if (failure === undefined || wasEnded) return !wasEnded;
-      if (isCalm && !mayFail)
+      if (isCalm() && !mayFail)
         throw new UsageError(`--start ${command} ${failure}.${quotedLines(lastLines)}`, { code: "START_FAILED" });
       journal.record({
         op: "round",
@@ -151,86 +144,4 @@ export function createLoad(options: LoadOptions): Load {
       await Promise.allSettled([...running, ...commands]);
     },
   };
-}
-
-/** The part of BullMQ that is used here. */
-interface Bullmq {
-  Queue: new (
-    name: string,
-    options: { connection: object },
-  ) => {
-    add(name: string, data: unknown): Promise<unknown>;
-    on(event: "error", listener: () => void): void;
-  };
-}
-
-interface Ioredis {
-  default: typeof Redis;
-  Cluster: typeof Cluster;
-}
-
-const RETRY_MS = 200;
-
-/**
- * Opens a queue with the same BullMQ package as the program, so that both write jobs in the same way. The run itself must never add a job twice. So
- * it sends a job again only if Redis has refused it. If the reply is lost, `add` resolves with false.
- * @throws UnavailableError if the package is not there
- */
-function openQueue(name: string, { servers, shell, signal, isCalm }: LoadOptions) {
-  const { Queue, ioredis } = loadBullmq(shell.cwd);
-  const { sentinelGroup: group, cluster } = servers.topology;
-  const once = { maxRetriesPerRequest: 0, autoResendUnfulfilledCommands: false };
-  const sentinels = group && {
-    name: group.primaryName,
-    sentinels: group.sentinels.map(({ host, port }) => ({ host, port })),
-  };
-  const connection = cluster
-    ? new ioredis.Cluster(
-        servers.topology.nodes.map(({ address }) => address),
-        { redisOptions: once },
-      )
-    : new ioredis.default({
-        ...(sentinels ?? clientOptions(servers.node.direct)),
-        ...once,
-        retryStrategy: () => RETRY_MS,
-      });
-  connection.on("error", () => {});
-  const queue = new Queue(name, { connection });
-  queue.on("error", () => {});
-  const givenUp = new Promise<never>((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
-  givenUp.catch(() => {});
-  return {
-    async add(data: unknown): Promise<boolean> {
-      while (!signal.aborted) {
-        try {
-          if (connection.status === "ready") return Boolean(await Promise.race([queue.add(name, data), givenUp]));
-        } catch (error) {
-          if (isCalm && !signal.aborted)
-            throw new UsageError(`--bullmq ${name}: a job cannot be added: ${messageOf(error)}`, {
-              code: "START_FAILED",
-            });
-          if (!/READONLY|LOADING|OOM|MISCONF|BUSY|CLUSTERDOWN/.test(messageOf(error))) return false;
-        }
-        await sleepUnlessAborted(RETRY_MS, signal);
-      }
-      return false;
-    },
-    close: () => connection.disconnect(),
-  };
-}
-
-/** BullMQ, and the version of ioredis that it uses. */
-function loadBullmq(cwd: string): Bullmq & { ioredis: Ioredis } {
-  try {
-    const load = createRequire(createRequire(join(cwd, "package.json")).resolve("bullmq"));
-    const hasIoredis = load.resolve.paths("ioredis")?.some((folder) => existsSync(join(folder, "ioredis")));
-    const { Queue } = createRequire(join(cwd, "package.json"))("bullmq") as Bullmq;
-    return { Queue, ioredis: hasIoredis ? load("ioredis") : { default: Redis, Cluster } };
-  } catch (error) {
-    throw new UnavailableError(
-      `--bullmq needs the package bullmq of your project, but it cannot be loaded from ${cwd}: ${messageOf(error).split("\n")[0]}. ` +
-        "Install it there, start the run in the folder of your program, or add the jobs with --start.",
-      { code: "MISSING_PACKAGE", cause: error },
-    );
-  }
 }

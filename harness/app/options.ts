@@ -39,6 +39,12 @@ export const appOptions = {
     summary:
       "Set a variable for the program and for every command of the run. {url}, {host}, {port}, {sentinels}, {nodes}, {worker}, {effects} and {http} are replaced, also in the program's arguments and in --data",
   }),
+  postgres: option({
+    group: program,
+    type: text("SETUP"),
+    examples: ["empty", "schema.sql", "npx prisma migrate deploy"],
+    summary: "Give the program a private PostgreSQL in DATABASE_URL: empty, or set up by SQL files or a command",
+  }),
   showOutput: flag({
     group: program,
     summary: "Show the output of the workers, each line with the number of its worker",

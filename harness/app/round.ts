@@ -7,7 +7,9 @@ import { UsageError } from "../core/errors.ts";
 import { endForeign, type Supervisor } from "../core/supervisor/parent.ts";
 import { unlessAborted } from "../core/waiting.ts";
 import { type Journal, journalPath, openJournal } from "../history/journal.ts";
-import { type Balancer, startBalancer } from "./http.ts";
+import { connectToServers } from "./bullmq-queue.ts";
+import { makeEnvironment } from "./environment.ts";
+import { type Balancer, connectTo, startBalancer } from "./http.ts";
 import { isRepeated, isUndone } from "./judge/guarantee.ts";
 import { beforeSecondBatch, readLedger } from "./ledger.ts";
 import { liveState } from "./live-state.ts";
@@ -88,7 +90,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
     ...(plan.http && (worker === 0 ? { APP_URL: balancer?.url } : { PORT: String(options.freePorts[worker - 1]) })),
   });
   const programOf = (worker: number) => {
-    const { env, fill } = environmentOf(options, worker, variablesOf(worker));
+    const { env, fill } = makeEnvironment(plan, worker, variablesOf(worker), options.environment);
     return { command: roleOf(plan, worker).command.map(fill), env: { ...env, ...step.environmentOf?.(worker) }, fill };
   };
   const shell: Shell = {
@@ -107,9 +109,14 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
     },
   });
   try {
-    const takesRequests = (worker: number) => workers?.isEnding(worker) === false;
+    const connect = (worker: number) =>
+      workers?.isEnding(worker) === false ? connectTo(ports[worker - 1]!) : undefined;
     if (plan.http)
-      balancer = await startBalancer({ ports, takesRequests, onAnswer: (one) => observation?.noteAnswer(one) });
+      balancer = await startBalancer({
+        workers: plan.workers,
+        connect,
+        onAnswer: (one) => observation?.noteAnswer(one),
+      });
     stopWatchingSentinels = await servers.topology.sentinelGroup?.onFailover(({ former }) =>
       recordFailover(journal, former),
     );
@@ -129,10 +136,11 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
     const isClient = () => servesHttp(plan) && !(profile ? profile.producerUsesRedis : seen.producedNs() > 0);
     const slowestMs = Math.max(3 * (profile?.paceMs ?? 0), 2 * (plan.answerWithinMs ?? 0), REQUEST_TIMEOUT_MS.least);
     const adding = createLoad({
-      ...{ nextId: options.nextId, isCalm: !profile, hasEffects: plan.effects !== undefined, shell },
-      ...{ journal, servers, signal, isClient },
+      ...{ nextId: options.nextId, isCalm: () => !profile, hasEffects: plan.effects !== undefined },
+      ...{ journal, signal, isClient },
+      bullmq: { cwd, connect: (ioredis) => connectToServers(ioredis, servers) },
       work: "data" in plan.work ? { ...plan.work, data: programOf(0).fill(plan.work.data) } : plan.work,
-      onLine: (line) => producerOutput?.write(line),
+      runProducer: (command, signal) => runCommand(command, shell, { signal, onLine: producerOutput?.write }),
       http: balancer && { balancer, timeoutMs: profile ? slowestMs : REQUEST_TIMEOUT_MS.calm },
       failedRequests: seen.failedRequests,
       producedNs: seen.producedNs,
@@ -230,19 +238,6 @@ function keepingWork(stored: Journal): { journal: Journal; kept: HistoryEvent[] 
     stored.record(event);
   };
   return { journal: { ...stored, record }, kept };
-}
-
-/** The environment of a worker, or with `worker` 0 that of the user's commands. `fill` replaces `{url}` and the like in a text. */
-function environmentOf({ plan, environment }: RoundOptions, worker: number, variables: Environment) {
-  const { REDIS_URL: url, REDIS_HOST: host, REDIS_PORT: port, REDIS_SENTINELS: sentinels } = variables;
-  const { REDIS_NODES: nodes = `${host}:${port}`, EFFECTS_URL: effects, PORT: http } = variables;
-  const places: Environment = { url, host, port, sentinels, nodes, effects, worker: String(worker), http };
-  const fill = (text: string) =>
-    text.replace(/\{(\w+)\}/g, (all, place: string) => (Object.hasOwn(places, place) ? (places[place] ?? "") : all));
-  const own = Object.entries(plan.env).map(([name, value]) => [name, fill(value)]);
-  // Otherwise Python collects its output before it writes it to a pipe. The output would be lost when the process is killed.
-  const env: Environment = { ...environment, PYTHONUNBUFFERED: "1", ...variables, ...Object.fromEntries(own) };
-  return { env, fill };
 }
 
 /** Sentinels also promote a replica when a busy machine lets the primary wait. Such a failover loses writes, too. */

@@ -13,7 +13,7 @@ export interface Shell {
   env: Environment;
 }
 
-interface CommandEnd {
+export interface CommandEnd {
   /** Undefined: it ended with code 0. Otherwise how it failed: `ended with code 1`. */
   failure: string | undefined;
   /** True: it did not end by itself. */
@@ -24,7 +24,7 @@ interface CommandEnd {
 interface CommandOptions {
   /** Ends the command, and everything that it started. */
   signal: AbortSignal;
-  onLine?(line: string, isError: boolean): void;
+  onLine?: ((line: string, isError: boolean) => void) | undefined;
 }
 
 /** Runs a command in the shell. Never rejects. */

@@ -65,6 +65,8 @@ export const simulationResultSchema = z.object({
   kind: z.literal("simulation"),
   /** Its name, or the path of its file. */
   simulation: z.string(),
+  /** True: it is a run of `harness app --virtual`, and `simulation` is the command of the program. */
+  isApp: z.boolean().optional(),
   mode: z.enum(["search", "replay", "real"]),
   schedules: z.int(),
   /** How deep a search looked: at each index, the schedules in which so many of its faults struck. */

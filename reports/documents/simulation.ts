@@ -22,7 +22,7 @@ export function simulationDocument(result: SimulationResult): ReportDocument {
   return {
     kind: "simulation",
     setting: `${visible(simulation, 200)} ${where}, seed ${seed}, ${formatLength(durationMs)}.`,
-    evidence: counterexample ? counterexampleBlocks(counterexample) : [],
+    evidence: counterexample ? counterexampleBlocks(counterexample, result.isApp) : [],
     sources: counterexample?.sources,
     sections: [],
   };
@@ -51,11 +51,14 @@ export function describeDepth({ schedulesByFaults = [] }: SimulationResult): str
   return `${enumerate(more > 0 ? [...counts, `${formatNumber(more)} had more`] : counts)}.`;
 }
 
-export function counterexampleBlocks({ schedule, steps, timeline, place, sources }: SimulationCounterexample): Block[] {
+export function counterexampleBlocks(
+  { schedule, steps, timeline, place, sources }: SimulationCounterexample,
+  isApp = false,
+): Block[] {
   const faults = steps.length === 0 ? ["The search needed no fault for this."] : steps.map((step) => `Fault: ${step}`);
   if (schedule.startMs !== undefined)
     faults.push(`Start: the clocks began at ${new Date(schedule.startMs).toISOString()}.`);
-  if (schedule.faults.some((fault) => writeFault(fault) !== fault.name))
+  if (!isApp && schedule.faults.some((fault) => writeFault(fault) !== fault.name))
     faults.push(`The schedule in the fault language: ${schedule.faults.map(writeFault).join(", ")}`);
   return [
     { list: faults },
@@ -88,7 +91,7 @@ function foundSentences({ property, foundAfter, needsExactTiming, test }: Simula
 }
 
 /** Says how much was tried. Without this, "nothing found" has no meaning. */
-function coveredSentence({ covered }: SimulationResult): string | undefined {
+function coveredSentence({ covered, isApp }: SimulationResult): string | undefined {
   if (!covered || covered.kindsCovered === 0) return undefined;
   const { faults, variants, commands, commandsCovered, kinds, kindsCovered, branches } = covered;
   const ofKinds =
@@ -99,15 +102,17 @@ function coveredSentence({ covered }: SimulationResult): string | undefined {
   const isAimed = COMMAND_FAULTS.some((name) => faults?.includes(name) && SEARCH_FAULTS[name].needs);
   const all = commands === 1 ? "it" : "each of them";
   return [
-    `Without faults, the processes send ${plural(commands, "command")} during sim.run.`,
+    `Without faults, the processes send ${plural(commands, "command")} ${isApp ? "while they work" : "during sim.run"}.`,
     `The search tried ${isAimed ? "up to " : ""}${plural(variants, "fault")} at ${commandsCovered === commands ? all : `${some}, and ${ofKinds}`}.`,
     `It reached ${plural(branches, "different pair")} of successive commands.`,
-    ...(faults ? [`The kinds of faults: ${faults.map(nameKind).join(", ")}.`] : []),
+    ...(faults ? [`The kinds of faults: ${faults.map((name) => nameKind(name, isApp)).join(", ")}.`] : []),
   ].join(" ");
 }
 
 /** A stored result may have a name that this version does not know. */
-function nameKind(stored: string): string {
+function nameKind(stored: string, isApp = false): string {
+  // The grace period of `harness app` is longer than that of a simulation.
+  if (isApp && stored === "worker-terminate") return stored;
   const name = COMMAND_FAULTS.find((known) => known === stored);
   return name ? nameFault({ name }) : visible(stored, 40);
 }

@@ -1,3 +1,4 @@
+import { app } from "./app.ts";
 import { checks } from "./checks.ts";
 import {
   convergeExhaustive,
@@ -31,6 +32,7 @@ export const benchmarks: readonly Benchmark[] = [
   simulation,
   simulations,
   postgres,
+  app,
   modelScripts,
   convergeRunner,
   convergeLibraries,

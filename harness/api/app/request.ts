@@ -1,9 +1,10 @@
 import { randomInt } from "node:crypto";
 import { appOptions } from "../../app/options.ts";
-import type { AppPlan, EffectSource, RequestIdentity, Work } from "../../app/plan.ts";
+import type { AppPlan } from "../../app/plan.ts";
 import { faultContext } from "../../app/stage.ts";
+import { virtualOptions } from "../../app/virtual/options.ts";
 import { type Resolved, shellCommand } from "../../core/config/option.ts";
-import { impossible, messageOf, UsageError } from "../../core/errors.ts";
+import { impossible } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { learnSecrets } from "../../core/secrets.ts";
 import { expandFaults } from "../../faults/plan-language/fault-plan.ts";
@@ -11,10 +12,12 @@ import { commonOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
 import { readFaults } from "../lock/request.ts";
 import { type RequestContext, replayCommand, resolveRequest } from "../request.ts";
+import { readPlan } from "./read-plan.ts";
 import type { AppRequest } from "./run.ts";
+import type { GivenToApp } from "./stored-options.ts";
 
-export const appTable = { ...appOptions, ...commonOptions } as const;
-type AppOptions = Resolved<typeof appTable>;
+export const appTable = { ...appOptions, ...virtualOptions, ...commonOptions } as const;
+export type AppOptions = Resolved<typeof appTable>;
 
 /**
  * Checks the options, and makes the plan. Starts nothing.
@@ -28,32 +31,12 @@ export async function makeAppRequest(
 ): Promise<AppRequest> {
   const { values, origins } = options;
   learnSecrets(command);
+  const misplaced = Object.keys(virtualOptions).find(
+    (key) => key !== "virtual" && /^(flag|code)$/.test(origins[key]?.kind ?? ""),
+  );
+  if (misplaced) throw impossible(`--${misplaced} belongs to a run in virtual time. Add --virtual, or leave it out.`);
   const seed = values.seed ?? randomInt(2 ** 32);
-  const roles = readRoles(values, command);
-  const set = Object.keys(appOptions).filter((key) => (origins[key]?.kind ?? "default") !== "default");
-  const plan: AppPlan = {
-    schema: "harness.plan/1",
-    kind: "app",
-    seed,
-    workers: roles?.reduce((sum, { processes }) => sum + processes, 0) ?? values.workers,
-    command: roles?.[0]?.command ?? command,
-    roles,
-    env: Object.fromEntries(values.env.map(readVariable)),
-    work: readWork(values),
-    effects: readEffects(values, pathOf(values.effectFile, origins.effectFile, context)),
-    guarantee: values.guarantee,
-    check: values.check,
-    never: values.never.map((pattern) => readPattern("never", pattern).source),
-    http: values.http || values.request !== undefined,
-    answerWithinMs: values.answerWithin,
-    recoverWithinMs: values.recoverWithin,
-    startWithinMs: values.startWithin,
-    given: {
-      options: Object.fromEntries(set.map((key) => [key, [...(options.texts[key] ?? [])]])),
-      command: [...command],
-    },
-  };
-  refuseContradictions(values, plan);
+  const plan = makePlan(options, command, seed, context);
   if (values.redis?.tls) {
     throw impossible(
       "--redis: this does not work with a server that needs TLS. Use a server without TLS for the test.",
@@ -85,179 +68,25 @@ export async function makeAppRequest(
     topology,
     primaryName: values.sentinelName,
     showOutput: values.showOutput,
+    postgres: values.postgres,
     externalServer: values.redis,
     listen: values.listen,
     redisBin: pathOf(values.redisBin, origins.redisBin, context),
   };
 }
 
-type AppValues = AppOptions["values"];
-
-function refuseContradictions(values: AppValues, { effects, check, never = [], http, command }: AppPlan): void {
-  const rules: readonly (readonly [isBroken: unknown, message: string])[] = [
-    [
-      values.redis && values.topology !== "single",
-      "--topology starts servers, and --redis uses yours. Leave one of them out.",
-    ],
-    [
-      values.faults.length > 0 && values.skipFaults.length > 0,
-      "--skip-faults leaves out default faults, and --faults replaces them. Leave one of them out.",
-    ],
-    [
-      values.onlyFaults.length > 0 && values.faults.length + values.skipFaults.length > 0,
-      "--only-faults chooses among the default faults. Leave it out, or leave out --faults and --skip-faults.",
-    ],
-    [
-      values.answerWithin !== undefined && !http,
-      "--answer-within measures the requests to APP_URL. Add --request, or --http with --start.",
-    ],
-    [
-      values.header.length > 0 && values.request === undefined,
-      "--header belongs to --request. Add this, or leave the header out.",
-    ],
-    [
-      values.http && values.request === undefined && values.start === undefined,
-      "--http needs requests: add --request 'GET /', or --start with a command that sends them to $APP_URL.",
-    ],
-    [
-      !effects && values.guarantee !== "exactly-once",
-      "--guarantee counts the effects of jobs. Add --effect, --effect-file, --effect-command or --effect-http.",
-    ],
-  ];
-  for (const [isBroken, message] of rules) if (isBroken) throw impossible(message);
-  if (effects || check !== undefined || never.length > 0 || http || values.recoverWithin !== undefined) return;
-  const misplaced = command.find((word) => /^--(effect|check|never|request)/.test(word));
-  throw new UsageError(
-    misplaced
-      ? `${misplaced} stands after \`--\`, where the command of your program is. Put it before.`
-      : "Say which line of the program's output shows that a job was done: --effect 'sent invoice (\\S+)'. " +
-          "If a file, a database or an HTTP request shows it, use --effect-file, --effect-command or --effect-http. " +
-          "Or say what else must hold, with --check, --never or --request.",
-    { code: "NO_EFFECT" },
+/** @throws UsageError */
+export function makePlan(
+  { values, texts, origins }: AppOptions,
+  command: readonly string[],
+  seed: number,
+  context: RequestContext,
+): AppPlan & { given: GivenToApp } {
+  const set = Object.keys({ ...appOptions, ...virtualOptions }).filter(
+    (key) => (origins[key]?.kind ?? "default") !== "default",
   );
+  return {
+    ...readPlan({ ...values, seed, effectFile: pathOf(values.effectFile, origins.effectFile, context) }, command),
+    given: { options: Object.fromEntries(set.map((key) => [key, [...(texts[key] ?? [])]])), command: [...command] },
+  };
 }
-
-const MAX_WORKERS = 64;
-
-/** The command after `--` is one more role, if there are others. */
-function readRoles({ role, workers }: AppValues, command: readonly string[]): AppPlan["roles"] {
-  if (role.length === 0) {
-    if (command.length > 0) return undefined;
-    throw new UsageError(
-      "harness app needs COMMAND: the command that starts one worker, after --. Or name several with --role.",
-      {
-        code: "MISSING_ARGUMENT",
-      },
-    );
-  }
-  const roles: NonNullable<AppPlan["roles"]> =
-    command.length > 0 ? [{ name: "worker", command, processes: workers }] : [];
-  for (const written of role) {
-    const [, name, processes = "1", text] = /^([A-Za-z][\w-]{0,29})(?::([1-9]\d*))?=\s*(\S.*)$/s.exec(written) ?? [];
-    if (name === undefined || text === undefined)
-      throw badValue("role", written, "write NAME=COMMAND or NAME:N=COMMAND, such as 'worker:3=node worker.js'");
-    if (roles.some((one) => one.name === name))
-      throw badValue("role", written, `there is a role ${name} already. Choose another name`);
-    roles.push({ name, command: [text], processes: Number(processes) });
-    if (roles.reduce((sum, one) => sum + one.processes, 0) > MAX_WORKERS)
-      throw badValue("role", written, `all roles together may have ${MAX_WORKERS} processes`);
-  }
-  return roles;
-}
-
-function readVariable(written: string): [string, string] {
-  const [, name, value] = /^([A-Za-z_]\w*)=(.*)$/s.exec(written) ?? [];
-  if (name === undefined || value === undefined)
-    throw badValue("env", written, "write NAME=VALUE, such as QUEUE_REDIS={url}");
-  return [name, value];
-}
-
-/** The plan is stored as JSON, which has no infinity. */
-const MAX_PER_SECOND = 1e9;
-
-function readWork({ start, bullmq, request, header, data, jobs, rate }: AppValues): Work {
-  const [one, other] = Object.entries({ start, bullmq, request }).flatMap(([flag, value]) =>
-    value === undefined ? [] : [flag],
-  );
-  if (other !== undefined) throw impossible(`--${one} and --${other} both add jobs. Leave one of them out.`);
-  const perSecond = rate === "max" ? MAX_PER_SECOND : rate.perMinute / 60;
-  if (request !== undefined) {
-    const [, method = "GET", path] = /^(?:([A-Za-z]+) +)?(\/[!-~]*)$/.exec(request) ?? [];
-    if (path === undefined)
-      throw badValue("request", request, "write a method and a path, such as 'POST /orders/{id}'");
-    return {
-      from: "requests",
-      method: method.toUpperCase(),
-      path,
-      headers: Object.fromEntries(header.map(readHeader)),
-      data,
-      jobs,
-      perSecond,
-    };
-  }
-  if (bullmq !== undefined) {
-    try {
-      JSON.parse(data.replaceAll("{id}", "1"));
-    } catch (error) {
-      throw badValue("data", data, `it is not JSON (${messageOf(error)})`);
-    }
-    return { from: "bullmq", queue: bullmq, data, jobs, perSecond };
-  }
-  if (start === undefined) return { from: "program" };
-  if (!start.includes("{id}")) return { from: "command", command: start };
-  return { from: "command for each job", command: start, jobs, perSecond };
-}
-
-function readHeader(written: string): [string, string] {
-  const [, name, value] = /^([\w-]+): *([ -~]*)$/.exec(written) ?? [];
-  if (name === undefined || value === undefined)
-    throw badValue("header", written, "write NAME: VALUE, such as 'X-Customer: {id}'");
-  return [name, value];
-}
-
-function readEffects(
-  { effect, effectHttp, effectCommand }: AppValues,
-  effectFile: string | undefined,
-): EffectSource | undefined {
-  if (effectHttp !== undefined) {
-    if (effect ?? effectFile ?? effectCommand) {
-      throw impossible(
-        "With --effect-http, HTTP requests show which jobs were done: leave out --effect, --effect-file and --effect-command.",
-      );
-    }
-    return { in: "requests", identity: readIdentity(effectHttp) };
-  }
-  if (effectFile !== undefined && effectCommand !== undefined)
-    throw impossible("--effect-file and --effect-command both show which jobs were done. Leave one of them out.");
-  const pattern = effect ?? "^.+$";
-  // With an empty alternative, the pattern matches the empty text. The match has one entry for each group, plus one.
-  if (effect !== undefined && new RegExp(`${readPattern("effect", effect).source}|`).exec("")?.length === 1)
-    throw badValue(
-      "effect",
-      pattern,
-      "put the part that identifies the job in parentheses, as in 'sent invoice (\\S+)'",
-    );
-  if (effectCommand !== undefined) return { in: "command", command: effectCommand, pattern };
-  if (effectFile !== undefined) return { in: "file", path: effectFile, pattern };
-  return effect === undefined ? undefined : { in: "output", pattern };
-}
-
-function readPattern(flag: string, pattern: string): RegExp {
-  try {
-    const expression = new RegExp(pattern);
-    if (expression.test("")) throw new Error("it matches every line");
-    return expression;
-  } catch (error) {
-    throw badValue(flag, pattern, messageOf(error));
-  }
-}
-
-function readIdentity(written: string): RequestIdentity {
-  if (written === "path") return { in: "path" };
-  const [, place, name] = /^(header|body):(\S+)$/.exec(written) ?? [];
-  if ((place === "header" || place === "body") && name !== undefined) return { in: place, name };
-  throw badValue("effect-http", written, "write path, header:NAME or body:FIELD");
-}
-
-const badValue = (flag: string, value: string, why: string) =>
-  new UsageError(`--${flag} ${value}: ${why}.`, { code: "BAD_VALUE" });

@@ -7,14 +7,19 @@ import type { RoundPhase } from "../../app/round.ts";
 import type { ArmRound } from "../../contracts/check.ts";
 import type { PlannedFault } from "../../contracts/fault.ts";
 import { HarnessError } from "../../core/errors.ts";
+import { keepSecret } from "../../core/secrets.ts";
 import { JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
 import { readStoredHistory } from "../../history/read.ts";
 import { faultRecordsOf } from "../../lock/result/fault-records.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import type { FaultRecord } from "../../results/lock-schema.ts";
+import { openGateway } from "../../simulation/postgres/gateway.ts";
+import { postgresSetupSchema } from "../../simulation/postgres/setup.ts";
+import { startAndSetUp } from "../../simulation/postgres/start-plain.ts";
 import type { CommandIo } from "../io.ts";
 import type { ResolvedRequest } from "../request.ts";
 import { NOT_JUDGED, type RecordedRun, type Run, recordRun } from "../run.ts";
+import { readPostgresSetup } from "./postgres.ts";
 
 /** The checked options of `harness app`. */
 export interface AppRequest
@@ -25,6 +30,7 @@ export interface AppRequest
     > {
   replayAll: AppResult["replayAll"];
   showOutput: boolean;
+  postgres?: string | undefined;
   redisBin?: string | undefined;
 }
 
@@ -53,13 +59,15 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
     run.begin((reason) => resultOf([], reason));
     const startedAtMonotonicNs = String(process.hrtime.bigint());
     const shown = showProgress(io);
+    let database: Awaited<ReturnType<typeof startDatabase>> | undefined;
     try {
+      if (request.postgres !== undefined) database = await startDatabase(request.postgres, run, io);
       decided = await runAppExperiment({
         ...request,
         redis,
         startedAtMonotonicNs,
         cwd: io.cwd,
-        environment: io.environment,
+        environment: database?.environment ?? io.environment,
         signal: io.signal,
         runId: folder.id,
         folder: folder.path,
@@ -82,12 +90,22 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
       run.breakOff(error);
     } finally {
       shown.end();
+      await database?.close();
     }
     await mergeHistory(run, startedAtMonotonicNs);
     run.save(run.interruption() ?? NOT_JUDGED);
     const { armRounds } = await readStoredHistory(folder.path);
     return resultOf(armRounds, run.interruption());
   });
+}
+
+/** One private PostgreSQL serves all trials. */
+async function startDatabase(written: string, run: Run<"app">, { cwd, environment }: CommandIo) {
+  const setup = postgresSetupSchema.parse(readPostgresSetup(written, cwd));
+  const server = await startAndSetUp(setup, join(cwd, "package.json"), await run.supervisor());
+  const gateway = await openGateway(server.folder, { fail: (error) => run.breakOff(error) }, environment);
+  keepSecret(gateway.password);
+  return { environment: gateway.environment, close: () => gateway.close().finally(server.end) };
 }
 
 function keepOutput(folder: string): string | undefined {

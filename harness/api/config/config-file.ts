@@ -2,6 +2,7 @@ import { existsSync, readdirSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
 import { z } from "zod";
 import { appOptions } from "../../app/options.ts";
+import { virtualOptions } from "../../app/virtual/options.ts";
 import { convergeOptions } from "../../converge/options.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { fileKey, flagName, type Given, type Option, type OptionTable, type Origin } from "../../core/config/option.ts";
@@ -16,7 +17,7 @@ import { commonOptions } from "./common-options.ts";
 /** The commands that have a section in the configuration file. */
 const sections: Readonly<Record<string, OptionTable>> = {
   lock: lockOptions,
-  app: appOptions,
+  app: { ...appOptions, ...virtualOptions },
   matrix: matrixOptions,
   explore: exploreOptions,
   converge: convergeOptions,
@@ -245,7 +246,7 @@ export type Section<Table extends OptionTable> = {
 /** The contents of `harness.config.ts`: options of every command at the top, those of one command under its name. */
 export interface Config extends Section<typeof commonOptions> {
   readonly seed?: number;
-  readonly app?: Section<typeof appOptions>;
+  readonly app?: Section<typeof appOptions & typeof virtualOptions>;
   readonly lock?: Section<typeof lockOptions>;
   readonly matrix?: Section<typeof matrixOptions>;
   readonly explore?: Section<typeof exploreOptions>;

@@ -5,9 +5,10 @@ import { type AppPlan, appPlanSchema } from "../../app/plan.ts";
 import { type Resolved, resolveOptions } from "../../core/config/option.ts";
 import { fillSecretsIn } from "../../core/config/secret-variables.ts";
 import { impossible } from "../../core/errors.ts";
-import { RESULT_FILE, readResult, serializePlan } from "../../results/store.ts";
+import { RESULT_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
-import { appTable, makeAppRequest } from "../app/request.ts";
+import { prepareApp } from "../app/prepare.ts";
+import { appTable } from "../app/request.ts";
 import { commonOptions } from "../config/common-options.ts";
 import type { RequestContext } from "../request.ts";
 import type { PreparedRun } from "../run.ts";
@@ -36,12 +37,7 @@ export async function appReplay(
     Object.fromEntries(Object.entries(all).filter(([key]) => key in commonOptions));
   const known = { values: pick(options.values), texts: pick(options.texts), origins: pick(options.origins) };
   const resolved = resolveOptions(appTable, [{ kind: "flag", nameOf: (key) => `${key} in ${path}`, texts }], known);
-  const request = await makeAppRequest(resolved, given.command, context);
-  return {
-    request,
-    planText: () => serializePlan({ ...request.plan, faults: request.given?.faults }),
-    record: async (io) => await (await import("../app/run.ts")).recordAppRun(request, io),
-  };
+  return await prepareApp(resolved, given.command, context);
 }
 
 /** Older plans do not have the options, but the result beside them does. It has no secrets, so variables come from the plan. */

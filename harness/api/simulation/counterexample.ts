@@ -7,20 +7,21 @@ import { markSecretsIn } from "../../core/secrets.ts";
 import { parseJson, readTextFile } from "../../core/text-file.ts";
 import { faultScheduleSchema } from "../../results/simulation-schema.ts";
 import { callExplore, type RegressionTest } from "../regression-test.ts";
-import { findSimulation, type NamedSimulation } from "./find.ts";
+import { findSimulation, type NamedSimulation, storeSimulation } from "./find.ts";
 
 export const COUNTEREXAMPLE_FILE = "counterexample.json";
 export const TIMELINE_FILE = "timeline.txt";
 const SCHEMA = "harness.simulation-counterexample/1";
 
 const knownSchema = faultScheduleSchema.extend({ property: z.string() });
-const storedSchema = knownSchema.extend({ schema: z.literal(SCHEMA), simulation: z.string() });
+export const storedSimulationSchema = z.union([z.string(), z.strictObject({ app: z.record(z.string(), z.unknown()) })]);
+const storedSchema = knownSchema.extend({ schema: z.literal(SCHEMA), simulation: storedSimulationSchema });
 
 /** A schedule that once violated a property of a simulation. */
 export type KnownCounterexample = z.infer<typeof knownSchema>;
 
-export const counterexampleText = (simulation: string, known: KnownCounterexample): string =>
-  `${JSON.stringify(markSecretsIn({ schema: SCHEMA, simulation, ...known }), null, 2)}\n`;
+export const counterexampleText = (simulation: NamedSimulation, known: KnownCounterexample): string =>
+  `${JSON.stringify(markSecretsIn({ schema: SCHEMA, simulation: storeSimulation(simulation), ...known }), null, 2)}\n`;
 
 /** @throws UsageError */
 export function parseKnown(given: unknown): KnownCounterexample {
@@ -65,6 +66,7 @@ export function readCounterexample(
   cwd: string,
 ): { simulation: NamedSimulation; known: KnownCounterexample } {
   const { schema: _, simulation, ...known } = readStored(path);
+  if (typeof simulation !== "string") return { simulation: findSimulation(simulation, cwd), known };
   // The path begins in the folder of the search. That is this one, or one above the file.
   const has = (folder: string) => existsSync(resolve(folder, simulation.replace(/#[\w$]+$/, "")));
   let base = has(cwd) ? cwd : dirname(path);
@@ -76,9 +78,12 @@ export function readCounterexample(
 }
 
 /** A test that fails while the simulation has this violation. */
-export const makeSimulationTest = (simulation: string, counterexample: KnownCounterexample): RegressionTest => ({
+export const makeSimulationTest = (
+  simulation: NamedSimulation,
+  counterexample: KnownCounterexample,
+): RegressionTest => ({
   title: counterexample.property,
   comment: ["This runs one schedule. If it passes, a search follows, because the code may send other commands now."],
   timeoutMs: 600_000,
-  ...callExplore({ simulation }, { counterexample }),
+  ...callExplore({ simulation: storeSimulation(simulation) }, { counterexample }),
 });

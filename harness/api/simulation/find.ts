@@ -4,6 +4,7 @@ import { simulationRegistry } from "../../../workloads/simulations/registry.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { UsageError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
+import type { AppInVirtualTime } from "../../simulation/scene/app-driver.ts";
 import type { SimulationRef } from "../../simulation/scene/definition.ts";
 
 export interface NamedSimulation extends SimulationRef {
@@ -11,11 +12,21 @@ export interface NamedSimulation extends SimulationRef {
   name: string;
 }
 
+/** How a counterexample and a test name a simulation. */
+export type StoredSimulation = string | { app: AppInVirtualTime };
+
+export const storeSimulation = ({ name, app }: NamedSimulation): StoredSimulation => (app ? { app } : name);
+
 /** The sources of a shipped simulation. They are not compiled, because `harness init` copies them. */
 export const shippedFolder = (name: string): string => builtFile(`workloads/simulations/${name}`);
 
 /** @param text `rate-limiter`, `broken/rate-limiter`, `./mail.sim.ts`, or `./mail.sim.ts#name` for a named export */
-export function findSimulation(text: string, cwd: string): NamedSimulation {
+export function findSimulation(text: StoredSimulation, cwd: string): NamedSimulation {
+  if (typeof text !== "string") {
+    const { command = [], role = [] } = text.app;
+    const name = [[command].flat().join(" "), role].flat().filter(Boolean).join(", ");
+    return { name, file: join(realpathSync(cwd), "package.json"), member: "default", app: text.app };
+  }
   const names = simulationRegistry.flatMap(({ name }) => [name, `broken/${name}`]);
   if (names.includes(text)) {
     const name = text.replace("broken/", "");

@@ -76,5 +76,5 @@ export function simulationReplay({ path, real, debugging, ...output }: ReplayReq
         why,
       );
     });
-  return { request, record, planText: () => counterexampleText(simulation.name, known) };
+  return { request, record, planText: () => counterexampleText(simulation, known) };
 }

@@ -1,4 +1,6 @@
 import { randomInt } from "node:crypto";
+import type { AppPlan } from "../../app/plan.ts";
+import { chooseFaults } from "../../app/virtual/faults.ts";
 import { isGiven, type Resolved, shellQuote } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
 import type { SearchOptions } from "../../simulation/explore/search.ts";
@@ -6,21 +8,25 @@ import { exploreOptions } from "../config/command-options.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
 import { type KnownCounterexample, parseKnown } from "./counterexample.ts";
-import { findSimulation, type NamedSimulation } from "./find.ts";
+import { findSimulation, type NamedSimulation, type StoredSimulation } from "./find.ts";
 
 const { lock: _, call: __, ...searchOptions } = exploreOptions;
 export const simulationTable = { ...searchOptions, ...commonOptions } as const;
 
 export interface SimulationRequest extends ResolvedRequest {
   simulation: NamedSimulation;
-  search: Pick<SearchOptions, "seed" | "timeMs" | "isTimeGiven" | "schedules" | "faults" | "cores">;
+  search: Pick<SearchOptions, "seed" | "timeMs" | "isTimeGiven" | "schedules" | "faults" | "defaultFaults" | "cores">;
+  /** Only `harness app --virtual` has one. */
+  plan?: AppPlan | undefined;
+  /** What the verdict must name as not tested. */
+  leftOut?: readonly string[] | undefined;
   /** It is run first. Only if it passes, the search follows. */
   known?: KnownCounterexample | undefined;
 }
 
 /** @param counterexample as a regression test gives it @throws UsageError */
 export async function makeSimulationRequest(
-  named: string,
+  named: StoredSimulation,
   options: Resolved<typeof simulationTable>,
   context: RequestContext,
   counterexample?: unknown,
@@ -46,6 +52,7 @@ export async function makeSimulationRequest(
       isTimeGiven: isGiven(origins.time),
       schedules: values.schedules,
       faults: values.faults.length > 0 ? faults : undefined,
+      defaultFaults: simulation.app && chooseFaults([], []),
       cores: values.cores,
     },
   };

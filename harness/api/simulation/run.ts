@@ -22,13 +22,14 @@ import type { SimulationRequest } from "./request.ts";
 export function recordSimulationRun(request: SimulationRequest, io: CommandIo): Promise<RecordedRun<SimulationResult>> {
   const { simulation, search, known } = request;
   return recordExplored({ ...request, seed: search.seed, mode: "search" }, io, async (owner, run, soFar) => {
+    if (request.plan) run.folder.writePlan(request.plan);
     if (known) {
       const { property, ...schedule } = known;
       const observed = await runOnce(simulation, schedule, owner);
       if (observed.violation) return judgeReplay(schedule, observed, property);
     }
     const startedMs = performance.now();
-    return await searchSimulation(simulation, {
+    const explored = await searchSimulation(simulation, {
       ...search,
       ...owner,
       onFound({ property }) {
@@ -40,6 +41,7 @@ export function recordSimulationRun(request: SimulationRequest, io: CommandIo): 
         run.showAndSave({ ...searchLine(progress, performance.now() - startedMs), violations: 0 });
       },
     });
+    return explored.confirmed ? explored : { ...explored, leftOut: [...explored.leftOut, ...(request.leftOut ?? [])] };
   });
 }
 
@@ -75,6 +77,7 @@ export function recordExplored(
       replay,
       findings: [],
       simulation: simulation.name,
+      isApp: simulation.app && true,
       mode,
       schedules: soFar.schedules,
       warnings: soFar.found ? [`The search saw "${soFar.found}" violated, and had not yet confirmed it.`] : [],
@@ -124,8 +127,8 @@ function store(
   const known = { property, ...schedule };
   const test = mode === "real" ? undefined : nameTestFile("counterexample", findTestRunner(cwd));
   run.storing(() => {
-    run.folder.writeFile(COUNTEREXAMPLE_FILE, counterexampleText(simulation.name, known));
-    if (test) run.folder.writeFile(test.name, formatTestFile(test, [makeSimulationTest(simulation.name, known)]));
+    run.folder.writeFile(COUNTEREXAMPLE_FILE, counterexampleText(simulation, known));
+    if (test) run.folder.writeFile(test.name, formatTestFile(test, [makeSimulationTest(simulation, known)]));
   });
   return {
     property,

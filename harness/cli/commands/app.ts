@@ -1,5 +1,5 @@
-import { appTable, makeAppRequest } from "../../api/app/request.ts";
-import { serializePlan } from "../../results/store.ts";
+import { prepareApp } from "../../api/app/prepare.ts";
+import { appTable } from "../../api/app/request.ts";
 import { defineCommand } from "../command.ts";
 import { printPlan } from "../dry-run.ts";
 
@@ -15,6 +15,10 @@ export const command = defineCommand({
   ],
   options: appTable,
   examples: [
+    {
+      command: "app --virtual --request 'POST /orders/{id}' -- node server.js",
+      does: "tests a Node service in virtual time, in seconds",
+    },
     {
       command: "app --effect 'sent invoice (\\S+)' --start 'node enqueue.js' -- node worker.js",
       does: "tests three processes of a worker, with the jobs that your script adds",
@@ -34,13 +38,12 @@ export const command = defineCommand({
     },
   ],
   async run({ options, file, positionals }, io) {
-    const request = await makeAppRequest(options, positionals, { cwd: io.cwd, argv: io.argv, file });
+    const { request, planText, record } = await prepareApp(options, positionals, { cwd: io.cwd, argv: io.argv, file });
     if (options.values.dryRun) {
-      printPlan(serializePlan({ ...request.plan, faults: request.given?.faults }), request.json, io);
+      printPlan(planText(), request.json, io);
       return 0;
     }
-    const { recordAppRun } = await import("../../api/app/run.ts");
     const { reportRun } = await import("../../api/run.ts");
-    return await reportRun(await recordAppRun(request, io), request, io);
+    return await reportRun(await record(io), request, io);
   },
 });

@@ -38,6 +38,8 @@ export interface SearchOptions extends ProcessOwner {
   /** These two override the options of the simulation. */
   schedules?: number | undefined;
   faults?: readonly CommandFaultName[] | undefined;
+  /** The faults to try if nobody has named any. Default: all. */
+  defaultFaults?: readonly CommandFaultName[] | undefined;
   cores?: number | undefined;
   onProgress?(progress: SearchProgress): void;
   /** Called for a violation before it is shrunk. */
@@ -162,7 +164,7 @@ class Search {
     const { tally, options } = this;
     const { seed, timeMs, isTimeGiven, schedules = plain.options?.schedules } = options;
     const chosen = options.faults ?? plain.options?.faults;
-    const names = chosen === "none" ? [] : (chosen ?? COMMAND_FAULTS);
+    const names = chosen === "none" ? [] : (chosen ?? options.defaultFaults ?? COMMAND_FAULTS);
     if (schedules === 1 || names.length === 0) this.leftOut.push("faults at commands");
     if (schedules === 1 || plain.gap !== undefined) return undefined;
     if (names.length > 0 && plain.commands.length === 0) return void tally.doubt(FIRST_PASS, NO_COMMANDS);

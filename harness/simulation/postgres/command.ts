@@ -1,14 +1,9 @@
-import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
-import net from "node:net";
 import { delimiter, dirname, join } from "node:path";
 import { UsageError } from "../../core/errors.ts";
 import { type Supervisor, spawnForeign } from "../../core/supervisor/parent.ts";
-import { makeEnvironment } from "./address.ts";
-import { PlainServer } from "./plain-server.ts";
-
-const LOOPBACK = "127.0.0.1";
+import { openGateway } from "./gateway.ts";
 
 /** The folder of the nearest package.json, where `npm run` would run a command. */
 function findProject(file: string): string {
@@ -31,29 +26,14 @@ export async function runSetupCommand(
   command: string,
   { file, folder, supervisor, rewrite }: CommandOptions,
 ): Promise<void> {
-  const password = randomBytes(16).toString("hex");
   let problem: Error | undefined;
-  const server = await PlainServer.open(folder, { password, rewrite, fail: (error) => (problem ??= error) });
-  const sockets = new Set<net.Socket>();
-  const gateway = net.createServer({ noDelay: true }, (socket) => {
-    sockets.add(socket);
-    const wire = server.accept({
-      receive: (bytes) => void socket.write(bytes),
-      finished: () => void socket.end(),
-      lost: () => void socket.destroy(),
-    });
-    socket.on("data", wire.receive).on("close", wire.lost).on("error", wire.lost);
+  const { environment, password, wasUsed, close } = await openGateway(folder, {
+    rewrite,
+    fail: (error) => (problem ??= error),
   });
   try {
-    await once(gateway.listen(0, LOOPBACK), "listening");
     const cwd = findProject(file);
-    // These would lead libpq elsewhere, or make it ask for TLS.
-    const inherited = Object.entries(process.env).filter(([name]) => !/^PG[A-Z]/.test(name));
-    const env = {
-      ...Object.fromEntries(inherited),
-      ...makeEnvironment(LOOPBACK, (gateway.address() as net.AddressInfo).port, password),
-      PATH: [join(cwd, "node_modules", ".bin"), process.env.PATH].join(delimiter),
-    };
+    const env = { ...environment, PATH: [join(cwd, "node_modules", ".bin"), process.env.PATH].join(delimiter) };
     const child = spawnForeign(supervisor, "sh", ["-c", command], { cwd, env, stdio: ["ignore", "pipe", "pipe"] });
     let output = "";
     for (const stream of [child.stdout!, child.stderr!])
@@ -64,13 +44,11 @@ export async function runSetupCommand(
     if (problem) throw problem;
     if (code !== 0)
       throw refuse(`ended with ${signal ?? `exit code ${code}`}:\n${output.replaceAll(password, "***").trim()}`);
-    if (sockets.size === 0)
+    if (!wasUsed())
       throw refuse(
         "never connected to the private server. It must take its address from DATABASE_URL, or from PGHOST and PGPORT.",
       );
   } finally {
-    gateway.close();
-    for (const socket of sockets) socket.destroy();
-    await server.close();
+    await close();
   }
 }

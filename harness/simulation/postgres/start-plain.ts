@@ -4,7 +4,7 @@ import { makeRunnable } from "./data-folder.ts";
 import { findPostgres } from "./find.ts";
 import { PlainServer } from "./plain-server.ts";
 import { runSetup } from "./run-setup.ts";
-import { startPostgres } from "./server.ts";
+import { type PostgresServer, startPostgres } from "./server.ts";
 import type { PostgresSetup } from "./setup.ts";
 
 /** Starts the PostgreSQL of `replay --real`, and runs a setup that is no function. @param file that of the simulation */
@@ -14,8 +14,17 @@ export async function startPlainPostgres(
   supervisor: Supervisor,
   fail: (error: Error) => void,
 ): Promise<StagedPostgres & { end(): void }> {
-  const programs = await makeRunnable(await findPostgres({ supervisor }), supervisor);
-  const { folder, end } = await startPostgres({ programs, supervisor, kind: "plain" });
-  await runSetup(setup, { file, folder, supervisor });
+  const { folder, end } = await startAndSetUp(setup, file, supervisor);
   return Object.assign(await PlainServer.open(folder, { fail }), { end });
+}
+
+export async function startAndSetUp(
+  setup: PostgresSetup,
+  file: string,
+  supervisor: Supervisor,
+): Promise<PostgresServer> {
+  const programs = await makeRunnable(await findPostgres({ supervisor }), supervisor);
+  const server = await startPostgres({ programs, supervisor, kind: "plain" });
+  await runSetup(setup, { file, folder: server.folder, supervisor });
+  return server;
 }

@@ -1,3 +1,4 @@
+import { GRACE_MS } from "../../contracts/command-fault.ts";
 import type { ProcessExit } from "../../contracts/simulation.ts";
 import type { ClockChange } from "../../faults/fault.ts";
 import type { Accept, InjectedWorker, Launch, Stage, StagedProcess } from "./stage.ts";
@@ -12,6 +13,16 @@ export interface ActorEvents {
   ended(actor: Actor, exit: ProcessExit, error: unknown): void;
 }
 
+export interface ActorOptions {
+  group: string;
+  number: number;
+  restarts: boolean;
+  /** True: it is a tool of the test. No fault reaches it, and how it ends violates nothing. */
+  isSpared?: boolean | undefined;
+  /** How long the search waits between SIGTERM and SIGKILL. */
+  graceMs?: number | undefined;
+}
+
 /** A process of a simulation through all its restarts. */
 export class Actor implements InjectedWorker {
   readonly name: string;
@@ -20,23 +31,29 @@ export class Actor implements InjectedWorker {
   readonly number: number;
   /** The ports on which it listens now. */
   readonly ports = new Map<number, Accept>();
+  readonly isSpared: boolean;
+  readonly graceMs: number;
+  restarts: boolean;
   starts = 0;
+  hasReachedRedis = false;
+  onLine: ((line: string) => void) | undefined;
+  onEnd: ((exit: ProcessExit) => void) | undefined;
+  /** True: it has got a signal since its latest start. */
+  wasSignalled = false;
   /** True: it runs, and has not listened since its start. */
   isStarting = false;
   /** When it first listened after its latest start. */
   readyAtMs = 0;
   private readonly launch: Launch;
-  private readonly restarts: boolean;
   private readonly stage: Stage;
   private readonly events: ActorEvents;
   private process: StagedProcess | undefined;
   private pauses = 0;
-  private wasSignalled = false;
   private cancelRestart: (() => void) | undefined;
 
   constructor(
     launch: Launch,
-    { group, number, restarts }: { group: string; number: number; restarts: boolean },
+    { group, number, restarts, isSpared = false, graceMs = GRACE_MS }: ActorOptions,
     stage: Stage,
     events: ActorEvents,
   ) {
@@ -45,6 +62,8 @@ export class Actor implements InjectedWorker {
     this.number = number;
     this.launch = launch;
     this.restarts = restarts;
+    this.isSpared = isSpared;
+    this.graceMs = graceMs;
     this.stage = stage;
     this.events = events;
   }

@@ -1,4 +1,4 @@
-import { type CommandFault, DOWN_MS, GRACE_MS } from "../../contracts/command-fault.ts";
+import { type CommandFault, DOWN_MS } from "../../contracts/command-fault.ts";
 import type { Trouble } from "../redis/commands/server.ts";
 import type { Actor } from "./actor.ts";
 import type { Link } from "./link.ts";
@@ -49,7 +49,7 @@ export class AimedFaults {
       this.once(stage.trouble(server, kind, ms), begun, lasting);
     const strikes: Record<CommandFault["name"], () => void> = {
       "worker-kill": () => actor.kill(),
-      "worker-terminate": () => actor.terminate(GRACE_MS),
+      "worker-terminate": () => actor.terminate(actor.graceMs),
       "worker-stop": () => lasting(actor.pause()),
       "worker-clock": () => {
         actor.changeClock({ stepMs: ms });

@@ -1,9 +1,10 @@
 import assert from "node:assert";
 import { z } from "zod";
 import { COMMAND_FAULTS } from "../../contracts/command-fault.ts";
-import { defineSimulation, type SimulationDefinition } from "../../contracts/simulation.ts";
+import { defineSimulation, type Sim, type SimulationDefinition } from "../../contracts/simulation.ts";
 import { HarnessError, messageOf, UsageError } from "../../core/errors.ts";
 import { postgresSetupSchema } from "../postgres/setup.ts";
+import { type AppInVirtualTime, loadAppDriver } from "./app-driver.ts";
 import { Loader, type LoaderHost } from "./loader.ts";
 import { assertionAt, placeIn, watchedAssert } from "./properties.ts";
 import { redisLayoutSchema } from "./redis-layout.ts";
@@ -14,6 +15,8 @@ import { watchedVitest } from "./vitest.ts";
 export interface SimulationRef {
   file: string;
   member: string;
+  /** The options of `harness app --virtual`. They are the whole simulation, and `file` only says where paths begin. */
+  app?: AppInVirtualTime | undefined;
 }
 
 /** A time without a zone is in UTC. */
@@ -51,6 +54,11 @@ function providedTo(scene: Scene, file: string, host: LoaderHost): LoaderHost["p
   return {
     ...host.provided,
     ...ASSERT,
+    holdfast: {
+      ...LIBRARY,
+      simulateApp: (sim: Sim, options: AppInVirtualTime) =>
+        loadAppDriver(host).simulateApp(sim, options, { scene, host, file }),
+    },
     get vitest() {
       return watchedVitest(file, host, wantsPlace, called);
     },
@@ -59,10 +67,11 @@ function providedTo(scene: Scene, file: string, host: LoaderHost): LoaderHost["p
 
 /** Evaluates the file of a simulation anew. @throws UsageError if it is none */
 export async function loadDefinition(
-  { file, member }: SimulationRef,
+  { file, member, app }: SimulationRef,
   scene: Scene,
   host: LoaderHost,
 ): Promise<SimulationDefinition> {
+  if (app) return loadAppDriver(host).defineApp(app, { scene, host, file });
   const refused = (message: string) => new UsageError(`${file} ${message}`, { code: "BAD_SIMULATION" });
   let exports: Record<string, SimulationDefinition | undefined>;
   try {

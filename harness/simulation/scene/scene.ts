@@ -91,9 +91,10 @@ export class Scene {
       if (this.order.schedule.budget && !this.steering) this.checked.add(NO_BUSY_LOOP);
       if (starts > 1) this.note(name, "life", "starts again");
     },
-    printed: ({ name }, text) => {
+    printed: ({ name, isSpared, onLine }, text) => {
+      onLine?.(text);
       this.output.add({ process: name, text, atMs: this.stage.nowMs() }, text.length);
-      if (this.timeline) this.note(name, "output", stripVTControlCharacters(text));
+      if (this.timeline) this.note(isSpared ? TEST : name, "output", stripVTControlCharacters(text));
     },
     sent: ({ name }, data) => {
       this.messages.add({ process: name, data, atMs: this.stage.nowMs() }, JSON.stringify(data).length);
@@ -102,8 +103,9 @@ export class Scene {
     listens: () => this.tellListening(),
     ended: (actor, exit, error) => {
       this.exits.push(exit);
-      if (exit.signal !== "SIGKILL") this.note(actor.name, "life", endOf(exit), error);
-      if (exit.code) this.crashed(actor, exit, error);
+      actor.onEnd?.(exit);
+      if (exit.signal !== "SIGKILL" && !actor.isSpared) this.note(actor.name, "life", endOf(exit), error);
+      if (exit.code && !actor.isSpared) this.crashed(actor, exit, error);
       this.tellListening();
     },
   };

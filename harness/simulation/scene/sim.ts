@@ -8,7 +8,7 @@ import { parseDurationMs } from "../../core/config/units.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { learnSecrets } from "../../core/secrets.ts";
 import { POSTGRES_ENVIRONMENT } from "../postgres/address.ts";
-import { Actor } from "./actor.ts";
+import { Actor, type ActorOptions } from "./actor.ts";
 import { answerWith } from "./http.ts";
 import { resolveFile } from "./loader.ts";
 import { ENDS } from "./properties.ts";
@@ -147,7 +147,12 @@ function msOf(method: string, duration: SimDuration): number {
   throw mistake(`sim.${method} takes a length of time such as "15s" or 15000, not ${inspect(duration)}.`);
 }
 
-function spawn(scene: Scene, file: string, options: SpawnOptions): ProcessGroup {
+export function spawn(
+  scene: Scene,
+  file: string,
+  options: SpawnOptions,
+  own: Pick<ActorOptions, "isSpared" | "graceMs"> = {},
+): ProcessGroup {
   const { count = 1, env, args = [], restart = true } = options;
   if (!Number.isInteger(count) || count < 1 || count > MOST_PROCESSES)
     throw mistake(`sim.spawn: count is a whole number from 1 to ${MOST_PROCESSES}, not ${inspect(count)}.`);
@@ -159,7 +164,7 @@ function spawn(scene: Scene, file: string, options: SpawnOptions): ProcessGroup 
     const number = actors.length + 1;
     const environment = { HOSTNAME: name, PORT: HTTP_PORT, ...listVariables(scene.stage), ...env };
     const launch = { name, file, args, env: environment, seed: scene.seed + 2 ** 32 * number };
-    const actor = new Actor(launch, { group, number, restarts: restart }, scene.stage, scene.actorEvents);
+    const actor = new Actor(launch, { group, number, restarts: restart, ...own }, scene.stage, scene.actorEvents);
     actors.push(actor);
     actor.start();
     return actor;

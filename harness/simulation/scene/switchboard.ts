@@ -58,7 +58,7 @@ export class Switchboard {
     const declared = servers.findIndex((server) => server.address === address);
     const toRedis = () => {
       const server = Math.max(0, declared);
-      return from && this.redisOutages.includes(server)
+      return from?.isSpared === false && this.redisOutages.includes(server)
         ? undefined
         : (client: Wire) => this.toRedis(client, from, server, address);
     };
@@ -93,7 +93,9 @@ export class Switchboard {
   private toRedis(client: Wire, actor: Actor | undefined, server: number, address: string): Wire {
     const first = server === 0 ? remembered(this.firstAddresses, actor, () => address) : address;
     if (first !== address && !this.joinsAddresses) this.escaped(undeclared(actor, first, address));
-    return this.link(client, (wire) => this.stage.dialRedis(wire, actor?.number ?? 0, server), { actor, server });
+    if (actor) actor.hasReachedRedis = true;
+    const from = actor?.isSpared === false ? actor.number : 0;
+    return this.link(client, (wire) => this.stage.dialRedis(wire, from, server), { actor, server });
   }
 
   private toPostgres(client: Wire, actor: Actor | undefined, address: string): Wire | undefined {
@@ -107,8 +109,8 @@ export class Switchboard {
   }
 
   private link(client: Wire, accept: Accept, to: LinkEnds): Link {
-    const link = new Link(client, accept, to, this.watcher);
-    if (to.actor) {
+    const link = new Link(client, accept, to.actor?.isSpared ? { ...to, actor: undefined } : to, this.watcher);
+    if (link.actor) {
       this.links.add(link);
       this.onLink(link);
     }

@@ -53,6 +53,8 @@ export interface TrafficOptions {
 /** Counts the commands of the processes, and lets each fault strike at its command. */
 export class Traffic implements LinkWatcher {
   readonly struck: CommandFault[] = [];
+  /** For each of them, when it struck. */
+  readonly struckAtMs: number[] = [];
   readonly order: TimedCommand[] = [];
   readonly ttlsMs = new Set<number>();
   readonly requests = new RequestLog();
@@ -116,6 +118,7 @@ export class Traffic implements LinkWatcher {
   private strike(fault: CommandFault, link: Link, actor: Actor): void {
     const note = (kind: TimelineEntry["kind"], text: string) => this.record?.(link, kind, text);
     this.struck.push(fault);
+    this.struckAtMs.push(this.options.nowMs());
     this.sent = [];
     const entry = note("fault", `${fault.at.command}: ${effectOf(fault)}`);
     if (entry) this.requests.addFault(link, fault, entry);

@@ -1,6 +1,6 @@
 import { createServer } from "node:http";
 import { expect, onTestFinished, test } from "vitest";
-import { sendRequest, serve, startBalancer } from "../../../../harness/app/http.ts";
+import { connectTo, sendRequest, serve, startBalancer } from "../../../../harness/app/http.ts";
 
 /** A balancer over workers that answer with these statuses. 0: it never answers. Undefined: it does not listen. */
 async function balancerOver(...statuses: (number | undefined)[]) {
@@ -21,8 +21,8 @@ async function balancerOver(...statuses: (number | undefined)[]) {
     else onTestFinished(server.close);
   }
   const balancer = await startBalancer({
-    ports,
-    takesRequests: () => true,
+    workers: ports.length,
+    connect: (worker) => connectTo(ports[worker - 1]),
     onAnswer: ({ worker, status }) => answers.push([worker, status]),
   });
   onTestFinished(balancer.close);

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { parse } from "yaml";
-import { applicationCommand, filesFor, templates } from "../../../../../harness/cli/commands/init.ts";
+import { applicationCommand, filesFor } from "../../../../../harness/cli/commands/init.ts";
+import { templates } from "../../../../../harness/cli/init/templates.ts";
 
 test("the workflow is YAML with a job", () => {
   const workflow = parse(templates.find(({ path }) => path.endsWith(".yml"))?.contents ?? "");

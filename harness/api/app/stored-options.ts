@@ -1,0 +1,20 @@
+import { existsSync, readdirSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { type AppPlan, appPlanSchema } from "../../app/plan.ts";
+import { peekJson } from "../../core/text-file.ts";
+import { PLAN_FILE } from "../../results/store.ts";
+import { kindOfPlan, readStoredPlan } from "../../results/stored-document.ts";
+import { commonOptions } from "../config/common-options.ts";
+
+/** What the user gave to a run of `harness app`. Secrets stand as `{secret:NAME}`. */
+export type GivenToApp = NonNullable<AppPlan["given"]>;
+
+/** Of the newest run of `harness app`, real or virtual. Undefined: there is none. */
+export function findLatestApp(cwd: string): GivenToApp | undefined {
+  const out = resolve(cwd, commonOptions.out.read(undefined));
+  const time = (name: string) => /-(\d{8}T\d{6}Z)-/.exec(name)?.[1] ?? "";
+  const path = ["latest", ...(existsSync(out) ? readdirSync(out) : []).sort((a, b) => time(b).localeCompare(time(a)))]
+    .map((name) => join(out, name, PLAN_FILE))
+    .find((file) => kindOfPlan(peekJson(file)) === "app");
+  return path === undefined ? undefined : readStoredPlan(path, "app", (value) => appPlanSchema.parse(value)).given;
+}

@@ -1,0 +1,23 @@
+// A process that simulates loads this file when it needs the trial of `harness app`.
+import { dirname, resolve } from "node:path";
+import type { AppPlan } from "../../../app/plan.ts";
+import { runVirtualTrial } from "../../../app/virtual/trial.ts";
+import { fillSecretsIn } from "../../../core/config/secret-variables.ts";
+import { remembered } from "../../../simulation/remembered.ts";
+import type { AppDriver } from "../../../simulation/scene/app-driver.ts";
+import { readPostgresSetup } from "../postgres.ts";
+import { readVirtualPlan } from "./read-options.ts";
+
+const plans = new Map<string, AppPlan>();
+
+export const simulateApp: AppDriver["simulateApp"] = (sim, given, place) => {
+  const { cwd = ".", ...options } = Object(given);
+  const folder = resolve(dirname(place.file), String(cwd));
+  const plan = remembered(plans, JSON.stringify(given), () => readVirtualPlan(fillSecretsIn(options), folder));
+  return runVirtualTrial(sim, plan, { ...place, file: resolve(folder, "package.json") });
+};
+
+export const defineApp: AppDriver["defineApp"] = ({ postgres, ...options }, place) => ({
+  simulate: (sim) => simulateApp(sim, options, place),
+  ...(typeof postgres === "string" && { postgres: readPostgresSetup(postgres, dirname(place.file)) }),
+});

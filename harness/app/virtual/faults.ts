@@ -1,0 +1,33 @@
+import type { CommandFaultName } from "../../contracts/command-fault.ts";
+import { DEFAULT_FAULTS } from "../plan.ts";
+import { notVirtual } from "./node-command.ts";
+
+type DefaultFault = (typeof DEFAULT_FAULTS)[number];
+
+/** The faults of the search that stand for each default fault. The search has nothing for the others. */
+const IN_SEARCH: Partial<Record<DefaultFault, readonly CommandFaultName[]>> = {
+  refuse: ["redis-kill"],
+  "reset-handshake": ["reset-handshake"],
+  "redis-restart": ["redis-restart"],
+  "delay-request": ["delay-request"],
+  "receiver-hang": ["delay-reply"],
+  "worker-clock": ["worker-clock"],
+  "worker-terminate": ["worker-terminate"],
+  "worker-stop": ["worker-stop"],
+  "worker-kill": ["worker-kill"],
+  reset: ["reset", "lose-reply"],
+  partition: ["partition", "delay-reply"],
+};
+
+/** What only a real run tests. */
+export const ONLY_REAL = [
+  "failovers, idle timeouts, a Redis that hangs or loses its data, and the ownership of locks (a run without --virtual has them)",
+];
+
+/** @throws UsageError if `only` names a fault that the search does not have */
+export function chooseFaults(only: readonly DefaultFault[], skipped: readonly DefaultFault[]): CommandFaultName[] {
+  const missing = only.find((name) => !IN_SEARCH[name]);
+  if (missing) throw notVirtual(`--only-faults ${missing}`);
+  const wanted = only.length > 0 ? only : DEFAULT_FAULTS.filter((name) => !skipped.includes(name));
+  return [...new Set(wanted.flatMap((name) => IN_SEARCH[name] ?? []))];
+}

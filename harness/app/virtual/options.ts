@@ -1,0 +1,29 @@
+import { duration, flag, option, whole } from "../../core/config/option.ts";
+
+const group = "Virtual time";
+
+/** Options of `harness app --virtual`. */
+export const virtualOptions = {
+  virtual: flag({
+    group,
+    summary: "Run a Node program in virtual time, and aim the faults at each of its commands. Needs no Redis",
+  }),
+  time: option({
+    group,
+    type: duration(),
+    whenAbsent: "10 s, or until each kind of command has had each fault",
+    summary: "Processor time for the search, of all cores together",
+  }),
+  schedules: option({
+    group,
+    type: whole({ max: 100_000_000 }),
+    whenAbsent: "as many as fit into --time",
+    summary: "Number of schedules. With the same seed, the findings are the same on any machine",
+  }),
+  cores: option({
+    group,
+    type: whole({ max: 256 }),
+    whenAbsent: "all",
+    summary: "Number of processes that run schedules",
+  }),
+} as const;

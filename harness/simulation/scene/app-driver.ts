@@ -1,0 +1,31 @@
+import { createRequire } from "node:module";
+import type { Sim, SimulationDefinition } from "../../contracts/simulation.ts";
+import { builtFile } from "../../core/folders.ts";
+import { onDisk } from "../disk.ts";
+import type { LoaderHost } from "./loader.ts";
+import type { Scene } from "./scene.ts";
+
+/** Options of `harness app`, as code gives them. */
+export type AppInVirtualTime = Readonly<Record<string, unknown>>;
+
+export interface AppPlace {
+  scene: Scene;
+  host: LoaderHost;
+  /** Commands run in the folder of this file. */
+  file: string;
+}
+
+/** The trial of `harness app` as a simulation. */
+export interface AppDriver {
+  simulateApp(sim: Sim, options: AppInVirtualTime, place: AppPlace): Promise<void>;
+  defineApp(options: AppInVirtualTime, place: AppPlace): SimulationDefinition;
+}
+
+let driver: AppDriver | undefined;
+
+/** Few simulations need it, so it is a file of its own in the build. */
+export function loadAppDriver(host: LoaderHost): AppDriver {
+  const load = () => createRequire(import.meta.url)(builtFile("harness/api/app/virtual/entry.js")) as AppDriver;
+  driver ??= host.outside(() => onDisk(load));
+  return driver;
+}

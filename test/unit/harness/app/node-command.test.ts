@@ -1,0 +1,52 @@
+import { mkdtempSync, realpathSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, expect, test } from "vitest";
+import { readNodeCommand } from "../../../../harness/app/virtual/node-command.ts";
+
+const cwd = realpathSync(mkdtempSync(join(tmpdir(), "holdfast-command-")));
+afterAll(() => rmSync(cwd, { recursive: true, force: true }));
+const scripts = {
+  start: "MODE=fast node -r dotenv/config main 'a b'",
+  worker: "npm start",
+  built: "node main.js",
+  prebuilt: "tsc",
+  both: "tsc && node main.js",
+  again: "npm run again",
+};
+writeFileSync(join(cwd, "package.json"), `\uFEFF${JSON.stringify({ scripts })}`);
+writeFileSync(join(cwd, "main.js"), "");
+writeFileSync(join(cwd, ".env"), "REDIS_URL=redis://production\r\nREGION=north\r\n");
+const file = join(cwd, "main.js");
+
+test.for([
+  [["node", "main.js", "a b"], ["a b"]],
+  [["node main.js 'a b' $REDIS_URL"], ["a b", "redis://run"]],
+  [["npx", "tsx", "./main.js"], []],
+  [["node", "--import", "tsx", "--enable-source-maps", "main.js", "--port"], ["--port"]],
+])("%j is the file with the arguments %j", ([command, args]) => {
+  const env = { REDIS_URL: "redis://run" };
+  expect(readNodeCommand(command, cwd, env)).toEqual({ file, args, env });
+});
+
+test("a script brings its variables, and those of the run win over a file", () => {
+  expect(readNodeCommand(["npm", "run", "worker", "--", "c"], cwd, { REDIS_URL: "redis://run" })).toEqual({
+    file,
+    args: ["a b", "c"],
+    env: { REDIS_URL: "redis://run", REGION: "north", MODE: "fast" },
+  });
+});
+
+test.for([
+  ["npm run both", "needs a shell"],
+  ["npm run built", "first runs the script prebuilt"],
+  ["npm run again", "call each other"],
+  ["npm run other", 'has no script "other"'],
+  ["node --watch main.js", "has the option --watch"],
+  ["node -r ./tracing.js main.js", "preloads ./tracing.js"],
+  ["node --env-file=.env.local main.js", "There is no file .env.local"],
+  ["nest start", "starts nest"],
+  ["node dist/main.js", "There is no file dist/main.js"],
+])("%s is refused: %s", ([command, why]) => {
+  expect(() => readNodeCommand([command], cwd, {})).toThrow(why);
+});
