@@ -59,8 +59,10 @@ export function planDefaultTrials(circumstances: Circumstances): { rounds: Plann
     const others = [...new Set(all.map(({ fault }) => fault))].join(", ");
     throw impossible(`--only-faults ${unfit}: this program and topology have no such trial. They have ${others}.`);
   }
+  // Sentinels answer a pause with a failover, whose lost writes would excuse the harm of the other faults.
+  const sharedPause = circumstances.topology === "sentinel" ? undefined : "redis-pause";
   // A job that a fault takes from its worker comes again only after the program's timeouts. If these are long, all wait for them at once.
-  const takesJobs = ({ aims, graceful, fault }: PlannedTrial) => (aims && !graceful) || fault === "redis-pause";
+  const takesJobs = ({ aims, graceful, fault }: PlannedTrial) => (aims && !graceful) || fault === sharedPause;
   const together =
     profile.timeoutsMs > LATE_MS && wanted.some(({ aims, graceful }) => aims && !graceful)
       ? wanted.filter(takesJobs)

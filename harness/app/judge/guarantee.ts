@@ -40,6 +40,14 @@ export function judgeGuarantee(record: AppRecord, guarantee: string): Ruling {
       doubts.push(
         `More different effects were seen than there were jobs, such as "${surplus.name}". So a job that is done twice may look like two. ${NAME_ADVICE}`,
       );
+    const plain = { ...trial, losesWrites: false };
+    const wouldViolate =
+      repeats.some((unit) => !excuseRepeat(unit, plain, guarantee)) ||
+      undone.some((unit) => !excuseLoss(unit, plain, guarantee));
+    if (trial.aimed && trial.losesWrites && wouldViolate)
+      doubts.push(
+        `Redis failed over by itself during the trial of ${trial.fault}, so either may have done the harm. Run it again.`,
+      );
     if (stalled.length > 0) doubts.push("A job ran again while this machine stalled. Run it on a quieter machine.");
     if (mayCome && undone.length > 0) doubts.push(`${count(undone.length, "job")} still waited at the end.`);
     if (trial.missed && (trial.aimed || trial.fault === null)) doubts.push(trial.missed);

@@ -120,6 +120,20 @@ describe("the guarantee", () => {
     expect(judgement.guarantee.state).toBe(harm.includes(":") ? "held" : "violated");
   });
 
+  test.for([twice, lost])("a failover in a trial that aims at a job leaves its harm undecided", (wrong) => {
+    const trial = { aimed: true, losesWrites: true };
+    expect(judge({ units: [wrong], trial }).guarantee).toMatchObject({
+      state: "not tested",
+      message: expect.stringContaining("failed over by itself during the trial of worker-kill"),
+    });
+    expect(judge({ units: [unit(50, [55])], trial }).guarantee.state).toBe("held");
+  });
+
+  test("a failover leaves nothing undecided that the guarantee allows", () => {
+    const trial = { aimed: true, losesWrites: true };
+    expect(judge({ guarantee: "at-least-once", units: [twice], trial }).guarantee.state).toBe("held");
+  });
+
   test("one trial may have both a violation and a limit", () => {
     const units = [twice, twice, unit(50, [60, 70])];
     const { all, guarantee } = judge({ guarantee: "at-least-once", units });

@@ -114,6 +114,11 @@ test("faults share a round only if each would wait for a long timeout", () => {
   expect(lockedFor(5_000).join()).not.toContain("+");
 });
 
+test("the pause of Redis has its own round with Sentinel, whose failover would excuse the harm of the others", () => {
+  const { faults } = planFaults({ topology: "sentinel", job: "0 locks lock:J 30000;; 1 does J;; 2 unlocks lock:J" });
+  expect(faults).toEqual(expect.arrayContaining(["worker-stop+worker-kill+reset+partition", "redis-pause"]));
+});
+
 test("faults are aimed at each role: at a job where it takes some", () => {
   const roles = [
     { name: "mailer", command: ["node"], processes: 2 },
