@@ -1,6 +1,6 @@
 import type { CommandFaultName } from "../../contracts/command-fault.ts";
 import { DEFAULT_FAULTS } from "../plan.ts";
-import { notVirtual } from "./node-command.ts";
+import { notVirtual } from "./refusal.ts";
 
 type DefaultFault = (typeof DEFAULT_FAULTS)[number];
 

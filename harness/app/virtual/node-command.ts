@@ -6,6 +6,7 @@ import { messageOf, UsageError } from "../../core/errors.ts";
 import { parseJson, readTextFile } from "../../core/text-file.ts";
 import { resolveFile } from "../../simulation/scene/loader.ts";
 import type { Environment } from "../shell.ts";
+import { notVirtual } from "./refusal.ts";
 
 /** A command as a process of a simulation. */
 export interface NodeCommand {
@@ -13,9 +14,6 @@ export interface NodeCommand {
   args: string[];
   env: Environment;
 }
-
-export const notVirtual = (what: string): UsageError =>
-  new UsageError(`${what} does not work in virtual time. Leave out --virtual.`, { code: "NOT_VIRTUAL" });
 
 const RUNS_FILE = /^(node|nodejs|tsx|ts-node)$/;
 const RUNS_SCRIPT = /^(npm|pnpm|yarn)$/;

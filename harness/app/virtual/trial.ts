@@ -8,7 +8,7 @@ import { isServed } from "../judge/recovery.ts";
 import { type Batch, readBatch, readLedger } from "../ledger.ts";
 import { type AppPlan, jobsOf, servesHttp } from "../plan.ts";
 import { quotedLines } from "../shell.ts";
-import { notVirtual } from "./node-command.ts";
+import { notVirtual } from "./refusal.ts";
 import { Service } from "./service.ts";
 import { conclude, findHarmWhenCalm } from "./verdict.ts";
 

@@ -2,7 +2,7 @@ import { resolve } from "node:path";
 import { z } from "zod";
 import { appOptions } from "../../../app/options.ts";
 import type { AppPlan } from "../../../app/plan.ts";
-import { notVirtual } from "../../../app/virtual/node-command.ts";
+import { notVirtual } from "../../../app/virtual/refusal.ts";
 import { flagName, type Given, resolveOptions } from "../../../core/config/option.ts";
 import { messageOf, UsageError } from "../../../core/errors.ts";
 import type { AppInVirtualTime } from "../../../simulation/scene/app-driver.ts";

@@ -2,7 +2,7 @@ import { randomInt } from "node:crypto";
 import { relative } from "node:path";
 import type { AppPlan } from "../../../app/plan.ts";
 import { chooseFaults, ONLY_REAL } from "../../../app/virtual/faults.ts";
-import { notVirtual } from "../../../app/virtual/node-command.ts";
+import { notVirtual } from "../../../app/virtual/refusal.ts";
 import { shellCommand } from "../../../core/config/option.ts";
 import { learnSecrets } from "../../../core/secrets.ts";
 import { type RequestContext, resolveRequest } from "../../request.ts";
