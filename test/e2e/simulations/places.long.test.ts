@@ -236,10 +236,12 @@ test.each([
   ["idempotency-key", /fetch\("https:\/\/pay\.example/],
   ["cache-aside", /await database\("GET"\)|redis\.set\("price", price/],
   ["bullmq", /await send\(id, \{\}\)|redis\.sadd\("sent"/],
+  ["queue-after-commit", /if \(isBroken\) await redis\.rpush|db\.query\("commit"/],
+  ["cache-and-row", /if \(isBroken\) await redis\.del|db\.query\("commit"/],
   // Its mistake is a line that is missing. It shows where a message is sent, or where a replica begins to listen.
   ["pubsub-replicas", /publisher\.publish\(|subscriber\.subscribe\(/],
 ])("the faults of broken/%s name its wrong line", { timeout: 240_000 }, async (name, wrong) => {
-  const cwd = project({}, ["bullmq"]);
+  const cwd = project({}, ["bullmq", "pg"]);
   const args = ["explore", `broken/${name}`, "--seed", "1", "--cores", "1", "--json"];
   const { steps, sources } = JSON.parse((await startHarness(args, cwd)).stdout).counterexample;
   const named = sources.flatMap(({ place, notes, firstLine, lines }) => {
@@ -248,4 +250,11 @@ test.each([
     return isNamed && notes.length > 0 ? [lines[line - firstLine]] : [];
   });
   expect(named).toContainEqual(expect.stringMatching(wrong));
+});
+
+test("broken/outbox needs a fault in a correct process, so its wrong line is in the excerpt", async () => {
+  const args = ["explore", "broken/outbox", "--seed", "1", "--cores", "1", "--json"];
+  const { timeline } = JSON.parse((await startHarness(args, project({}, ["pg"]))).stdout).counterexample;
+  const reads = timeline.filter(({ kind, text }) => kind === "command" && text.includes("from outbox where id >"));
+  expect(reads).toContainEqual(expect.objectContaining({ place: expect.stringMatching(/relay\.ts:12$/) }));
 });
