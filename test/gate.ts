@@ -5,6 +5,7 @@ import { existsSync } from "node:fs";
  * timing. A single test that does depend on it gets `{ tags: ["timing"] }`, which leaves it to `npm run test:long`.
  */
 export const gate = [
+  "test/e2e/app-virtual.long.test.ts",
   "test/e2e/cli-stored.long.test.ts",
   "test/e2e/cli.long.test.ts",
   "test/e2e/defects.long.test.ts",

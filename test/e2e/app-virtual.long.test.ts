@@ -79,6 +79,26 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect((await app(...orders, "--never", "stored /orders/5", "--", "npm start")).violated).toEqual(["never"]);
   });
 
+  test("breaks no connection of a process to itself", async () => {
+    const { cwd, app } = project();
+    const asksItself = `process.env.PORT = "4100";
+      await import("./server.mjs");
+      for (let id = 1; ; id++) {
+        await fetch(\`http://127.0.0.1:4100/\${process.env.HOSTNAME}-\${id}\`, { method: "POST" });
+        await new Promise((resolve) => setTimeout(resolve, 500));
+      }`;
+    writeFileSync(join(cwd, "asks-itself.mjs"), asksItself);
+    const { exitCode, stdout } = await app(
+      "--effect",
+      "stored (\\S+)",
+      "--only-faults",
+      "reset",
+      "--",
+      "node asks-itself.mjs",
+    );
+    expect(exitCode, stdout).toBe(0);
+  });
+
   test("tests nothing if requests are refused without a fault", async () => {
     const refused = await project().app(...orders, "--workers", "3", "--env", "TOKEN=wanted-token", "--", "npm start");
     expect(refused.exitCode).toBe(64);

@@ -50,6 +50,7 @@ export interface LinkEnds {
   host?: string;
   server?: number;
   isToPostgres?: boolean;
+  isToItself?: boolean;
 }
 
 /** What a link asks and tells. */
@@ -75,6 +76,8 @@ export class Link implements Wire {
   readonly actor: Actor | undefined;
   /** The index of its Redis server. That of the first one for HTTP. */
   readonly redisServer: number;
+  /** True: the process talks to its own port, with no network between. */
+  readonly isToItself: boolean;
   /** Called once, in place of passing on what the client sends next. */
   onFirstBytes: (() => void) | undefined;
   readonly up = new Gate();
@@ -105,6 +108,7 @@ export class Link implements Wire {
     this.start = to.actor?.starts;
     this.host = to.host;
     this.redisServer = to.server ?? 0;
+    this.isToItself = to.isToItself === true;
     this.batcher = to.isToPostgres ? new Batcher() : undefined;
     this.statements = this.batcher && watcher.record && new StatementLog((...entry) => watcher.record!(this, ...entry));
     this.client = client;

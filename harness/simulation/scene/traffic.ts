@@ -107,7 +107,7 @@ export class Traffic implements LinkWatcher {
       inner: "",
     };
     this.lastOf.set(actor, sent).set(link, sent);
-    if (this.sent.length < MOST_COMMANDS) this.sent.push(sent);
+    if (this.sent.length < MOST_COMMANDS && !link.isToItself) this.sent.push(sent);
     const fault = faults.find(
       (one) => one.at.nth === nth && one.at.process === at.process && isCommand(one.at.command, command),
     );
