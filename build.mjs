@@ -43,6 +43,7 @@ const bundledPackages = new Set([
   "pure-rand",
   "fastest-levenshtein",
   "tinybench",
+  "tinyglobby",
   "tinyqueue",
   "d3-random",
   "d3-scale",

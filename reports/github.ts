@@ -24,6 +24,7 @@ export const github: BuiltInReporter = {
 
 /** An error at each line of the repository that met a fault, or at which a property broke. */
 function annotateSources(result: Result): Annotation[] {
+  if (result.kind === "simulation" && result.simulations) return result.simulations.flatMap(annotateSources);
   return (documentOf(result).sources ?? []).flatMap((source): Annotation[] => {
     const { pathInRepository: file, notes } = source;
     if (file === undefined || notes.length === 0) return [];

@@ -38,8 +38,9 @@ const maxCounterexamples = 3;
  */
 export function judgeHold(result: HoldResult, name?: string): Judgement {
   if (result.kind === "matrix") return judgeMatrix(result, name);
-  const judged = withTable(result);
-  return judged.properties?.length ? judgeProperties(judged, name) : unknown(result, result.statusReason);
+  const member = result.kind === "simulation" && result.simulations?.find(({ simulation }) => simulation === name);
+  const judged = withTable(member || result);
+  return judged.properties?.length ? judgeProperties(judged, name) : unknown(result, judged.statusReason);
 }
 
 /** Judges the properties of one subject, or of all. The message has their table, and the evidence of each violation. */

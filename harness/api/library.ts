@@ -54,6 +54,7 @@ export type {
   ReplayOptions,
   SimulateAppOptions,
   SimulationRunOptions,
+  SimulationsRunOptions,
   VirtualAppRunOptions,
 } from "./runs.ts";
 export type { Config, ProcessAdapterOptions };

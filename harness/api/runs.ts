@@ -43,8 +43,8 @@ import { outputRequest } from "./request.ts";
 import { type RecordedRun, type RunRequest, reportRun } from "./run.ts";
 import { runFolder, storedIn } from "./run-folder.ts";
 import { type KnownCounterexample, storedSimulationSchema } from "./simulation/counterexample.ts";
-import { makeSimulationRequest, simulationTable } from "./simulation/request.ts";
-import { recordSimulationRun } from "./simulation/run.ts";
+import { prepareSimulations } from "./simulation/prepare.ts";
+import { simulationTable } from "./simulation/request.ts";
 import { crdtOfCounterexample } from "./workloads.ts";
 
 /** The options of `harness lock`. */
@@ -85,19 +85,27 @@ export interface ExploreRunOptions extends RunOptions, CodeSection<typeof explor
 export interface SimulationRunOptions
   extends RunOptions,
     Omit<CodeSection<typeof exploreOptions>, "lock" | "call" | "skipFaults"> {
-  /** The file of a simulation, or the name of a shipped one. */
+  /** The file of a simulation, or the name of a shipped one. A folder or a pattern stands for its `*.sim.*` files. */
   readonly simulation: string | URL | { readonly app: Readonly<Record<string, unknown>> };
   /** From the test that `harness explore` wrote. It is run first. If it passes, the search follows. */
   readonly counterexample?: KnownCounterexample | undefined;
+}
+
+/** The options of `harness explore FILE FILE...`. */
+export interface SimulationsRunOptions extends Omit<SimulationRunOptions, "simulation" | "counterexample"> {
+  /** Files, folders, patterns, or names of shipped simulations. */
+  readonly simulation: readonly (string | URL)[];
 }
 
 /**
  * Runs `harness explore`: searches in virtual time for what breaks a simulation or a lock. Needs no Redis.
  * Resolves with the result, even if it failed. Rejects with a `UsageError` if an option is wrong.
  */
-export function explore(given: SimulationRunOptions): Promise<SimulationResult>;
+export function explore(given: SimulationRunOptions | SimulationsRunOptions): Promise<SimulationResult>;
 export function explore(given?: ExploreRunOptions): Promise<ExploreResult>;
-export async function explore(given: ExploreRunOptions | SimulationRunOptions = {}): Promise<Result> {
+export async function explore(
+  given: ExploreRunOptions | SimulationRunOptions | SimulationsRunOptions = {},
+): Promise<Result> {
   givenOptions(given, "explore");
   if ("simulation" in given) return await exploreSimulation(given);
   const { schedule, defect, ...rest } = given;
@@ -105,24 +113,18 @@ export async function explore(given: ExploreRunOptions | SimulationRunOptions = 
   return await runFromCode(recordExploreRun, await makeExploreRequest(options, context, { schedule, defect }), io);
 }
 
-async function exploreSimulation({ simulation, counterexample, ...rest }: SimulationRunOptions) {
-  const given = simulation instanceof URL ? fileURLToPath(simulation) + simulation.hash : simulation;
-  const named = storedSimulationSchema.safeParse(given).data;
+async function exploreSimulation(given: SimulationRunOptions | SimulationsRunOptions) {
+  const { simulation, counterexample, ...rest } = { counterexample: undefined, ...given };
+  const listed = [simulation].flat().map((one) => (one instanceof URL ? fileURLToPath(one) + one.hash : one));
+  const named = storedSimulationSchema.array().min(1).safeParse(listed).data;
   if (named === undefined)
-    throw new UsageError(`explore: simulation is the path of a file; this is ${whatThisIs(given)}.`, {
+    throw new UsageError(`explore: simulation is the path of a file; this is ${whatThisIs(simulation)}.`, {
       code: "BAD_VALUE",
     });
-  const { options, context, io } = await resolveCall(
-    "explore",
-    typeof named === "string" ? ["explore", named] : ["explore"],
-    simulationTable,
-    rest,
-  );
-  return await runFromCode(
-    recordSimulationRun,
-    await makeSimulationRequest(named, options, context, counterexample),
-    io,
-  );
+  const words = ["explore", ...named.filter((one) => typeof one === "string")];
+  const { options, context, io } = await resolveCall("explore", words, simulationTable, rest);
+  const { request, record } = await prepareSimulations(named, options, context, counterexample);
+  return await runFromCode(() => record(io), request, io);
 }
 
 /** Records a run, makes its reports, and returns its result. */

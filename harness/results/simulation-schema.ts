@@ -59,8 +59,7 @@ const counterexampleSchema = z.object({
   test: z.string().optional(),
 });
 
-/** The result of `harness explore FILE`, and of a replay of its counterexample. */
-export const simulationResultSchema = z.object({
+const oneSimulationSchema = z.object({
   ...envelopeShape,
   kind: z.literal("simulation"),
   /** Its name, or the path of its file. */
@@ -91,6 +90,16 @@ export const simulationResultSchema = z.object({
   warnings: z.array(z.string()),
 });
 
+/** The result of `harness explore FILE`, and of a replay of its counterexample. */
+export const simulationResultSchema = oneSimulationSchema.extend({
+  /**
+   * Only for a folder, a pattern or several files: the result of each simulation, with the folder of its files within the run's folder.
+   * The properties of the whole have the simulation as their `arm`.
+   */
+  simulations: z.array(oneSimulationSchema.extend({ folder: z.string().regex(/^simulations\/\w[\w.-]*$/) })).optional(),
+});
+
 export type TimelineEntry = z.infer<typeof timelineEntrySchema>;
 export type SimulationCounterexample = z.infer<typeof counterexampleSchema>;
 export type SimulationResult = z.infer<typeof simulationResultSchema>;
+export type SuiteMember = NonNullable<SimulationResult["simulations"]>[number];

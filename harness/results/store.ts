@@ -3,7 +3,7 @@ import { closeSync, fsyncSync, openSync, readlinkSync, renameSync, rmSync, symli
 import { join, resolve } from "node:path";
 import { messageOf, UsageError } from "../core/errors.ts";
 import { blankSecretsIn, markSecretsIn, markSecretsInFile } from "../core/secrets.ts";
-import { machineErrorOf, makeFolders, storageErrorOf, writeWhole } from "../core/storage-error.ts";
+import { machineErrorOf, makeFolders, storageErrorOf, writeWhole, writing } from "../core/storage-error.ts";
 import { readTextFile } from "../core/text-file.ts";
 import { parseResult, type Result, resultSchema } from "./result-schema.ts";
 import { hintOfRuns } from "./stored-document.ts";
@@ -66,6 +66,13 @@ export function createRunFolder({
 /** Opens an existing run folder. */
 export function openRunFolder(path: string, id: string): RunFolder {
   return runFolder(path, id, { point: () => {}, pointBack: () => {} });
+}
+
+/** Makes a folder within that of a run, for a part of the run that has a result of its own. @throws StorageError */
+export function makeInnerFolder({ id, path }: RunFolder, name: string): RunFolder {
+  const inner = join(path, name);
+  writing(inner, () => makeFolders(inner));
+  return openRunFolder(inner, id);
 }
 
 function runFolder(path: string, id: string, latest: LatestLink): RunFolder {

@@ -8,6 +8,7 @@ import { exploreDocument } from "./explore.ts";
 import { lockDocument } from "./lock.ts";
 import { matrixDocument } from "./matrix.ts";
 import { simulationDocument } from "./simulation.ts";
+import { suiteDocument } from "./simulation-suite.ts";
 
 /** What the report on a result says. */
 export function documentOf(result: Result): ReportDocument {
@@ -25,7 +26,7 @@ export function documentOf(result: Result): ReportDocument {
     case "lock":
       return lockDocument(result);
     case "simulation":
-      return simulationDocument(result);
+      return result.simulations ? suiteDocument(result, result.simulations) : simulationDocument(result);
     case "matrix":
       return matrixDocument(result);
   }

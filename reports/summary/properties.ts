@@ -66,7 +66,7 @@ export function propertyTableOf(
   });
   return {
     groups: [...arms].map(([arm, own]) => ({
-      arm: arms.size > 1 && arm !== "" ? visible(arm, 60) : undefined,
+      arm: arms.size > 1 && arm !== "" ? visible(arm, 200) : undefined,
       rows: own.map(rowOf),
       tested: testedText(own, unitsOf(own).size > MAX_UNITS ? own.find(({ state }) => state === "held") : undefined),
     })),

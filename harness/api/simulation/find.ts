@@ -20,6 +20,10 @@ export const storeSimulation = ({ name, app }: NamedSimulation): StoredSimulatio
 /** The sources of a shipped simulation. They are not compiled, because `harness init` copies them. */
 export const shippedFolder = (name: string): string => builtFile(`workloads/simulations/${name}`);
 
+const listShipped = (): string[] => simulationRegistry.flatMap(({ name }) => [name, `broken/${name}`]);
+
+export const isShipped = (name: string): boolean => listShipped().includes(name);
+
 /** @param text `rate-limiter`, `broken/rate-limiter`, `./mail.sim.ts`, or `./mail.sim.ts#name` for a named export */
 export function findSimulation(text: StoredSimulation, cwd: string): NamedSimulation {
   if (typeof text !== "string") {
@@ -27,7 +31,7 @@ export function findSimulation(text: StoredSimulation, cwd: string): NamedSimula
     const name = [[command].flat().join(" "), role].flat().filter(Boolean).join(", ");
     return { name, file: join(realpathSync(cwd), "package.json"), member: "default", app: text.app };
   }
-  const names = simulationRegistry.flatMap(({ name }) => [name, `broken/${name}`]);
+  const names = listShipped();
   if (names.includes(text)) {
     const name = text.replace("broken/", "");
     return {

@@ -1,4 +1,4 @@
-import { existsSync } from "node:fs";
+import { existsSync, readdirSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
@@ -12,14 +12,31 @@ import type { PreparedRun, RunRequest } from "../run.ts";
 import { findRunFolder, lastingPath, namesFile } from "../stored-run.ts";
 import { COUNTEREXAMPLE_FILE, counterexampleText, isOfSimulation, readCounterexample } from "./counterexample.ts";
 import { recordExplored } from "./run.ts";
+import { SUITE_FOLDER } from "./suite.ts";
 
 /** The counterexample of a simulation that the user means by a file or a run. Undefined: it is something else. */
 export function counterexamplePath(named: string | undefined, cwd: string): string | undefined {
   const path =
     named !== undefined && (namesFile(named) || isOfSimulation(resolve(cwd, named)))
       ? resolve(cwd, lastingPath(named, cwd))
-      : join(findRunFolder(named, { cwd }), COUNTEREXAMPLE_FILE);
+      : findInRun(findRunFolder(named, { cwd }), cwd);
   return existsSync(path) && isOfSimulation(path) ? path : undefined;
+}
+
+/** @throws UsageError for a run of several simulations that has not exactly one counterexample */
+function findInRun(folder: string, cwd: string): string {
+  const suite = join(folder, SUITE_FOLDER);
+  if (!existsSync(suite)) return join(folder, COUNTEREXAMPLE_FILE);
+  const paths = readdirSync(suite)
+    .map((name) => join(suite, name, COUNTEREXAMPLE_FILE))
+    .filter((path) => existsSync(path));
+  if (paths.length === 1) return paths[0]!;
+  const commands = paths.map((path) => `\n  npx harness replay ${shellQuote(relative(cwd, path))}`);
+  throw impossible(
+    paths.length === 0
+      ? `No simulation of the run ${folder} has a counterexample. Search again with harness explore.`
+      : `${paths.length} simulations of this run have a counterexample. Name one:${commands.join("")}`,
+  );
 }
 
 export interface ReplayRequest extends RunRequest {

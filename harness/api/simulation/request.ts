@@ -13,6 +13,8 @@ import { findSimulation, type NamedSimulation, type StoredSimulation } from "./f
 const { lock: _, call: __, ...searchOptions } = exploreOptions;
 export const simulationTable = { ...searchOptions, ...commonOptions } as const;
 
+export type SimulationOptions = Resolved<typeof simulationTable>;
+
 export interface SimulationRequest extends ResolvedRequest {
   simulation: NamedSimulation;
   search: Pick<SearchOptions, "seed" | "timeMs" | "isTimeGiven" | "schedules" | "faults" | "defaultFaults" | "cores">;
@@ -27,7 +29,7 @@ export interface SimulationRequest extends ResolvedRequest {
 /** @param counterexample as a regression test gives it @throws UsageError */
 export async function makeSimulationRequest(
   named: StoredSimulation,
-  options: Resolved<typeof simulationTable>,
+  options: SimulationOptions,
   context: RequestContext,
   counterexample?: unknown,
 ): Promise<SimulationRequest> {

@@ -4,6 +4,7 @@ import { plural } from "../../../reports/format.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import { blankSecretsIn } from "../../core/secrets.ts";
 import type { SimulationCounterexample, SimulationResult } from "../../results/simulation-schema.ts";
+import type { RunFolder } from "../../results/store.ts";
 import { explainViolation, listEntries } from "../../simulation/explore/explain.ts";
 import { judgeReplay, runOnce } from "../../simulation/explore/replay.ts";
 import { type Confirmed, type Explored, searchSimulation } from "../../simulation/explore/search.ts";
@@ -18,10 +19,14 @@ import { COUNTEREXAMPLE_FILE, counterexampleText, makeSimulationTest, TIMELINE_F
 import type { NamedSimulation } from "./find.ts";
 import type { SimulationRequest } from "./request.ts";
 
-/** Runs `harness explore FILE` without its reports. */
-export function recordSimulationRun(request: SimulationRequest, io: CommandIo): Promise<RecordedRun<SimulationResult>> {
+/** Runs `harness explore FILE` without its reports. @param folder default: a new one */
+export function recordSimulationRun(
+  request: SimulationRequest,
+  io: CommandIo,
+  folder?: RunFolder,
+): Promise<RecordedRun<SimulationResult>> {
   const { simulation, search, known } = request;
-  return recordExplored({ ...request, seed: search.seed, mode: "search" }, io, async (owner, run, soFar) => {
+  return recordExplored({ ...request, seed: search.seed, mode: "search", folder }, io, async (owner, run, soFar) => {
     if (request.plan) run.folder.writePlan(request.plan);
     if (known) {
       const { property, ...schedule } = known;
@@ -49,6 +54,7 @@ interface Recording extends ResolvedRequest {
   simulation: NamedSimulation;
   seed: number;
   mode: SimulationResult["mode"];
+  folder?: RunFolder | undefined;
 }
 
 /** What an interrupted search has to say. */
@@ -57,28 +63,41 @@ interface SoFar {
   found?: string;
 }
 
+/** The result of a run that has not ended. */
+export function beginResult(
+  { simulation, seed, mode, config, replay }: Recording,
+  run: Run<"simulation">,
+  statusReason: string,
+): SimulationResult {
+  return {
+    schema: "harness.result/1",
+    kind: "simulation",
+    ...run.envelope(),
+    status: "interrupted",
+    statusReason,
+    seed,
+    config,
+    replay,
+    findings: [],
+    simulation: simulation.name,
+    isApp: simulation.app && true,
+    mode,
+    schedules: 0,
+    warnings: [],
+  };
+}
+
 /** Makes the result of a search or a replay, and stores the files of its counterexample. */
 export function recordExplored(
   request: Recording,
   io: CommandIo,
   work: (owner: ProcessOwner, run: Run<"simulation">, soFar: SoFar) => Promise<Explored>,
 ): Promise<RecordedRun<SimulationResult>> {
-  const { simulation, seed, mode, config, replay } = request;
-  return recordRun({ kind: "simulation", request, io }, async (run) => {
+  const { mode, replay } = request;
+  return recordRun({ kind: "simulation", request, io, folder: request.folder }, async (run) => {
     const soFar: SoFar = { schedules: 0 };
     const unfinished = (statusReason: string): SimulationResult => ({
-      schema: "harness.result/1",
-      kind: "simulation",
-      ...run.envelope(),
-      status: "interrupted",
-      statusReason,
-      seed,
-      config,
-      replay,
-      findings: [],
-      simulation: simulation.name,
-      isApp: simulation.app && true,
-      mode,
+      ...beginResult(request, run, statusReason),
       schedules: soFar.schedules,
       warnings: soFar.found ? [`The search saw "${soFar.found}" violated, and had not yet confirmed it.`] : [],
     });

@@ -1,14 +1,18 @@
 import { exploreTable, makeExploreRequest, recordExploreRun } from "../../api/explore/explore.ts";
 import { reportRun } from "../../api/run.ts";
-import { makeSimulationRequest } from "../../api/simulation/request.ts";
-import { recordSimulationRun } from "../../api/simulation/run.ts";
+import { prepareSimulations } from "../../api/simulation/prepare.ts";
 import { defineCommand } from "../command.ts";
 import { printPlan } from "../dry-run.ts";
 
 export const command = defineCommand({
   name: "explore",
   positionals: [
-    { name: "FILE", summary: "A simulation: its file, or the name of a shipped one. Default: test --lock" },
+    {
+      name: "FILE",
+      summary:
+        "Simulations: files, names of shipped ones, or folders and patterns with *.sim.* files. Default: test --lock",
+      many: true,
+    },
   ],
   options: exploreTable,
   examples: [
@@ -16,11 +20,12 @@ export const command = defineCommand({
     { command: "explore --lock redlock-5 --time 1m", does: "tests a library for one minute" },
     { command: "explore broken/rate-limiter", does: "finds the bug in a shipped simulation" },
   ],
-  async run({ options, positionals: [simulation], file }, io) {
-    if (simulation !== undefined) {
-      const request = await makeSimulationRequest(simulation, options, { cwd: io.cwd, argv: io.argv, file });
-      if (!options.values.dryRun) return await reportRun(await recordSimulationRun(request, io), request, io);
-      printPlan(`${JSON.stringify({ ...request.simulation, ...request.search }, null, 2)}\n`, request.json, io);
+  async run({ options, positionals, file }, io) {
+    if (positionals.length > 0) {
+      const context = { cwd: io.cwd, argv: io.argv, file };
+      const { request, record, planText } = await prepareSimulations(positionals, options, context);
+      if (!options.values.dryRun) return await reportRun(await record(io), request, io);
+      printPlan(planText(), request.json, io);
       return 0;
     }
     const request = await makeExploreRequest(options, { cwd: io.cwd, argv: io.argv, file });

@@ -1,0 +1,53 @@
+import { statSync } from "node:fs";
+import { relative, resolve, sep } from "node:path";
+import { UsageError } from "../../core/errors.ts";
+import { findSimulation, isShipped } from "./find.ts";
+
+const SIMULATION_FILE = /\.sim\.[cm]?[jt]sx?$/;
+const SKIPPED = ["node_modules", "harness-results"];
+
+const statAt = (path: string) => statSync(path, { throwIfNoEntry: false });
+
+/** Whether the text is a folder or a pattern. The name of a shipped simulation, or of a file, is neither. */
+export function namesSeveral(text: string, cwd: string): boolean {
+  if (isShipped(text)) return false;
+  const found = statAt(resolve(cwd, text)) ?? statAt(resolve(cwd, text.replace(/#[\w$]+$/, "")));
+  return found ? found.isDirectory() : /[*?[{]/.test(text);
+}
+
+/**
+ * The names of the simulations that files, folders and patterns stand for, each once, in the same order on every machine.
+ * @throws UsageError if one of them stands for none
+ */
+export async function listSimulations(given: readonly string[], cwd: string): Promise<string[]> {
+  const names = new Map<string, string>();
+  for (const text of given)
+    for (const one of namesSeveral(text, cwd) ? await findFiles(text, cwd) : [text]) {
+      const { name, file, member } = findSimulation(one, cwd);
+      if (!names.has(`${file}#${member}`)) names.set(`${file}#${member}`, name);
+    }
+  return [...names.values()];
+}
+
+async function findFiles(text: string, cwd: string): Promise<string[]> {
+  const { glob } = await import("tinyglobby");
+  const isFolder = statAt(resolve(cwd, text)) !== undefined;
+  const base = isFolder ? resolve(cwd, text) : cwd;
+  const found = await glob(isFolder ? "**/*.sim.*" : [text, `${text.replace(/\/$/, "")}/**/*.sim.*`], {
+    cwd: base,
+    absolute: true,
+    expandDirectories: false,
+    ignore: SKIPPED.map((name) => `**/${name}/**`),
+  });
+  // `ignore` does not reach above the base.
+  const isSkipped = (path: string) =>
+    relative(base, path)
+      .split(sep)
+      .some((name) => SKIPPED.includes(name));
+  const files = found.filter((path) => SIMULATION_FILE.test(path) && !isSkipped(path)).sort();
+  if (files.length > 0) return files;
+  const where = isFolder ? `in the folder ${base}` : `that matches "${text}" in ${cwd}`;
+  throw new UsageError(`There is no simulation ${where}. Name them like orders.sim.ts, or give their files.`, {
+    code: "NO_FILE",
+  });
+}

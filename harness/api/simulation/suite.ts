@@ -1,0 +1,80 @@
+import { basename } from "node:path";
+import { messageOf } from "../../core/errors.ts";
+import { StorageError } from "../../core/storage-error.ts";
+import type { SimulationResult, SuiteMember } from "../../results/simulation-schema.ts";
+import { uniteSimulations } from "../../results/simulation-suite.ts";
+import { makeInnerFolder } from "../../results/store.ts";
+import type { CommandIo } from "../io.ts";
+import type { ResolvedRequest } from "../request.ts";
+import { type RecordedRun, type Run, recordRun } from "../run.ts";
+import type { SimulationRequest } from "./request.ts";
+import { beginResult, recordSimulationRun } from "./run.ts";
+
+/** Within the folder of a run, it has a folder for each simulation. */
+export const SUITE_FOLDER = "simulations";
+const CAN_RUN = "the simulation can be run";
+
+/** Several simulations with one report. */
+export interface SuiteRequest extends ResolvedRequest {
+  /** The files, folders and patterns as they were given. */
+  name: string;
+  seed: number;
+  members: readonly SimulationRequest[];
+}
+
+/** Searches the simulations one after another, each as if it ran alone. */
+export function recordSuite(request: SuiteRequest, io: CommandIo): Promise<RecordedRun<SimulationResult>> {
+  const { name, seed, config, replay, members } = request;
+  return recordRun({ kind: "simulation", request, io }, async (run) => {
+    const results = members.map(
+      (member, index): SuiteMember => ({
+        ...beginResult({ ...member, seed, mode: "search" }, run, "Its search has not begun."),
+        folder: `${SUITE_FOLDER}/${index + 1}-${basename(member.simulation.name)
+          .replace(/[^\w.-]/g, "-")
+          .slice(0, 80)}`,
+      }),
+    );
+    const unite = (reason?: string) =>
+      uniteSimulations({ ...results[0]!, ...run.envelope(), simulation: name, config, replay }, results, reason);
+    run.begin(unite);
+    for (const [index, member] of members.entries()) {
+      if (run.interruption()) break;
+      const { folder } = results[index]!;
+      const label = `${member.simulation.name} (${index + 1} of ${members.length})`;
+      results[index] = { ...(await searchMember(member, folder, run, labelProgress(io, label))), folder };
+      run.save();
+    }
+    return unite(run.interruption());
+  });
+}
+
+/** An error that would end the command makes only this simulation UNKNOWN. */
+async function searchMember(
+  member: SimulationRequest,
+  folderName: string,
+  run: Run<"simulation">,
+  io: CommandIo,
+): Promise<SimulationResult> {
+  const folder = makeInnerFolder(run.folder, folderName);
+  const { result, error } = await recordSimulationRun({ ...member, reporters: [] }, io, folder);
+  if (error instanceof StorageError) run.breakOff(error);
+  if (error === undefined || error instanceof StorageError) return result;
+  const unknown: SimulationResult = {
+    ...result,
+    status: "unknown",
+    statusReason: "It could not be run.",
+    properties: [{ name: CAN_RUN, state: "not tested", message: messageOf(error) }],
+  };
+  run.storing(() => folder.writeResult(unknown));
+  return unknown;
+}
+
+const labelProgress = (io: CommandIo, label: string): CommandIo => ({
+  ...io,
+  setRunFolder() {},
+  progress: {
+    ...io.progress,
+    update: (state) => io.progress.update({ ...state, phase: label }),
+    announce: (text) => io.progress.announce(`${label}: ${text}`),
+  },
+});

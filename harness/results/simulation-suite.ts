@@ -1,0 +1,67 @@
+import { groupBy } from "../core/collections.ts";
+import { sum } from "../statistics/sums.ts";
+import type { Property } from "../verdict/property.ts";
+import type { Status } from "./common-schema.ts";
+import type { SimulationResult, SuiteMember } from "./simulation-schema.ts";
+
+/** The status of a whole is the first of these that one of its parts has. */
+const GRAVEST_FIRST: readonly Status[] = ["failed", "interrupted", "unknown", "passed"];
+
+export const findGravest = (parts: readonly { status: Status }[]): Status =>
+  GRAVEST_FIRST.find((wanted) => parts.some(({ status }) => status === wanted)) ?? "unknown";
+
+export function addDepths(parts: readonly Pick<SimulationResult, "schedulesByFaults">[]): number[] {
+  const lists = parts.map(({ schedulesByFaults = [] }) => schedulesByFaults);
+  const length = Math.max(...lists.map((list) => list.length));
+  return Array.from({ length }, (_, faults) => sum(lists, (list) => list[faults] ?? 0));
+}
+
+/**
+ * One result of several simulations.
+ * @param whole has the fields that do not depend on what they found
+ * @param interruption why the run ended early, as a sentence
+ */
+export function uniteSimulations(
+  whole: SimulationResult,
+  members: readonly SuiteMember[],
+  interruption?: string,
+): SimulationResult {
+  const { schema, kind, id, startedAt, durationMs, seed, argv, config, replay, tool, environment } = whole;
+  const leftOut = members.flatMap(({ simulation, leftOut = [] }) => leftOut.map((text) => ({ simulation, text })));
+  return {
+    ...{ schema, kind, id, startedAt, durationMs, seed, argv, config, replay, tool, environment },
+    simulation: whole.simulation,
+    mode: "search",
+    status: findGravest(members),
+    statusReason: [countVerdicts(members), interruption].filter(Boolean).join(" "),
+    findings: [],
+    properties: members.flatMap((member) => listProperties(member).map((one) => ({ ...one, arm: member.simulation }))),
+    leftOut: [...groupBy(leftOut, ({ text }) => text)].map(([text, same]) =>
+      same.length === members.length ? text : `in ${same.map(({ simulation }) => simulation).join(", ")}: ${text}`,
+    ),
+    limits: members.flatMap(({ simulation: arm, limits = [] }) => limits.map((limit) => ({ ...limit, arm }))),
+    warnings: members.flatMap(({ simulation, warnings }) => warnings.map((text) => `${simulation}: ${text}`)),
+    schedules: sum(members, ({ schedules }) => schedules),
+    schedulesByFaults: addDepths(members),
+    simulations: [...members],
+  };
+}
+
+function listProperties({ properties = [], status, statusReason, counterexample }: SuiteMember): Property[] {
+  if (status === "interrupted") return [{ name: "its search ends", state: "not tested", message: statusReason }];
+  return properties.map((one) =>
+    one.state === "violated" && one.name === counterexample?.property
+      ? { ...one, evidence: [`Again: ${counterexample.replay}`, ...(one.evidence ?? [])] }
+      : one,
+  );
+}
+
+const WORDS = { failed: "failed", interrupted: "did not end", unknown: "had no verdict", passed: "passed" } as const;
+
+function countVerdicts(members: readonly SuiteMember[]): string {
+  const counts = GRAVEST_FIRST.flatMap((wanted) => {
+    const { length } = members.filter(({ status }) => status === wanted);
+    return length > 0 ? [`${length} ${WORDS[wanted]}`] : [];
+  });
+  return `Of ${members.length} simulation${members.length === 1 ? "" : "s"}, ${counts.join(", ")}.`;
+}
