@@ -61,12 +61,15 @@ function replaceMonotonicClocks(): void {
     utilization: 0,
   });
   Object.defineProperty(performance, "eventLoopUtilization", { configurable: true, value: utilization });
+  Object.assign(process, { hrtime: makeHrtime(() => virtualTime().nowNs), uptime: () => virtualTime().nowMs / 1e3 });
+}
+
+export function makeHrtime(readNs: () => number): NodeJS.HRTime {
   const hrtime = (since?: [number, number]): [number, number] => {
-    const ns = virtualTime().nowNs - (since ? since[0] * 1e9 + since[1] : 0);
+    const ns = readNs() - (since ? since[0] * 1e9 + since[1] : 0);
     return [Math.floor(ns / 1e9), ns % 1e9];
   };
-  hrtime.bigint = () => BigInt(virtualTime().nowNs);
-  Object.assign(process, { hrtime, uptime: () => virtualTime().nowMs / 1e3 });
+  return Object.assign(hrtime, { bigint: () => BigInt(readNs()) });
 }
 
 /** Makes `process.exit` in a lock end only its simulated process, and not the whole thread. */

@@ -1,6 +1,9 @@
 import type { PerformanceEntry } from "node:perf_hooks";
+import { currentSimulation } from "../current-simulation.ts";
 import { replace } from "../escapes.ts";
 import { remembered } from "../remembered.ts";
+import { makeHrtime } from "../replace-globals.ts";
+import type { VirtualTime } from "../virtual-time.ts";
 import { currentProgram } from "./process-globals.ts";
 
 /** These parts of Node read a true clock themselves, without `Date.now` or `performance.now`. */
@@ -8,6 +11,25 @@ export function simulateInnerClocks(): void {
   simulateIntl();
   simulateMarks();
   simulateEventTimes();
+  tickHrtime();
+}
+
+const TICK_NS = 1_000;
+/** Beyond this, `hrtime` waits for virtual time. */
+const MOST_AHEAD_NS = 1_000_000;
+
+/** Code takes no virtual time. But programs use `hrtime` as an id, such as a member of a sorted set, so each reading takes a moment. */
+function tickHrtime(): void {
+  const lastNs = new WeakMap<VirtualTime, number>();
+  const readNs = (): number => {
+    const { time } = currentSimulation();
+    if (!currentProgram()) return time.nowNs;
+    const nextNs = (lastNs.get(time) ?? -TICK_NS) + TICK_NS;
+    const ns = Math.min(Math.max(time.nowNs, nextNs), time.nowNs + MOST_AHEAD_NS);
+    lastNs.set(time, ns);
+    return ns;
+  };
+  Object.assign(process, { hrtime: makeHrtime(readNs) });
 }
 
 function simulateIntl(): void {
