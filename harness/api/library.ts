@@ -79,8 +79,8 @@ export const simulateApp: (sim: Sim, options: SimulateAppOptions) => Promise<voi
   throw new UsageError("simulateApp works only in a simulation. Run this file with harness explore, or call runApp.");
 };
 
-export const merge: typeof import("./runs.ts").merge = async (shards, options) =>
-  (await import("./runs.ts")).merge(shards, options);
+export const merge = (async (shards: never, options: never) =>
+  (await import("./runs.ts")).merge(shards, options)) as unknown as typeof import("./runs.ts").merge;
 
 export const runMatrix: typeof import("./runs.ts").runMatrix = async (options) =>
   (await import("./runs.ts")).runMatrix(options);

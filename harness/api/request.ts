@@ -94,7 +94,7 @@ function nearestExisting(path: string): string {
 }
 
 /** Options that change what is printed or where the work is done, but not the work. */
-const aboutOutput = new Set([
+export const aboutOutput = new Set([
   "out",
   "json",
   "reporter",

@@ -198,13 +198,15 @@ export async function runApp(given: AppRunOptions): Promise<AppResult | Simulati
 }
 
 /**
- * Merges the shards of a convergence run or a matrix into one result, as `harness merge` does.
+ * Merges the shards of a convergence run, a matrix or simulations into one result, as `harness merge` does.
  * @param shards results that this process made, or the folders of their runs
  */
-export async function merge(
+export function merge(shards: readonly SimulationResult[], given?: RunOptions): Promise<SimulationResult>;
+export function merge(
   shards: readonly (ConvergeResult | MatrixResult | string)[],
-  given: RunOptions = {},
-): Promise<ConvergeResult | MatrixResult> {
+  given?: RunOptions,
+): Promise<ConvergeResult | MatrixResult>;
+export async function merge(shards: readonly (Result | string)[], given: RunOptions = {}): Promise<Result> {
   const { cwd } = givenOptions(given, "merge");
   const folders = Array.isArray(shards) ? shards.map((one) => (typeof one === "string" ? one : runFolder(one))) : [];
   if (folders.length === 0 || !folders.every((folder) => folder !== undefined)) {

@@ -1,11 +1,13 @@
 import { z } from "zod";
 import { UsageError } from "../core/errors.ts";
 
-/** One of `count` equal parts of a campaign or a matrix. `index` begins at 0. */
+/** One of `count` equal parts of a campaign, a search or a matrix. `index` begins at 0. */
 export interface Shard {
   index: number;
   count: number;
 }
+
+export const shardSchema = z.object({ index: z.int().nonnegative(), count: z.int().positive() });
 
 /** One part of a merged result. */
 export const mergedShardSchema = z.object({

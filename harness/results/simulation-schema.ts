@@ -1,6 +1,7 @@
 import { z } from "zod";
 import { commandFaultSchema } from "../contracts/command-fault.ts";
 import { envelopeShape, sourceExcerptSchema, stackFrameSchema } from "./common-schema.ts";
+import { mergedShardSchema, shardSchema } from "./shards.ts";
 
 const timelineEntrySchema = z.object({
   atMs: z.number(),
@@ -56,7 +57,23 @@ const counterexampleSchema = z.object({
   /** The command that runs it again. */
   replay: z.string(),
   /** The file name of its regression test in the run folder. */
-  test: z.string().optional(),
+  test: z
+    .string()
+    .regex(/^\w[\w.-]*$/)
+    .optional(),
+});
+
+/** What a merge needs to know of the search of one shard. */
+const shareSchema = z.object({
+  /** A hash of the run without faults and of the faults to try. Only shards that agree in it have split the same first pass. */
+  fingerprint: z.string(),
+  /** The numbers of the kinds of commands, and of the commands, at which this shard has not finished its part. */
+  kindsLeft: z.array(z.int()),
+  commandsLeft: z.array(z.int()),
+  /** The situations of `sim.sometimes` that this shard did not reach. Another one may. */
+  unreached: z.array(z.string()),
+  /** The entries of `leftOut` that are true only of this shard. */
+  leftOut: z.array(z.string()),
 });
 
 const oneSimulationSchema = z.object({
@@ -87,6 +104,11 @@ const oneSimulationSchema = z.object({
     })
     .optional(),
   counterexample: counterexampleSchema.optional(),
+  /** Only with `--shard`. `index` begins at 0. */
+  shard: shardSchema.optional(),
+  share: shareSchema.optional(),
+  /** The parts, if the result was merged or agents ran it. */
+  shards: z.array(mergedShardSchema).optional(),
   warnings: z.array(z.string()),
 });
 
@@ -99,6 +121,7 @@ export const simulationResultSchema = oneSimulationSchema.extend({
   simulations: z.array(oneSimulationSchema.extend({ folder: z.string().regex(/^simulations\/\w[\w.-]*$/) })).optional(),
 });
 
+export type Share = z.infer<typeof shareSchema>;
 export type TimelineEntry = z.infer<typeof timelineEntrySchema>;
 export type SimulationCounterexample = z.infer<typeof counterexampleSchema>;
 export type SimulationResult = z.infer<typeof simulationResultSchema>;

@@ -32,6 +32,8 @@ export function uniteSimulations(
     ...{ schema, kind, id, startedAt, durationMs, seed, argv, config, replay, tool, environment },
     simulation: whole.simulation,
     mode: "search",
+    shard: whole.shard,
+    shards: whole.shards,
     status: findGravest(members),
     statusReason: [countVerdicts(members), interruption].filter(Boolean).join(" "),
     findings: [],
@@ -47,8 +49,13 @@ export function uniteSimulations(
   };
 }
 
-function listProperties({ properties = [], status, statusReason, counterexample }: SuiteMember): Property[] {
-  if (status === "interrupted") return [{ name: "its search ends", state: "not tested", message: statusReason }];
+const listProperties = (member: SuiteMember): Property[] =>
+  member.status === "interrupted"
+    ? [{ name: "its search ends", state: "not tested", message: member.statusReason }]
+    : noteReplay(member);
+
+/** The properties, with the command for the counterexample in its row. */
+export function noteReplay({ properties = [], counterexample }: SimulationResult): Property[] {
   return properties.map((one) =>
     one.state === "violated" && one.name === counterexample?.property
       ? { ...one, evidence: [`Again: ${counterexample.replay}`, ...(one.evidence ?? [])] }

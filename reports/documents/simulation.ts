@@ -5,6 +5,7 @@ import {
   SEARCH_FAULTS,
   writeFault,
 } from "../../harness/contracts/command-fault.ts";
+import { shardText } from "../../harness/results/shards.ts";
 import type {
   SimulationCounterexample,
   SimulationResult,
@@ -14,6 +15,7 @@ import type { Block, Cell, ReportDocument, SpokenVerdict, Table, Tone } from "..
 import { formatFrame, showPlace } from "../evidence/source.ts";
 import { enumerate, formatLength, formatNumber, interruptedHeadline, plural, visible } from "../format.ts";
 import { drawSources } from "../html/source.ts";
+import { whoRan } from "../summary/converge.ts";
 
 /** The report on a simulation: its counterexample, or what the search covered. */
 export function simulationDocument(result: SimulationResult): ReportDocument {
@@ -21,11 +23,16 @@ export function simulationDocument(result: SimulationResult): ReportDocument {
   const where = mode === "real" ? "on real processes and a real Redis" : "in virtual time";
   return {
     kind: "simulation",
-    setting: `${visible(simulation, 200)} ${where}, seed ${seed}, ${formatLength(durationMs)}.`,
+    setting: `${visible(simulation, 200)} ${where}, seed ${seed}, ${describeShards(result)}${formatLength(durationMs)}.`,
     evidence: counterexample ? counterexampleBlocks(counterexample, result.isApp) : [],
     sources: counterexample?.sources,
     sections: [],
   };
+}
+
+function describeShards({ shard, shards }: SimulationResult): string {
+  if (shard) return `shard ${shardText(shard)}, `;
+  return shards ? `${whoRan({ shards, threads: 0 })}, ` : "";
 }
 
 export function simulationVerdict(result: SimulationResult): SpokenVerdict {
@@ -91,7 +98,7 @@ function foundSentences({ property, foundAfter, needsExactTiming, test }: Simula
 }
 
 /** Says how much was tried. Without this, "nothing found" has no meaning. */
-function coveredSentence({ covered, isApp }: SimulationResult): string | undefined {
+function coveredSentence({ covered, isApp, shards }: SimulationResult): string | undefined {
   if (!covered || covered.kindsCovered === 0) return undefined;
   const { faults, variants, commands, commandsCovered, kinds, kindsCovered, branches } = covered;
   const ofKinds =
@@ -104,7 +111,7 @@ function coveredSentence({ covered, isApp }: SimulationResult): string | undefin
   return [
     `Without faults, the processes send ${plural(commands, "command")} ${isApp ? "while they work" : "during sim.run"}.`,
     `The search tried ${isAimed ? "up to " : ""}${plural(variants, "fault")} at ${commandsCovered === commands ? all : `${some}, and ${ofKinds}`}.`,
-    `It reached ${plural(branches, "different pair")} of successive commands.`,
+    `${shards ? "The shard that got furthest" : "It"} reached ${plural(branches, "different pair")} of successive commands.`,
     ...(faults ? [`The kinds of faults: ${faults.map((name) => nameKind(name, isApp)).join(", ")}.`] : []),
   ].join(" ");
 }

@@ -9,7 +9,7 @@
 // npm run soak -- defects [npm|broken|LOCK ...] [--seed N] [--real [--at-once N]]
 // npm run soak -- simulations [NAME ...] [--seeds N] [--real N] [--schedules N] [--twice N]
 // npm run soak -- simulated-bugs [PACKAGE[@VERSION] ...] [--real]
-// npm run soak -- depth [PAIR ...] [--seeds N] [--bin PATH] [--fixed]
+// npm run soak -- depth [PAIR ...] [--seeds N] [--bin PATH] [--fixed] [--schedules N] [--shards N]
 // Long runs that look for what a test cannot: each file says what. All end with 1 when something is wrong.
 import { soakAccused } from "./accused.ts";
 import { soakAgree } from "./agree.ts";

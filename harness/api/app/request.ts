@@ -83,7 +83,7 @@ export function makePlan(
   context: RequestContext,
 ): AppPlan & { given: GivenToApp } {
   const set = Object.keys({ ...appOptions, ...virtualOptions }).filter(
-    (key) => (origins[key]?.kind ?? "default") !== "default",
+    (key) => key !== "shard" && (origins[key]?.kind ?? "default") !== "default",
   );
   return {
     ...readPlan({ ...values, seed, effectFile: pathOf(values.effectFile, origins.effectFile, context) }, command),

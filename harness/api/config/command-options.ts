@@ -143,6 +143,12 @@ export const exploreOptions = {
     examples: ["worker-clock"],
     summary: "For a lock: faults that it need not survive. The verdict names them",
   }),
+  shard: option({
+    group: "Simulations on many machines",
+    type: shard,
+    examples: ["2/5"],
+    summary: "Run one of n equal parts of each search. Use harness merge to join the results",
+  }),
 } as const;
 
 const tested = "Under test";

@@ -5,14 +5,12 @@ import { campaignOf, mergeRuns, type ShardRun } from "../../converge/merge-shard
 import { type ConvergePlan, parseConvergePlan } from "../../converge/plan.ts";
 import { UsageError } from "../../core/errors.ts";
 import { writing } from "../../core/storage-error.ts";
-import { readTextFile } from "../../core/text-file.ts";
 import { assembleMatrixResult } from "../../lock/matrix/assemble-matrix.ts";
 import type { Cell, CellOutcome } from "../../lock/matrix/cells.ts";
 import { CELLS_FOLDER, storedOutcome } from "../../lock/matrix/stored-cells.ts";
 import type { ConvergeResult } from "../../results/converge-schema.ts";
 import type { MatrixResult } from "../../results/matrix-schema.ts";
-import type { Result } from "../../results/result-schema.ts";
-import { completeShards, type MergedShard, refuseDifferent, type Shard, shardText } from "../../results/shards.ts";
+import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { PLAN_FILE, RESULT_FILE, readResult } from "../../results/store.ts";
 import { parsePlan } from "../../results/stored-document.ts";
 import { beginConverge, type ConvergeRequest, convergeResult } from "../converge/run.ts";
@@ -28,15 +26,8 @@ import {
 } from "../matrix/matrix.ts";
 import { type RecordedRun, type RunRequest, recordRun } from "../run.ts";
 import { findMatrixLocks } from "../workloads.ts";
-
-/** A result to merge, and its place. */
-interface MergeInput<Kind extends Result["kind"] = Result["kind"]> {
-  /** Its name in messages. */
-  source: string;
-  /** The absolute path of the run folder. */
-  folder: string;
-  result: Extract<Result, { kind: Kind }>;
-}
+import { isWhole, type MergeInput, mergedShard, type Part, partsOfOne, readText, spanOf } from "./parts.ts";
+import { mergeSimulations } from "./simulations.ts";
 
 /** How deep runs are searched below a named folder: `artifacts/part-3/harness-results/converge-.../`. */
 const DEEPEST = 4;
@@ -98,12 +89,13 @@ export async function mergeResults(
   inputs: readonly MergeInput[],
   options: RunRequest,
   io: CommandIo,
-): Promise<RecordedRun<ConvergeResult | MatrixResult>> {
+): Promise<RecordedRun<ConvergeResult | MatrixResult | SimulationResult>> {
   const kind = inputs[0]?.result.kind;
   if (kind === "converge") return await mergeConverge(inputs as MergeInput<"converge">[], options, io);
   if (kind === "matrix") return await mergeMatrix(inputs as MergeInput<"matrix">[], options, io);
+  if (kind === "simulation") return await mergeSimulations(inputs as MergeInput<"simulation">[], options, io);
   throw new UsageError(
-    `Results of kind ${kind} cannot be merged: they are no parts of a whole. Only shards of converge and of matrix can be merged.${kind === "lock" ? INSTEAD_OF_LOCK : ""}`,
+    `Results of kind ${kind} cannot be merged: they are no parts of a whole. Only shards of converge, of matrix and of simulations can be merged.${kind === "lock" ? INSTEAD_OF_LOCK : ""}`,
     { code: "BAD_SHARDS" },
   );
 }
@@ -135,46 +127,6 @@ async function mergeConverge(
     };
   });
 }
-
-/** A part of a run that was made with --shard. */
-interface Part {
-  source: string;
-  shard: Shard;
-  result: ConvergeResult | MatrixResult;
-}
-
-/**
- * The parts in their order.
- * @param whole returns the values that must be the same in all parts
- * @throws UsageError if the parts do not belong together, or are not complete
- */
-function partsOfOne<Read extends Part>(
-  read: readonly Read[],
-  whole: (part: Read) => Readonly<Record<string, unknown>>,
-): Read[] {
-  refuseDifferent(read, whole);
-  refuseDifferent(read, ({ result: { tool } }) => ({ "the version of holdfast": tool.version, commit: tool.commit }));
-  return completeShards(read);
-}
-
-/** From the start of the first part to the end of the last one. */
-function spanOf(parts: readonly Part[]): { startedAt: Date; durationMs: number } {
-  const times = parts.map(({ result }) => Date.parse(result.startedAt));
-  const startedMs = Math.min(...times);
-  const endedMs = Math.max(...parts.map(({ result }, index) => times[index]! + result.durationMs));
-  return { startedAt: new Date(startedMs), durationMs: endedMs - startedMs };
-}
-
-function mergedShard({ shard, result: { id, startedAt, durationMs, environment } }: Part): MergedShard {
-  const { cpu, cores } = environment;
-  return { shard: shardText(shard), id, startedAt, durationMs, cpu, cores };
-}
-
-const isWhole = (source: string, what: string): UsageError =>
-  new UsageError(
-    `${source} is a whole ${what}, and no part of one: nothing is to be merged with it. Parts are run with --shard 1/n to n/n.`,
-    { code: "BAD_SHARDS" },
-  );
 
 interface ConvergePart extends ShardRun, Part {
   result: ConvergeResult;
@@ -230,14 +182,6 @@ function requestOf({ plan, result }: ConvergePart, run: ConvergeRun, options: Ru
     replay: result.replay.replace(/ --shard \S+/, "").replace(/ --threads \S+/, ""),
     ...options,
   };
-}
-
-function readText(file: string): string {
-  try {
-    return readTextFile(file);
-  } catch {
-    throw new UsageError(`${file} is not there: merging needs the whole folder of each run.`, { code: "NO_FILE" });
-  }
 }
 
 /**

@@ -7,7 +7,13 @@ import { type RequestContext, resolveRequest } from "../request.ts";
 import type { PreparedRun, RecordedRun } from "../run.ts";
 import type { StoredSimulation } from "./find.ts";
 import { listSimulations, namesSeveral } from "./list.ts";
-import { makeSimulationRequest, type SimulationOptions, type SimulationRequest, simulationTable } from "./request.ts";
+import {
+  makeSimulationRequest,
+  readShard,
+  type SimulationOptions,
+  type SimulationRequest,
+  simulationTable,
+} from "./request.ts";
 import { recordSimulationRun } from "./run.ts";
 import { recordSuite, type SuiteRequest } from "./suite.ts";
 
@@ -53,6 +59,7 @@ async function makeSuiteRequest(
   options: SimulationOptions,
   context: RequestContext,
 ): Promise<SuiteRequest> {
+  const shard = readShard(options.values);
   const seed = options.values.seed ?? randomInt(2 ** 32);
   const seeded = { ...options, values: { ...options.values, seed } };
   const members: SimulationRequest[] = [];
@@ -63,6 +70,7 @@ async function makeSuiteRequest(
     ...(await resolveRequest(command, simulationTable, options, context, { seed })),
     name: given.join(" "),
     seed,
+    shard,
     members,
   };
 }

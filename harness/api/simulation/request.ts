@@ -3,6 +3,7 @@ import type { AppPlan } from "../../app/plan.ts";
 import { chooseFaults } from "../../app/virtual/faults.ts";
 import { isGiven, type Resolved, shellQuote } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
+import type { Shard } from "../../results/shards.ts";
 import type { SearchOptions } from "../../simulation/explore/search.ts";
 import { exploreOptions } from "../config/command-options.ts";
 import { commonOptions } from "../config/common-options.ts";
@@ -17,13 +18,31 @@ export type SimulationOptions = Resolved<typeof simulationTable>;
 
 export interface SimulationRequest extends ResolvedRequest {
   simulation: NamedSimulation;
-  search: Pick<SearchOptions, "seed" | "timeMs" | "isTimeGiven" | "schedules" | "faults" | "defaultFaults" | "cores">;
+  search: Pick<
+    SearchOptions,
+    "seed" | "timeMs" | "isTimeGiven" | "schedules" | "faults" | "defaultFaults" | "cores" | "shard"
+  >;
   /** Only `harness app --virtual` has one. */
   plan?: AppPlan | undefined;
   /** What the verdict must name as not tested. */
   leftOut?: readonly string[] | undefined;
   /** It is run first. Only if it passes, the search follows. */
   known?: KnownCounterexample | undefined;
+}
+
+/** @throws UsageError for a shard without a seed */
+export function readShard({
+  shard,
+  seed,
+}: {
+  shard?: Shard | undefined;
+  seed?: number | undefined;
+}): Shard | undefined {
+  if (shard && seed === undefined)
+    throw impossible(
+      "--shard runs a part of one search, and a part without --seed would belong to another search. Give every part the same --seed.",
+    );
+  return shard;
 }
 
 /** @param counterexample as a regression test gives it @throws UsageError */
@@ -56,6 +75,7 @@ export async function makeSimulationRequest(
       faults: values.faults.length > 0 ? faults : undefined,
       defaultFaults: simulation.app && chooseFaults([], []),
       cores: values.cores,
+      shard: readShard(values),
     },
   };
 }

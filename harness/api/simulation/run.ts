@@ -3,6 +3,7 @@ import { timelineText } from "../../../reports/documents/simulation.ts";
 import { plural } from "../../../reports/format.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import { blankSecretsIn } from "../../core/secrets.ts";
+import type { Shard } from "../../results/shards.ts";
 import type { SimulationCounterexample, SimulationResult } from "../../results/simulation-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
 import { explainViolation, listEntries } from "../../simulation/explore/explain.ts";
@@ -26,7 +27,8 @@ export function recordSimulationRun(
   folder?: RunFolder,
 ): Promise<RecordedRun<SimulationResult>> {
   const { simulation, search, known } = request;
-  return recordExplored({ ...request, seed: search.seed, mode: "search", folder }, io, async (owner, run, soFar) => {
+  const { seed, shard } = search;
+  return recordExplored({ ...request, seed, shard, mode: "search", folder }, io, async (owner, run, soFar) => {
     if (request.plan) run.folder.writePlan(request.plan);
     if (known) {
       const { property, ...schedule } = known;
@@ -54,6 +56,7 @@ interface Recording extends ResolvedRequest {
   simulation: NamedSimulation;
   seed: number;
   mode: SimulationResult["mode"];
+  shard?: Shard | undefined;
   folder?: RunFolder | undefined;
 }
 
@@ -65,7 +68,7 @@ interface SoFar {
 
 /** The result of a run that has not ended. */
 export function beginResult(
-  { simulation, seed, mode, config, replay }: Recording,
+  { simulation, seed, mode, shard, config, replay }: Recording,
   run: Run<"simulation">,
   statusReason: string,
 ): SimulationResult {
@@ -82,6 +85,7 @@ export function beginResult(
     simulation: simulation.name,
     isApp: simulation.app && true,
     mode,
+    shard,
     schedules: 0,
     warnings: [],
   };
@@ -122,7 +126,10 @@ export function recordExplored(
   });
 }
 
-function reasonOf({ properties, schedules }: Explored, mode: SimulationResult["mode"]): string {
+export function reasonOf(
+  { properties, schedules }: Pick<Explored, "properties" | "schedules">,
+  mode: SimulationResult["mode"],
+): string {
   const [violated, open] = ["violated", "not tested"].map((wanted) => properties.find(({ state }) => state === wanted));
   if (violated) {
     const where = { search: "", replay: " again", real: " on real processes and a real Redis, too" }[mode];
@@ -134,6 +141,10 @@ function reasonOf({ properties, schedules }: Explored, mode: SimulationResult["m
     ? `Every property held in ${plural(schedules, "schedule")}.`
     : "This schedule no longer violates a property.";
 }
+
+/** The command that runs the counterexample in this folder again. */
+export const formatReplay = (folder: string, cwd: string): string =>
+  `npx harness replay ${shellQuote(relative(cwd, join(folder, COUNTEREXAMPLE_FILE)))}`;
 
 function store(
   confirmed: Confirmed,
@@ -157,7 +168,7 @@ function store(
     ...explainViolation(violation, timeline, cwd),
     foundAfter,
     needsExactTiming,
-    replay: `npx harness replay ${shellQuote(relative(cwd, join(run.folder.path, COUNTEREXAMPLE_FILE)))}`,
+    replay: formatReplay(run.folder.path, cwd),
     test: test?.name,
   };
 }

@@ -1,6 +1,7 @@
 import { basename } from "node:path";
 import { messageOf } from "../../core/errors.ts";
 import { StorageError } from "../../core/storage-error.ts";
+import type { Shard } from "../../results/shards.ts";
 import type { SimulationResult, SuiteMember } from "../../results/simulation-schema.ts";
 import { uniteSimulations } from "../../results/simulation-suite.ts";
 import { makeInnerFolder } from "../../results/store.ts";
@@ -19,16 +20,17 @@ export interface SuiteRequest extends ResolvedRequest {
   /** The files, folders and patterns as they were given. */
   name: string;
   seed: number;
+  shard: Shard | undefined;
   members: readonly SimulationRequest[];
 }
 
 /** Searches the simulations one after another, each as if it ran alone. */
 export function recordSuite(request: SuiteRequest, io: CommandIo): Promise<RecordedRun<SimulationResult>> {
-  const { name, seed, config, replay, members } = request;
+  const { name, seed, shard, config, replay, members } = request;
   return recordRun({ kind: "simulation", request, io }, async (run) => {
     const results = members.map(
       (member, index): SuiteMember => ({
-        ...beginResult({ ...member, seed, mode: "search" }, run, "Its search has not begun."),
+        ...beginResult({ ...member, seed, shard, mode: "search" }, run, "Its search has not begun."),
         folder: `${SUITE_FOLDER}/${index + 1}-${basename(member.simulation.name)
           .replace(/[^\w.-]/g, "-")
           .slice(0, 80)}`,

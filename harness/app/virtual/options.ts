@@ -1,4 +1,4 @@
-import { duration, flag, option, whole } from "../../core/config/option.ts";
+import { duration, flag, option, shard, whole } from "../../core/config/option.ts";
 
 const group = "Virtual time";
 
@@ -25,5 +25,11 @@ export const virtualOptions = {
     type: whole({ max: 256 }),
     whenAbsent: "all",
     summary: "Number of processes that run schedules",
+  }),
+  shard: option({
+    group,
+    type: shard,
+    examples: ["2/5"],
+    summary: "Run one of n equal parts of the search. Use harness merge to join the results",
   }),
 } as const;

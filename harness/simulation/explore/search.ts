@@ -7,6 +7,8 @@ import {
   NO_BUSY_LOOP,
   SEARCH_FAULTS,
 } from "../../contracts/command-fault.ts";
+import type { Shard } from "../../results/shards.ts";
+import type { Share } from "../../results/simulation-schema.ts";
 import type { Limit, Property } from "../../verdict/property.ts";
 import type { SimulationRef } from "../scene/definition.ts";
 import type { Observed, RecordedTimeline, RunOrder } from "../scene/observed.ts";
@@ -14,6 +16,7 @@ import type { Violation } from "../scene/properties.ts";
 import { AHEAD, runInOrder, type SearchProgress } from "../search/pool.ts";
 import { onceEach, shrink, smallerFaults } from "../search/shrink.ts";
 import { simplerFaults } from "../search/simpler-faults.ts";
+import { countShare, WHOLE } from "../search/split.ts";
 import {
   type Covered,
   type EventBudget,
@@ -26,6 +29,8 @@ import {
 import type { ProcessOwner } from "../simulation-process.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
 import { makeBudget } from "./budget.ts";
+import { describeMissed, describeTooFew, FIRST_PASS } from "./first-pass.ts";
+import { asShard } from "./shard.ts";
 import { Tally } from "./tally.ts";
 import { type SimulationProcess, startSimulationProcess } from "./virtual-process.ts";
 
@@ -41,6 +46,8 @@ export interface SearchOptions extends ProcessOwner {
   /** The faults to try if nobody has named any. Default: all. */
   defaultFaults?: readonly CommandFaultName[] | undefined;
   cores?: number | undefined;
+  /** `schedules` are those of all shards together, and `timeMs` is for each. */
+  shard?: Shard | undefined;
   onProgress?(progress: SearchProgress): void;
   /** Called for a violation before it is shrunk. */
   onFound?(violation: Violation): void;
@@ -64,6 +71,7 @@ export interface Explored {
   schedulesByFaults?: number[] | undefined;
   covered?: Covered | undefined;
   confirmed?: Confirmed | undefined;
+  share?: Share | undefined;
   /** What happened in a replay, also if nothing was violated. */
   timeline?: RecordedTimeline | undefined;
 }
@@ -75,7 +83,6 @@ const MORE_CORES_AFTER_MS = 300;
 /** Even a short `--time` gives one schedule this much. */
 const LEAST_FOR_A_SCHEDULE_MS = 1_000;
 const DETERMINISTIC = "the same schedule gives the same run";
-const FIRST_PASS = "each fault at each kind of command";
 
 /** Searches for a schedule that violates a property of a simulation, shrinks it, and runs it again in a fresh process. */
 export async function searchSimulation(
@@ -137,7 +144,7 @@ class Search {
     const found = plain.violation ? { schedule: calm, violation: plain.violation } : await this.search(plain);
     const confirmed = found && (await this.confirm(found));
     if (!found && tally.schedules > 1 && !this.isOutOfTime) await this.checkDeterminism(calm, plain);
-    return {
+    const explored: Explored = {
       properties: tally.properties(confirmed?.violation),
       leftOut: confirmed ? tally.nameUnfinished(confirmed.violation) : this.leftOut,
       limits: this.limits,
@@ -147,6 +154,8 @@ class Search {
       covered: this.strategy?.covered,
       confirmed,
     };
+    const { shard } = this.options;
+    return shard ? { ...explored, ...asShard(explored, shard, plain, this.strategy?.left) } : explored;
   }
 
   /** One schedule may not take longer than the whole search. */
@@ -162,15 +171,16 @@ class Search {
 
   private async search(plain: VirtualRun): Promise<Found | undefined> {
     const { tally, options } = this;
-    const { seed, timeMs, isTimeGiven, schedules = plain.options?.schedules } = options;
+    const { seed, timeMs, isTimeGiven, shard = WHOLE, schedules: ofAll = plain.options?.schedules } = options;
+    const schedules = ofAll && countShare(ofAll, shard);
     const chosen = options.faults ?? plain.options?.faults;
     const names = chosen === "none" ? [] : (chosen ?? options.defaultFaults ?? COMMAND_FAULTS);
-    if (schedules === 1 || names.length === 0) this.leftOut.push("faults at commands");
-    if (schedules === 1 || plain.gap !== undefined) return undefined;
+    if (ofAll === 1 || names.length === 0) this.leftOut.push("faults at commands");
+    if (ofAll === 1 || plain.gap !== undefined) return undefined;
     if (names.length > 0 && plain.commands.length === 0) return void tally.doubt(FIRST_PASS, NO_COMMANDS);
     const variants = variantsOf(names, lengthsOf(plain.times!));
     this.simpler = (faults) => simplerFaults(faults, names, Math.ceil(plain.times!.windowMs));
-    const strategy = new Strategy(seed, plain.commands, variants, plain.options?.start === undefined);
+    const strategy = new Strategy(seed, plain.commands, variants, plain.options?.start === undefined, shard);
     if (names.length > 0 && strategy.covered.variants === 0) return void tally.doubt(FIRST_PASS, noPlaceFor(names));
     this.strategy = names.length > 0 ? strategy : undefined;
     const isTimeOver = (cpuMs: number) =>
@@ -202,9 +212,8 @@ class Search {
       },
     });
     if (found || strategy.isFirstPassOver) return found;
-    const { kinds, kindsCovered } = strategy.covered;
-    const missed = `${kinds - kindsCovered} of ${kinds} kinds of commands did not get each fault`;
-    if (tally.schedules === schedules) this.leftOut.push(`with ${schedules} schedules, ${missed}`);
+    const missed = describeMissed(strategy.covered);
+    if (tally.schedules === schedules) this.leftOut.push(describeTooFew(schedules, strategy.covered));
     else
       tally.doubt(
         FIRST_PASS,

@@ -75,5 +75,5 @@ export class Tally {
 }
 
 const isBuiltIn = (name: string): boolean => name === ENDS || name === NO_CRASH || name === NO_BUSY_LOOP;
-const NOT_REACHED =
+export const NOT_REACHED =
   "No schedule reached this situation. Give the search more --time, or let the simulation bring it about.";

@@ -8,10 +8,12 @@ import {
   writeFault,
 } from "../../contracts/command-fault.ts";
 import { type RandomStream, randomStream } from "../../core/random-stream.ts";
+import type { Shard } from "../../results/shards.ts";
 import { remembered } from "../remembered.ts";
 import { findStartsBeforeMidnight, type Moment } from "./midnights.ts";
 import { drawOvertaking } from "./overtaking.ts";
 import { Repeats } from "./repeats.ts";
+import { dealTo, WHOLE } from "./split.ts";
 
 /** A process may have `eventsPerSecond` for any time, and `events` beyond that. */
 export interface EventBudget {
@@ -171,16 +173,23 @@ export class Strategy {
   /**
    * @param commands those of the run with this seed and without faults
    * @param movesStart false: the simulation has set its start
+   * @param shard it gets its share of the systematic schedules, and combines faults with random numbers of its own
    */
-  constructor(seed: number, commands: readonly SeenCommand[], variants: readonly FaultVariant[], movesStart = false) {
+  constructor(
+    seed: number,
+    commands: readonly SeenCommand[],
+    variants: readonly FaultVariant[],
+    movesStart = false,
+    shard: Shard = WHOLE,
+  ) {
     this.seed = seed;
-    this.random = randomStream(seed, "strategy");
+    this.random = shard.index === 0 ? randomStream(seed, "strategy") : randomStream(seed, "strategy", shard.index);
     this.variants = variants;
     this.commands = commands;
     this.longestMs = Math.max(SHORT_MS, ...variants.map(({ ms = 0 }) => ms));
     const [first = [], ...further] = inTurns(commands, ({ kind }) => kind);
     this.kinds = first.length;
-    this.midnights = this.atMidnight(movesStart ? further.flat() : []);
+    this.midnights = dealTo(shard, this.atMidnight(movesStart ? further.flat() : []));
     const aimed = variants.map((variant) => ({
       variant,
       turns: inTurns(
@@ -188,23 +197,25 @@ export class Strategy {
         ({ kind }) => kind,
       ),
     }));
-    for (const { turns } of aimed) for (const command of turns.flat()) count(this.leftAtCommand, command, 1);
     // The faults that fit every command find the most, so they come first.
     const general = aimed.filter(({ variant }) => SEARCH_FAULTS[variant.name].needs === undefined);
     const special = aimed.filter((one) => !general.includes(one));
     // Each special fault is tried once well before its other commands, so that a busy loop that it causes is known when those are drawn.
-    const [scouts = [], ...others] = inTurns([...this.eachAtEach(special, 0, 1)], ({ schedule }) =>
+    const [scouts = [], ...others] = inTurns([...dealTo(shard, this.eachAtEach(special, 0, 1))], ({ schedule }) =>
       writeFault(schedule.faults[0]!),
     );
     const firstPass = [
-      ...this.eachAtEach(general, 0, 1),
+      ...dealTo(shard, this.eachAtEach(general, 0, 1)),
       ...scouts,
-      ...this.atMidnight(movesStart ? first : []),
+      ...dealTo(shard, this.atMidnight(movesStart ? first : [])),
       ...others.flat(),
     ];
     for (const { command } of firstPass) count(this.leftAtKind, command.kind, 1);
     this.firstPass = firstPass.values();
-    this.singles = inSequence(this.eachAtEach(general, 1), this.eachAtEach(special, 1));
+    const listSingles = () => dealTo(shard, inSequence(this.eachAtEach(general, 1), this.eachAtEach(special, 1)));
+    this.singles = listSingles();
+    for (const { command, schedule } of inSequence(firstPass, listSingles()))
+      if (schedule.faults.length > 0) count(this.leftAtCommand, command, 1);
     this.learn({ seed, faults: [] }, commands);
   }
 
@@ -245,6 +256,15 @@ export class Strategy {
 
   get isFirstPassOver(): boolean {
     return this.leftAtKind.size === 0;
+  }
+
+  /** Where systematic schedules have still to run, by the number of the kind and of the command. */
+  get left(): { kindsLeft: number[]; commandsLeft: number[] } {
+    const kinds = [...new Set(this.commands.map(({ kind }) => kind))];
+    return {
+      kindsLeft: kinds.flatMap((kind, index) => (this.leftAtKind.has(kind) ? [index] : [])),
+      commandsLeft: this.commands.flatMap((command, index) => (this.leftAtCommand.has(command) ? [index] : [])),
+    };
   }
 
   get covered(): Covered {

@@ -1,7 +1,8 @@
 // How deep the search of a simulation looks: for each pair of depth/pairs.cjs, how many seeds find the bug with the default options.
 // The seeds of a pair share one process. Each is charged what that process took for as many schedules when it was new, so it gets the
 // schedules that the command would get. `--bin` names bin/harness.js of another built checkout; 0.2.0 starts new processes
-// for each seed. `--fixed` searches the fixed versions.
+// for each seed. `--fixed` searches the fixed versions. `--schedules` replaces the time, and `--shards` splits them. The shards run one after
+// another until one finds the bug, and the figures are those of that shard.
 import { randomUUID } from "node:crypto";
 import { createRequire } from "node:module";
 import { resolve } from "node:path";
@@ -29,6 +30,8 @@ export async function soakDepth(args: string[]): Promise<number> {
       seeds: { type: "string", default: "20" },
       bin: { type: "string", default: "bin/harness.js" },
       fixed: { type: "boolean", default: false },
+      schedules: { type: "string" },
+      shards: { type: "string", default: "1" },
     },
   });
   const seeds = Number(values.seeds);
@@ -41,12 +44,22 @@ export async function soakDepth(args: string[]): Promise<number> {
     );
     return 64;
   }
+  const [schedules, shards] = [
+    values.schedules === undefined ? undefined : Number(values.schedules),
+    Number(values.shards),
+  ];
+  if (![schedules ?? 1, shards].every((count) => Number.isInteger(count) && count >= 1)) {
+    console.error(
+      `--schedules and --shards take whole numbers from 1 on, not ${values.schedules} and ${values.shards}.`,
+    );
+    return 64;
+  }
   let isWrong = false;
   printRow("pair", "needs", "found", "schedules", "processor", "shrunk to");
   for (const name of positionals.length > 0 ? positionals : Object.keys(pairs)) {
     const { needs } = pairs[name]!;
     const member = `${values.fixed ? "fixed" : "broken"}_${name.replaceAll("-", "_")}`;
-    const found = await searchSeeds(resolve(values.bin, "../.."), member, seeds);
+    const found = await searchSeeds(resolve(values.bin, "../.."), member, { seeds, schedules, shards });
     const middle = (key: keyof Finding) => medianOf(found.map((finding) => finding[key]));
     const sizes = [...new Set(found.map(({ faults }) => faults))].sort();
     const figures = found.length > 0 ? [middle("schedules"), `${(middle("cpuMs") / 1e3).toFixed(2)} s`, sizes] : [];
@@ -62,7 +75,11 @@ function printRow(name: string, ...cells: unknown[]): void {
 }
 
 /** Runs the search of a checkout, from its source, on the process that it has built. */
-async function searchSeeds(checkout: string, member: string, seeds: number): Promise<Finding[]> {
+async function searchSeeds(
+  checkout: string,
+  member: string,
+  { seeds, schedules, shards }: { seeds: number; schedules: number | undefined; shards: number },
+): Promise<Finding[]> {
   const load = (file: string) => import(resolve(checkout, "harness/simulation/explore", file));
   const [{ searchSimulation }, { startSimulationProcess }] = [
     await load("search.ts"),
@@ -74,7 +91,7 @@ async function searchSeeds(checkout: string, member: string, seeds: number): Pro
   const costsMs: number[] = [];
   const found: Finding[] = [];
   try {
-    for (let seed = 1; seed <= seeds; seed++) {
+    const search = async (seed: number, shard: object | undefined): Promise<Finding | undefined> => {
       let [runs, cpuMs] = [0, 0];
       const run = async (order: object) => {
         const number = runs++;
@@ -85,11 +102,27 @@ async function searchSeeds(checkout: string, member: string, seeds: number): Pro
       const onProgress = (progress: { cpuMs: number }) => {
         cpuMs = progress.cpuMs;
       };
-      const options = { seed, timeMs: DEFAULT_TIME_MS, isTimeGiven: false, cores: 1, onProgress, ...owner };
+      const options = {
+        seed,
+        schedules,
+        shard,
+        timeMs: DEFAULT_TIME_MS,
+        isTimeGiven: false,
+        cores: 1,
+        onProgress,
+        ...owner,
+      };
       const { confirmed, properties } = await searchSimulation(simulation, options, () => ({ run, end() {} }));
       const doubt = properties.find(({ state }: { state: string }) => state !== "held");
-      if (confirmed) found.push({ schedules: confirmed.foundAfter, cpuMs, faults: confirmed.schedule.faults.length });
-      else if (doubt) throw new Error(`${member}, seed ${seed}: ${doubt.message}`);
+      if (confirmed) return { schedules: confirmed.foundAfter, cpuMs, faults: confirmed.schedule.faults.length };
+      if (doubt) throw new Error(`${member}, seed ${seed}: ${doubt.message}`);
+      return undefined;
+    };
+    for (let seed = 1; seed <= seeds; seed++) {
+      let finding: Finding | undefined;
+      for (let index = 0; index < shards && !finding; index++)
+        finding = await search(seed, shards > 1 ? { index, count: shards } : undefined);
+      if (finding) found.push(finding);
     }
   } finally {
     child.end();

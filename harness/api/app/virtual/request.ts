@@ -7,7 +7,7 @@ import { shellCommand } from "../../../core/config/option.ts";
 import { learnSecrets } from "../../../core/secrets.ts";
 import { type RequestContext, resolveRequest } from "../../request.ts";
 import { findSimulation } from "../../simulation/find.ts";
-import type { SimulationRequest } from "../../simulation/request.ts";
+import { readShard, type SimulationRequest } from "../../simulation/request.ts";
 import { type AppOptions, appTable, makePlan } from "../request.ts";
 import { describeApp, readVirtualPlan } from "./read-options.ts";
 
@@ -50,6 +50,7 @@ export async function makeVirtualAppRequest(
       schedules: hasNoFaults ? 1 : values.schedules,
       defaultFaults: chooseFaults(values.onlyFaults, values.skipFaults),
       cores: values.cores,
+      shard: readShard(values),
     },
   };
 }

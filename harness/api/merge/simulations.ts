@@ -1,0 +1,145 @@
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { plural } from "../../../reports/format.ts";
+import { refuseDifferent, shardText } from "../../results/shards.ts";
+import type { SimulationResult } from "../../results/simulation-schema.ts";
+import { findGravest, noteReplay, uniteSimulations } from "../../results/simulation-suite.ts";
+import { makeInnerFolder, PLAN_FILE, type RunFolder } from "../../results/store.ts";
+import { mergeSearches } from "../../simulation/explore/merge-shards.ts";
+import { verdictOf } from "../../verdict/verdict.ts";
+import type { CommandIo } from "../io.ts";
+import { aboutOutput } from "../request.ts";
+import { type RecordedRun, type RunRequest, recordRun } from "../run.ts";
+import { COUNTEREXAMPLE_FILE, TIMELINE_FILE } from "../simulation/counterexample.ts";
+import { formatReplay, reasonOf } from "../simulation/run.ts";
+import { isWhole, type MergeInput, mergedShard, partsOfOne, readText, spanOf } from "./parts.ts";
+
+/** The result of one shard, from a folder or from an agent. */
+export interface SearchedShard {
+  result: SimulationResult;
+  /** The text of a file in its folder. */
+  read(name: string): string;
+}
+
+/** The fields of a merged result that do not come from the searches. */
+export type Whole = Pick<
+  SimulationResult,
+  "id" | "startedAt" | "durationMs" | "argv" | "config" | "replay" | "simulation" | "shards"
+>;
+
+/** Joins the shards of a simulation, of several, or of `harness app --virtual`. */
+export async function mergeSimulations(
+  inputs: readonly MergeInput<"simulation">[],
+  options: RunRequest,
+  io: CommandIo,
+): Promise<RecordedRun<SimulationResult>> {
+  const read = inputs.map((input) => {
+    if (!input.result.shard) throw isWhole(input.source, "search");
+    return { ...input, shard: input.result.shard, read: (name: string) => readText(join(input.folder, name)) };
+  });
+  const parts = partsOfOne(read, ({ result }) => describeSearch(result));
+  // A machine that runs an archive of the code knows no commit.
+  refuseDifferent(
+    parts.filter(({ result }) => result.environment.code),
+    ({ result }) => ({ "the commit of the code": result.environment.code?.commit }),
+  );
+  const first = parts[0]!;
+  const { startedAt, durationMs } = spanOf(parts);
+  return await recordRun({ kind: "simulation", request: options, io, startedAt }, async (run) => {
+    // Nothing is written before all files have been read, so that a refusal leaves no folder.
+    for (const part of parts) for (const name of listFiles(part.result)) part.read(name);
+    if (existsSync(join(first.folder, PLAN_FILE))) run.folder.writeFile(PLAN_FILE, first.read(PLAN_FILE));
+    const { id, argv } = run.envelope();
+    const whole = { id, argv, startedAt: startedAt.toISOString(), durationMs, shards: parts.map(mergedShard) };
+    const { simulation } = first.result;
+    return joinShards(parts, { ...whole, simulation, ...withoutShard(first.result) }, run.folder, io.cwd);
+  });
+}
+
+/** What must be the same in all shards. */
+function describeSearch({ simulation, simulations, seed, config }: SimulationResult): Record<string, unknown> {
+  const options = Object.entries(config).filter(([key]) => !aboutOutput.has(key) && key !== "shard" && key !== "cores");
+  return {
+    "the simulation": simulations?.map((member) => member.simulation) ?? simulation,
+    seed,
+    ...Object.fromEntries(options),
+  };
+}
+
+function withoutShard({ config: { shard: _, ...config }, replay }: SimulationResult) {
+  return { config, replay: replay.replace(/ --shard \S+/, "") };
+}
+
+/** The files of the counterexamples of a result, within its folder. */
+export function listFiles({ counterexample, simulations = [] }: SimulationResult): string[] {
+  const own = counterexample ? [COUNTEREXAMPLE_FILE, TIMELINE_FILE, counterexample.test ?? []].flat() : [];
+  return [...own, ...simulations.flatMap((member) => listFiles(member).map((name) => `${member.folder}/${name}`))];
+}
+
+/** One result of shards that belong together. It stores their counterexamples in `folder`. @throws StorageError */
+export function joinShards(
+  parts: readonly SearchedShard[],
+  whole: Whole,
+  folder: RunFolder,
+  cwd: string,
+): SimulationResult {
+  const { result: first } = parts[0]!;
+  if (!first.simulations) return joinSearch(parts, whole, folder, cwd);
+  const members = first.simulations.map((member, index) => {
+    const own = parts.map(({ result, read }) => ({
+      result: result.simulations![index]!,
+      read: (name: string) => read(`${member.folder}/${name}`),
+    }));
+    const inner = makeInnerFolder(folder, member.folder);
+    const result = joinSearch(own, { ...whole, simulation: member.simulation, ...withoutShard(member) }, inner, cwd);
+    inner.writeResult(result);
+    return { ...result, folder: member.folder };
+  });
+  return uniteSimulations({ ...first, ...whole, shard: undefined }, members);
+}
+
+function joinSearch(parts: readonly SearchedShard[], whole: Whole, folder: RunFolder, cwd: string): SimulationResult {
+  const countFaults = ({ result }: SearchedShard) => result.counterexample?.schedule.faults.length ?? 1_000;
+  const simplestFirst = parts.toSorted((a, b) => countFaults(a) - countFaults(b));
+  const results = simplestFirst.map((part, rank) => {
+    const { counterexample, shard } = part.result;
+    const earlier = simplestFirst.slice(0, rank).map(({ result }) => result.counterexample?.property);
+    if (!counterexample || earlier.includes(counterexample.property)) return part.result;
+    if (rank === 0) return copyCounterexample(part, folder, cwd);
+    // A report shows one counterexample. Those of other properties are named in their rows.
+    const copied = copyCounterexample(part, makeInnerFolder(folder, `shard-${shard!.index + 1}`), cwd);
+    return { ...copied, properties: noteReplay(copied) };
+  });
+  const first = results[0]!;
+  const merged = mergeSearches(results);
+  const unfinished = listUnfinished(results);
+  // A shard that has not ended has no properties.
+  const status = findGravest([{ status: verdictOf(merged.properties) }, ...unfinished.map(() => INTERRUPTED)]);
+  return {
+    ...first,
+    ...whole,
+    ...merged,
+    shard: undefined,
+    share: undefined,
+    status,
+    statusReason:
+      status === "interrupted"
+        ? `${plural(unfinished.length, "shard")} did not end: ${unfinished.slice(0, 8).join(", ")}. Run them again.`
+        : reasonOf(merged, "search"),
+    replay: first.counterexample?.replay ?? whole.replay,
+  };
+}
+
+const INTERRUPTED = { status: "interrupted" } as const;
+
+/** The shards that were interrupted, or for which no agent has answered. */
+function listUnfinished(results: readonly SimulationResult[]): string[] {
+  const { count } = results[0]!.shard!;
+  const ended = new Set(results.filter(({ status }) => status !== "interrupted").map(({ shard }) => shard!.index));
+  return [...Array(count).keys()].filter((index) => !ended.has(index)).map((index) => shardText({ index, count }));
+}
+
+function copyCounterexample({ result, read }: SearchedShard, to: RunFolder, cwd: string): SimulationResult {
+  for (const name of listFiles(result)) to.writeFile(name, read(name));
+  return { ...result, counterexample: { ...result.counterexample!, replay: formatReplay(to.path, cwd) } };
+}

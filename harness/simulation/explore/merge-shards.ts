@@ -1,0 +1,81 @@
+import { groupBy } from "../../core/collections.ts";
+import { shardText } from "../../results/shards.ts";
+import type { SimulationResult } from "../../results/simulation-schema.ts";
+import { addDepths } from "../../results/simulation-suite.ts";
+import { sum } from "../../statistics/sums.ts";
+import type { Property } from "../../verdict/property.ts";
+import { mergeProperties } from "../../verdict/verdict.ts";
+import { describeTooFew, FIRST_PASS } from "./first-pass.ts";
+import { NOT_REACHED } from "./tally.ts";
+
+type Merged = Required<
+  Pick<SimulationResult, "schedules" | "schedulesByFaults" | "covered" | "warnings" | "limits">
+> & {
+  properties: Property[];
+  leftOut: string[];
+};
+
+/** What the shards of one search have shown together. Each must be given once. The one whose counterexample is shown comes first. */
+export function mergeSearches(parts: readonly SimulationResult[]): Merged {
+  const schedules = sum(parts, (part) => part.schedules);
+  const properties = mergeTables(parts);
+  const covered = mergeCovered(parts);
+  const isFailed = parts[0]!.counterexample !== undefined;
+  const leftOut = (isFailed ? parts.slice(0, 1) : parts).flatMap(({ leftOut = [], share }) =>
+    leftOut.filter((text) => !share?.leftOut.includes(text)),
+  );
+  const isShort = covered && covered.kindsCovered < covered.kinds;
+  if (isShort && !isFailed && !properties.some(({ name }) => name === FIRST_PASS))
+    leftOut.push(describeTooFew(schedules, covered));
+  const limits = groupBy(
+    parts.flatMap((part) => part.limits ?? []),
+    ({ message }) => message,
+  );
+  return {
+    properties,
+    leftOut: [...new Set(leftOut)],
+    limits: [...limits.values()].map((same) => same[0]!),
+    warnings: [...new Set(parts.flatMap((part) => part.warnings))],
+    schedules,
+    schedulesByFaults: addDepths(parts),
+    covered,
+  };
+}
+
+/** A doubt of one shard stays, also if the property held in the others. Beside a violation, none counts as held. */
+function mergeTables(parts: readonly SimulationResult[]): Property[] {
+  const all = parts.flatMap(({ properties = [] }) => properties);
+  const violated = all.filter(({ state }) => state === "violated");
+  const doubts = parts.flatMap(({ properties = [], shard }) =>
+    properties.flatMap((one): Property[] =>
+      one.state === "not tested" ? [{ ...one, message: `Shard ${shardText(shard!)}: ${one.message}` }] : [],
+    ),
+  );
+  if (!agree(parts)) doubts.unshift({ name: FIRST_PASS, state: "not tested", message: OTHER_CODE });
+  if (violated.length > 0) return mergeProperties([...violated, ...doubts]);
+  const held = all.filter(({ name, state }) => state === "held" && !doubts.some((doubt) => doubt.name === name));
+  const unreached = parts
+    .flatMap(({ share }) => share?.unreached ?? [])
+    .map((name): Property => ({ name, state: "not tested", message: NOT_REACHED }));
+  return mergeProperties([...doubts, ...held, ...unreached]);
+}
+
+const OTHER_CODE =
+  "The run without faults was not the same in all shards, so their parts do not add up. Give every machine the same code and packages, and look for values from outside, such as a file.";
+
+const agree = (parts: readonly SimulationResult[]): boolean =>
+  new Set(parts.flatMap(({ share }) => share?.fingerprint ?? [])).size <= 1;
+
+/** A command has had each fault only if every shard has finished its part there. */
+function mergeCovered(parts: readonly SimulationResult[]): SimulationResult["covered"] {
+  const [{ covered, shard }] = parts as [SimulationResult];
+  if (!covered) return undefined;
+  const addsUp = parts.length === shard!.count && parts.every((part) => part.share && part.covered) && agree(parts);
+  const countLeft = (key: "kindsLeft" | "commandsLeft") => new Set(parts.flatMap(({ share }) => share![key])).size;
+  return {
+    ...covered,
+    commandsCovered: addsUp ? covered.commands - countLeft("commandsLeft") : 0,
+    kindsCovered: addsUp ? covered.kinds - countLeft("kindsLeft") : 0,
+    branches: Math.max(...parts.map((part) => part.covered?.branches ?? 0)),
+  };
+}

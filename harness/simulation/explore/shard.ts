@@ -1,0 +1,47 @@
+import { createHash } from "node:crypto";
+import { type Shard, shardText } from "../../results/shards.ts";
+import type { Share } from "../../results/simulation-schema.ts";
+import type { Property } from "../../verdict/property.ts";
+import type { Observed } from "../scene/observed.ts";
+import type { Covered } from "../search/strategy.ts";
+import { describeTooFew } from "./first-pass.ts";
+import { NOT_REACHED } from "./tally.ts";
+
+interface Claims {
+  properties: Property[];
+  leftOut: string[];
+  schedules: number;
+  covered?: Covered | undefined;
+}
+
+/**
+ * What a shard may claim of its search. It leaves to the merge whether a situation is reached, and whether a command has had each fault.
+ * @param plain the run without faults
+ */
+export function asShard(
+  { properties, leftOut, schedules, covered }: Claims,
+  shard: Shard,
+  plain: Pick<Observed, "shape" | "commands" | "times" | "options">,
+  left: Pick<Share, "kindsLeft" | "commandsLeft"> = { kindsLeft: [], commandsLeft: [] },
+): Claims & { share: Share } {
+  const isUnreached = (one: Property) => one.state === "not tested" && one.message === NOT_REACHED;
+  const unreached = properties.filter(isUnreached).map(({ name }) => name);
+  const forOthers = [
+    `all but shard ${shardText(shard)} of the search, until harness merge joins them`,
+    ...unreached.map((name) => `"${name}", which this shard did not reach`),
+  ];
+  const commands = plain.commands.map(({ at, traits }) => [at, traits]);
+  const split = [plain.shape, commands, plain.times, plain.options, covered?.faults, covered?.kinds];
+  return {
+    properties: properties.filter((one) => !isUnreached(one)),
+    leftOut: [...leftOut, ...forOthers],
+    schedules,
+    covered: covered && { ...covered, commandsCovered: 0, kindsCovered: 0 },
+    share: {
+      fingerprint: createHash("sha256").update(JSON.stringify(split)).digest("hex"),
+      ...left,
+      unreached,
+      leftOut: [...leftOut.filter((text) => covered && text === describeTooFew(schedules, covered)), ...forOthers],
+    },
+  };
+}
