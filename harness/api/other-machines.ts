@@ -4,9 +4,9 @@ import { relative, resolve } from "node:path";
 import { crdtRegistry } from "../../workloads/crdts/registry.ts";
 import { loadPackage } from "../../workloads/load-package.ts";
 import { bullmqPackage } from "../../workloads/queues/bullmq.ts";
+import type { Bullmq } from "../agents/bullmq.ts";
+import { agentsUnavailable } from "../agents/campaign.ts";
 import type { ModuleRef } from "../contracts/module-ref.ts";
-import { agentsUnavailable } from "../converge/agents/campaign.ts";
-import type { Bullmq } from "../converge/agents/messages.ts";
 import type { CrdtRef } from "../converge/plan.ts";
 import { messageOf, UnavailableError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
@@ -43,7 +43,7 @@ export function findSentModule(
   );
 }
 
-const hashOf = (path: string): string => createHash("sha256").update(readFileSync(path)).digest("hex");
+export const hashOf = (path: string): string => createHash("sha256").update(readFileSync(path)).digest("hex");
 
 /** The hashes of the user's own modules, by the name on the command line. */
 export function moduleHashes(crdts: readonly CrdtRef[]): Record<string, string> {

@@ -121,7 +121,7 @@ async function exploreSimulation(given: SimulationRunOptions | SimulationsRunOpt
     throw new UsageError(`explore: simulation is the path of a file; this is ${whatThisIs(simulation)}.`, {
       code: "BAD_VALUE",
     });
-  const words = ["explore", ...named.filter((one) => typeof one === "string")];
+  const words = ["explore", ...named.filter((one) => typeof one === "string")] as const;
   const { options, context, io } = await resolveCall("explore", words, simulationTable, rest);
   const { request, record } = await prepareSimulations(named, options, context, counterexample);
   return await runFromCode(() => record(io), request, io);

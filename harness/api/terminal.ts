@@ -4,6 +4,8 @@ export interface ProgressState {
   phase: string;
   /** How much is done, if this is not a time: `12 % of about 40,000 schedules`. */
   done?: string | undefined;
+  /** The number that `done` speaks of, for an agent to pass on. */
+  schedules?: number | undefined;
   elapsedMs: number;
   /** The duration of the whole command, if it is known. */
   totalMs?: number | undefined;

@@ -1,6 +1,6 @@
 import { availableParallelism } from "node:os";
+import { agentOptions } from "../agents/options.ts";
 import {
-  agentsUrl,
   duration,
   flag,
   listOption,
@@ -11,7 +11,6 @@ import {
   text,
   type ValueType,
   whole,
-  word,
 } from "../core/config/option.ts";
 import { formatDurationMs, UnitError } from "../core/config/units.ts";
 import { GENERATOR } from "./generator.ts";
@@ -28,7 +27,6 @@ export const convergeBounds = {
 export const convergeDefaults = {
   ops: 60,
   threads: availableParallelism(),
-  shards: 16,
   timeMs: 10_000,
   stepDeadlineMs: 5_000,
   depth: 4,
@@ -39,7 +37,6 @@ export const convergeDefaults = {
 const tested = "Under test";
 const campaign = "Campaign";
 const search = "Exhaustive search";
-const agents = "Agents on other machines";
 
 /** A JSON object. */
 const crdtArguments: ValueType<Readonly<Record<string, unknown>>> = {
@@ -55,14 +52,6 @@ const crdtArguments: ValueType<Readonly<Record<string, unknown>>> = {
     throw new UnitError(`${written} is no JSON object; write one such as '{"maxDriftMs":300000}'.`);
   },
 };
-
-/** The name of the queue. `harness converge` and `harness agent` both have this option. */
-export const agentQueue = option({
-  group: agents,
-  type: word,
-  default: "shards",
-  summary: "Name of the queue, if several teams use one Redis",
-});
 
 /** Options of `harness converge`. */
 export const convergeOptions = {
@@ -167,19 +156,7 @@ export const convergeOptions = {
     summary: "Write the first counterexample of each oracle and field as a test for vitest, jest or node:test",
   }),
 
-  agents: option({
-    group: agents,
-    type: agentsUrl,
-    examples: ["redis://queue.example:6379/3"],
-    summary: "Let agents on other machines run the schedules. This is the Redis of their queue (see harness agent)",
-  }),
-  shards: option({
-    group: agents,
-    type: whole({ max: 10_000 }),
-    whenAbsent: String(convergeDefaults.shards),
-    summary: "Number of parts for the agents",
-  }),
-  agentQueue,
+  ...agentOptions,
 
   exhaustive: flag({ group: search, summary: "Run every schedule up to a length, instead of random ones" }),
   depth: option({

@@ -1,3 +1,4 @@
+import { agentOptions } from "../../agents/options.ts";
 import { COMMAND_FAULTS, LOCK_SEARCH_FAULTS } from "../../contracts/command-fault.ts";
 import {
   duration,
@@ -144,11 +145,12 @@ export const exploreOptions = {
     summary: "For a lock: faults that it need not survive. The verdict names them",
   }),
   shard: option({
-    group: "Simulations on many machines",
+    group: "Search",
     type: shard,
     examples: ["2/5"],
-    summary: "Run one of n equal parts of each search. Use harness merge to join the results",
+    summary: "For simulations: run one of n equal parts of each search. Use harness merge to join the results",
   }),
+  ...agentOptions,
 } as const;
 
 const tested = "Under test";

@@ -1,5 +1,6 @@
 import { randomInt } from "node:crypto";
 import { crdtRegistry } from "../../../workloads/crdts/registry.ts";
+import { DEFAULT_SHARDS } from "../../agents/options.ts";
 import { GENERATOR, refuseOtherGenerator } from "../../converge/generator.ts";
 import { convergeDefaults, convergeOptions } from "../../converge/options.ts";
 import type { ConvergePlan, CrdtRef } from "../../converge/plan.ts";
@@ -57,7 +58,7 @@ export async function makeConvergeRequest(asked: ConvergeFlags, context: Request
     journal: pathOf(values.journal, origins.journal, context),
   };
   const request = await resolveRequest("converge", convergeTable, options, context, { seed, generator });
-  const { agents: address, shards = convergeDefaults.shards, agentQueue: queue } = values;
+  const { agents: address, shards = DEFAULT_SHARDS, agentQueue: queue } = values;
   const emitTest = pathOf(values.emitTest, origins.emitTest, context);
   checkTestFile(emitTest);
   return {

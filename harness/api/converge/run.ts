@@ -1,6 +1,6 @@
-import { mkdirSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
-import { type AnsweredShard, runOnAgents } from "../../converge/agents/campaign.ts";
+import { type AnsweredShard, describeAnswered } from "../../agents/campaign.ts";
+import { type ShardAnswer, type ShardOrder, shardAnswerSchema } from "../../converge/agent-shards.ts";
 import type { ConvergeProgress, ConvergeRun, CrdtRun } from "../../converge/crdt-run.ts";
 import { GENERATOR } from "../../converge/generator.ts";
 import { mergeRuns } from "../../converge/merge-shards.ts";
@@ -10,25 +10,24 @@ import { contentOf, counterexampleText, placeReplayFile } from "../../converge/r
 import { runConverge } from "../../converge/run-converge.ts";
 import { findingsOf } from "../../converge/verdict.ts";
 import { shellQuote } from "../../core/config/option.ts";
-import type { NodeAddress } from "../../core/redis-url.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
 import { startMarking } from "../../core/supervisor/process-identity.ts";
 import type { ConvergeCrdt, ConvergeResult } from "../../results/converge-schema.ts";
-import { type MergedShard, shardText } from "../../results/shards.ts";
 import type { RunFolder } from "../../results/store.ts";
+import { sum } from "../../statistics/sums.ts";
+import { type Agents, askAgents } from "../ask-agents.ts";
 import type { CommandIo } from "../io.ts";
 import { moduleHashes, openAgentsQueue } from "../other-machines.ts";
 import type { ResolvedRequest } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import type { ProgressState } from "../terminal.ts";
-import { buildName } from "../version.ts";
 import { emitTests, ownModule } from "./emit-test.ts";
 
 /** The checked options of `harness converge`. */
 export interface ConvergeRequest extends ResolvedRequest {
   plan: ConvergePlan;
   /** The queue of the agents. Undefined: this machine runs everything. */
-  agents?: { address: NodeAddress; shards: number; queue: string } | undefined;
+  agents?: Agents | undefined;
   /** The test file for the counterexamples. */
   emitTest?: string | undefined;
 }
@@ -193,64 +192,46 @@ function shareText(schedules: number, about: number): string {
 /** Lets agents run the schedules, and joins their answers into one result. */
 async function recordOnAgents(
   request: ConvergeRequest,
-  agents: NonNullable<ConvergeRequest["agents"]>,
+  agents: Agents,
   io: CommandIo,
 ): Promise<RecordedRun<ConvergeResult>> {
-  const { bullmq, connection } = await openAgentsQueue(agents.address);
+  const queue = await openAgentsQueue(agents.address);
   const modules = moduleHashes(request.plan.crdts);
   const { threads: _, ...campaign } = request.plan;
   const { schedules } = campaign;
   return await recordRun({ kind: "converge", request, io }, async (run) => {
-    const startedMs = performance.now();
-    const { folder } = run;
     beginConverge(request, run, io);
-    mkdirSync(join(folder.path, SHARDS_FOLDER));
-    const answered = await runOnAgents({
-      bullmq,
-      connection,
-      modules,
-      signal: io.signal,
-      queue: `${agents.queue}-${buildName()}`,
-      campaign: folder.id,
-      plan: { ...campaign, crdts: campaign.crdts.map((crdt) => ({ ...crdt, options: { ...crdt.options } })) },
+    const plan = { ...campaign, crdts: campaign.crdts.map((crdt) => ({ ...crdt, options: { ...crdt.options } })) };
+    const answered = await askAgents(run, io, {
+      ...queue,
+      queue: agents.queue,
       shards: Math.min(agents.shards, schedules ?? agents.shards),
-      tell: (line) => io.stderr(`${line}\n`),
-      onAnswer: (shard) => store(shard, folder),
-      onProgress({ done, of, agents: working, schedulesPerSecond, failed }) {
-        run.showAndSave({
-          phase: `${done} of ${of} shards, ${working} at work`,
-          elapsedMs: performance.now() - startedMs,
-          rate: { perSecond: schedulesPerSecond, unit: "schedules" },
-          violations: failed,
-        });
-      },
+      makeOrder: (shard): ShardOrder => ({
+        schema: "harness.shard/1",
+        campaign: run.folder.id,
+        plan: { ...plan, shard },
+        modules,
+      }),
+      answerSchema: shardAnswerSchema,
+      count: ({ run: { crdts } }) => ({
+        schedules: sum(crdts, (crdt) => crdt.schedules),
+        failed: sum(crdts, ({ failed }) => sum(Object.values(failed), (count) => count)),
+      }),
     });
     const names = campaign.crdts.map(({ name }) => name);
+    // The two types differ only in how they declare absent fields.
+    const parts = answered.map(({ shard, answer }) => ({ shard, run: answer.run as ConvergeRun }));
     const found =
       answered.length === 0
         ? unfinishedRun({ ...campaign, threads: 0 }, [], "The run was interrupted before an agent had answered.")
-        : { ...mergeRuns(answered, { names, schedules, missing: io.signal.aborted }), threads: threadsOf(answered) };
-    return { ...convergeResult(request, found, run, io), shards: answered.map(mergedShard) };
+        : { ...mergeRuns(parts, { names, schedules, missing: io.signal.aborted }), threads: threadsOf(answered) };
+    const shards = answered.map((one) => describeAnswered(one, one.answer.run.durationMs));
+    return { ...convergeResult(request, found, run, io), shards };
   });
 }
 
 /** The number of threads of all agents that answered. */
-function threadsOf(answered: readonly AnsweredShard[]): number {
-  const byAgent = new Map(answered.map(({ answer, run }) => [answer.agent.name, run.threads]));
+function threadsOf(answered: readonly AnsweredShard<ShardAnswer>[]): number {
+  const byAgent = new Map(answered.map(({ answer }) => [answer.agent.name, answer.run.threads]));
   return [...byAgent.values()].reduce((sum, threads) => sum + threads, 0);
-}
-
-const SHARDS_FOLDER = "shards";
-
-/** Stores each answer as soon as it comes. So it is not lost if the run is killed. */
-function store({ shard, answer }: AnsweredShard, folder: RunFolder): void {
-  folder.writeFile(
-    `${SHARDS_FOLDER}/${shard.index + 1}-of-${shard.count}.json`,
-    `${JSON.stringify(answer, null, 1)}\n`,
-  );
-}
-
-function mergedShard({ shard, run, answer: { agent, startedAt }, attempts }: AnsweredShard): MergedShard {
-  const { name, cpu, cores } = agent;
-  return { shard: shardText(shard), id: name, startedAt, durationMs: run.durationMs, cpu, cores, attempts };
 }

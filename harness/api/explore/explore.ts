@@ -93,10 +93,11 @@ export async function makeExploreRequest(
   if (schedule) planOf(schedule, subject);
   if (origins.faults?.kind === "flag" || origins.faults?.kind === "code")
     throw impossible("--faults is for a simulation. For a lock, name the faults to leave out with --skip-faults.");
-  if (values.shard !== undefined)
-    throw impossible(
-      "--shard is for simulations: the search of a lock has no parts. Leave it out, or name a simulation.",
-    );
+  for (const key of ["shard", "agents", "shards"] as const)
+    if (origins[key]?.kind === "flag" || origins[key]?.kind === "code")
+      throw impossible(
+        `--${key} is for simulations: the search of a lock has no parts. Leave it out, or name a simulation.`,
+      );
   if (values.schedules !== undefined && isGiven(origins.time))
     throw impossible("--schedules and --time both say when the search ends: give one of the two.");
   const seed = values.seed ?? randomInt(2 ** 32);

@@ -55,3 +55,7 @@ export function findSimulation(text: StoredSimulation, cwd: string): NamedSimula
   const name = `${way.startsWith("../") ? "" : "./"}${way}${member ? `#${member}` : ""}`;
   return { name, file: realpathSync(file), member: member ?? "default" };
 }
+
+/** Whether agents may run a simulation: it is shipped, or its file is below the working folder, also after links are followed. */
+export const isShared = ({ name, file }: NamedSimulation, cwd: string): boolean =>
+  isShipped(name) || relative(realpathSync(cwd), file).split(sep)[0] !== "..";

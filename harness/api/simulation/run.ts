@@ -45,7 +45,11 @@ export function recordSimulationRun(
       },
       onProgress(progress) {
         soFar.schedules = progress.schedules;
-        run.showAndSave({ ...searchLine(progress, performance.now() - startedMs), violations: 0 });
+        run.showAndSave({
+          ...searchLine(progress, performance.now() - startedMs),
+          schedules: progress.schedules,
+          violations: 0,
+        });
       },
     });
     return explored.confirmed ? explored : { ...explored, leftOut: [...explored.leftOut, ...(request.leftOut ?? [])] };

@@ -1,4 +1,6 @@
+import { randomInt } from "node:crypto";
 import { basename } from "node:path";
+import { shellQuote } from "../../core/config/option.ts";
 import { messageOf } from "../../core/errors.ts";
 import { StorageError } from "../../core/storage-error.ts";
 import type { Shard } from "../../results/shards.ts";
@@ -6,9 +8,16 @@ import type { SimulationResult, SuiteMember } from "../../results/simulation-sch
 import { uniteSimulations } from "../../results/simulation-suite.ts";
 import { makeInnerFolder } from "../../results/store.ts";
 import type { CommandIo } from "../io.ts";
-import type { ResolvedRequest } from "../request.ts";
+import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
-import type { SimulationRequest } from "./request.ts";
+import { listSimulations } from "./list.ts";
+import {
+  makeSimulationRequest,
+  readShard,
+  type SimulationOptions,
+  type SimulationRequest,
+  simulationTable,
+} from "./request.ts";
 import { beginResult, recordSimulationRun } from "./run.ts";
 
 /** Within the folder of a run, it has a folder for each simulation. */
@@ -24,8 +33,37 @@ export interface SuiteRequest extends ResolvedRequest {
   members: readonly SimulationRequest[];
 }
 
+/** @param given files, folders and patterns @throws UsageError */
+export async function makeSuiteRequest(
+  given: readonly string[],
+  options: SimulationOptions,
+  context: RequestContext,
+): Promise<SuiteRequest> {
+  const shard = readShard(options.values);
+  const seed = options.values.seed ?? randomInt(2 ** 32);
+  const seeded = { ...options, values: { ...options.values, seed } };
+  const members: SimulationRequest[] = [];
+  for (const name of await listSimulations(given, context.cwd))
+    members.push(await makeSimulationRequest(name, seeded, context));
+  const command = `explore ${given.map(shellQuote).join(" ")}`;
+  return {
+    ...(await resolveRequest(command, simulationTable, options, context, { seed })),
+    name: given.join(" "),
+    seed,
+    shard,
+    members,
+  };
+}
+
+/** Runs one simulation or several on this machine. */
+export const recordHere = (
+  request: SimulationRequest | SuiteRequest,
+  io: CommandIo,
+): Promise<RecordedRun<SimulationResult>> =>
+  "members" in request ? recordSuite(request, io) : recordSimulationRun(request, io);
+
 /** Searches the simulations one after another, each as if it ran alone. */
-export function recordSuite(request: SuiteRequest, io: CommandIo): Promise<RecordedRun<SimulationResult>> {
+function recordSuite(request: SuiteRequest, io: CommandIo): Promise<RecordedRun<SimulationResult>> {
   const { name, seed, shard, config, replay, members } = request;
   return recordRun({ kind: "simulation", request, io }, async (run) => {
     const results = members.map(

@@ -1,10 +1,12 @@
 import { availableParallelism } from "node:os";
+import { defaultAgentName, runAgent } from "../../agents/agent.ts";
+import { agentOptions } from "../../agents/options.ts";
 import { commonOptions } from "../../api/config/common-options.ts";
 import { findHere, openAgentsQueue } from "../../api/other-machines.ts";
+import { isSimulationOrder, readSimulationOrder } from "../../api/simulation/agent.ts";
 import { buildName } from "../../api/version.ts";
-import { defaultAgentName, runAgent } from "../../converge/agents/agent.ts";
-import { agentQueue } from "../../converge/options.ts";
-import { runConverge } from "../../converge/run-converge.ts";
+import { readConvergeOrder } from "../../converge/agent-shards.ts";
+import { type ConvergeOptions, runConverge } from "../../converge/run-converge.ts";
 import { duration, option, redisUrl, whole, word } from "../../core/config/option.ts";
 import { endForeign, startSupervisor } from "../../core/supervisor/parent.ts";
 import { startMarking } from "../../core/supervisor/process-identity.ts";
@@ -20,15 +22,15 @@ export const command = defineCommand({
       group,
       type: redisUrl,
       default: "redis://127.0.0.1:6379",
-      summary: "The Redis of the queue, the same as in harness converge --agents",
+      summary: "The Redis of the queue, the same as in --agents of harness converge or explore",
     }),
-    agentQueue,
+    agentQueue: agentOptions.agentQueue,
     name: option({ group, type: word, whenAbsent: "host name and process", summary: "Name of the agent in results" }),
     threads: option({
       group,
       type: whole({ max: 256 }),
       whenAbsent: "one for each core",
-      summary: "Threads that run schedules",
+      summary: "Threads that run schedules. For simulations they are processes",
     }),
     lease: option({
       group,
@@ -54,23 +56,26 @@ export const command = defineCommand({
     const { bullmq, connection } = await openAgentsQueue(values.redis);
     // A user's adapter can start processes. They end with their shard, or with the agent if it is killed.
     const supervisor = await startSupervisor({ runId: `agent-${process.pid}-${Date.now().toString(36)}` });
+    const threads = values.threads ?? availableParallelism();
+    const run = (options: ConvergeOptions) => {
+      const stopMarking = startMarking(supervisor.runId);
+      return runConverge(options).finally(() => {
+        stopMarking();
+        endForeign(supervisor);
+      });
+    };
     await runAgent({
       bullmq,
       connection,
-      run(options) {
-        const stopMarking = startMarking(supervisor.runId);
-        return runConverge(options).finally(() => {
-          stopMarking();
-          endForeign(supervisor);
-        });
-      },
+      read: (data) =>
+        isSimulationOrder(data)
+          ? readSimulationOrder(data, { cores: threads, supervisor, io })
+          : readConvergeOrder(data, { threads, run, find: (ref, sha256) => findHere(ref, sha256, io.cwd) }),
       signal: io.signal,
       queue: `${values.agentQueue}-${buildName()}`,
       name: values.name ?? defaultAgentName(),
-      threads: values.threads ?? availableParallelism(),
       leaseMs: values.lease,
       untilIdleMs: values.untilIdle,
-      find: (ref, sha256) => findHere(ref, sha256, io.cwd),
       tell: (line) => (values.quiet ? undefined : io.stderr(`${line}\n`)),
     }).finally(() => supervisor.close());
     return 0;

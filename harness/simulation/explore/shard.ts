@@ -2,8 +2,8 @@ import { createHash } from "node:crypto";
 import { type Shard, shardText } from "../../results/shards.ts";
 import type { Share } from "../../results/simulation-schema.ts";
 import type { Property } from "../../verdict/property.ts";
-import type { Observed } from "../scene/observed.ts";
 import type { Covered } from "../search/strategy.ts";
+import type { VirtualRun } from "../virtual/runner.ts";
 import { describeTooFew } from "./first-pass.ts";
 import { NOT_REACHED } from "./tally.ts";
 
@@ -21,7 +21,7 @@ interface Claims {
 export function asShard(
   { properties, leftOut, schedules, covered }: Claims,
   shard: Shard,
-  plain: Pick<Observed, "shape" | "commands" | "times" | "options">,
+  plain: VirtualRun,
   left: Pick<Share, "kindsLeft" | "commandsLeft"> = { kindsLeft: [], commandsLeft: [] },
 ): Claims & { share: Share } {
   const isUnreached = (one: Property) => one.state === "not tested" && one.message === NOT_REACHED;

@@ -1,20 +1,17 @@
 import { availableParallelism, cpus, hostname } from "node:os";
 import { z } from "zod";
-import { messageOf } from "../../core/errors.ts";
-import type { ConvergeProgress, ConvergeRun } from "../crdt-run.ts";
-import { refuseOtherGenerator } from "../generator.ts";
-import type { CrdtRef } from "../plan.ts";
-import { counterexampleText } from "../replay-file.ts";
-import type { ConvergeOptions } from "../run-converge.ts";
-import {
-  AGENTS_PREFIX,
-  type Bullmq,
-  type BullmqJob,
-  type BullmqWorker,
-  type ShardAnswer,
-  type ShardOrder,
-  shardOrderSchema,
-} from "./messages.ts";
+import { messageOf } from "../core/errors.ts";
+import { type Shard, shardText } from "../results/shards.ts";
+import { AGENTS_PREFIX, type Bullmq, type BullmqJob, type BullmqWorker } from "./bullmq.ts";
+import type { ShardProgress, Signature } from "./messages.ts";
+
+/** An order that an agent has read. */
+export interface AgentWork {
+  campaign: string;
+  shard: Shard;
+  /** Resolves with the answer, without its signature. */
+  run(signal: AbortSignal, onProgress: (progress: ShardProgress) => void): Promise<object>;
+}
 
 interface AgentOptions {
   bullmq: Bullmq;
@@ -22,19 +19,12 @@ interface AgentOptions {
   connection: object;
   queue: string;
   name: string;
-  threads: number;
   /** If an agent is silent for this long, another agent takes its shard. */
   leaseMs: number;
   /** The agent ends after this time without a shard. Absent: it runs until the signal. */
   untilIdleMs?: number | undefined;
-  /** Runs a shard. */
-  run(options: ConvergeOptions): Promise<ConvergeRun>;
-  /**
-   * Finds the data type of an order on this machine.
-   * @param sha256 the hash of the module, if it is a user's module
-   * @throws HarnessError if the module is missing or has another hash
-   */
-  find(ref: CrdtRef, sha256: string | undefined): CrdtRef;
+  /** @throws ZodError if the data of a job are no order */
+  read(data: unknown): AgentWork;
   /** Ends the agent. Its running shard goes back into the queue. */
   signal: AbortSignal;
   /** Prints a line of the agent's log. */
@@ -118,11 +108,10 @@ async function runShard(
   token: string | undefined,
   lost: AbortSignal,
   options: AgentOptions,
-): Promise<ShardAnswer> {
+): Promise<Signature> {
   const { bullmq, name, tell, signal } = options;
-  const order = readOrder(job, bullmq);
-  const { index, count } = order.plan.shard;
-  const shard = `part ${index + 1}/${count} of ${order.campaign}`;
+  const work = readOrder(job, options);
+  const shard = `part ${shardText(work.shard)} of ${work.campaign}`;
   const putBack = async () => {
     await job.moveToWait(token);
     tell(`agent ${name}: ${shard} goes back`);
@@ -132,52 +121,29 @@ async function runShard(
   if (signal.aborted) throw await putBack();
   tell(`agent ${name}: ${shard}${job.attemptsStarted > 1 ? `, attempt ${job.attemptsStarted}` : ""}`);
   const startedAt = new Date().toISOString();
-  const run = await options.run(optionsOf(order, job, AbortSignal.any([signal, lost]), options));
+  const answer = await work.run(AbortSignal.any([signal, lost]), progressReporter(job, name));
   if (lost.aborted) throw new Error(`agent ${name} was silent for too long: ${shard} is another's`);
   if (signal.aborted) throw await putBack();
-  const files = Object.fromEntries(Object.entries(run.files).map(([path, file]) => [path, counterexampleText(file)]));
   const [cpu] = cpus();
   return {
-    schema: "harness.shard-answer/1",
+    ...answer,
     agent: { name, cpu: cpu?.model.trim() || "unknown", cores: availableParallelism() },
     startedAt,
-    run: { ...run, files },
   };
 }
 
-function readOrder({ data }: BullmqJob, { UnrecoverableError }: Bullmq): ShardOrder {
-  const parsed = shardOrderSchema.safeParse(data);
-  if (parsed.success) return parsed.data;
-  throw new UnrecoverableError(`this is no order that an agent can read: ${z.prettifyError(parsed.error)}`);
-}
-
-function optionsOf(
-  { plan, modules }: ShardOrder,
-  job: BullmqJob,
-  signal: AbortSignal,
-  { threads, find, name }: AgentOptions,
-): ConvergeOptions {
-  refuseOtherGenerator(plan.generator);
-  const { seed, regions, ops, schedules, timeMs, oracles, shard, stepDeadlineMs } = plan;
-  return {
-    crdts: plan.crdts.map((crdt) => find(crdt, modules[crdt.argument ?? crdt.name])),
-    seed,
-    shard,
-    threads,
-    signal,
-    regions,
-    ops,
-    schedules,
-    timeMs,
-    oracles,
-    stepDeadlineMs,
-    onProgress: progressReporter(job, name),
-  };
+function readOrder({ data }: BullmqJob, { read, bullmq }: AgentOptions): AgentWork {
+  try {
+    return read(data);
+  } catch (error) {
+    if (!(error instanceof z.ZodError)) throw error;
+    throw new bullmq.UnrecoverableError(`this is no order that an agent can read: ${z.prettifyError(error)}`);
+  }
 }
 
 function progressReporter(job: BullmqJob, agent: string) {
   let reportedMs = Number.NEGATIVE_INFINITY;
-  return ({ schedules, schedulesPerSecond, failed }: ConvergeProgress): void => {
+  return ({ schedules, schedulesPerSecond, failed }: ShardProgress): void => {
     const nowMs = performance.now();
     if (nowMs - reportedMs < PROGRESS_EVERY_MS) return;
     reportedMs = nowMs;

@@ -1,40 +1,42 @@
 import { z } from "zod";
-import { messageOf, UnavailableError } from "../../core/errors.ts";
-import { sum } from "../../statistics/sums.ts";
-import type { ShardRun } from "../merge-shards.ts";
-import type { ConvergePlan } from "../plan.ts";
-import {
-  AGENTS_PREFIX,
-  type Bullmq,
-  type BullmqJob,
-  type BullmqQueue,
-  type ShardAnswer,
-  type ShardOrder,
-  shardAnswerSchema,
-  shardProgressSchema,
-} from "./messages.ts";
+import { messageOf, UnavailableError } from "../core/errors.ts";
+import { type MergedShard, type Shard, shardText } from "../results/shards.ts";
+import { sum } from "../statistics/sums.ts";
+import { AGENTS_PREFIX, type Bullmq, type BullmqJob, type BullmqQueue } from "./bullmq.ts";
+import { type Signature, shardProgressSchema } from "./messages.ts";
 
-interface AgentCampaignOptions {
+export interface AgentCampaignOptions<Answer> {
   bullmq: Bullmq;
   /** Options of ioredis. */
   connection: object;
   queue: string;
   /** The unique id of the campaign. */
   campaign: string;
-  plan: ConvergePlan;
-  modules: Readonly<Record<string, string>>;
+  makeOrder(shard: Shard): object;
+  answerSchema: z.ZodType<Answer>;
+  /** What an answer adds to the progress. */
+  count(answer: Answer): { schedules: number; failed: number };
   shards: number;
   signal: AbortSignal;
-  onAnswer(answered: AnsweredShard): void;
+  onAnswer(answered: AnsweredShard<Answer>): void;
   onProgress(progress: AgentsProgress): void;
   /** Prints the warning that no agent takes shards. */
   tell(line: string): void;
 }
 
-export interface AnsweredShard extends ShardRun {
-  answer: ShardAnswer;
+export interface AnsweredShard<Answer> {
+  shard: Shard;
+  answer: Answer;
   /** How many times an agent took the shard, including agents that were lost. */
   attempts: number;
+}
+
+export function describeAnswered(
+  { shard, answer, attempts }: AnsweredShard<Signature>,
+  durationMs: number,
+): MergedShard {
+  const { name, cpu, cores } = answer.agent;
+  return { shard: shardText(shard), id: name, startedAt: answer.startedAt, durationMs, cpu, cores, attempts };
 }
 
 interface AgentsProgress {
@@ -57,7 +59,7 @@ const KEPT_S = 24 * 3600;
  * Puts the shards of a campaign into a queue, and collects one answer for each shard. After the signal, it returns the answers so far.
  * @throws UnavailableError when agents gave a shard up, with their reason
  */
-export async function runOnAgents(options: AgentCampaignOptions): Promise<AnsweredShard[]> {
+export async function runOnAgents<Answer>(options: AgentCampaignOptions<Answer>): Promise<AnsweredShard<Answer>[]> {
   const { bullmq, connection, queue: name, signal } = options;
   const queue = new bullmq.Queue(name, { connection, prefix: AGENTS_PREFIX });
   const events = new bullmq.QueueEvents(name, { connection, prefix: AGENTS_PREFIX });
@@ -87,19 +89,19 @@ export async function runOnAgents(options: AgentCampaignOptions): Promise<Answer
 }
 
 /** What is known of the shards of one campaign. */
-class Collector {
-  readonly all: Promise<AnsweredShard[]>;
+class Collector<Answer> {
+  readonly all: Promise<AnsweredShard<Answer>[]>;
   private readonly queue: BullmqQueue;
-  private readonly options: AgentCampaignOptions;
+  private readonly options: AgentCampaignOptions<Answer>;
   private readonly open = new Set<string>();
   private readonly looking = new Set<string>();
-  private readonly answered = new Map<number, AnsweredShard>();
+  private readonly answered = new Map<number, AnsweredShard<Answer>>();
   private readonly running = new Map<string, z.infer<typeof shardProgressSchema>>();
-  private resolve: (answers: AnsweredShard[]) => void = () => {};
+  private resolve: (answers: AnsweredShard<Answer>[]) => void = () => {};
   private reject: (error: Error) => void = () => {};
   private warnedIdleMs = performance.now() - WARN_IDLE_EVERY_MS + 5_000;
 
-  constructor(queue: BullmqQueue, options: AgentCampaignOptions) {
+  constructor(queue: BullmqQueue, options: AgentCampaignOptions<Answer>) {
     this.queue = queue;
     this.options = options;
     this.all = new Promise((resolve, reject) => {
@@ -110,20 +112,14 @@ class Collector {
   }
 
   orders() {
-    const { campaign, plan, modules, shards: count } = this.options;
+    const { makeOrder, shards: count } = this.options;
     return Array.from({ length: count }, (_, index) => {
-      const order: ShardOrder = {
-        schema: "harness.shard/1",
-        campaign,
-        plan: { ...plan, shard: { index, count } },
-        modules: { ...modules },
-      };
       const jobId = this.idOf(index);
       this.open.add(jobId);
       const kept = { age: KEPT_S };
       return {
         name: "shard",
-        data: order,
+        data: makeOrder({ index, count }),
         // BullMQ ignores a second job with the same id.
         opts: {
           jobId,
@@ -177,16 +173,14 @@ class Collector {
     const index = Number(id.slice(this.options.campaign.length + 1));
     if (!this.open.delete(id)) return;
     this.running.delete(id);
-    const parsed = shardAnswerSchema.safeParse(job.returnvalue);
+    const parsed = this.options.answerSchema.safeParse(job.returnvalue);
     if (!parsed.success) {
       this.reject(new UnavailableError(`An agent's answer cannot be read: ${z.prettifyError(parsed.error)}`));
       return;
     }
     const { data: answer } = parsed;
     const shard = { index, count: this.options.shards };
-    // The two types differ only in how they declare absent fields.
-    const run = answer.run as ShardRun["run"];
-    const answered = { shard, run, answer, attempts: job.attemptsStarted };
+    const answered = { shard, answer, attempts: job.attemptsStarted };
     this.answered.set(index, answered);
     this.options.onAnswer(answered);
     this.reportProgress();
@@ -209,7 +203,7 @@ class Collector {
   }
 
   private reportProgress(): void {
-    const done = [...this.answered.values()].flatMap(({ run }) => run.crdts);
+    const done = [...this.answered.values()].map(({ answer }) => this.options.count(answer));
     const now = [...this.running.values()];
     this.options.onProgress({
       done: this.answered.size,
@@ -217,11 +211,7 @@ class Collector {
       agents: new Set(now.map(({ agent }) => agent)).size,
       schedules: sum(done, ({ schedules }) => schedules) + sum(now, ({ schedules }) => schedules),
       schedulesPerSecond: sum(now, ({ schedulesPerSecond }) => schedulesPerSecond),
-      failed:
-        sum(
-          done.flatMap(({ failed }) => Object.values(failed)),
-          (count) => count,
-        ) + sum(now, ({ failed }) => failed),
+      failed: sum([...done, ...now], ({ failed }) => failed),
     });
   }
 
@@ -257,7 +247,7 @@ class Collector {
 export const agentsUnavailable = (address: string, error: unknown): UnavailableError =>
   new UnavailableError(
     `The Redis of the agents, ${address}, cannot be used: ${explained(messageOf(error).replace(/[.!]+$/, ""))}. ` +
-      "Start it, or name another: harness agent --redis URL, harness converge --agents URL.",
+      "Start it, or name another: harness agent --redis URL, and --agents URL for harness converge or explore.",
     { code: "AGENTS_REDIS", cause: error },
   );
 

@@ -1,0 +1,40 @@
+import { type AgentCampaignOptions, type AnsweredShard, runOnAgents } from "../agents/campaign.ts";
+import type { NodeAddress } from "../core/redis-url.ts";
+import { makeInnerFolder } from "../results/store.ts";
+import type { CommandIo } from "./io.ts";
+import type { Run } from "./run.ts";
+import { buildName } from "./version.ts";
+
+/** The queue of the agents, and the number of shards for them. */
+export interface Agents {
+  address: NodeAddress;
+  shards: number;
+  queue: string;
+}
+
+/** Lets agents run the shards of a run that has begun. Each answer is stored as soon as it comes, so it is not lost if the run is killed. */
+export function askAgents<Answer>(
+  run: Pick<Run<"converge" | "simulation">, "folder" | "showAndSave">,
+  io: CommandIo,
+  options: Omit<AgentCampaignOptions<Answer>, "campaign" | "signal" | "tell" | "onAnswer" | "onProgress">,
+): Promise<AnsweredShard<Answer>[]> {
+  const startedMs = performance.now();
+  const answers = makeInnerFolder(run.folder, "shards");
+  return runOnAgents({
+    ...options,
+    signal: io.signal,
+    queue: `${options.queue}-${buildName()}`,
+    campaign: run.folder.id,
+    tell: (line) => io.stderr(`${line}\n`),
+    onAnswer: ({ shard, answer }) =>
+      answers.writeFile(`${shard.index + 1}-of-${shard.count}.json`, `${JSON.stringify(answer, null, 1)}\n`),
+    onProgress({ done, of, agents, schedulesPerSecond, failed }) {
+      run.showAndSave({
+        phase: `${done} of ${of} shards, ${agents} at work`,
+        elapsedMs: performance.now() - startedMs,
+        rate: { perSecond: schedulesPerSecond, unit: "schedules" },
+        violations: failed,
+      });
+    },
+  });
+}

@@ -1,0 +1,64 @@
+import { rmSync } from "node:fs";
+import { join } from "node:path";
+import type { AgentWork } from "../../agents/agent.ts";
+import { UnavailableError } from "../../core/errors.ts";
+import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
+import { readTextFile } from "../../core/text-file.ts";
+import type { CommandIo } from "../io.ts";
+import { listFiles } from "../merge/simulations.ts";
+import { hashOf } from "../other-machines.ts";
+import { findSimulation, isShared, isShipped, type NamedSimulation } from "./find.ts";
+import { ORDER_SCHEMA, type SimulationAnswer, type SimulationOrder, simulationOrderSchema } from "./messages.ts";
+import type { SimulationRequest } from "./request.ts";
+import { recordHere } from "./suite.ts";
+
+interface Machine {
+  cores: number;
+  supervisor: Supervisor;
+  io: CommandIo;
+}
+
+export const isSimulationOrder = (data: unknown): boolean => Object(data).schema === ORDER_SCHEMA;
+
+/** What an agent does for a shard of simulations. @throws ZodError if the order is damaged */
+export function readSimulationOrder(data: unknown, { cores, supervisor, io }: Machine): AgentWork {
+  const { campaign, shard, simulations, isSuite, search } = simulationOrderSchema.parse(data);
+  return {
+    campaign,
+    shard,
+    async run(signal, onProgress): Promise<Pick<SimulationAnswer, "schema" | "result" | "files">> {
+      const found = simulations.map((one) => findOrdered(one, io.cwd));
+      const outFolder = makeOwnedFolder(supervisor);
+      // The machine that has given the order knows the options and the commands of the result.
+      const output = { argv: [], outFolder, reporters: [], json: false, config: {}, replay: "" };
+      const members = found.map(
+        (simulation): SimulationRequest => ({ ...output, simulation, search: { ...search, shard, cores } }),
+      );
+      const request = isSuite ? { ...output, name: campaign, seed: search.seed, shard, members } : members[0]!;
+      const progress: CommandIo["progress"] = {
+        ...io.progress,
+        announce() {},
+        update: ({ schedules = 0, elapsedMs }) =>
+          onProgress({ schedules, schedulesPerSecond: (1_000 * schedules) / Math.max(1, elapsedMs), failed: 0 }),
+      };
+      try {
+        const { result, folder, error } = await recordHere(request, { ...io, signal, progress, setRunFolder() {} });
+        if (error !== undefined) throw error;
+        const files = listFiles(result).map((name) => [name, readTextFile(join(folder.path, name))]);
+        return { schema: "harness.simulation-shard-answer/1", result, files: Object.fromEntries(files) };
+      } finally {
+        rmSync(outFolder, { recursive: true, force: true });
+      }
+    },
+  };
+}
+
+/** @throws HarnessError unless the simulation is shipped, or is the same file below the agent's working folder */
+function findOrdered({ name, sha256 }: SimulationOrder["simulations"][number], cwd: string): NamedSimulation {
+  const simulation = findSimulation(name, cwd);
+  if (isShipped(name) || (isShared(simulation, cwd) && hashOf(simulation.file) === sha256)) return simulation;
+  const problem = isShared(simulation, cwd) ? "is not the file that the search is about" : `is outside ${cwd}`;
+  throw new UnavailableError(`${simulation.file} ${problem}: start every agent in the same checkout.`, {
+    code: "OTHER_MODULE",
+  });
+}

@@ -1,0 +1,95 @@
+import { describeAnswered } from "../../agents/campaign.ts";
+import { DEFAULT_SHARDS } from "../../agents/options.ts";
+import { flagName } from "../../core/config/option.ts";
+import { impossible, UnavailableError } from "../../core/errors.ts";
+import type { SimulationResult } from "../../results/simulation-schema.ts";
+import { type Agents, askAgents } from "../ask-agents.ts";
+import type { CommandIo } from "../io.ts";
+import { joinShards, type SearchedShard } from "../merge/simulations.ts";
+import { hashOf, openAgentsQueue } from "../other-machines.ts";
+import { type RecordedRun, recordRun } from "../run.ts";
+import { isShared, isShipped } from "./find.ts";
+import { ORDER_SCHEMA, type SimulationAnswer, type SimulationOrder, simulationAnswerSchema } from "./messages.ts";
+import type { SimulationOptions, SimulationRequest } from "./request.ts";
+import { beginResult } from "./run.ts";
+import type { SuiteRequest } from "./suite.ts";
+
+/** Undefined: this machine runs everything. @throws UsageError */
+export function readAgents({ values, origins }: SimulationOptions): Agents | undefined {
+  const isAskedFor = (key: keyof typeof values) => /^(flag|code)$/.test(origins[key]?.kind ?? "");
+  const { agents: address, shards = DEFAULT_SHARDS, agentQueue: queue, schedules } = values;
+  if (!address) {
+    const misplaced = (["shards", "agentQueue"] as const).find(isAskedFor);
+    if (misplaced) throw impossible(`--${flagName(misplaced)} is about --agents: add it.`);
+    return undefined;
+  }
+  if (values.shard) throw impossible("--agents: it makes the parts itself: leave out --shard.");
+  if (isAskedFor("cores")) throw impossible("--agents: each agent has its own --threads: leave out --cores.");
+  return { address, queue, shards: Math.min(shards, schedules ?? shards) };
+}
+
+/** Returns the function that lets agents search, and joins their answers. @throws UsageError for a file that no agent would run */
+export function prepareOnAgents(
+  request: SimulationRequest | SuiteRequest,
+  agents: Agents,
+  cwd: string,
+): (io: CommandIo) => Promise<RecordedRun<SimulationResult>> {
+  const isSuite = "members" in request;
+  const members = isSuite ? request.members : [request];
+  const simulations = members.map(({ simulation }) => {
+    const { name, file } = simulation;
+    if (isShared(simulation, cwd)) return { name, sha256: isShipped(name) ? undefined : hashOf(file) };
+    throw impossible(
+      `Agents run only files below the working folder, and ${file} is outside ${cwd}. Start in a folder above it.`,
+    );
+  });
+  const first = members[0]!;
+  const { seed, timeMs, isTimeGiven, schedules, faults } = first.search;
+  const named = {
+    simulation: isSuite ? request.name : first.simulation.name,
+    config: request.config,
+    replay: request.replay,
+  };
+  return async (io) => {
+    const queue = await openAgentsQueue(agents.address);
+    return await recordRun({ kind: "simulation", request, io }, async (run) => {
+      const unfinished = (reason: string) => ({
+        ...beginResult({ ...first, seed, mode: "search" }, run, reason),
+        ...named,
+      });
+      run.begin(unfinished);
+      const answered = await askAgents(run, io, {
+        ...agents,
+        ...queue,
+        makeOrder: (shard): SimulationOrder => ({
+          schema: ORDER_SCHEMA,
+          campaign: run.folder.id,
+          shard,
+          simulations,
+          isSuite,
+          search: { seed, timeMs, isTimeGiven, schedules, faults },
+        }),
+        answerSchema: simulationAnswerSchema,
+        count: ({ result }) => ({ schedules: result.schedules, failed: Number(result.status === "failed") }),
+      });
+      if (answered.length === 0) return unfinished("The run was interrupted before an agent had answered.");
+      const shards = answered.map((one) => describeAnswered(one, one.answer.result.durationMs));
+      const parts = answered.map(({ answer }) => readAnswer(answer, members));
+      return joinShards(parts, { ...run.envelope(), ...named, shards }, run.folder, cwd);
+    });
+  };
+}
+
+function readAnswer({ result, files, agent }: SimulationAnswer, members: readonly SimulationRequest[]): SearchedShard {
+  const simulations = result.simulations?.map((one, index) => {
+    const { config, replay } = members[index]!;
+    return { ...one, config, replay };
+  });
+  return {
+    result: { ...result, simulations },
+    read(name) {
+      if (Object.hasOwn(files, name)) return files[name]!;
+      throw new UnavailableError(`The answer of the agent ${agent.name} lacks the file ${name}. Run the search again.`);
+    },
+  };
+}
