@@ -29,9 +29,9 @@ function annotateSources(result: Result): Annotation[] {
     const { pathInRepository: file, notes } = source;
     if (file === undefined || notes.length === 0) return [];
     const message = [...notes, `Run it again: ${result.replay}`].join(" ");
-    return [
-      { level: "error", title: spokenVerdict(result).headline, message, at: { file, line: readLineNumber(source) } },
-    ];
+    // A run that does not fail has only the lines of known findings.
+    const level = result.known?.length && result.status !== "failed" ? "notice" : "error";
+    return [{ level, title: spokenVerdict(result).headline, message, at: { file, line: readLineNumber(source) } }];
   });
 }
 
@@ -40,14 +40,25 @@ function annotationsOf(result: Result): Annotation[] {
   if (table === undefined) return annotationsByKind(result);
   const rows = table.groups.flatMap(({ arm, rows }) =>
     rows.flatMap(({ name, state, detail, causes, evidence }): Annotation[] => {
-      if (state === "held") return [];
+      if (state === "held" || state === "known violation") return [];
       const [{ fix = "", replay = "" } = {}] = causes;
       const message = [detail, ...evidence, fix, replay && `Run it again: ${replay}`].filter(Boolean).join(" ");
       const title = `${arm === undefined ? "" : `${arm}: `}${name} ${state}`;
       return [{ level: state === "violated" ? "error" : "warning", title, message }];
     }),
   );
-  return [...rows, ...table.limits.map((message): Annotation => ({ level: "notice", title: "Limit", message }))];
+  const known = table.known.map(
+    ({ outcome, label: title, text: message }): Annotation => ({
+      level: outcome === "no harm" ? "warning" : "notice",
+      title,
+      message,
+    }),
+  );
+  return [
+    ...rows,
+    ...known,
+    ...table.limits.map((message): Annotation => ({ level: "notice", title: "Limit", message })),
+  ];
 }
 
 /** For the kinds of results that have no properties. */

@@ -27,11 +27,18 @@ function suitesOf(result: Result): TestSuite[] {
   const table = propertyTableOf(result, documentOf(result));
   if (table === undefined) return suitesByKind(result);
   const [{ arm: only } = {}] = result.properties ?? [];
-  return table.groups.map(({ arm = only, rows }) => ({
+  const suites = table.groups.map(({ arm = only, rows }) => ({
     name: arm === undefined ? result.kind : `${result.kind} ${arm}`,
     seconds: result.durationMs / 1000 / table.groups.length,
     cases: rows.map(propertyCase),
   }));
+  const cases = table.known.map(
+    ({ label, text }): TestCase => ({
+      name: text,
+      outcome: { kind: "skipped", type: label, message: label },
+    }),
+  );
+  return cases.length === 0 ? suites : [...suites, { name: `${result.kind} known findings`, seconds: 0, cases }];
 }
 
 function propertyCase({ name, state, detail, causes, evidence, limits }: PropertyRow): TestCase {
@@ -39,6 +46,8 @@ function propertyCase({ name, state, detail, causes, evidence, limits }: Propert
     const output = [detail, ...limits.map((limit) => `Limit: ${limit}`)].filter(Boolean).join("\n");
     return output === "" ? { name } : { name, output };
   }
+  if (state === "known violation")
+    return { name, outcome: { kind: "skipped", type: state, message: `Known violation: ${detail}` } };
   const text = [...evidence, renderCauses(causes, createPaint(false), 120)].join("\n").trim();
   return { name, outcome: { kind: state === "violated" ? "failure" : "error", type: state, message: detail, text } };
 }

@@ -53,7 +53,7 @@ function renderDocument(result: Result, document: ReportDocument): string {
 
 const statusSign = { passed: "✅", failed: "❌", unknown: "❔", interrupted: "⏸️" } as const;
 
-function renderProperties({ groups, leftOut = "", limits }: PropertyTable): string[] {
+function renderProperties({ groups, leftOut = "", limits, known }: PropertyTable): string[] {
   const rows = groups.flatMap(({ arm, rows }) =>
     rows.map((row) => ({ ...row, name: arm ? `${arm}: ${row.name}` : row.name })),
   );
@@ -71,7 +71,7 @@ function renderProperties({ groups, leftOut = "", limits }: PropertyTable): stri
       .slice(0, maxCauses)
       .map(({ name, evidence }) => renderDetails(inline(name), codeBlock(evidence.slice(0, maxRows).join("\n")))),
     inline(leftOut, 1000),
-    renderList(limits.map((limit) => `Limit: ${limit}`)),
+    renderList([...limits.map((limit) => `Limit: ${limit}`), ...known.map(({ label, text }) => `${label}: ${text}`)]),
   ];
 }
 

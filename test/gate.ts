@@ -10,6 +10,7 @@ export const gate = [
   "test/e2e/cli.long.test.ts",
   "test/e2e/defects.long.test.ts",
   "test/e2e/explore.long.test.ts",
+  "test/e2e/known-findings.long.test.ts",
   "test/e2e/merge.long.test.ts",
   "test/e2e/regression-tests.long.test.ts",
   "test/e2e/simulations/explore.long.test.ts",

@@ -15,7 +15,7 @@ import type { MatrixResult } from "../results/matrix-schema.ts";
 import { withTable } from "../results/older-table.ts";
 import { type Result, resultSchema } from "../results/result-schema.ts";
 import type { SimulationResult } from "../results/simulation-schema.ts";
-import { verdictOf } from "../verdict/verdict.ts";
+import { isKnownViolation, isNewViolation, verdictOf } from "../verdict/verdict.ts";
 import { whatThisIs } from "./code-options.ts";
 import { runFolder } from "./run-folder.ts";
 
@@ -56,10 +56,10 @@ function judgeProperties(result: Result, name: string | undefined): Judgement {
   const shown = renderProperties(table, paint, width);
   const verdict = verdictOf(properties);
   if (verdict === "failed") {
-    const broken = new Set(properties.filter(({ state }) => state === "violated").map(({ arm = subject }) => arm));
+    const broken = new Set(properties.filter(isNewViolation).map(({ arm = subject }) => arm));
     const causes = table.groups.flatMap(({ rows }) => rows.flatMap((row) => row.causes));
     const onceEach = causes.filter(({ root }, index) => causes.findIndex((one) => one.root === root) === index);
-    const words = `${list([...broken])} did not hold: ${namesIn("violated", properties)} violated.`;
+    const words = `${list([...broken])} did not hold: ${namesIn("violated", properties.filter(isNewViolation))} violated.`;
     const lanes =
       result.kind === "simulation" ? documentOf(result).evidence.map((block) => renderBlock(block, paint, width)) : [];
     return no(result, words, [shown, ...lanes, renderCauses(onceEach, paint, width)].filter(Boolean));
@@ -67,7 +67,11 @@ function judgeProperties(result: Result, name: string | undefined): Judgement {
   if (result.status === "interrupted") return unknown(result, result.statusReason);
   if (verdict === "unknown") return unknown(result, `not tested: ${namesIn("not tested", properties)}`, [shown]);
   if (result.kind === "lock" && result.power === null) return unknown(result, ONLY_COST);
-  return { verdict: "yes", message: [`${list(name ? [name] : names)} held.`, shown, ending(result)].join("\n\n") };
+  const outcome = properties.some(isKnownViolation) ? "had only known findings" : "held";
+  return {
+    verdict: "yes",
+    message: [`${list(name ? [name] : names)} ${outcome}.`, shown, ending(result)].join("\n\n"),
+  };
 }
 
 const ONLY_COST = "a run without faults measures cost, and cannot show that a lock holds";
@@ -89,6 +93,7 @@ export function judgeConvergence(result: ConvergeResult, name?: string): Judgeme
   const crdts = result.crdts.filter((crdt) => name === undefined || crdt.name === name);
   if (crdts.length === 0) return unknown(result, notTested(name, namesOf(result.crdts)));
   if (result.mode === "zoo") return unknown(result, "a zoo shows what the oracles see, not that something converges");
+  if (result.properties?.some(isKnownViolation)) return judgeProperties(result, name);
   const broken = crdts.filter(({ failed }) => Object.keys(failed).length > 0);
   // Failures of other data types do not count.
   if (broken.length === 0 && result.status === "failed") return yes(result, `${list(namesOf(crdts))} converged`);

@@ -5,6 +5,7 @@ import { UsageError } from "../core/errors.ts";
 import { blankSecretsIn } from "../core/secrets.ts";
 import type { commonOptions } from "./config/common-options.ts";
 import { baseFolder, type ConfigFile, pathOf } from "./config/config-file.ts";
+import { loadAccepted } from "./known/option.ts";
 import { loadReporters } from "./reporters.ts";
 import type { RunRequest } from "./run.ts";
 
@@ -46,6 +47,7 @@ export async function resolveRequest<Table extends OptionTable>(
   for (const [key, value] of Object.entries(decided)) config[key] = String(value);
   return {
     ...(await outputRequest(options, context)),
+    accepted: "known" in table ? await loadAccepted(options, context) : undefined,
     config,
     replay: replayCommand(command, table, options, decided),
   };

@@ -8,6 +8,7 @@ import { type FindRedisOptions, findRedis } from "../redis/find.ts";
 import type { RedisInstallation } from "../redis/find-system.ts";
 import { withFullStop } from "../results/causes.ts";
 import type { Status } from "../results/common-schema.ts";
+import { type AcceptedFinding, applyAccepted } from "../results/known.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import type { Result, ResultOf } from "../results/result-schema.ts";
 import { createRunFolder, PLAN_FILE, RESULT_FILE, type RunFolder } from "../results/store.ts";
@@ -25,6 +26,8 @@ export interface RunRequest {
   reporters: readonly NamedReporter[];
   /** True: the result is the one document on stdout. */
   json: boolean;
+  /** The entries of the file of known findings. */
+  accepted?: readonly AcceptedFinding[] | undefined;
 }
 
 interface RunOptions<Kind extends Result["kind"]> {
@@ -65,7 +68,8 @@ export async function recordRun<Kind extends Result["kind"]>(
 ): Promise<RecordedRun<ResultOf<Kind>>> {
   const run = new Run(options);
   try {
-    const result = await work(run).catch((error: unknown) => run.resultAfter(error));
+    const judged = await work(run).catch((error: unknown) => run.resultAfter(error));
+    const result = applyAccepted(judged, options.request.accepted ?? []);
     run.store(result);
     return { result: blankSecretsIn(result), folder: run.folder, error: run.error };
   } finally {

@@ -30,7 +30,7 @@ import { type CodeSection, givenOptions, type RunOptions, resolveCall, whatThisI
 import { compareTable, makeCompareRequest, makeTurnsRequest } from "./compare/request.ts";
 import { compareRun, compareStored } from "./compare/run.ts";
 import type { compareOptions, exploreOptions, matrixOptions } from "./config/command-options.ts";
-import { commonOptions } from "./config/common-options.ts";
+import { commonOptions, type knownOptions } from "./config/common-options.ts";
 import { convergeTable, makeConvergeRequest } from "./converge/request.ts";
 import { recordConvergeRun } from "./converge/run.ts";
 import { exploreTable, makeExploreRequest, recordExploreRun } from "./explore/explore.ts";
@@ -47,8 +47,11 @@ import { prepareSimulations } from "./simulation/prepare.ts";
 import { simulationTable } from "./simulation/request.ts";
 import { crdtOfCounterexample } from "./workloads.ts";
 
+/** The options of a command whose findings can be accepted. */
+interface GatedRunOptions extends RunOptions, CodeSection<typeof knownOptions> {}
+
 /** The options of `harness lock`. */
-export interface LockRunOptions extends RunOptions, CodeSection<typeof lockOptions> {}
+export interface LockRunOptions extends GatedRunOptions, CodeSection<typeof lockOptions> {}
 
 /**
  * Runs `harness lock`: the same jobs with and without the lock, on a real Redis, under the same faults.
@@ -61,7 +64,7 @@ export async function runLock(given: LockRunOptions = {}): Promise<LockResult> {
 }
 
 /** The options of `harness converge`. */
-export interface ConvergeRunOptions extends RunOptions, CodeSection<typeof convergeOptions> {}
+export interface ConvergeRunOptions extends GatedRunOptions, CodeSection<typeof convergeOptions> {}
 
 /**
  * Runs `harness converge`: runs random schedules, or all short schedules, and checks the replicas after each step.
@@ -74,7 +77,7 @@ export async function converge(given: ConvergeRunOptions = {}): Promise<Converge
 }
 
 /** The options of `harness explore`. */
-export interface ExploreRunOptions extends RunOptions, CodeSection<typeof exploreOptions> {
+export interface ExploreRunOptions extends GatedRunOptions, CodeSection<typeof exploreOptions> {
   /** The schedule of a known defect, from the test that `harness explore` wrote. It needs `defect`. */
   readonly schedule?: WrittenSchedule | undefined;
   /** The defect that `schedule` once showed. If the lock passes the schedule, a short search looks for this defect. */
@@ -83,7 +86,7 @@ export interface ExploreRunOptions extends RunOptions, CodeSection<typeof explor
 
 /** The options of `harness explore FILE`. */
 export interface SimulationRunOptions
-  extends RunOptions,
+  extends GatedRunOptions,
     Omit<CodeSection<typeof exploreOptions>, "lock" | "call" | "skipFaults"> {
   /** The file of a simulation, or the name of a shipped one. A folder or a pattern stands for its `*.sim.*` files. */
   readonly simulation: string | URL | { readonly app: Readonly<Record<string, unknown>> };
@@ -155,7 +158,7 @@ export async function runMatrix(given: MatrixRunOptions = {}): Promise<MatrixRes
 }
 
 /** The options of `harness app`. */
-export interface AppRunOptions extends RunOptions, CodeSection<typeof appOptions> {
+export interface AppRunOptions extends GatedRunOptions, CodeSection<typeof appOptions> {
   /** The program and its arguments: `["node", "worker.js"]`. With `role`, it may be empty. */
   readonly command: readonly string[];
 }

@@ -1,5 +1,6 @@
 import { z } from "zod";
 import { commandFaultSchema } from "../contracts/command-fault.ts";
+import { findingKeySchema } from "../verdict/finding-key.ts";
 import { envelopeShape, sourceExcerptSchema, stackFrameSchema } from "./common-schema.ts";
 import { mergedShardSchema, shardSchema } from "./shards.ts";
 
@@ -35,11 +36,14 @@ export const faultScheduleSchema = z.strictObject({
   waitsForStarts: z.boolean().optional(),
   /** True: HTTP clients keep their connections, as in Node. Without it, a replay makes one for each request. */
   keepsHttpAlive: z.boolean().optional(),
+  /** The known findings that come before the violation. A replay goes on past them. */
+  passesOver: z.array(findingKeySchema).optional(),
 });
 
 /** The smallest schedule that violates a property, as a fresh process ran it. */
 const counterexampleSchema = z.object({
   property: z.string(),
+  kind: findingKeySchema.shape.kind,
   message: z.string(),
   /** `file:line` of the assertion or the error. */
   place: z.string().optional(),
@@ -101,6 +105,19 @@ const oneSimulationSchema = z.object({
       kindsCovered: z.int(),
       /** The different pairs of successive commands, in all schedules. */
       branches: z.int(),
+    })
+    .optional(),
+  /** The sets of up to three kinds of faults that struck in one schedule. Each schedule counts that ran to its end. */
+  struck: z.array(z.array(z.string())).optional(),
+  /** The known findings that the search met, and went on past. */
+  passedOver: z.array(findingKeySchema.extend({ message: z.string(), foundAfter: z.int() })).optional(),
+  /** What the search was given. `harness accept` goes on with it. */
+  search: z
+    .object({
+      timeMs: z.number(),
+      schedules: z.int().optional(),
+      faults: z.array(commandFaultSchema.shape.name).readonly().optional(),
+      defaultFaults: z.array(commandFaultSchema.shape.name).readonly().optional(),
     })
     .optional(),
   counterexample: counterexampleSchema.optional(),

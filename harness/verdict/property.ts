@@ -1,4 +1,5 @@
 import { z } from "zod";
+import { knownFindingSchema } from "./finding-key.ts";
 
 const named = {
   /** What must hold, in the words of the field: `mutual exclusion`. */
@@ -24,6 +25,8 @@ export const propertySchema = z.discriminatedUnion("state", [
     findings: z.array(z.string()).optional(),
     /** Proof that is no event of a history, such as the output of a user's check. One line each. */
     evidence: z.array(z.string()).optional(),
+    /** True: each of its findings is a known one, so it does not fail the run. */
+    isKnown: z.boolean().optional(),
   }),
   z.object({
     ...named,
@@ -52,4 +55,6 @@ export const verdictShape = {
   /** What is not among the properties because of the subject or the options, in a few words each: `fencing: the lock has no tokens`. */
   leftOut: z.array(z.string()).optional(),
   limits: z.array(limitSchema).optional(),
+  /** The entries of the file of known findings that are about the subjects of this run. */
+  known: z.array(knownFindingSchema).optional(),
 } as const;

@@ -3,10 +3,15 @@ import type { Property } from "./property.ts";
 
 export type Verdict = "passed" | "failed" | "unknown";
 
-/** The verdict of every command. A run without properties has tested nothing. */
-export function verdictOf(properties: readonly Pick<Property, "state">[]): Verdict {
-  if (properties.some(({ state }) => state === "violated")) return "failed";
-  return properties.length > 0 && properties.every(({ state }) => state === "held") ? "passed" : "unknown";
+type Row = Pick<Property, "state"> & { isKnown?: boolean | undefined };
+
+export const isNewViolation = ({ state, isKnown }: Row): boolean => state === "violated" && !isKnown;
+export const isKnownViolation = ({ state, isKnown }: Row): boolean => state === "violated" && isKnown === true;
+
+/** The verdict of every command. A run without properties has tested nothing. A known violation does not fail it. */
+export function verdictOf(properties: readonly Row[]): Verdict {
+  if (properties.some(isNewViolation)) return "failed";
+  return properties.length > 0 && properties.every(({ state }) => state !== "not tested") ? "passed" : "unknown";
 }
 
 /**
@@ -20,6 +25,7 @@ export function mergeProperties(properties: readonly Property[]): Property[] {
 
 function mergeTwo(first: Property, second: Property): Property {
   if (first.state === "violated" && second.state === "violated") {
+    if (first.isKnown && !second.isKnown) return second;
     const findings = [...new Set([...(first.findings ?? []), ...(second.findings ?? [])])];
     return findings.length === 0 ? first : { ...first, findings };
   }

@@ -1,7 +1,9 @@
 import { groupBy } from "../../harness/core/collections.ts";
 import { tagOf } from "../../harness/results/causes.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
+import { describeKey, type KnownFinding } from "../../harness/verdict/finding-key.ts";
 import type { Limit, Property } from "../../harness/verdict/property.ts";
+import { isKnownViolation } from "../../harness/verdict/verdict.ts";
 import type { ReportDocument, ShownCause, Tone } from "../document.ts";
 import { causesOf } from "../evidence/describe.ts";
 import { enumerate, plural, visible } from "../format.ts";
@@ -13,6 +15,14 @@ export interface PropertyTable {
   leftOut: string | undefined;
   /** One line each. */
   limits: readonly string[];
+  /** The known findings, one line for those that have the same to say. */
+  known: readonly KnownLine[];
+}
+
+export interface KnownLine {
+  outcome: KnownFinding["outcome"];
+  label: string;
+  text: string;
 }
 
 /** The properties of one lock or data type. */
@@ -26,7 +36,7 @@ export interface PropertyGroup {
 
 export interface PropertyRow {
   name: string;
-  state: Property["state"];
+  state: Property["state"] | "known violation";
   /** How often it was tested, what broke, or why the run could not tell. */
   detail: string;
   /** The causes of a violation, each with the events that prove this property's finding. */
@@ -37,15 +47,16 @@ export interface PropertyRow {
 }
 
 /** A sign for each state, so that colour is not the only signal. */
-export const stateMarks: Readonly<Record<Property["state"], { sign: string; tone: Tone }>> = {
+export const stateMarks: Readonly<Record<PropertyRow["state"], { sign: string; tone: Tone }>> = {
   held: { sign: "✓", tone: "good" },
   violated: { sign: "✗", tone: "bad" },
+  "known violation": { sign: "!", tone: "strong" },
   "not tested": { sign: "?", tone: "strong" },
 };
 
 /** Undefined: this kind of result has no properties, such as a comparison. */
 export function propertyTableOf(
-  result: Pick<Result, "properties" | "leftOut" | "limits" | "findings">,
+  result: Pick<Result, "properties" | "leftOut" | "limits" | "findings" | "known">,
   { causes }: Pick<ReportDocument, "causes"> = {},
 ): PropertyTable | undefined {
   const { properties = [], leftOut = [], limits = [] } = result;
@@ -56,7 +67,7 @@ export function propertyTableOf(
     visible(arms.size > 1 && arm !== undefined ? `${arm}: ${message}` : message, 1000);
   const rowOf = (property: Property): PropertyRow => ({
     name: visible(property.name),
-    state: property.state,
+    state: isKnownViolation(property) ? "known violation" : property.state,
     detail: property.state === "held" ? testedText([property]) : visible(property.message, 1500),
     causes: causesFor(property, known).slice(0, MAX_CAUSES),
     evidence: property.state === "violated" ? (property.evidence ?? []).map((line) => visible(line, 1000)) : [],
@@ -72,7 +83,30 @@ export function propertyTableOf(
     })),
     leftOut: leftOut.length === 0 ? undefined : `Left out: ${visible(leftOut.join("; "), 1000)}.`,
     limits: [...new Set(limits.map(lineOf))],
+    known: listKnown(result.known ?? [], arms.size > 1),
   };
+}
+
+const KNOWN_WORDS = {
+  occurred: { label: "Known", says: "" },
+  "no harm": {
+    label: "Known, and no longer seen",
+    says: " That did no harm in this run. If it is fixed, remove it from the file.",
+  },
+  "not tested": { label: "Known, and not tested", says: "" },
+} as const;
+
+function listKnown(known: readonly KnownFinding[], namesSubjects: boolean): KnownLine[] {
+  const alike = groupBy(known, ({ outcome, subject, property, kind, reason, faults }) =>
+    JSON.stringify([outcome, subject, property, kind, reason, Boolean(faults?.length)]),
+  );
+  return [...alike.values()].map((same) => {
+    const { outcome, subject, reason, ...key } = same[0]!;
+    const others = same.slice(1).map(({ faults }) => (faults?.length ? `, ${faults.join(" + ")}` : ""));
+    const { label, says } = KNOWN_WORDS[outcome];
+    const text = `${namesSubjects ? `${subject}: ` : ""}${describeKey(key)}${others.join("")}.${says}`;
+    return { outcome, label, text: visible(reason ? `${text} Reason: ${reason}` : text, 1500) };
+  });
 }
 
 const MAX_UNITS = 3;

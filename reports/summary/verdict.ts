@@ -1,18 +1,34 @@
 import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
 import { capital } from "../../harness/results/causes.ts";
+import { listNewFindings } from "../../harness/results/known.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
+import { describeKey } from "../../harness/verdict/finding-key.ts";
 import type { SpokenVerdict } from "../document.ts";
 import { appHeadline } from "../documents/app.ts";
 import { benchHeadline } from "../documents/bench.ts";
 import { causeOfDefect, exploreHeadline, worstDefect } from "../documents/explore.ts";
 import { simulationVerdict } from "../documents/simulation.ts";
-import { visible } from "../format.ts";
+import { enumerate, visible } from "../format.ts";
 import { compareHeadline, settleSentence, verdictWord, whatChanged } from "./compare.ts";
 import { convergeHeadline, explainExample, worstExample } from "./converge.ts";
 import { explainFailure, headline as lockHeadline, lockReason } from "./lock.ts";
 import { mainCause, matrixSentences, matrixWord } from "./matrix.ts";
 
 export function spokenVerdict(result: Result): SpokenVerdict {
+  const hasKnown = result.known?.some(({ outcome }) => outcome === "occurred");
+  // The words of a search of a simulation are about its new finding anyway.
+  if (!hasKnown || result.kind === "simulation" || result.status === "interrupted") return speakByKind(result);
+  if (result.status !== "failed")
+    return { word: undefined, headline: visible(result.statusReason, 1000), reason: undefined };
+  const found = listNewFindings(result);
+  return {
+    word: undefined,
+    headline: visible(`New, beside the known findings: ${enumerate([...new Set(found.map(describeKey))])}.`, 400),
+    reason: found[0]?.message,
+  };
+}
+
+function speakByKind(result: Result): SpokenVerdict {
   const { statusReason: reason } = result;
   switch (result.kind) {
     case "app":

@@ -8,7 +8,7 @@ import { impossible } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { learnSecrets } from "../../core/secrets.ts";
 import { expandFaults } from "../../faults/plan-language/fault-plan.ts";
-import { commonOptions } from "../config/common-options.ts";
+import { commonOptions, knownOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
 import { readFaults } from "../lock/request.ts";
 import { type RequestContext, replayCommand, resolveRequest } from "../request.ts";
@@ -16,7 +16,7 @@ import { readPlan } from "./read-plan.ts";
 import type { AppRequest } from "./run.ts";
 import type { GivenToApp } from "./stored-options.ts";
 
-export const appTable = { ...appOptions, ...virtualOptions, ...commonOptions } as const;
+export const appTable = { ...appOptions, ...virtualOptions, ...knownOptions, ...commonOptions } as const;
 export type AppOptions = Resolved<typeof appTable>;
 
 /**

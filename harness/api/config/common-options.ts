@@ -29,6 +29,18 @@ export const commonOptions = {
   color: flag({ group, default: "true", summary: "Use no colours (the variables NO_COLOR and FORCE_COLOR work too)" }),
 } as const;
 
+export const KNOWN_FILE = "harness.known.yaml";
+
+/** The option of the commands whose findings can be accepted. In a configuration file, it is at the top level. */
+export const knownOptions = {
+  known: option({
+    group,
+    type: text("FILE"),
+    whenAbsent: `${KNOWN_FILE}, if the working folder has it`,
+    summary: "The known findings, which do not fail the run. With none, all findings do",
+  }),
+} as const;
+
 const { out, json, reporter, config, printConfig, color } = commonOptions;
 
 /** Options of the commands that read stored runs. They have no plan and no progress. */

@@ -12,7 +12,7 @@ import { parseJson, peekJson, readTextFile } from "../../core/text-file.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { whyNotLoadable } from "../module-probe.ts";
 import { benchOptions, compareOptions, exploreOptions, matrixOptions } from "./command-options.ts";
-import { commonOptions } from "./common-options.ts";
+import { commonOptions, knownOptions } from "./common-options.ts";
 
 /** The commands that have a section in the configuration file. */
 const sections: Readonly<Record<string, OptionTable>> = {
@@ -26,7 +26,7 @@ const sections: Readonly<Record<string, OptionTable>> = {
 };
 
 /** The options at the top level of the file. They apply to every command. */
-const topOptions: OptionTable = { ...commonOptions, seed: lockOptions.seed };
+const topOptions: OptionTable = { ...commonOptions, ...knownOptions, seed: lockOptions.seed };
 
 export interface ConfigFile {
   /** The absolute path of the file. Paths in the file are relative to its folder. */
@@ -244,7 +244,7 @@ export type Section<Table extends OptionTable> = {
 };
 
 /** The contents of `harness.config.ts`: options of every command at the top, those of one command under its name. */
-export interface Config extends Section<typeof commonOptions> {
+export interface Config extends Section<typeof commonOptions & typeof knownOptions> {
   readonly seed?: number;
   readonly app?: Section<typeof appOptions & typeof virtualOptions>;
   readonly lock?: Section<typeof lockOptions>;

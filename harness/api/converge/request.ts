@@ -13,14 +13,14 @@ import {
   withoutOverridden,
 } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
-import { commonOptions } from "../config/common-options.ts";
+import { commonOptions, knownOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
 import { type RequestContext, resolveRequest } from "../request.ts";
 import { findWorkload, refuseUnloadable } from "../workloads.ts";
 import { checkTestFile } from "./emit-test.ts";
 import type { ConvergeRequest } from "./run.ts";
 
-export const convergeTable = { ...convergeOptions, ...commonOptions } as const;
+export const convergeTable = { ...convergeOptions, ...knownOptions, ...commonOptions } as const;
 
 type ConvergeFlags = Resolved<typeof convergeTable>;
 

@@ -30,7 +30,7 @@ import type { Budget } from "../../simulation/search/pool.ts";
 import type { Limit } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
 import { exploreOptions } from "../config/command-options.ts";
-import { commonOptions } from "../config/common-options.ts";
+import { commonOptions, knownOptions } from "../config/common-options.ts";
 import { baseFolder } from "../config/config-file.ts";
 import type { CommandIo } from "../io.ts";
 import {
@@ -47,7 +47,7 @@ import { searchLine } from "../search-progress.ts";
 import { addCall, findMatrixLocks, matrixWorkloads } from "../workloads.ts";
 import { explainDefect, withRelativePlaces } from "./defect-source.ts";
 
-export const exploreTable = { ...exploreOptions, ...commonOptions } as const;
+export const exploreTable = { ...exploreOptions, ...knownOptions, ...commonOptions } as const;
 
 interface ExploreRequest extends ResolvedRequest {
   subject: Subject;
@@ -103,6 +103,8 @@ export async function makeExploreRequest(
   const seed = values.seed ?? randomInt(2 ** 32);
   return {
     ...(await resolveRequest("explore", exploreTable, options, context, { seed })),
+    // A regression test fails while its defect is there.
+    ...(schedule && { accepted: undefined }),
     subject,
     seed,
     budget: values.schedules === undefined ? { timeMs: values.time } : { schedules: values.schedules },

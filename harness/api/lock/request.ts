@@ -21,7 +21,7 @@ import { parseRecordedMs, type WrittenJobTime } from "../../lock/plan/job-time.t
 import { type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
 import { notSimulated } from "../../simulation/server-faults.ts";
-import { commonOptions } from "../config/common-options.ts";
+import { commonOptions, knownOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
 import { type RequestContext, resolveRequest } from "../request.ts";
 import {
@@ -40,7 +40,7 @@ import {
 } from "../workloads.ts";
 import type { LockRequest } from "./run.ts";
 
-export const lockTable = { ...lockOptions, ...commonOptions } as const;
+export const lockTable = { ...lockOptions, ...knownOptions, ...commonOptions } as const;
 
 type LockOptions = Resolved<typeof lockTable>;
 

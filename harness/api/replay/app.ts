@@ -32,6 +32,7 @@ export async function appReplay(
     seed: [String(stored.seed)],
     redis: redis?.length ? redis : undefined,
     redisBin,
+    known: ["none"],
   };
   const pick = <Value>(all: Record<string, Value>) =>
     Object.fromEntries(Object.entries(all).filter(([key]) => key in commonOptions));

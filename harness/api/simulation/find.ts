@@ -4,6 +4,7 @@ import { simulationRegistry } from "../../../workloads/simulations/registry.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { UsageError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
+import { nameProgram } from "../../results/tested.ts";
 import type { AppInVirtualTime } from "../../simulation/scene/app-driver.ts";
 import type { SimulationRef } from "../../simulation/scene/definition.ts";
 
@@ -28,7 +29,7 @@ export const isShipped = (name: string): boolean => listShipped().includes(name)
 export function findSimulation(text: StoredSimulation, cwd: string): NamedSimulation {
   if (typeof text !== "string") {
     const { command = [], role = [] } = text.app;
-    const name = [[command].flat().join(" "), role].flat().filter(Boolean).join(", ");
+    const name = nameProgram([command].flat(), role);
     return { name, file: join(realpathSync(cwd), "package.json"), member: "default", app: text.app };
   }
   const names = listShipped();

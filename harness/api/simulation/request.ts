@@ -6,13 +6,13 @@ import { impossible } from "../../core/errors.ts";
 import type { Shard } from "../../results/shards.ts";
 import type { SearchOptions } from "../../simulation/explore/search.ts";
 import { exploreOptions } from "../config/command-options.ts";
-import { commonOptions } from "../config/common-options.ts";
+import { commonOptions, knownOptions } from "../config/common-options.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
 import { type KnownCounterexample, parseKnown } from "./counterexample.ts";
 import { findSimulation, type NamedSimulation, type StoredSimulation } from "./find.ts";
 
 const { lock: _, call: __, ...searchOptions } = exploreOptions;
-export const simulationTable = { ...searchOptions, ...commonOptions } as const;
+export const simulationTable = { ...searchOptions, ...knownOptions, ...commonOptions } as const;
 
 export type SimulationOptions = Resolved<typeof simulationTable>;
 

@@ -3,6 +3,7 @@ import { timelineText } from "../../../reports/documents/simulation.ts";
 import { plural } from "../../../reports/format.ts";
 import { shellQuote } from "../../core/config/option.ts";
 import { blankSecretsIn } from "../../core/secrets.ts";
+import { explainKnownOnly, selectAccepted } from "../../results/known.ts";
 import type { Shard } from "../../results/shards.ts";
 import type { SimulationCounterexample, SimulationResult } from "../../results/simulation-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
@@ -10,7 +11,8 @@ import { explainViolation, listEntries } from "../../simulation/explore/explain.
 import { judgeReplay, runOnce } from "../../simulation/explore/replay.ts";
 import { type Confirmed, type Explored, searchSimulation } from "../../simulation/explore/search.ts";
 import type { ProcessOwner } from "../../simulation/simulation-process.ts";
-import { verdictOf } from "../../verdict/verdict.ts";
+import { pickKey } from "../../verdict/finding-key.ts";
+import { isKnownViolation, isNewViolation, verdictOf } from "../../verdict/verdict.ts";
 import type { CommandIo } from "../io.ts";
 import { findTestRunner, formatTestFile, nameTestFile } from "../regression-test.ts";
 import type { ResolvedRequest } from "../request.ts";
@@ -39,6 +41,9 @@ export function recordSimulationRun(
     const explored = await searchSimulation(simulation, {
       ...search,
       ...owner,
+      known: selectAccepted(request.accepted ?? [], simulation.app ? "app --virtual" : "explore", [
+        simulation.name,
+      ]).map(pickKey),
       onFound({ property }) {
         soFar.found = property;
         io.progress.announce(`Found: "${property}" is violated. Shrinking the schedule.`);
@@ -61,6 +66,7 @@ interface Recording extends ResolvedRequest {
   seed: number;
   mode: SimulationResult["mode"];
   shard?: Shard | undefined;
+  search?: SimulationResult["search"];
   folder?: RunFolder | undefined;
 }
 
@@ -72,7 +78,7 @@ interface SoFar {
 
 /** The result of a run that has not ended. */
 export function beginResult(
-  { simulation, seed, mode, shard, config, replay }: Recording,
+  { simulation, seed, mode, shard, config, replay, search }: Recording,
   run: Run<"simulation">,
   statusReason: string,
 ): SimulationResult {
@@ -90,6 +96,12 @@ export function beginResult(
     isApp: simulation.app && true,
     mode,
     shard,
+    search: search && {
+      timeMs: search.timeMs,
+      schedules: search.schedules,
+      faults: search.faults,
+      defaultFaults: search.defaultFaults,
+    },
     schedules: 0,
     warnings: [],
   };
@@ -134,13 +146,15 @@ export function reasonOf(
   { properties, schedules }: Pick<Explored, "properties" | "schedules">,
   mode: SimulationResult["mode"],
 ): string {
-  const [violated, open] = ["violated", "not tested"].map((wanted) => properties.find(({ state }) => state === wanted));
+  const violated = properties.find(isNewViolation);
+  const open = properties.find(({ state }) => state === "not tested");
   if (violated) {
     const where = { search: "", replay: " again", real: " on real processes and a real Redis, too" }[mode];
     return `"${violated.name}" is violated${where}.`;
   }
   if (open)
     return mode === "real" ? "It did not happen on real processes and a real Redis." : `"${open.name}" was not tested.`;
+  if (properties.some(isKnownViolation)) return explainKnownOnly({ properties });
   return mode === "search"
     ? `Every property held in ${plural(schedules, "schedule")}.`
     : "This schedule no longer violates a property.";
@@ -157,7 +171,7 @@ function store(
   cwd: string,
 ): SimulationCounterexample {
   const { schedule, violation, timeline, foundAfter, needsExactTiming } = confirmed;
-  const { property, message, place } = violation;
+  const { property, kind, message, place } = violation;
   const known = { property, ...schedule };
   const test = mode === "real" ? undefined : nameTestFile("counterexample", findTestRunner(cwd));
   run.storing(() => {
@@ -166,6 +180,7 @@ function store(
   });
   return {
     property,
+    kind,
     message,
     place: place && relative(cwd, place),
     schedule,

@@ -1,5 +1,6 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { count, duration } from "../../core/words.ts";
+import { nameHarmKind } from "../../results/tested.ts";
 import { listOf } from "../evidence.ts";
 import { sentNs } from "../incidents.ts";
 import { realEffects } from "../judge/guarantee.ts";
@@ -25,8 +26,10 @@ const CALM: Trial = { id: 0, round: 1, fault: null, isComplete: true, stalls: []
 export function findHarmWhenCalm(service: Service, ledger: readonly Unit[]): boolean {
   const record = makeRecord(service, [CALM], ledger, undefined);
   const judgement = judgeApp(record);
-  if (judgement.isWrongWhenCalm) report(service, record, judgement);
-  return judgement.isWrongWhenCalm;
+  if (!judgement.isWrongWhenCalm) return false;
+  report(service, record, judgement);
+  // Known findings alone do not end it.
+  return service.place.scene.isOver || judgement.harms.every(({ excuse }) => excuse);
 }
 
 /** Gives the schedule to the judge of `harness app`, and its properties to the search. */
@@ -55,16 +58,23 @@ export function conclude(service: Service, { calm, ledger, healing, check }: Pla
 function report(service: Service, record: AppRecord, { properties, harms }: Judgement<SaidIncident>): void {
   const { scene } = service.place;
   const wasStruck = scene.traffic.struck.length > 0;
-  const harm = harms.find(({ excuse }) => !excuse);
   const doubt = properties.find((one) => one.state === "not tested")?.message;
-  if (harm?.property === "recovery" && !wasStruck)
-    scene.giveUp(
-      doubt ??
-        "Even without a fault, fresh work was refused or not done. Look for a rate limit, and give the jobs new names each time that they are added.",
-    );
-  else if (harm)
-    scene.violate({ property: harm.property, message: describeHarm(service, record, harm), atMs: service.sim.nowMs });
-  else if (doubt) scene.giveUp(doubt);
+  const violations = harms.filter(({ excuse }) => !excuse);
+  for (const harm of violations) {
+    if (scene.isOver) break;
+    const { property, kind } = harm;
+    if (property === "recovery" && !wasStruck)
+      scene.giveUp(
+        doubt ??
+          "Even without a fault, fresh work was refused or not done. Look for a rate limit, and give the jobs new names each time that they are added.",
+      );
+    else {
+      const message = describeHarm(service, record, harm);
+      scene.violateUnlessKnown({ property, kind: nameHarmKind(kind), message, atMs: service.sim.nowMs });
+    }
+  }
+  // What a known harm leaves open in its schedule, the other schedules test.
+  if (doubt && !(wasStruck && violations.length > 0)) scene.giveUp(doubt);
   for (const { name, state } of properties)
     if (state === "held" && (wasStruck || name !== "recovery")) scene.checked.add(name);
 }

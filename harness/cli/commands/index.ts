@@ -88,6 +88,12 @@ export const commandIndex: readonly CommandEntry[] = [
     load: () => loaded(import("./bench.ts")),
   },
   {
+    name: "accept",
+    summary: "Writes the findings of a run into a file, so that only new ones fail later runs",
+    group: "Look",
+    load: () => loaded(import("./accept.ts")),
+  },
+  {
     name: "report",
     summary: "Makes the reports of stored runs again",
     group: "Look",

@@ -1,11 +1,13 @@
 import { z } from "zod";
 import { configSchema } from "../../api/config/config-file.ts";
+import { knownFileSchema } from "../../api/known/file.ts";
 import { resultSchema } from "../../results/result-schema.ts";
 import { defineCommand } from "../command.ts";
 
 const schemas: Readonly<Record<string, () => z.ZodType>> = {
   ...Object.fromEntries(resultSchema.options.map((schema) => [schema.shape.kind.value, () => schema])),
   config: configSchema,
+  known: () => knownFileSchema,
 };
 
 export const command = defineCommand({

@@ -9,6 +9,7 @@ import {
 } from "../../contracts/command-fault.ts";
 import type { Shard } from "../../results/shards.ts";
 import type { Share } from "../../results/simulation-schema.ts";
+import { covers, type FindingKey, pickKey } from "../../verdict/finding-key.ts";
 import type { Limit, Property } from "../../verdict/property.ts";
 import type { SimulationRef } from "../scene/definition.ts";
 import type { Observed, RecordedTimeline, RunOrder } from "../scene/observed.ts";
@@ -30,6 +31,7 @@ import type { ProcessOwner } from "../simulation-process.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
 import { makeBudget } from "./budget.ts";
 import { describeMissed, describeTooFew, FIRST_PASS } from "./first-pass.ts";
+import { KnownFindings, type PassedOver } from "./known-findings.ts";
 import { asShard } from "./shard.ts";
 import { Tally } from "./tally.ts";
 import { type SimulationProcess, startSimulationProcess } from "./virtual-process.ts";
@@ -48,6 +50,10 @@ export interface SearchOptions extends ProcessOwner {
   cores?: number | undefined;
   /** `schedules` are those of all shards together, and `timeMs` is for each. */
   shard?: Shard | undefined;
+  /** The search goes on past these. */
+  known?: readonly FindingKey[] | undefined;
+  /** True: each violation becomes a known one. */
+  collects?: boolean | undefined;
   onProgress?(progress: SearchProgress): void;
   /** Called for a violation before it is shrunk. */
   onFound?(violation: Violation): void;
@@ -70,6 +76,8 @@ export interface Explored {
   schedules: number;
   schedulesByFaults?: number[] | undefined;
   covered?: Covered | undefined;
+  struck?: string[][] | undefined;
+  passedOver?: PassedOver[] | undefined;
   confirmed?: Confirmed | undefined;
   share?: Share | undefined;
   /** What happened in a replay, also if nothing was violated. */
@@ -121,6 +129,7 @@ class Search {
   private readonly options: SearchOptions;
   private readonly isFresh: boolean;
   private readonly first: SimulationProcess;
+  private readonly known: KnownFindings<VirtualRun>;
   private strategy: Strategy | undefined;
   /** What the shrinker may put in the place of a fault. */
   private simpler: (faults: readonly CommandFault[]) => Iterable<CommandFault[]> = () => [];
@@ -133,17 +142,24 @@ class Search {
     this.options = options;
     this.isFresh = isFresh;
     this.first = start();
+    this.known = new KnownFindings(options.known ?? [], (schedule) => this.runIn(this.first, schedule));
   }
 
   async run(): Promise<Explored> {
     const { tally } = this;
     const calm = { seed: this.options.seed, faults: [] };
-    const plain = await this.runIn(this.first, calm, { keeps: "commands" });
+    let plain = await this.runIn(this.first, calm, { keeps: "commands" });
+    while (this.options.collects && plain.violation) {
+      await this.known.add(calm, plain.violation, 1);
+      plain = await this.runIn(this.first, calm, { keeps: "commands" });
+    }
     this.budget = makeBudget(plain);
     tally.add(plain);
+    await this.known.lookBehind({ schedule: calm, run: plain }, 1);
     const found = plain.violation ? { schedule: calm, violation: plain.violation } : await this.search(plain);
     const confirmed = found && (await this.confirm(found));
     if (!found && tally.schedules > 1 && !this.isOutOfTime) await this.checkDeterminism(calm, plain);
+    tally.noteKnown(this.known.passedOver);
     const explored: Explored = {
       properties: tally.properties(confirmed?.violation),
       leftOut: confirmed ? tally.nameUnfinished(confirmed.violation) : this.leftOut,
@@ -152,6 +168,8 @@ class Search {
       schedules: tally.schedules,
       schedulesByFaults: tally.schedulesByFaults,
       covered: this.strategy?.covered,
+      struck: tally.struck,
+      passedOver: this.known.passedOver,
       confirmed,
     };
     const { shard } = this.options;
@@ -166,7 +184,9 @@ class Search {
 
   private runIn(process: SimulationProcess, schedule: FaultSchedule, order?: Omit<RunOrder, "schedule">) {
     const { isFresh, budget, mostCpuMs } = this;
-    return process.run({ schedule: budget ? { budget, ...schedule } : schedule, isFresh, mostCpuMs, ...order });
+    const { keys } = this.known;
+    const whole = { ...(budget && { budget }), ...(keys.length > 0 && { passesOver: [...keys] }), ...schedule };
+    return process.run({ schedule: whole, isFresh, mostCpuMs, ...order });
   }
 
   private async search(plain: VirtualRun): Promise<Found | undefined> {
@@ -200,13 +220,9 @@ class Search {
         options.onProgress?.({ phase: "searching", schedules: tally.schedules, cpuMs, budget });
         const struck = { ...schedule, faults: run.struck };
         const isLimit = chosen === undefined && losesWrites(struck);
-        const isSound = !run.violation && !isLimit && run.struck.length === schedule.faults.length;
+        const isSound = !run.violation && !run.isCutShort && !isLimit && run.struck.length === schedule.faults.length;
         strategy.learn(schedule, isSound ? run.commands : []);
-        if (run.violation && run.hasLoopEnded && chosen === undefined) await this.noteLoop(struck, run.violation);
-        else if (run.violation) {
-          const failed = { schedule: struck, violation: run.violation, hasLoopEnded: run.hasLoopEnded };
-          found = isLimit ? await this.unlessLimit(failed) : failed;
-        }
+        found = await this.findViolation(struck, run, chosen === undefined);
         this.isOutOfTime = run.isOutOfTime === true;
         return found !== undefined || this.isOutOfTime || isTimeOver(cpuMs);
       },
@@ -220,6 +236,22 @@ class Search {
         `The time was over, and ${missed}. Give the search more --time, or shorten the simulation.`,
       );
     return undefined;
+  }
+
+  /** The violation of a run that is neither known nor a limit. @param hasLimits false: the user has chosen the faults */
+  private async findViolation(struck: FaultSchedule, ran: VirtualRun, hasLimits: boolean): Promise<Found | undefined> {
+    const { known, tally } = this;
+    const played = known.isOutdated(ran) ? await known.replay(struck) : { schedule: struck, run: ran };
+    const { schedule, run } = await known.lookBehind(played, tally.schedules);
+    const { violation, hasLoopEnded } = run;
+    if (!violation) return undefined;
+    if (hasLoopEnded && hasLimits) return void (await this.noteLoop(schedule, violation));
+    const failed = { schedule, violation, hasLoopEnded };
+    const found = hasLimits && losesWrites(schedule) ? await this.unlessLimit(failed) : failed;
+    if (!found || !this.options.collects) return found;
+    await known.add(found.schedule, found.violation, tally.schedules);
+    // The same schedule may have a further violation.
+    return await this.findViolation(struck, (await known.replay(struck)).run, hasLimits);
   }
 
   /** One runner for each core. All but the first start when `addCores` is called, and take part when they have loaded the code. */
@@ -286,7 +318,10 @@ class Search {
     const findAgain = onceEach(async (schedule: FaultSchedule): Promise<Found | undefined> => {
       const { violation, struck, hasLoopEnded } = await this.runIn(this.first, schedule);
       // A loop that goes on must not shrink to one that ends.
-      const isSame = violation?.property === found.violation.property && (!hasLoopEnded || found.hasLoopEnded);
+      const isSame =
+        violation?.property === found.violation.property &&
+        violation.kind === found.violation.kind &&
+        (!hasLoopEnded || found.hasLoopEnded);
       return isSame ? { schedule: { ...schedule, faults: struck }, violation } : undefined;
     });
     return shrink(found, smallerThan, findAgain);
@@ -318,6 +353,8 @@ class Search {
       if (isBusy) stored.budget = this.budget;
       if (run.hasWaitedForStart) stored.waitsForStarts = true;
       if (run.hasKeptHttpAlive) stored.keepsHttpAlive = true;
+      const passed = this.known.keys.filter((key) => run.passedOver?.some((one) => covers(key, one)));
+      if (passed.length > 0) stored.passesOver = passed.map(pickKey);
       return { schedule: stored, violation, timeline, foundAfter: this.tally.schedules, needsExactTiming };
     }
     const difference = firstDifference(timeline, (await this.recorded(schedule, this.first)).timeline);

@@ -1,9 +1,13 @@
 import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
+import { nameFaults } from "../../verdict/finding-key.ts";
 import type { Property } from "../../verdict/property.ts";
+import { isNewViolation } from "../../verdict/verdict.ts";
 import type { Observed } from "../scene/observed.ts";
 import { ENDS, NO_CRASH, type Violation } from "../scene/properties.ts";
 
 const MOST_CRASHES = 3;
+/** Larger sets of faults are too many to store. */
+const MOST_TOGETHER = 3;
 
 /** Makes the table of properties from the runs of one simulation. */
 export class Tally {
@@ -14,8 +18,17 @@ export class Tally {
   private readonly situations = new Map<string, number>();
   private readonly doubts = new Map<string, string>();
   private readonly crashes = new Set<string>();
+  private readonly together = new Map<string, string[]>();
+  /** For each property with a known violation, the first message. */
+  private readonly known = new Map<string, string>();
+  private hasBeenCutShort = false;
 
-  add({ checked, situations, violation, gap, crashes, struck }: Observed): void {
+  /** The sets of kinds of faults that struck in a schedule that ran to its end. */
+  get struck(): string[][] {
+    return [...this.together.values()];
+  }
+
+  add({ checked, situations, violation, gap, crashes, struck, passedOver = [], isCutShort }: Observed): void {
     this.schedules += 1;
     while (this.schedulesByFaults.length <= struck.length) this.schedulesByFaults.push(0);
     this.schedulesByFaults[struck.length]! += 1;
@@ -23,14 +36,22 @@ export class Tally {
       this.doubt(ENDS, gap);
       return;
     }
-    for (const name of checked) {
-      // A run that stopped at a violation did not get to its end.
-      const isCutShort = violation !== undefined && (name === violation.property || name === ENDS);
-      if (!isCutShort) this.held.set(name, (this.held.get(name) ?? 0) + 1);
-    }
+    this.noteKnown(passedOver);
+    this.hasBeenCutShort ||= isCutShort === true;
+    // A run that stopped at a violation did not get to its end.
+    const hasEnded = !violation && !isCutShort;
+    for (const name of checked)
+      if (name !== violation?.property && (hasEnded || name !== ENDS))
+        this.held.set(name, (this.held.get(name) ?? 0) + 1);
+    const names = nameFaults(struck);
+    if (hasEnded && names.length > 0 && names.length <= MOST_TOGETHER) this.together.set(names.join(), names);
     for (const [name, wasReached] of Object.entries(situations))
       this.situations.set(name, (this.situations.get(name) ?? 0) + Number(wasReached));
     for (const crash of crashes) if (this.crashes.size < MOST_CRASHES) this.crashes.add(crash);
+  }
+
+  noteKnown(violations: readonly Pick<Violation, "property" | "message">[]): void {
+    for (const { property, message } of violations) if (!this.known.has(property)) this.known.set(property, message);
   }
 
   /** Marks a property as not tested. The first reason stays. */
@@ -45,19 +66,19 @@ export class Tally {
       if (schedules > 0) rows.set(name, { name, state: "held", tested: { schedules } });
       else rows.set(name, { name, state: "not tested", message: NOT_REACHED });
     }
+    for (const [name, message] of this.known) rows.set(name, { ...makeViolated(name, message), isKnown: true });
+    if (!violation && this.hasBeenCutShort && !this.held.has(ENDS))
+      rows.set(ENDS, { name: ENDS, state: "not tested", message: ALL_CUT_SHORT });
     for (const [name, message] of this.doubts) rows.set(name, { name, state: "not tested", message });
-    if (violation) {
-      const [message = "", ...evidence] = violation.message.split("\n").filter((line) => line.trim() !== "");
-      rows.set(violation.property, { name: violation.property, state: "violated", message, evidence });
-    }
-    const rank = ({ name, state }: Property) => (state === "violated" ? -1 : Number(isBuiltIn(name)));
+    if (violation) rows.set(violation.property, makeViolated(violation.property, violation.message));
+    const rank = (row: Property) => (isNewViolation(row) ? -1 : Number(isBuiltIn(row.name)));
     return [...rows.values()].sort((a, b) => rank(a) - rank(b));
   }
 
   /** The properties that a violation has kept from being tested to the end, as an entry of `leftOut`. */
   nameUnfinished({ property }: Violation): string[] {
     const names = [...new Set([...this.held.keys(), ...this.situations.keys()])].filter(
-      (name) => name !== property && !this.doubts.has(name) && !isBuiltIn(name),
+      (name) => name !== property && !this.doubts.has(name) && !this.known.has(name) && !isBuiltIn(name),
     );
     const listed = names.length > 0 ? ` (${names.map((name) => `"${name}"`).join(", ")})` : "";
     return [`the other properties${listed}, because the first violation ends the run`];
@@ -74,6 +95,13 @@ export class Tally {
   }
 }
 
+function makeViolated(name: string, text: string): Extract<Property, { state: "violated" }> {
+  const [message = "", ...evidence] = text.split("\n").filter((line) => line.trim() !== "");
+  return { name, state: "violated", message, evidence };
+}
+
+const ALL_CUT_SHORT =
+  "Every schedule ended at a known finding, so nothing after it was tested. Fix it, or state it with sim.always, after which a schedule goes on.";
 const isBuiltIn = (name: string): boolean => name === ENDS || name === NO_CRASH || name === NO_BUSY_LOOP;
 export const NOT_REACHED =
   "No schedule reached this situation. Give the search more --time, or let the simulation bring it about.";

@@ -33,6 +33,10 @@ export interface RunOrder {
 /** What one run of a simulation showed. */
 export interface Observed {
   violation?: Violation | undefined;
+  /** The known violations, each with the names of the faults before it. */
+  passedOver?: (Violation & { faults: string[] })[] | undefined;
+  /** True: the run could not go on after a known violation. */
+  isCutShort?: boolean | undefined;
   /** Why the run could not go on: the code needs something that is not simulated. */
   gap?: string | undefined;
   /** True: the reason is `mostCpuMs`. */

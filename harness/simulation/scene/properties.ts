@@ -11,6 +11,8 @@ export const NO_CRASH = "no crash without faults";
 
 export interface Violation {
   property: string;
+  /** One of several ways in which the property breaks. */
+  kind?: string | undefined;
   message: string;
   /** `file:line` of the assertion or the error. */
   place?: string | undefined;

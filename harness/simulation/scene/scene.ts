@@ -5,6 +5,7 @@ import type { OutputLine, ProcessExit, ProcessMessage } from "../../contracts/si
 import { HarnessError, UsageError } from "../../core/errors.ts";
 import { blankSecretsIn } from "../../core/secrets.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
+import { covers, nameFaults } from "../../verdict/finding-key.ts";
 import { findOwnPlace, listFrames } from "../places.ts";
 import type { Actor, ActorEvents } from "./actor.ts";
 import { AimedFaults } from "./aimed-faults.ts";
@@ -16,6 +17,12 @@ import { Steering } from "./steering.ts";
 import { Switchboard } from "./switchboard.ts";
 import { cut, Timeline, withTitles } from "./timeline.ts";
 import { TEST, Traffic } from "./traffic.ts";
+
+interface Invariant {
+  name: string;
+  check: () => unknown;
+  isBroken?: boolean;
+}
 
 /** One run of a simulation: its processes, faults and properties. `sim.ts` gives the user a handle on it. */
 export class Scene {
@@ -29,7 +36,7 @@ export class Scene {
   readonly output = new BoundedLog<OutputLine>(() => this.giveUp(isTooLong("output")));
   readonly messages = new BoundedLog<ProcessMessage>(() => this.giveUp(isTooLong("messages")));
   readonly exits: ProcessExit[] = [];
-  readonly invariants: { name: string; check: () => unknown }[] = [];
+  readonly invariants: Invariant[] = [];
   readonly situations: { name: string; isReached: () => unknown; wasReached: boolean }[] = [];
   readonly checked = new Set([ENDS]);
   readonly timeoutsMs = new Set<number>();
@@ -49,6 +56,8 @@ export class Scene {
   readonly timeline: Timeline | undefined;
   private readonly crashes = new Set<string>();
   private violation: Violation | undefined;
+  private readonly passedOver: NonNullable<Observed["passedOver"]> = [];
+  private isCutShort = false;
   private gap: string | undefined;
 
   constructor(stage: Stage, order: RunOrder) {
@@ -144,10 +153,25 @@ export class Scene {
 
   violate(violation: Violation, process = TEST, uncaught?: unknown): void {
     if (this.isOver) return;
-    this.note(process, "violation", violation.property, uncaught);
-    this.checked.add(violation.property);
-    this.violation = blankSecretsIn(violation);
+    this.isCutShort = this.passOver(violation);
+    if (!this.isCutShort) {
+      this.note(process, "violation", violation.property, uncaught);
+      this.checked.add(violation.property);
+      this.violation = blankSecretsIn(violation);
+    }
     this.isOver = true;
+  }
+
+  /** Takes a violation after which the run can go on. It does if the violation is a known one. */
+  violateUnlessKnown(violation: Violation): void {
+    if (!this.isOver && !this.passOver(violation)) this.violate(violation);
+  }
+
+  private passOver(violation: Violation): boolean {
+    const found = { ...blankSecretsIn(violation), faults: nameFaults(this.traffic.struck) };
+    if (!this.order.schedule.passesOver?.some((known) => covers(known, found))) return false;
+    this.passedOver.push(found);
+    return true;
   }
 
   /** The code needs something that is not simulated. */
@@ -166,11 +190,7 @@ export class Scene {
     this.isChecking = true;
     let property = "";
     try {
-      for (const { name, check } of this.invariants) {
-        property = name;
-        if (runCheck(name, check) === false)
-          this.violate({ property, message: "The check returned false.", atMs: this.stage.nowMs() });
-      }
+      for (const invariant of this.invariants) if (!invariant.isBroken) this.checkInvariant(invariant);
       for (const situation of this.situations) {
         property = situation.name;
         situation.wasReached ||= Boolean(runCheck(situation.name, situation.isReached));
@@ -182,6 +202,20 @@ export class Scene {
     this.isChecking = false;
   }
 
+  private checkInvariant(invariant: Invariant): void {
+    const { name: property, check } = invariant;
+    let violation: Violation;
+    try {
+      if (runCheck(property, check) !== false) return;
+      violation = { property, message: "The check returned false.", atMs: this.stage.nowMs() };
+    } catch (error) {
+      if (error instanceof HarnessError) throw error;
+      violation = violationOf(error, property, this.stage.nowMs());
+    }
+    invariant.isBroken = true;
+    this.violateUnlessKnown(violation);
+  }
+
   /** @throws the error that kept the run from having a result */
   observed(): Observed {
     if (this.error !== undefined) throw this.error;
@@ -190,6 +224,7 @@ export class Scene {
     const starts = this.switchboard.actors.reduce((sum, actor) => sum + actor.starts, 0);
     return {
       violation: this.violation,
+      ...(this.passedOver.length > 0 && { passedOver: this.passedOver, isCutShort: this.isCutShort }),
       gap: this.gap,
       struck: traffic.struck,
       checked: [...this.checked],

@@ -9,6 +9,7 @@ import {
 } from "../../contracts/command-fault.ts";
 import { type RandomStream, randomStream } from "../../core/random-stream.ts";
 import type { Shard } from "../../results/shards.ts";
+import type { FindingKey } from "../../verdict/finding-key.ts";
 import { remembered } from "../remembered.ts";
 import { findStartsBeforeMidnight, type Moment } from "./midnights.ts";
 import { drawOvertaking } from "./overtaking.ts";
@@ -33,6 +34,8 @@ export interface FaultSchedule {
   waitsForStarts?: boolean | undefined;
   /** Only a counterexample has it, if it made an HTTP connection. */
   keepsHttpAlive?: boolean | undefined;
+  /** Known findings. The run notes them, and goes on if it can. */
+  passesOver?: FindingKey[] | undefined;
 }
 
 /** A command at which a fault could have struck. */

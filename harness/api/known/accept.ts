@@ -1,0 +1,103 @@
+import { existsSync } from "node:fs";
+import { dirname, join, relative, resolve } from "node:path";
+import { plural, visible } from "../../../reports/format.ts";
+import { impossible } from "../../core/errors.ts";
+import { blankSecretsIn } from "../../core/secrets.ts";
+import { startSupervisor } from "../../core/supervisor/parent.ts";
+import { type AcceptedFinding, isCoveredBy, selectAccepted } from "../../results/known.ts";
+import type { SimulationResult } from "../../results/simulation-schema.ts";
+import { readResult } from "../../results/store.ts";
+import { type KeyedFinding, readTested } from "../../results/tested.ts";
+import { searchSimulation } from "../../simulation/explore/search.ts";
+import { describeKey, type FindingKey, pickKey } from "../../verdict/finding-key.ts";
+import { KNOWN_FILE } from "../config/common-options.ts";
+import type { CommandIo } from "../io.ts";
+import { searchLine } from "../search-progress.ts";
+import { COUNTEREXAMPLE_FILE, readCounterexample } from "../simulation/counterexample.ts";
+import { addToKnownFile, readKnownFile } from "./file.ts";
+
+export interface AcceptRequest {
+  /** The folder of the run. */
+  folder: string;
+  /** Undefined: the file that the run has read. */
+  path: string | undefined;
+  reason: string;
+  /** Processor time to search for further findings. Undefined: twice that of the run. */
+  timeMs: number | undefined;
+}
+
+/** Writes the findings of a run into the file of known findings. Resolves with what to tell the user. @throws UsageError */
+export async function acceptRun(request: AcceptRequest, io: CommandIo): Promise<string> {
+  const result = readResult(request.folder);
+  const tested = readTested(result);
+  if (!tested)
+    throw impossible(
+      `${result.id} has no findings that can be accepted. Name a run of app, explore, lock or converge.`,
+    );
+  const { known: ofRun = "none" } = result.config;
+  const path = request.path ?? resolve(io.cwd, ofRun === "none" ? KNOWN_FILE : String(ofRun));
+  if (!existsSync(dirname(path)))
+    throw impossible(`There is no folder ${dirname(path)}. Name another file with --known.`);
+  const shown = relative(io.cwd, path);
+  const entries = selectAccepted(readKnownFile(path), tested.command, tested.subjects);
+  const found = [...tested.found];
+  const searches = result.kind === "simulation" ? (result.simulations ?? [{ ...result, folder: "." }]) : [];
+  for (const search of searches.filter(({ counterexample, mode }) => counterexample && mode === "search")) {
+    const known = [...entries, ...found].filter(({ subject }) => subject === search.simulation);
+    found.push(...(await searchOn(search, known, { ...request, folder: join(request.folder, search.folder) }, io)));
+  }
+  const added = dropCovered(blankSecretsIn(found), entries);
+  if (added.length === 0)
+    return `${result.id} has no ${found.length > 0 ? "new " : ""}finding. ${shown} is unchanged.\n`;
+  addToKnownFile(path, tested.command, added, request.reason);
+  const lines = added.map(({ subject, message, ...key }) => {
+    const about = tested.subjects.length > 1 ? `${subject}: ` : "";
+    return `  ${visible(about + describeKey(key), 300)}: ${visible(message.split("\n")[0]!, 200)}\n`;
+  });
+  const next = request.reason === "" ? "Write the reasons into the file, and commit it." : "Commit the file.";
+  return `Added ${plural(added.length, "known finding")} to ${shown}:\n${lines.join("")}${next}\n`;
+}
+
+/** Leaves out what an entry covers, or another finding. Of equal ones, the first stays. */
+function dropCovered(found: readonly KeyedFinding[], entries: readonly AcceptedFinding[]): KeyedFinding[] {
+  return found.filter(
+    (one, index) =>
+      !isCoveredBy(entries, one) &&
+      !found.some((other, at) => isCoveredBy([other], one) && (at < index || !isCoveredBy([one], other))),
+  );
+}
+
+const DEFAULT_TIME_MS = 20_000;
+
+/** A search ends at its first new violation, and one defect often shows under several faults. This goes on, and collects them all. */
+async function searchOn(
+  { simulation: subject, seed, search }: SimulationResult,
+  known: readonly FindingKey[],
+  { folder, timeMs }: AcceptRequest,
+  io: CommandIo,
+): Promise<KeyedFinding[]> {
+  const { simulation } = readCounterexample(join(folder, COUNTEREXAMPLE_FILE), io.cwd);
+  const schedules = timeMs === undefined ? search?.schedules : undefined;
+  const supervisor = await startSupervisor({ runId: `accept-${process.pid}-${Date.now().toString(36)}` });
+  const startedMs = performance.now();
+  io.progress.note(`Searching ${visible(subject, 200)} for the findings behind the first one.`);
+  try {
+    const { passedOver = [] } = await searchSimulation(simulation, {
+      ...search,
+      seed,
+      // The next run may get further in its time, or have another seed.
+      timeMs: timeMs ?? (search ? 2 * search.timeMs : DEFAULT_TIME_MS),
+      isTimeGiven: timeMs !== undefined,
+      schedules: schedules === 1 ? 1 : schedules && 2 * schedules,
+      known: known.map(pickKey),
+      collects: true,
+      supervisor,
+      signal: io.signal,
+      onProgress: (progress) => io.progress.update(searchLine(progress, performance.now() - startedMs)),
+    });
+    return passedOver.map((one) => ({ ...one, subject }));
+  } finally {
+    io.progress.end();
+    await supervisor.close();
+  }
+}

@@ -1,0 +1,102 @@
+import { existsSync, readFileSync, realpathSync } from "node:fs";
+import { type Document, isSeq, parseDocument } from "yaml";
+import { z } from "zod";
+import { groupBy } from "../../core/collections.ts";
+import { describeIssues, messageOf, UsageError } from "../../core/errors.ts";
+import { blankSecretsIn } from "../../core/secrets.ts";
+import { readTextFile, withPlainSpaces } from "../../core/text-file.ts";
+import type { AcceptedFinding } from "../../results/known.ts";
+import { writeAtomically } from "../../results/store.ts";
+import { KEYED_COMMANDS, type KeyedCommand, type KeyedFinding } from "../../results/tested.ts";
+
+const SCHEMA = "harness.known/1";
+const NO_FAULT = "none";
+
+const entrySchema = z.strictObject({
+  command: z.enum(KEYED_COMMANDS),
+  subject: z.string().min(1).describe("The command of the program, or the name of the simulation, lock or data type"),
+  property: z.string().min(1),
+  kind: z.string().min(1).optional().describe("One way in which the property breaks. Absent: any"),
+  faults: z
+    .array(z.string().regex(/^[^+\s][^+]*(\+\s*[^+\s][^+]*)*$/, "write the name of a fault, or several as a + b"))
+    .min(1)
+    .optional()
+    .describe(`Each fault with which it breaks. "a + b": both together. "${NO_FAULT}", or absent: any, also no fault`),
+  example: z.string().optional().describe("What a run has seen. Only for the reader"),
+  reason: z.string().optional().describe("Why it is accepted. Reports show it"),
+});
+
+export const knownFileSchema = z.strictObject({
+  $schema: z.string().optional(),
+  schema: z.literal(SCHEMA),
+  // A list whose last entry was deleted is an empty text.
+  findings: z.union([z.literal(""), z.array(entrySchema)]).optional(),
+});
+
+const NEW_FILE = `# Violations that do not fail a run. Give each a reason, and commit this file.
+schema: ${SCHEMA}
+`;
+
+/** Values stay texts: a reason may be `no`, and a property `404`. */
+function openFile(path: string): { document: Document; entries: AcceptedFinding[] } {
+  const refused = (problem: string, next = "Correct it, or name another file with --known") =>
+    new UsageError(`${path} cannot be read as known findings: ${problem}. ${next}.`, { code: "BAD_KNOWN" });
+  let document: Document;
+  let value: unknown;
+  try {
+    const text = existsSync(path) ? withPlainSpaces(readTextFile(path)) : "";
+    const hasOnlyComments = /^(\s*(#.*)?\n)*\s*(#.*)?$/.test(text);
+    document = parseDocument(hasOnlyComments ? `${text}\n${NEW_FILE}`.trimStart() : text, { schema: "failsafe" });
+    if (document.errors[0]) throw document.errors[0];
+    value = document.toJS();
+  } catch (error) {
+    throw refused(messageOf(error).replace(/:?\n.*/s, ""));
+  }
+  const { schema, findings } = Object(value);
+  if (/^harness\.known\/\d+$/.test(schema) && schema !== SCHEMA)
+    throw refused(`its schema is "${schema}", not "${SCHEMA}"`, "Use the version of Holdfast that wrote it");
+  // Without the union, a mistake is named with its entry.
+  const exact = Array.isArray(findings) ? knownFileSchema.extend({ findings: z.array(entrySchema) }) : knownFileSchema;
+  const parsed = exact.safeParse(value);
+  if (!parsed.success) throw refused(describeIssues(parsed.error));
+  return { document, entries: (parsed.data.findings || []).flatMap(splitByFault) };
+}
+
+function splitByFault({ example: _, faults, reason, ...entry }: z.infer<typeof entrySchema>): AcceptedFinding[] {
+  const sets = faults?.map((text) => (text === NO_FAULT ? [] : text.split("+").map((name) => name.trim())));
+  return (sets ?? [undefined]).map((names) => ({ ...entry, faults: names, reason: reason?.trim() || undefined }));
+}
+
+/** A file that does not exist has no entries. @throws UsageError */
+export const readKnownFile = (path: string): AcceptedFinding[] => openFile(path).entries;
+
+const EXAMPLE_LENGTH = 200;
+
+/** Adds entries. The others stay, with their reasons and comments. @throws UsageError, StorageError */
+export function addToKnownFile(
+  path: string,
+  command: KeyedCommand,
+  findings: readonly KeyedFinding[],
+  reason: string,
+): void {
+  const { document } = openFile(path);
+  const old = document.get("findings", true);
+  const list = isSeq(old) ? old : document.createNode([]);
+  if (list.items.length === 0) list.flow = false;
+  const alike = groupBy(blankSecretsIn(findings), ({ subject, property, kind }) =>
+    JSON.stringify([subject, property, kind]),
+  );
+  for (const same of alike.values()) {
+    const { subject, property, kind, message } = same[0]!;
+    const example = message.split("\n")[0]!.slice(0, EXAMPLE_LENGTH);
+    const texts = same.flatMap((one) => (one.faults ? one.faults.join(" + ") || NO_FAULT : []));
+    const faults = texts.length > 0 ? texts : undefined;
+    const node = document.createNode({ command, subject, property, kind, faults, example, reason });
+    node.spaceBefore = list.items.length > 0;
+    list.items.push(node);
+  }
+  document.set("findings", list);
+  const text = document.toString({ lineWidth: 0, flowCollectionPadding: false });
+  const hasCrLf = existsSync(path) && readFileSync(path).includes("\r");
+  writeAtomically(existsSync(path) ? realpathSync(path) : path, hasCrLf ? text.replaceAll("\n", "\r\n") : text);
+}

@@ -1,0 +1,23 @@
+import { existsSync } from "node:fs";
+import { resolve } from "node:path";
+import type { OptionTable, Resolved } from "../../core/config/option.ts";
+import { UsageError } from "../../core/errors.ts";
+import type { AcceptedFinding } from "../../results/known.ts";
+import { KNOWN_FILE } from "../config/common-options.ts";
+import { type ConfigFile, pathOf } from "../config/config-file.ts";
+
+/** The entries of the file that `--known` names, or of the one in the working folder. @throws UsageError */
+export async function loadAccepted(
+  { values, origins }: Pick<Resolved<OptionTable>, "values" | "origins">,
+  context: { cwd: string; file: ConfigFile | undefined },
+): Promise<AcceptedFinding[]> {
+  const named = values.known as string | undefined;
+  if (named === "none") return [];
+  const path = named === undefined ? resolve(context.cwd, KNOWN_FILE) : pathOf(named, origins.known, context);
+  // The parser takes a moment to load.
+  if (existsSync(path)) return (await import("./file.ts")).readKnownFile(path);
+  if (named === undefined) return [];
+  throw new UsageError(`--known ${named}: there is no file ${path}. \`harness accept --known ${named}\` writes it.`, {
+    code: "NO_FILE",
+  });
+}

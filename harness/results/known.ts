@@ -1,0 +1,79 @@
+import { blankSecretsIn } from "../core/secrets.ts";
+import { count } from "../core/words.ts";
+import { covers, type KnownFinding, pickKey } from "../verdict/finding-key.ts";
+import type { Property } from "../verdict/property.ts";
+import { verdictOf } from "../verdict/verdict.ts";
+import { tagOf } from "./causes.ts";
+import type { Result } from "./result-schema.ts";
+import { type KeyedCommand, type KeyedFinding, keyAppFinding, readTested, type SubjectKey } from "./tested.ts";
+
+/** An entry of the file of known findings. */
+export interface AcceptedFinding extends SubjectKey {
+  command: KeyedCommand;
+  reason?: string | undefined;
+}
+
+/** The entries that are about a subject. The file has no secrets, and the command of a program may have some. */
+export const selectAccepted = (
+  accepted: readonly AcceptedFinding[],
+  command: KeyedCommand,
+  subjects: readonly string[],
+): AcceptedFinding[] =>
+  accepted.filter((entry) => entry.command === command && blankSecretsIn(subjects).includes(entry.subject));
+
+export const isCoveredBy = (entries: readonly SubjectKey[], found: SubjectKey): boolean =>
+  entries.some((entry) => entry.subject === found.subject && covers(entry, found));
+
+/** The findings of a run that no entry covers. */
+export const listNewFindings = (result: Result): KeyedFinding[] =>
+  readTested(result)?.found.filter((found) => !isCoveredBy(result.known ?? [], found)) ?? [];
+
+/** Says what became of each accepted finding. A property stays violated, but fails the run only for a new finding. */
+export function applyAccepted<Judged extends Result>(given: Judged, accepted: readonly AcceptedFinding[]): Judged {
+  if (accepted.length === 0) return given;
+  const result = blankSecretsIn(given);
+  const tested = readTested(result);
+  const entries = tested ? selectAccepted(accepted, tested.command, tested.subjects) : [];
+  if (!tested || entries.length === 0) return given;
+  const known = entries.map((entry): KnownFinding => {
+    const hasOccurred = tested.found.some((found) => isCoveredBy([entry], found));
+    const outcome = hasOccurred ? "occurred" : tested.hasTried(entry) ? "no harm" : "not tested";
+    return { subject: entry.subject, ...pickKey(entry), reason: entry.reason, outcome };
+  });
+  // A search has judged its known findings itself. A regression test fails while its counterexample does.
+  if (result.kind === "simulation") return { ...result, known };
+  const properties = result.properties?.map((row): Property => {
+    if (row.state !== "violated") return row;
+    const own = tested.found.filter(
+      ({ property, subject }) => property === row.name && subject === (row.arm ?? subject),
+    );
+    return own.length > 0 && own.every((found) => isCoveredBy(entries, found)) ? { ...row, isKnown: true } : row;
+  });
+  const marked = putNewFirst({ ...result, properties, known });
+  const status = verdictOf(properties ?? []);
+  if (result.status !== "failed" || status === "failed") return marked;
+  return { ...marked, status, statusReason: explainKnownOnly(marked) };
+}
+
+/** The reason of a verdict if each violation is known. */
+export function explainKnownOnly({ properties = [] }: Pick<Result, "properties">): string {
+  const names = [...new Set(properties.flatMap(({ name, state }) => (state === "violated" ? `"${name}"` : [])))];
+  const doubts = new Set(properties.flatMap((row) => (row.state === "not tested" ? row.message : [])));
+  const which = names.length <= 3 ? names.join(", ") : count(names.length, "property", "properties");
+  return [`No new finding. Still violated, as is known: ${which}.`, ...doubts].join(" ");
+}
+
+/** Reports show the evidence of the first finding. */
+function putNewFirst<Judged extends Result>(marked: Judged): Judged {
+  const result: Result = marked;
+  const { known = [] } = result;
+  const knownLast = <Item>(items: readonly Item[], isKnown: (item: Item) => boolean) =>
+    items.toSorted((a, b) => Number(isKnown(a)) - Number(isKnown(b)));
+  if (result.kind === "app") {
+    const findings = knownLast(result.findings, (one) => known.some((entry) => covers(entry, keyAppFinding(one))));
+    return { ...marked, findings, help: findings[0] === result.findings[0] ? result.help : null };
+  }
+  if (result.kind !== "explore") return marked;
+  const isKnown = (index: number) => known.some(({ kind }) => kind === tagOf(result.findings[index]!));
+  return { ...marked, defects: knownLast(result.defects, (one) => one.inherent || one.findings.some(isKnown)) };
+}

@@ -1,0 +1,167 @@
+import { isDeepStrictEqual } from "node:util";
+import { type FindingKey, nameFaults } from "../verdict/finding-key.ts";
+import type { Property } from "../verdict/property.ts";
+import type { AppResult } from "./app-schema.ts";
+import { tagOf } from "./causes.ts";
+import type { ConvergeResult } from "./converge-schema.ts";
+import type { ExploreResult } from "./explore-schema.ts";
+import type { LockResult } from "./lock-schema.ts";
+import type { Result } from "./result-schema.ts";
+import type { SimulationResult } from "./simulation-schema.ts";
+
+/** The commands whose findings have keys. Each has faults of its own, so a finding of one says nothing of another. */
+export const KEYED_COMMANDS = ["app", "app --virtual", "explore", "lock", "converge"] as const;
+export type KeyedCommand = (typeof KEYED_COMMANDS)[number];
+
+export interface SubjectKey extends FindingKey {
+  /** The command of a program, or the name of a simulation, a lock or a data type. */
+  subject: string;
+}
+
+export interface KeyedFinding extends SubjectKey {
+  message: string;
+  /** The number of the schedule that first showed it. */
+  foundAfter?: number | undefined;
+}
+
+/** What a run has found, and what it has tested. Known findings and comparisons both stand on this. */
+export interface Tested {
+  command: KeyedCommand;
+  subjects: readonly string[];
+  found: readonly KeyedFinding[];
+  /**
+   * Whether the faults of a finding struck, and its property was judged. If the run does not have this finding, they did no harm.
+   * @param origin the run that has found it
+   */
+  hasTried(finding: SubjectKey & Pick<KeyedFinding, "foundAfter">, origin?: Result): boolean;
+}
+
+/** Undefined: this kind of result has no such findings. */
+export function readTested(result: Result): Tested | undefined {
+  switch (result.kind) {
+    case "simulation":
+      return result.simulations ? readSuite(result.simulations) : readSimulation(result);
+    case "app":
+      return readApp(result);
+    case "lock":
+    case "explore":
+      return readLock(result);
+    case "converge":
+      return result.mode === "zoo" ? undefined : readConverge(result);
+    default:
+      return undefined;
+  }
+}
+
+const isJudged = ({ properties = [], status }: Result, { property, subject }: SubjectKey): boolean =>
+  status !== "interrupted" &&
+  properties.some(({ name, arm = subject, state }) => name === property && arm === subject && state !== "not tested");
+
+function readSimulation(result: SimulationResult): Tested {
+  const { simulation: subject, counterexample, passedOver = [], covered, struck, schedules, status } = result;
+  const found: KeyedFinding[] = passedOver.map((one) => ({ ...one, subject }));
+  if (counterexample) {
+    const { property, kind, schedule, message, foundAfter } = counterexample;
+    found.unshift({ subject, property, kind, faults: nameFaults(schedule.faults), message, foundAfter });
+  }
+  return {
+    command: result.isApp ? "app --virtual" : "explore",
+    subjects: [subject],
+    found,
+    hasTried({ faults = [], foundAfter }, origin) {
+      // A search ends at its first new violation. An assertion has a new name when its code changes, so no row is asked for.
+      if (status !== "passed" || result.mode !== "search") return false;
+      const isEnough = (together: readonly string[] | undefined) => faults.every((name) => together?.includes(name));
+      if (faults.length > 0 && !(struck ?? [covered?.faults]).some(isEnough)) return false;
+      // A fault does harm only at some commands. So the search must get as far as the other one, or reach each kind of command.
+      const others = origin?.kind === "simulation" ? (origin.simulations ?? [origin]) : [];
+      const other = others.find((one) => others.length === 1 || one.simulation === subject);
+      const isSameSearch = other?.seed === result.seed && isDeepStrictEqual(other.covered?.faults, covered?.faults);
+      if (isSameSearch && foundAfter !== undefined) return schedules >= foundAfter;
+      return faults.length === 0 || covered?.kindsCovered === covered?.kinds;
+    },
+  };
+}
+
+function readSuite(members: readonly SimulationResult[]): Tested {
+  const all = members.map(readSimulation);
+  return {
+    command: "explore",
+    subjects: all.flatMap(({ subjects }) => subjects),
+    found: all.flatMap(({ found }) => found),
+    hasTried: (finding, origin) =>
+      all.some(({ subjects, hasTried }) => subjects.includes(finding.subject) && hasTried(finding, origin)),
+  };
+}
+
+/** The subject of a run of `harness app`: its command and its roles. */
+export const nameProgram = (command: readonly string[], roles: unknown = []): string =>
+  [command.join(" "), roles].flat().filter(Boolean).join(", ");
+
+/** The checks that tell apart the two ways in which a delivery guarantee breaks. */
+const GUARANTEE_KINDS: Readonly<Record<string, string>> = { lost: "lost work", twice: "duplicates" };
+
+/** @param kind of a harm, as the judge of `harness app` names it */
+export const nameHarmKind = (kind: string): string | undefined => GUARANTEE_KINDS[kind];
+
+export const keyAppFinding = ({ check, property = check, fault }: AppResult["findings"][number]): FindingKey => ({
+  property,
+  kind: Object.values(GUARANTEE_KINDS).find((kind) => kind === check),
+  faults: fault === undefined ? undefined : fault === null ? [] : [fault],
+});
+
+function readApp(result: AppResult): Tested {
+  const { program, config, findings, trials = [], limits = [] } = result;
+  const subject = nameProgram(program, config.role);
+  return {
+    command: "app",
+    subjects: [subject],
+    found: findings.map((finding) => ({ ...keyAppFinding(finding), subject, message: finding.message })),
+    hasTried({ property, faults }) {
+      const mayBeExcused = limits.some((limit) => limit.property === property);
+      const hasStruck = (name: string) => {
+        const own = trials.filter(({ fault }) => fault === name);
+        // A fault is aimed at each role, and again if it has missed.
+        const isHit = ({ role }: (typeof own)[number]) => own.some((one) => one.struck && one.role === role);
+        return own.length > 0 && own.every((trial) => isHit(trial) && !(mayBeExcused && trial.harm === "limit"));
+      };
+      return isJudged(result, { subject, property }) && faults?.every(hasStruck) === true;
+    },
+  };
+}
+
+/** The faults of these runs overlap, and many of them bring out the same mistake. So the class of the mistake stands for them. */
+function keyByClass({ properties = [], findings }: Result): KeyedFinding[] {
+  const ofRow = (row: Property): KeyedFinding[] => {
+    if (row.state !== "violated") return [];
+    const { arm: subject = "", name: property, findings: tags = [] } = row;
+    if (tags.length === 0) return [{ subject, property, message: row.message }];
+    return tags.map((kind) => {
+      const { message } = findings.find((one) => one.arm === subject && tagOf(one) === kind) ?? row;
+      return { subject, property, kind, message };
+    });
+  };
+  return properties.flatMap(ofRow);
+}
+
+const listArms = ({ properties = [] }: Result): string[] => [...new Set(properties.flatMap(({ arm }) => arm ?? []))];
+
+function readLock(result: LockResult | ExploreResult): Tested {
+  const hadFaults = result.kind === "explore" || result.faults.some(({ injectedAtMs }) => injectedAtMs !== null);
+  const hadAll = [result.config.skipFaults ?? []].flat().length === 0;
+  return {
+    command: result.kind,
+    subjects: listArms(result),
+    found: keyByClass(result),
+    hasTried: (finding) => hadFaults && hadAll && isJudged(result, finding),
+  };
+}
+
+function readConverge(result: ConvergeResult): Tested {
+  return {
+    command: "converge",
+    subjects: listArms(result),
+    found: keyByClass(result),
+    hasTried: (finding) => isJudged(result, finding),
+  };
+}

@@ -1,0 +1,91 @@
+import { covers, type FindingKey, nameFaults, pickKey } from "../../verdict/finding-key.ts";
+import type { Observed } from "../scene/observed.ts";
+import type { Violation } from "../scene/properties.ts";
+import { onceEach, shrink } from "../search/shrink.ts";
+import type { FaultSchedule } from "../search/strategy.ts";
+
+/** A known finding that has occurred. */
+export interface PassedOver extends FindingKey {
+  message: string;
+  /** The number of the schedule that first showed it. */
+  foundAfter: number;
+}
+
+/** A schedule with the faults that struck, and what it showed. */
+export interface Played<Run> {
+  schedule: FaultSchedule;
+  run: Run;
+}
+
+/**
+ * The findings that a search goes on past. A run passes over a violation if the faults of a known finding have struck. This asks whether
+ * the violation needs them. It costs one run for each of them, and no shrinking.
+ */
+export class KnownFindings<Run extends Observed> {
+  readonly keys: FindingKey[];
+  private readonly occurred = new Map<FindingKey, PassedOver>();
+  private readonly play: (schedule: FaultSchedule) => Promise<Run>;
+  /** The same few schedules without faults are asked for again and again. */
+  private playCalm: (schedule: FaultSchedule) => Promise<Run>;
+
+  /** @param play runs a schedule, and passes over `keys` */
+  constructor(keys: readonly FindingKey[], play: (schedule: FaultSchedule) => Promise<Run>) {
+    this.keys = [...keys];
+    this.play = play;
+    this.playCalm = onceEach(play);
+  }
+
+  get passedOver(): PassedOver[] {
+    return [...this.occurred.values()];
+  }
+
+  /** Resolves with a part of the schedule in which a violation is new. Without one, with what it was given. */
+  async lookBehind(played: Played<Run>, foundAfter: number): Promise<Played<Run>> {
+    const { schedule, run } = played;
+    if (run.violation) return played;
+    for (const violation of run.passedOver ?? []) {
+      const key = this.keys.find((one) => covers(one, violation))!;
+      let isNeeded = true;
+      for (const name of key.faults ?? []) {
+        const without = await this.replay({ ...schedule, faults: schedule.faults.filter((one) => one.name !== name) });
+        const behind = await this.lookBehind(without, foundAfter);
+        if (behind.run.violation) return behind;
+        isNeeded &&= !without.run.passedOver?.some((one) => isSame(one, violation));
+      }
+      if (isNeeded && !this.occurred.has(key))
+        this.occurred.set(key, { ...pickKey(key), message: violation.message, foundAfter });
+    }
+    return played;
+  }
+
+  /** Makes a violation a known one, with the faults that it needs. */
+  async add(schedule: FaultSchedule, violation: Violation, foundAfter: number): Promise<void> {
+    const withOneLess = (one: FaultSchedule) =>
+      one.faults.map((_, at) => ({ ...one, faults: one.faults.toSpliced(at, 1) }));
+    const small = await shrink({ schedule, violation }, withOneLess, async (smaller) => {
+      const { schedule: struck, run } = await this.replay(smaller);
+      return run.violation && isSame(run.violation, violation)
+        ? { schedule: struck, violation: run.violation }
+        : undefined;
+    });
+    const key = { property: violation.property, kind: violation.kind, faults: nameFaults(small.schedule.faults) };
+    this.keys.push(key);
+    this.occurred.set(key, { ...key, message: small.violation.message, foundAfter });
+    this.playCalm = onceEach(this.play);
+  }
+
+  /** True: the run began before its violation became known. */
+  isOutdated({ violation, struck }: Observed): boolean {
+    return (
+      violation !== undefined && this.keys.some((key) => covers(key, { ...violation, faults: nameFaults(struck) }))
+    );
+  }
+
+  async replay(schedule: FaultSchedule): Promise<Played<Run>> {
+    const run = await (schedule.faults.length === 0 ? this.playCalm : this.play)(schedule);
+    return { schedule: { ...schedule, faults: run.struck }, run };
+  }
+}
+
+const isSame = (one: Violation, other: Violation): boolean =>
+  one.property === other.property && one.kind === other.kind;
