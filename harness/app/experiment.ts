@@ -4,6 +4,8 @@ import { JOURNALS_FOLDER } from "../history/journal.ts";
 import { readStoredHistory } from "../history/read.ts";
 import { freePort } from "../redis/server.ts";
 import type { AppResult } from "../results/app-schema.ts";
+import { nameHarmKind } from "../results/tested.ts";
+import { covers, type FindingKey } from "../verdict/finding-key.ts";
 import { calmStep } from "./calm.ts";
 import { describeTimeouts, planDefaultTrials } from "./default-faults.ts";
 import { recoveryBoundMs } from "./healing.ts";
@@ -24,8 +26,10 @@ export interface ExperimentOptions
   skipped: readonly string[];
   /** The only default faults that run. Empty: all. */
   only: readonly string[];
-  /** True: the first violation ends the run. */
+  /** True: the first new violation ends the run. */
   bail: boolean;
+  /** The run goes on past these. */
+  known?: readonly FindingKey[] | undefined;
   /** An extra port of Redis, for programs with a hard-coded port. Undefined: 6379. 0: none. */
   listen: number | undefined;
   /** Prints a sentence that stays on the screen. */
@@ -88,8 +92,13 @@ export async function runAppExperiment(
           armRounds.filter((one) => one.round === 1 || one.round === round),
         ),
       );
-      violations += judgement.harms.filter(({ excuse }) => !excuse).length;
-      return { ...judgement, events: armRounds[0]?.events ?? [] };
+      const harms = judgement.harms.filter(({ excuse }) => !excuse);
+      const fresh = harms.filter(({ property, kind, trial: { fault } }) => {
+        const found = { property, kind: nameHarmKind(kind), faults: fault === null ? [] : [fault] };
+        return !options.known?.some((known) => covers(known, found));
+      });
+      violations += fresh.length;
+      return { ...judgement, isAllKnown: harms.length > 0 && fresh.length === 0, events: armRounds[0]?.events ?? [] };
     }
 
     const isCalmOnly = given?.faults.length === 0;
@@ -99,7 +108,8 @@ export async function runAppExperiment(
     if (signal.aborted || isCalmOnly)
       return { faultsReason: null, leftOut: isCalmOnly ? ["recovery (--faults none)"] : [] };
     const calm = await judgeRound();
-    if (calm.isWrongWhenCalm) return { faultsReason: null, leftOut: ["all faults, as it went wrong without them"] };
+    if (calm.isWrongWhenCalm && !calm.isAllKnown)
+      return { faultsReason: null, leftOut: ["all faults, as it went wrong without them"] };
 
     const profile = study.profileOf(plan, calm.events, facts);
     const faultsReason = describeTimeouts(profile, recoveryBoundMs(plan, profile));

@@ -64,7 +64,7 @@ const comparedMetricSchema = z.object({
 
 /** Something that broke in one of the results, such as a finding, a lost job or a divergence, or a margin that changed. It needs no statistics. */
 const correctnessSchema = z.object({
-  /** `unknown`: the head does not show the failure, but it could not have seen it. */
+  /** `unknown`: one side does not show the failure, but it could not have seen it. */
   change: z.enum(["appeared", "vanished", "unknown", "remained", "worsened", "improved"]),
   group: z.string(),
   what: z.string(),

@@ -21,6 +21,12 @@ export const selectAccepted = (
 ): AcceptedFinding[] =>
   accepted.filter((entry) => entry.command === command && blankSecretsIn(subjects).includes(entry.subject));
 
+/** The entries that a stored run had. Its merge, or a second check of it, needs no file. */
+export function recallAccepted(result: Result): AcceptedFinding[] {
+  const command = readTested(result)?.command;
+  return command ? (result.known ?? []).map((entry) => ({ ...entry, command })) : [];
+}
+
 export const isCoveredBy = (entries: readonly SubjectKey[], found: SubjectKey): boolean =>
   entries.some((entry) => entry.subject === found.subject && covers(entry, found));
 
@@ -41,7 +47,8 @@ export function applyAccepted<Judged extends Result>(given: Judged, accepted: re
     return { subject: entry.subject, ...pickKey(entry), reason: entry.reason, outcome };
   });
   // A search has judged its known findings itself. A regression test fails while its counterexample does.
-  if (result.kind === "simulation") return { ...result, known };
+  if (result.kind === "simulation")
+    return { ...result, known, simulations: result.simulations?.map((member) => applyAccepted(member, entries)) };
   const properties = result.properties?.map((row): Property => {
     if (row.state !== "violated") return row;
     const own = tested.found.filter(

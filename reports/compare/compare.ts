@@ -1,6 +1,8 @@
 import type { ComparedMetric, ComparedSide, CompareResult, Difference } from "../../harness/results/compare-schema.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
+import { keyAppFinding } from "../../harness/results/tested.ts";
+import { covers } from "../../harness/verdict/finding-key.ts";
 import { plural, visible } from "../format.ts";
 import { brokenAndNotRun, compareCorrectness, exploreFailures } from "./correctness.ts";
 import { type CompareOptions, judgeMetrics, type MetricPair, type SameOption } from "./judge.ts";
@@ -112,6 +114,10 @@ function appearedFindings(base: RunResult, head: RunResult): CompareResult["find
     const places = head.defects.flatMap(({ tag, inherent, findings }) => (inherent || known.has(tag) ? [] : findings));
     return head.findings.filter((_, place) => places.includes(place)).slice(0, maxFindings);
   }
+  if (base.kind === "app" && head.kind === "app" && base.trials && head.trials) {
+    const known = base.findings.map(keyAppFinding);
+    return head.findings.filter((one) => !known.some((key) => covers(key, keyAppFinding(one)))).slice(0, maxFindings);
+  }
   // For a data type, the oracle identifies the finding. How it was found makes no difference.
   const key = ({ arm, check, class: kind }: RunResult["findings"][number]) =>
     head.kind === "converge" ? `${arm}\n${check}` : `${arm}\n${check}\n${kind}`;
@@ -146,7 +152,7 @@ function byWeight(a: ComparedMetric, b: ComparedMetric): number {
  * faults, which are compared as they were in the run.
  */
 const notCompared = new Set(
-  "out json reporter quiet color noColor printConfig dryRun config label preset seed generator faults".split(" "),
+  "out json reporter quiet color noColor printConfig dryRun config label preset seed generator faults known".split(" "),
 );
 
 /** Options that may differ: what is under test, and how long. */
@@ -172,7 +178,9 @@ export function differencesOf(base: RunResult, head: RunResult, sameOption: Same
     // Another part of a campaign has other schedules, just as another seed has.
     const isOfSchedules = key === "shard" && base.kind === "converge";
     const isOldDefault = key === "regions" && [base, head].every(hasDefaultRegions);
-    note(key, ours, theirs, isOfSchedules || !(mayDiffer.has(key) || isOldDefault));
+    // The findings of a program are compared fault by fault.
+    const isChoiceOfFaults = /^(onlyFaults|skipFaults|bail)$/.test(key) && ["app", "simulation"].includes(base.kind);
+    note(key, ours, theirs, isOfSchedules || !(mayDiffer.has(key) || isOldDefault || isChoiceOfFaults));
   }
   if (base.kind === "lock" && head.kind === "lock") {
     note("length of a round, ms", base.plan.roundMs, head.plan.roundMs, true);

@@ -6,11 +6,11 @@ import type { ExploreResult } from "../../harness/results/explore-schema.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { MatrixCell, MatrixResult } from "../../harness/results/matrix-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
-import type { SimulationResult } from "../../harness/results/simulation-schema.ts";
 import { causeOfDefect } from "../documents/explore.ts";
 import { textOfFinding } from "../evidence/describe.ts";
 import { formatNumber } from "../format.ts";
 import { crdtVerdict, oracleTitle } from "../summary/converge.ts";
+import { compareFindings, NOT_TESTED } from "./findings.ts";
 import { compareMargins } from "./searches.ts";
 import { comparedArms } from "./series.ts";
 
@@ -29,12 +29,13 @@ interface Failure<Result> {
 export function compareCorrectness(base: RunResult, head: RunResult): Correctness[] {
   if (base.kind === "lock" && head.kind === "lock")
     return compareFailures(base, head, (result) => lockFailures(result, base));
-  if (base.kind === "app" && head.kind === "app") return compareFailures(base, head, appFailures);
+  if (base.kind === "app" && head.kind === "app")
+    return base.trials && head.trials ? compareFindings(base, head) : compareFailures(base, head, olderAppFailures);
   if (base.kind === "converge" && head.kind === "converge") return compareFailures(base, head, convergeFailures);
   if (base.kind === "matrix" && head.kind === "matrix") return compareCells(base, head);
   if (base.kind === "explore" && head.kind === "explore")
     return [...compareFailures(base, head, exploreFailures), ...compareMargins(base, head)];
-  if (base.kind === "simulation" && head.kind === "simulation") return compareFailures(base, head, simulationFailures);
+  if (base.kind === "simulation" && head.kind === "simulation") return compareFindings(base, head);
   return [];
 }
 
@@ -50,7 +51,7 @@ function compareFailures<Result extends RunResult>(
     if (!ofBase.has(key)) return { ...row, change: "appeared", fails: true };
     if (ofHead.has(key)) return { ...row, change: "remained" };
     if (hasVerdict && isReachedBy(head)) return { ...row, change: "vanished", head: "none" };
-    return { ...row, change: "unknown", head: "unknown" };
+    return { ...row, change: "unknown", head: NOT_TESTED };
   });
 }
 
@@ -67,7 +68,7 @@ function lockFailures(result: LockResult, names: LockResult): Map<string, Failur
   };
   const group = (arm: string) => nameIn(names, arm);
   const ranAsLong = (arm: string) => (other: LockResult) =>
-    roundsOf(other, nameIn(other, arm)) >= roundsOf(result, arm);
+    roundsOf(other, nameIn(other, arm)) >= roundsOf(result, arm) && hadFaultsOf(result, other);
   for (const { arm, check, class: kind, count, inherent } of result.findings) {
     if (inherent === true) continue;
     found.set(`${group(arm)}\n${check}\n${kind}`, {
@@ -109,22 +110,30 @@ function lockFailures(result: LockResult, names: LockResult): Map<string, Failur
 const roundsOf = ({ arms, parts }: LockResult, arm: string): number =>
   (arms.find(({ name }) => name === arm)?.rounds.length ?? 0) * (parts?.done ?? 1);
 
-function appFailures({ findings }: AppResult): Map<string, Failure<AppResult>> {
+/** For results of version 0.1, whose findings have no fault. */
+function olderAppFailures(result: AppResult): Map<string, Failure<AppResult>> {
   return new Map(
-    uniteFindings([findings]).map(({ check, class: kind, count }) => [
+    uniteFindings([result.findings]).map(({ check, class: kind, count }) => [
       `${check}\n${kind}`,
-      { group: "app", what: `${check}: ${kind}`, shown: `${formatNumber(count)} ×`, isReachedBy: () => true },
+      {
+        group: "app",
+        what: `${check}: ${kind}`,
+        shown: `${formatNumber(count)} ×`,
+        isReachedBy: (other) => hadFaultsOf(result, other),
+      },
     ]),
   );
 }
 
-function simulationFailures({ simulation, counterexample }: SimulationResult): Map<string, Failure<SimulationResult>> {
-  if (!counterexample) return new Map();
-  const { property } = counterexample;
-  // A search ends at its first violation.
-  const isReachedBy = ({ status }: SimulationResult) => status === "passed";
-  return new Map([[property, { group: simulation, what: property, shown: "violated", isReachedBy }]]);
+/** Where no finding names its fault, the other run must have had each kind of fault. */
+function hadFaultsOf<Result extends AppResult | LockResult>(result: Result, other: Result): boolean {
+  const listStruck = ({ faults }: Result) =>
+    faults.flatMap(({ name, injectedAtMs }) => (injectedAtMs === null ? [] : name));
+  return listStruck(result).every((name) => listStruck(other).includes(name));
 }
+
+const listSkipped = ({ skipFaults = [] }: ExploreResult["config"]): string[] =>
+  String(skipFaults).match(/[\w-]+/g) ?? [];
 
 export function exploreFailures(result: ExploreResult): Map<string, Failure<ExploreResult>> {
   const own = result.defects.filter(({ inherent }) => !inherent);
@@ -136,8 +145,10 @@ export function exploreFailures(result: ExploreResult): Map<string, Failure<Expl
         what: textOfFinding(causeOfDefect(result, defect).root)?.title ?? defect.tag,
         shown: "found",
         // A search does not list a defect by itself if it has seen it as a part of another one.
-        isReachedBy: ({ tried, findings }) =>
-          tried.schedules >= defect.foundAfter && !findings.some((one) => !one.inherent && tagOf(one) === defect.tag),
+        isReachedBy: ({ tried, findings, config }) =>
+          listSkipped(config).every((name) => listSkipped(result.config).includes(name)) &&
+          tried.schedules >= defect.foundAfter &&
+          !findings.some((one) => !one.inherent && tagOf(one) === defect.tag),
       },
     ]),
   );

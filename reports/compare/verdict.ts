@@ -3,6 +3,7 @@ import type { Status } from "../../harness/results/common-schema.ts";
 import type { Calibration, ComparedMetric, CompareResult, Correctness } from "../../harness/results/compare-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
 import { enumerate, formatNumber, plural } from "../format.ts";
+import { NOT_TESTED } from "./findings.ts";
 import { type CompareOptions, type Thresholds, thresholdOf, tooNoisy } from "./judge.ts";
 
 interface Compared {
@@ -30,7 +31,7 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
     return outcome(
       "broke",
       "failed",
-      `The head shows ${plural(broken.length, "failure")} that the base did not have. A new correctness failure always fails the comparison.`,
+      `The head shows ${plural(broken.length, "failure")} that the base did not ${broken.some(({ base }) => base === NOT_TESTED) ? "show, or did not test for" : "have"}. A new correctness failure always fails the comparison.`,
     );
   if (worseMargins.length > 0)
     return outcome("regressed", "failed", `${plural(worseMargins.length, "margin")} became worse.`);
@@ -49,7 +50,11 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
   }
   const unknown = having("unknown").length;
   if (unknown > 0)
-    return outcome("inconclusive", strictly(unknown, options), "The head did not test all that the base tested.");
+    return outcome(
+      "inconclusive",
+      strictly(unknown, options),
+      "A finding is fixed only if its fault struck on the other side without harm.",
+    );
   if (betterMargins.length > 0)
     return outcome(
       "improved",

@@ -81,7 +81,8 @@ function unclearMetrics({ metrics }: CompareResult): string {
 /** What became of the failures of the base. */
 function failuresNow({ correctness }: CompareResult): string {
   const unknown = correctness.filter(({ change }) => change === "unknown").length;
-  if (unknown > 0) return `${plural(unknown, "result")} of the base could not be checked`;
+  if (unknown > 0)
+    return `${plural(unknown, "result")} of one side ${unknown === 1 ? "was" : "were"} not tested on the other`;
   const mended = correctness.filter(({ change }) => change === "vanished").length;
   return mended === 0 ? "no new failure" : `${plural(mended, "failure")} of the base did not occur again`;
 }
@@ -161,12 +162,22 @@ const metricWords = { regressed: "Worse", improved: "Better", unchanged: "Same",
 const failureWords = {
   appeared: "New failure",
   vanished: "Mended",
-  unknown: "Not checked",
+  unknown: "Not tested there",
   remained: "In both",
   worsened: "Worse",
   improved: "Better",
 } as const;
-const order = ["New failure", "Worse", "Looks worse", "In both", "Not checked", "Mended", "Better", "Unclear", "Same"];
+const order = [
+  "New failure",
+  "Worse",
+  "Looks worse",
+  "In both",
+  "Not tested there",
+  "Mended",
+  "Better",
+  "Unclear",
+  "Same",
+];
 
 /** Failures and metrics in one list, worst first. Metrics that were not judged are in it only if they look worse. */
 export function changeRows(result: CompareResult): ChangeRow[] {

@@ -12,7 +12,9 @@ import { JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
 import { readStoredHistory } from "../../history/read.ts";
 import { faultRecordsOf } from "../../lock/result/fault-records.ts";
 import type { AppResult } from "../../results/app-schema.ts";
+import { selectAccepted } from "../../results/known.ts";
 import type { FaultRecord } from "../../results/lock-schema.ts";
+import { nameProgram } from "../../results/tested.ts";
 import { openGateway } from "../../simulation/postgres/gateway.ts";
 import { postgresSetupSchema } from "../../simulation/postgres/setup.ts";
 import { startAndSetUp } from "../../simulation/postgres/start-plain.ts";
@@ -64,6 +66,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
       if (request.postgres !== undefined) database = await startDatabase(request.postgres, run, io);
       decided = await runAppExperiment({
         ...request,
+        known: selectAccepted(request.accepted ?? [], "app", [nameProgram(plan.command, config.role)]),
         redis,
         startedAtMonotonicNs,
         cwd: io.cwd,

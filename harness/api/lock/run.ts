@@ -21,6 +21,7 @@ import { WorkerRefusal } from "../../lock/run/worker-process.ts";
 import type { PlannedParts } from "../../lock/virtual/long-run.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { withFullStop } from "../../results/causes.ts";
+import { applyAccepted } from "../../results/known.ts";
 import type { ExploredLock, LockResult } from "../../results/lock-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
 import { isGap } from "../../simulation/redis/gaps.ts";
@@ -131,6 +132,7 @@ async function recordSimulation(request: LockRequest, run: Run<"lock">, io: Comm
   const { addPart, runLaterParts, uniteParts } = await import("../../lock/virtual/long-run.ts");
   const results: LockResult[] = [];
   const over = new AbortController();
+  const hasNewFinding = (part: LockResult) => applyAccepted(part, request.accepted ?? []).status === "failed";
   // The later parts begin at once, but count only after the first.
   const hasFailedFirst = firstPart.then((first) => {
     results.push(first);
@@ -139,7 +141,7 @@ async function recordSimulation(request: LockRequest, run: Run<"lock">, io: Comm
       explored: first.explored,
       ...run.envelope(),
     });
-    return first.status === "failed";
+    return hasNewFinding(first);
   });
   hasFailedFirst.catch((error: unknown) => over.abort(error));
   const owner = { supervisor: await run.supervisor(), signal: AbortSignal.any([io.signal, over.signal]) };
@@ -156,7 +158,7 @@ async function recordSimulation(request: LockRequest, run: Run<"lock">, io: Comm
     }
     // Adding up the parts takes time. So the result is stored only after 2, 4, 8, ... parts.
     if (Number.isInteger(Math.log2(done))) run.save();
-    return lines !== undefined;
+    return hasNewFinding(result);
   }).finally(() => hasFailedFirst);
   return resultSoFar(run.interruption());
 }

@@ -9,6 +9,7 @@ import { assembleMatrixResult } from "../../lock/matrix/assemble-matrix.ts";
 import type { Cell, CellOutcome } from "../../lock/matrix/cells.ts";
 import { CELLS_FOLDER, storedOutcome } from "../../lock/matrix/stored-cells.ts";
 import type { ConvergeResult } from "../../results/converge-schema.ts";
+import { recallAccepted } from "../../results/known.ts";
 import type { MatrixResult } from "../../results/matrix-schema.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { PLAN_FILE, RESULT_FILE, readResult } from "../../results/store.ts";
@@ -87,9 +88,10 @@ const INSTEAD_OF_LOCK =
 /** Joins results of one kind into one. */
 export async function mergeResults(
   inputs: readonly MergeInput[],
-  options: RunRequest,
+  output: RunRequest,
   io: CommandIo,
 ): Promise<RecordedRun<ConvergeResult | MatrixResult | SimulationResult>> {
+  const options = { ...output, accepted: inputs[0] && recallAccepted(inputs[0].result) };
   const kind = inputs[0]?.result.kind;
   if (kind === "converge") return await mergeConverge(inputs as MergeInput<"converge">[], options, io);
   if (kind === "matrix") return await mergeMatrix(inputs as MergeInput<"matrix">[], options, io);

@@ -29,7 +29,7 @@ export const isShipped = (name: string): boolean => listShipped().includes(name)
 export function findSimulation(text: StoredSimulation, cwd: string): NamedSimulation {
   if (typeof text !== "string") {
     const { command = [], role = [] } = text.app;
-    const name = nameProgram([command].flat(), role);
+    const name = nameProgram([command].flat().map(String), role);
     return { name, file: join(realpathSync(cwd), "package.json"), member: "default", app: text.app };
   }
   const names = listShipped();

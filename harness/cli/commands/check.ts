@@ -27,6 +27,7 @@ import { lockOptions } from "../../lock/options.ts";
 import { findChecks } from "../../lock/own-checks.ts";
 import { recheck } from "../../lock/result/recheck.ts";
 import type { AppResult } from "../../results/app-schema.ts";
+import { applyAccepted, recallAccepted } from "../../results/known.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import type { MatrixResult } from "../../results/matrix-schema.ts";
 import { PLAN_FILE, RESULT_FILE, readResult, resultText } from "../../results/store.ts";
@@ -50,11 +51,12 @@ export const command = defineCommand({
     if (values.write) refuseRunInParts(folder);
     const names = values.write ? values.reporter : values.reporter.filter((name) => name === "terminal");
     const reporters = await loadReporters(names, baseFolder(origins.reporter, { file, cwd: io.cwd }));
-    const result = await recheckAny(
+    const judged = await recheckAny(
       folder,
       await findChecks(values.check, baseFolder(origins.check, { file, cwd: io.cwd })),
       io,
     );
+    const result = applyAccepted(judged, recallAccepted(readResult(folder)));
     if (values.write) writeFileSync(join(folder, RESULT_FILE), resultText(result));
     return exitCodeOf(result.status, await runReporters(result, { reporters, folder, json: values.json, io }));
   },

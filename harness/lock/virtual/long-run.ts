@@ -70,12 +70,12 @@ interface WholeRun {
 }
 
 /**
- * The result of a long run. Figures, findings and verdict are those of all parts. Rounds, faults and charts are those of the part that
- * failed, or else of the first part.
+ * The result of a long run. Figures, findings and verdict are those of all parts. Rounds, faults and charts are those of the last part
+ * that failed, or else of the first part.
  */
 export function uniteParts(parts: readonly LockResult[], { plan, planned, interrupted }: WholeRun): LockResult {
   const [first] = parts as [LockResult];
-  const shown = parts.find(({ status }) => status === "failed") ?? first;
+  const shown = parts.findLast(({ status }) => status === "failed") ?? first;
   const whole = {
     ...shown,
     ...addCounts(parts),

@@ -3,13 +3,17 @@ import { shardText } from "../../results/shards.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { addDepths } from "../../results/simulation-suite.ts";
 import { sum } from "../../statistics/sums.ts";
+import { describeKey } from "../../verdict/finding-key.ts";
 import type { Property } from "../../verdict/property.ts";
-import { mergeProperties } from "../../verdict/verdict.ts";
+import { isKnownViolation, isNewViolation, mergeProperties } from "../../verdict/verdict.ts";
 import { describeTooFew, FIRST_PASS } from "./first-pass.ts";
 import { NOT_REACHED } from "./tally.ts";
 
 type Merged = Required<
-  Pick<SimulationResult, "schedules" | "schedulesByFaults" | "covered" | "warnings" | "limits">
+  Pick<
+    SimulationResult,
+    "schedules" | "schedulesByFaults" | "covered" | "warnings" | "limits" | "struck" | "passedOver"
+  >
 > & {
   properties: Property[];
   leftOut: string[];
@@ -27,37 +31,49 @@ export function mergeSearches(parts: readonly SimulationResult[]): Merged {
   const isShort = covered && covered.kindsCovered < covered.kinds;
   if (isShort && !isFailed && !properties.some(({ name }) => name === FIRST_PASS))
     leftOut.push(describeTooFew(schedules, covered));
-  const limits = groupBy(
-    parts.flatMap((part) => part.limits ?? []),
-    ({ message }) => message,
-  );
   return {
     properties,
     leftOut: [...new Set(leftOut)],
-    limits: [...limits.values()].map((same) => same[0]!),
+    limits: dropRepeats(
+      parts.flatMap(({ limits = [] }) => limits),
+      ({ message }) => message,
+    ),
     warnings: [...new Set(parts.flatMap((part) => part.warnings))],
     schedules,
     schedulesByFaults: addDepths(parts),
     covered,
+    struck: dropRepeats(
+      parts.flatMap(({ struck = [] }) => struck),
+      String,
+    ),
+    passedOver: dropRepeats(
+      parts.flatMap(({ passedOver = [] }) => passedOver),
+      describeKey,
+    ),
   };
 }
+
+const dropRepeats = <Item>(items: readonly Item[], name: (item: Item) => string): Item[] =>
+  [...groupBy(items, name).values()].map((same) => same[0]!);
 
 /** A doubt of one shard stays, also if the property held in the others. Beside a violation, none counts as held. */
 function mergeTables(parts: readonly SimulationResult[]): Property[] {
   const all = parts.flatMap(({ properties = [] }) => properties);
-  const violated = all.filter(({ state }) => state === "violated");
+  const violated = all.filter(isNewViolation);
   const doubts = parts.flatMap(({ properties = [], shard }) =>
     properties.flatMap((one): Property[] =>
       one.state === "not tested" ? [{ ...one, message: `Shard ${shardText(shard!)}: ${one.message}` }] : [],
     ),
   );
   if (!agree(parts)) doubts.unshift({ name: FIRST_PASS, state: "not tested", message: OTHER_CODE });
-  if (violated.length > 0) return mergeProperties([...violated, ...doubts]);
-  const held = all.filter(({ name, state }) => state === "held" && !doubts.some((doubt) => doubt.name === name));
+  const undoubted = all.filter(({ name }) => !doubts.some((doubt) => doubt.name === name));
+  const known = undoubted.filter(isKnownViolation);
+  if (violated.length > 0) return mergeProperties([...violated, ...known, ...doubts]);
+  const held = undoubted.filter(({ state }) => state === "held");
   const unreached = parts
     .flatMap(({ share }) => share?.unreached ?? [])
     .map((name): Property => ({ name, state: "not tested", message: NOT_REACHED }));
-  return mergeProperties([...doubts, ...held, ...unreached]);
+  return mergeProperties([...doubts, ...known, ...held, ...unreached]);
 }
 
 const OTHER_CODE =

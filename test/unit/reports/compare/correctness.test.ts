@@ -24,20 +24,20 @@ const shortLock = { ...lock, arms: lock.arms.map((arm) => ({ ...arm, rounds: arm
 
 test.each<[string, string, RunResult, RunResult]>([
   ["a long search", "Mended", exploreResult(), search(1e6)],
-  ["a short search", "Not checked", exploreResult(), search(0)],
-  ["an interrupted search", "Not checked", exploreResult(), search(1e6, "interrupted")],
-  ["a search that still has the finding", "Not checked", exploreResult(), { ...exploreResult(), defects: [] }],
+  ["a short search", "Not tested there", exploreResult(), search(0)],
+  ["an interrupted search", "Not tested there", exploreResult(), search(1e6, "interrupted")],
+  ["a search that still has the finding", "Not tested there", exploreResult(), { ...exploreResult(), defects: [] }],
   ["many schedules of replicas", "Mended", failedConvergeResult(), replicas(1e9)],
-  ["few schedules of replicas", "Not checked", failedConvergeResult(), replicas(0)],
-  ["another data type", "Not checked", failedConvergeResult(), convergeResult()],
-  ["a lock without a verdict", "Not checked", brokenLock, { ...lock, status: "unknown" }],
-  ["a lock with fewer rounds", "Not checked", brokenLock, shortLock],
-  ["a lock with fewer parts", "Not checked", { ...brokenLock, parts: { planned: 9, done: 5, shown: 5 } }, lock],
-  ["a cell without a verdict", "Not checked", matrix("broke"), matrix("unknown")],
+  ["few schedules of replicas", "Not tested there", failedConvergeResult(), replicas(0)],
+  ["another data type", "Not tested there", failedConvergeResult(), convergeResult()],
+  ["a lock without a verdict", "Not tested there", brokenLock, { ...lock, status: "unknown" }],
+  ["a lock with fewer rounds", "Not tested there", brokenLock, shortLock],
+  ["a lock with fewer parts", "Not tested there", { ...brokenLock, parts: { planned: 9, done: 5, shown: 5 } }, lock],
+  ["a cell without a verdict", "Not tested there", matrix("broke"), matrix("unknown")],
 ])("a failure of the base, against %s: %s", (_, word, base, head) => {
   const result = compared(base, head, { paired: false, strict: true });
   expect(new Set(changeRows({ ...result, metrics: [] }).map((row) => row.word))).toEqual(new Set([word]));
-  if (word === "Not checked") expect(result.status).toBe("unknown");
+  if (word === "Not tested there") expect(result.status).toBe("unknown");
 });
 
 test("a cell that never broke is not mended", () => {

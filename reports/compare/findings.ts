@@ -1,0 +1,43 @@
+import { groupBy } from "../../harness/core/collections.ts";
+import type { AppResult } from "../../harness/results/app-schema.ts";
+import type { Correctness } from "../../harness/results/compare-schema.ts";
+import { isCoveredBy } from "../../harness/results/known.ts";
+import type { SimulationResult } from "../../harness/results/simulation-schema.ts";
+import { type KeyedFinding, readTested } from "../../harness/results/tested.ts";
+import { covers, describeKey } from "../../harness/verdict/finding-key.ts";
+
+export const NOT_TESTED = "not tested there";
+
+/** Matches the findings of two runs by property and fault. One side lacks a finding only if its faults struck there without harm. */
+export function compareFindings<Result extends AppResult | SimulationResult>(
+  base: Result,
+  head: Result,
+): Correctness[] {
+  const [before, after] = [readTested(base)!, readTested(head)!];
+  // Two checkouts have other paths.
+  const sole = before.subjects.length === 1 && after.subjects.length === 1;
+  const isSame = (one: KeyedFinding, other: KeyedFinding) =>
+    (sole || one.subject === other.subject) && (covers(one, other) || covers(other, one));
+  const name = (found: KeyedFinding) => ({
+    group: head.kind === "app" ? "app" : found.subject,
+    what: describeKey(found),
+  });
+  const ofBase = before.found.map((found): Correctness => {
+    const row = { ...name(found), base: "violated", fails: false };
+    if (after.found.some((other) => isSame(found, other))) return { ...row, change: "remained", head: "violated" };
+    return after.hasTried(sole ? { ...found, subject: after.subjects[0]! } : found, base)
+      ? { ...row, change: "vanished", head: "none" }
+      : { ...row, change: "unknown", head: NOT_TESTED };
+  });
+  const ofHead = after.found
+    .filter((found) => !before.found.some((other) => isSame(found, other)))
+    .map((found): Correctness => {
+      const wasTried = before.hasTried(sole ? { ...found, subject: before.subjects[0]! } : found, head);
+      const row = { ...name(found), base: wasTried ? "none" : NOT_TESTED, head: "violated" };
+      // A search without known findings ends at the first one. So the change that accepts them all must not fail for the others.
+      const isExcused = !wasTried && isCoveredBy(head.known ?? [], found);
+      return { ...row, change: isExcused ? "unknown" : "appeared", fails: !isExcused };
+    });
+  const rows = groupBy([...ofBase, ...ofHead], ({ group, what }) => `${group}\n${what}`);
+  return [...rows.values()].map((same) => same[0]!);
+}
