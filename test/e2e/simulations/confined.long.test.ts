@@ -47,7 +47,7 @@ test("real processes share their files, and the disk stays as it is", async () =
 test("a real run accepts any login", async () => {
   const cwd = project({
     "a.mjs": `import { Redis } from "ioredis"; import { createClient } from "redis";
-      for (const url of ["redis://:secret@cache.example", "rediss://app:secret@cache.example:6380"]) {
+      for (const url of ["redis://:secret@cache.example", "rediss://app:secret@cache.example"]) {
         console.log(await new Redis(url).ping());
         for (const RESP of [2, 3]) console.log(await (await createClient({ url, RESP }).connect()).ping());
       }
