@@ -76,7 +76,10 @@ function readSimulation(result: SimulationResult): Tested {
       // A fault does harm only at some commands. So the search must get as far as the other one, or reach each kind of command.
       const others = origin?.kind === "simulation" ? (origin.simulations ?? [origin]) : [];
       const other = others.find((one) => others.length === 1 || one.simulation === subject);
-      const isSameSearch = other?.seed === result.seed && isDeepStrictEqual(other.covered?.faults, covered?.faults);
+      // Shards number their schedules in their own way.
+      const isSplit = [result, other].some((one) => one?.shard ?? one?.shards);
+      const isSameSearch =
+        !isSplit && other?.seed === result.seed && isDeepStrictEqual(other.covered?.faults, covered?.faults);
       if (isSameSearch && foundAfter !== undefined) return schedules >= foundAfter;
       return faults.length === 0 || covered?.kindsCovered === covered?.kinds;
     },

@@ -39,7 +39,7 @@ export function simulationVerdict(result: SimulationResult): SpokenVerdict {
   const { status, statusReason, counterexample, mode } = result;
   if (status === "interrupted") return { word: undefined, headline: interruptedHeadline, reason: statusReason };
   const sentences = counterexample
-    ? [mode !== "real" && foundSentences(counterexample), describeDepth(result)]
+    ? [mode !== "real" && foundSentences(counterexample, result.shards !== undefined), describeDepth(result)]
     : [describeDepth(result), coveredSentence(result)];
   const reason = sentences.filter(Boolean).join(" ") || undefined;
   return { word: undefined, headline: visible(statusReason, 400), reason };
@@ -85,9 +85,13 @@ function showStacks(timeline: readonly TimelineEntry[]): Block[] {
   });
 }
 
-function foundSentences({ property, foundAfter, needsExactTiming, test }: SimulationCounterexample): string {
+function foundSentences(
+  { property, foundAfter, needsExactTiming, test }: SimulationCounterexample,
+  isMerged: boolean,
+): string {
   return [
-    foundAfter && `Found by schedule ${formatNumber(foundAfter)}, and confirmed in a fresh process.`,
+    foundAfter &&
+      `Found by schedule ${formatNumber(foundAfter)}${isMerged ? " of a shard" : ""}, and confirmed in a fresh process.`,
     needsExactTiming
       ? "It needs exact timing, so a replay with --real may miss it."
       : property !== NO_BUSY_LOOP && "Add --real to replay it on a real Redis.",

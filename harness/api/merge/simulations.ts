@@ -1,11 +1,13 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { plural } from "../../../reports/format.ts";
+import { type AcceptedFinding, applyAccepted } from "../../results/known.ts";
 import { refuseDifferent, shardText } from "../../results/shards.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { findGravest, noteReplay, uniteSimulations } from "../../results/simulation-suite.ts";
 import { makeInnerFolder, PLAN_FILE, type RunFolder } from "../../results/store.ts";
 import { mergeSearches } from "../../simulation/explore/merge-shards.ts";
+import { describeKey } from "../../verdict/finding-key.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
 import type { CommandIo } from "../io.ts";
 import { aboutOutput } from "../request.ts";
@@ -43,6 +45,13 @@ export async function mergeSimulations(
     parts.filter(({ result }) => result.environment.code),
     ({ result }) => ({ "the commit of the code": result.environment.code?.commit }),
   );
+  // A shard that was killed has not listed them.
+  refuseDifferent(
+    parts.filter(({ result }) => result.status !== "interrupted"),
+    ({ result }) => ({
+      "the list of known findings": result.known?.map((one) => `${one.subject}: ${describeKey(one)}`),
+    }),
+  );
   const first = parts[0]!;
   const { startedAt, durationMs } = spanOf(parts);
   return await recordRun({ kind: "simulation", request: options, io, startedAt }, async (run) => {
@@ -52,7 +61,11 @@ export async function mergeSimulations(
     const { id, argv } = run.envelope();
     const whole = { id, argv, startedAt: startedAt.toISOString(), durationMs, shards: parts.map(mergedShard) };
     const { simulation } = first.result;
-    return joinShards(parts, { ...whole, simulation, ...withoutShard(first.result) }, run.folder, io.cwd);
+    return joinShards(
+      parts,
+      { ...whole, simulation, ...withoutShard(first.result) },
+      { folder: run.folder, cwd: io.cwd, accepted: options.accepted ?? [] },
+    );
   });
 }
 
@@ -76,12 +89,18 @@ export function listFiles({ counterexample, simulations = [] }: SimulationResult
   return [...own, ...simulations.flatMap((member) => listFiles(member).map((name) => `${member.folder}/${name}`))];
 }
 
-/** One result of shards that belong together. It stores their counterexamples in `folder`. @throws StorageError */
+interface Target {
+  /** It gets the counterexamples. */
+  folder: RunFolder;
+  cwd: string;
+  accepted: readonly AcceptedFinding[];
+}
+
+/** One result of shards that belong together. @throws StorageError */
 export function joinShards(
   parts: readonly SearchedShard[],
   whole: Whole,
-  folder: RunFolder,
-  cwd: string,
+  { folder, cwd, accepted }: Target,
 ): SimulationResult {
   const { result: first } = parts[0]!;
   if (!first.simulations) return joinSearch(parts, whole, folder, cwd);
@@ -92,7 +111,7 @@ export function joinShards(
     }));
     const inner = makeInnerFolder(folder, member.folder);
     const result = joinSearch(own, { ...whole, simulation: member.simulation, ...withoutShard(member) }, inner, cwd);
-    inner.writeResult(result);
+    inner.writeResult(applyAccepted(result, accepted));
     return { ...result, folder: member.folder };
   });
   return uniteSimulations({ ...first, ...whole, shard: undefined }, members);

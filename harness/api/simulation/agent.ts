@@ -22,7 +22,7 @@ export const isSimulationOrder = (data: unknown): boolean => Object(data).schema
 
 /** What an agent does for a shard of simulations. @throws ZodError if the order is damaged */
 export function readSimulationOrder(data: unknown, { cores, supervisor, io }: Machine): AgentWork {
-  const { campaign, shard, simulations, isSuite, search } = simulationOrderSchema.parse(data);
+  const { campaign, shard, simulations, isSuite, search, accepted } = simulationOrderSchema.parse(data);
   return {
     campaign,
     shard,
@@ -30,7 +30,7 @@ export function readSimulationOrder(data: unknown, { cores, supervisor, io }: Ma
       const found = simulations.map((one) => findOrdered(one, io.cwd));
       const outFolder = makeOwnedFolder(supervisor);
       // The machine that has given the order knows the options and the commands of the result.
-      const output = { argv: [], outFolder, reporters: [], json: false, config: {}, replay: "" };
+      const output = { argv: [], outFolder, reporters: [], json: false, config: {}, replay: "", accepted };
       const members = found.map(
         (simulation): SimulationRequest => ({ ...output, simulation, search: { ...search, shard, cores } }),
       );

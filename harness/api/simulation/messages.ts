@@ -3,6 +3,7 @@ import { signatureSchema } from "../../agents/messages.ts";
 import { COMMAND_FAULTS } from "../../contracts/command-fault.ts";
 import { shardSchema } from "../../results/shards.ts";
 import { simulationResultSchema } from "../../results/simulation-schema.ts";
+import { findingKeySchema } from "../../verdict/finding-key.ts";
 
 export const ORDER_SCHEMA = "harness.simulation-shard/1";
 
@@ -23,6 +24,8 @@ export const simulationOrderSchema = z.object({
     schedules: z.int().positive().optional(),
     faults: z.array(z.enum(COMMAND_FAULTS)).readonly().optional(),
   }),
+  /** The known findings of the machine that gives the order. The agent's own file does not count. */
+  accepted: z.array(findingKeySchema.extend({ command: z.literal("explore"), subject: z.string() })).readonly(),
 });
 
 export const simulationAnswerSchema = z.object({

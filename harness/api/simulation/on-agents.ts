@@ -45,6 +45,9 @@ export function prepareOnAgents(
   });
   const first = members[0]!;
   const { seed, timeMs, isTimeGiven, schedules, faults } = first.search;
+  const accepted = (request.accepted ?? []).flatMap((entry) =>
+    entry.command === "explore" ? [{ ...entry, command: entry.command }] : [],
+  );
   const named = {
     simulation: isSuite ? request.name : first.simulation.name,
     config: request.config,
@@ -68,6 +71,7 @@ export function prepareOnAgents(
           simulations,
           isSuite,
           search: { seed, timeMs, isTimeGiven, schedules, faults },
+          accepted,
         }),
         answerSchema: simulationAnswerSchema,
         count: ({ result }) => ({ schedules: result.schedules, failed: Number(result.status === "failed") }),
@@ -75,7 +79,7 @@ export function prepareOnAgents(
       if (answered.length === 0) return unfinished("The run was interrupted before an agent had answered.");
       const shards = answered.map((one) => describeAnswered(one, one.answer.result.durationMs));
       const parts = answered.map(({ answer }) => readAnswer(answer, members));
-      return joinShards(parts, { ...run.envelope(), ...named, shards }, run.folder, cwd);
+      return joinShards(parts, { ...run.envelope(), ...named, shards }, { folder: run.folder, cwd, accepted });
     });
   };
 }

@@ -86,7 +86,7 @@ assertHolds(result);`,
     });
     const { stdout, stderr } = await execa(process.execPath, ["run.mjs"], { cwd, reject: false });
     expect(stdout).toBe("unknown");
-    expect(stderr).toContain("could not be loaded");
+    expect(stderr).toContain("not tested: the simulation can be run");
   });
 
   test("merged shards of a folder have the verdicts, and only all of one search are merged", async () => {
@@ -101,9 +101,28 @@ assertHolds(result);`,
     const refusal = async (...folders) => (await harness(cwd, "merge", "artifacts/part-1", ...folders)).stderr;
     expect(await refusal()).toContain("Part 2/2 is missing");
     await harness(cwd, "explore", "sims", "--shard", "2/2", "--seed", "2", "--schedules", "1", "--out", "other");
-    expect(await refusal("other")).toContain("seed is 1 in the first and 2 in the second");
+    expect(await refusal("other")).toContain('seed is "1" in the first and "2" in the second');
     rmSync(join(cwd, "artifacts"), { recursive: true });
     expect((await replayStored(cwd, result.simulations[1])).exitCode).toBe(1);
+  });
+
+  test("known findings count in a folder and in its merged shards, which must have the same ones", async () => {
+    const cwd = project(FILES);
+    const both = ["sims/bad", "sims/good", ...SEARCH];
+    const summarize = ({ exitCode, result }) => [exitCode, new Set(result.known.map(({ outcome }) => outcome))];
+    await runShards(cwd, "explore", ...both);
+    cpSync(join(cwd, "artifacts/part-1"), join(cwd, "before"), { recursive: true, dereference: true });
+    expect((await harness(cwd, "merge", "artifacts")).exitCode).toBe(1);
+    expect((await startHarness(["accept"], cwd)).stdout).toContain(BAD);
+    expect(summarize(await harness(cwd, "explore", ...both, "--cores", "1"))).toEqual([0, new Set(["occurred"])]);
+    rmSync(join(cwd, "artifacts"), { recursive: true });
+    await runShards(cwd, "explore", ...both);
+    const merged = await harness(cwd, "merge", "artifacts");
+    expect(summarize(merged)).toEqual([0, new Set(["occurred"])]);
+    expect(merged.result.properties.filter(({ state }) => state !== "held")).toMatchObject([
+      { arm: BAD, isKnown: true },
+    ]);
+    expect((await harness(cwd, "merge", "before", "artifacts/part-2")).stderr).toContain("the list of known findings");
   });
 
   test("a shard that was killed leaves the whole without a verdict", async () => {
@@ -150,6 +169,10 @@ assertHolds(result);`,
     expect(result.shards.map(({ shard, id }) => `${shard} ${id}`)).toEqual(["1/2 other", "2/2 other"]);
     expect(result.simulations[2].schedules).toBe(60);
     expect((await replayStored(cwd, result.simulations[1])).exitCode).toBe(1);
+
+    await startHarness(["accept", result.id], cwd);
+    const known = await explore(BAD);
+    expect([known.exitCode, known.result.known[0].outcome]).toEqual([0, "occurred"]);
 
     writeFileSync(join(there, GOOD), "// another version");
     expect(await explore(GOOD)).toMatchObject({ exitCode: 69, stderr: expect.stringContaining("is not the file") });
