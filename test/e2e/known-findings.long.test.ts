@@ -23,8 +23,21 @@ function simulation(banned: Record<string, string[]>) {
   const made = project("test/fixtures/known");
   const ban = (lines) => writeFileSync(join(made.cwd, "banned.json"), JSON.stringify(lines));
   ban(banned);
-  const search = (faults: string, file = "pay.sim.mjs") =>
-    made.harness("explore", file, "--json", "--seed", "1", "--schedules", "25", "--cores", "1", "--faults", faults);
+  const search = (faults: string, file = "pay.sim.mjs", ...more: string[]) =>
+    made.harness(
+      "explore",
+      file,
+      "--json",
+      "--seed",
+      "1",
+      "--schedules",
+      "25",
+      "--cores",
+      "1",
+      "--faults",
+      faults,
+      ...more,
+    );
   return { ...made, ban, search };
 }
 
@@ -60,6 +73,17 @@ describe("known findings of a simulation", { timeout: 300_000 }, () => {
     expect(outcomes(fixed.result)).toEqual(["delay-reply: no harm", "delay-request: not tested"]);
   });
 
+  test("shards go on past a known finding, and their merge lists it", async () => {
+    const { harness, search } = simulation({ "is quick": ["slow"] });
+    await search("delay-reply");
+    await harness("accept");
+    for (const part of [1, 2])
+      await search("delay-reply", "pay.sim.mjs", "--shard", `${part}/2`, "--out", `parts/${part}`);
+    const { exitCode, result } = await harness("merge", "parts/1/latest", "parts/2/latest", "--json");
+    expect([exitCode, outcomes(result)]).toEqual([0, ["delay-reply: occurred"]]);
+    expect(result.properties.map(({ state }) => state)).toEqual(["violated", "held", "held", "held"]);
+  });
+
   test("a known violation does not hide a new one in the same schedule, nor in its replay", async () => {
     const { harness, search, ban } = simulation({ first: ["slow"] });
     await search("delay-reply");
@@ -75,20 +99,35 @@ describe("known findings of a simulation", { timeout: 300_000 }, () => {
 describe("known findings of other commands", { timeout: 300_000 }, () => {
   const queue = ["--effect", "sent invoice (\\S+)", "--start", "node enqueue.mjs {id}", "--only-faults", "worker-kill"];
 
-  test.each([["app --virtual", ["--virtual", "--schedules", "40", "--cores", "1"]]])(
-    "%s: a known lost job does not hide a job that is done twice",
-    async (command, mode) => {
-      const { harness, entries } = project("test/fixtures/app/virtual");
-      const app = (...more: string[]) =>
-        harness("app", "--json", "--seed", "1", ...mode, ...queue, ...more, "--", "node", "worker.mjs");
-      expect((await app()).exitCode).toBe(1);
-      await harness("accept");
-      expect(entries()).toMatchObject([
-        { command, property: "exactly once", kind: "lost work", faults: ["worker-kill"] },
-      ]);
-      expect((await app()).exitCode).toBe(0);
-      const twice = await app("--env", "SAFE=1");
-      expect([twice.exitCode, twice.result.counterexample.kind]).toEqual([1, "duplicates"]);
-    },
-  );
+  test("app --virtual: a known lost job does not hide a job that is done twice", async () => {
+    const mode = ["--virtual", "--schedules", "40", "--cores", "1"];
+    const { harness, entries } = project("test/fixtures/app/virtual");
+    const app = (...more: string[]) =>
+      harness("app", "--json", "--seed", "1", ...mode, ...queue, ...more, "--", "node", "worker.mjs");
+    expect((await app()).exitCode).toBe(1);
+    await harness("accept");
+    expect(entries()).toMatchObject([
+      { command: "app --virtual", property: "exactly once", kind: "lost work", faults: ["worker-kill"] },
+    ]);
+    expect((await app()).exitCode).toBe(0);
+    const twice = await app("--env", "SAFE=1");
+    expect([twice.exitCode, twice.result.counterexample.kind]).toEqual([1, "duplicates"]);
+  });
+
+  test("converge: the shards and their merge pass, and another data type fails", async () => {
+    const { harness } = project("test/fixtures/known");
+    const converge = (crdt: string, ...more: string[]) =>
+      harness("converge", "--crdt", crdt, "--schedules", "60", "--threads", "1", "--seed", "1", ...more);
+    expect((await converge("broken/wall-clock-lww")).exitCode).toBe(1);
+    await harness("accept");
+    for (const part of [1, 2])
+      expect((await converge("broken/wall-clock-lww", "--shard", `${part}/2`, "--out", `parts/${part}`)).exitCode).toBe(
+        0,
+      );
+    const merged = await harness("merge", "parts/1/latest", "parts/2/latest", "--json");
+    expect([merged.exitCode, merged.result.known[0].outcome]).toEqual([0, "occurred"]);
+    expect((await converge("broken/wall-clock-lww", "--known", "none")).exitCode).toBe(1);
+    expect((await converge("broken/wall-clock-lww", "--known", "missing.yaml")).exitCode).toBe(64);
+    expect((await converge("broken/tie-keeps-local")).exitCode).toBe(1);
+  });
 });

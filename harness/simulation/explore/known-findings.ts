@@ -1,7 +1,7 @@
 import { covers, type FindingKey, nameFaults, pickKey } from "../../verdict/finding-key.ts";
 import type { Observed } from "../scene/observed.ts";
 import type { Violation } from "../scene/properties.ts";
-import { onceEach, shrink } from "../search/shrink.ts";
+import { shrink } from "../search/shrink.ts";
 import type { FaultSchedule } from "../search/strategy.ts";
 
 /** A known finding that has occurred. */
@@ -25,14 +25,13 @@ export class KnownFindings<Run extends Observed> {
   readonly keys: FindingKey[];
   private readonly occurred = new Map<FindingKey, PassedOver>();
   private readonly play: (schedule: FaultSchedule) => Promise<Run>;
-  /** The same few schedules without faults are asked for again and again. */
-  private playCalm: (schedule: FaultSchedule) => Promise<Run>;
+  /** Most schedules have one fault, and are the same without it. So the last run without faults is kept. */
+  private calm: { text: string; run: Run } | undefined;
 
   /** @param play runs a schedule, and passes over `keys` */
   constructor(keys: readonly FindingKey[], play: (schedule: FaultSchedule) => Promise<Run>) {
     this.keys = [...keys];
     this.play = play;
-    this.playCalm = onceEach(play);
   }
 
   get passedOver(): PassedOver[] {
@@ -71,7 +70,7 @@ export class KnownFindings<Run extends Observed> {
     const key = { property: violation.property, kind: violation.kind, faults: nameFaults(small.schedule.faults) };
     this.keys.push(key);
     this.occurred.set(key, { ...key, message: small.violation.message, foundAfter });
-    this.playCalm = onceEach(this.play);
+    this.calm = undefined;
   }
 
   /** True: the run began before its violation became known. */
@@ -82,7 +81,9 @@ export class KnownFindings<Run extends Observed> {
   }
 
   async replay(schedule: FaultSchedule): Promise<Played<Run>> {
-    const run = await (schedule.faults.length === 0 ? this.playCalm : this.play)(schedule);
+    const text = JSON.stringify(schedule);
+    const run = this.calm?.text === text ? this.calm.run : await this.play(schedule);
+    if (schedule.faults.length === 0) this.calm = { text, run };
     return { schedule: { ...schedule, faults: run.struck }, run };
   }
 }
