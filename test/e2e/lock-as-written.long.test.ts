@@ -58,6 +58,13 @@ test.each(locks)("%s holds on real processes", async (_, lock) => {
   expect(cells, all).toMatchObject([{ verdict: "held" }]);
 });
 
+test.each(["lock(name, ttlSeconds)", "lock(name)"])("a job outlives the lease that %s really has", async (acquire) => {
+  const lock = ["--lock", fixture("token-by-name.mjs"), "--call", `${acquire}; unlock(name)`];
+  const { all, exitCode } = await harness([...search, ...lock]);
+  expect(exitCode, all).toBe(1);
+  expect(all).toContain("✗ ownership");
+});
+
 test("a defect keeps the call in its test and in its plan", async () => {
   const { all, exitCode, cwd } = await harness([...search, "--lock", fixture("with-lock.mjs"), "--call", BROKEN_CALL]);
   expect(exitCode, all).toBe(1);

@@ -1,6 +1,6 @@
 import { at, type Fault, nthCommand, WAITS_MS } from "./faults.ts";
 import { SAME_CALL_MS } from "./faults-at-commands.ts";
-import { inOrder, jobAt, MAX_WORKERS, ROUND_MS, type Schedule } from "./schedule.ts";
+import { inOrder, jobAt, LONGEST_WAIT_MS, MAX_WORKERS, ROUND_MS, type Schedule } from "./schedule.ts";
 
 // A warning is a command that met no rival. These schedules are built from the times of the schedule that showed it, so that it meets one.
 
@@ -21,8 +21,6 @@ export interface Target {
   leaseMs: number;
 }
 
-/** Refused jobs come again and again, so a schedule that waits longer for a lease takes too long to play. */
-const LONGEST_WAIT_MS = 10 * 60_000;
 const RIVAL_MS = 300;
 /** A rival is inside for this long before the command arrives. */
 const HEAD_START_MS = 100;

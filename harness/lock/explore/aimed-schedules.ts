@@ -5,10 +5,12 @@ import {
   IDLE_MS,
   inOrder,
   jobAt,
+  LONGEST_WAIT_MS,
   MAX_WORKERS,
   outlivesLease,
   PAST_LEASE_MS,
   RENEW_EVERY_MS,
+  ROUND_MS,
   type Schedule,
   TTL_MS,
 } from "./schedule.ts";
@@ -61,13 +63,21 @@ export function* aimedAt(holder: Holder, schedule: Schedule, lock: Lock): Genera
   };
   yield* withMixedCommands(holder, schedule);
   if (holders > 1) yield* withAllHolders(holders, schedule);
-  // A job outlives its lease, and another job of the same worker gets the key. The late release must not free the key for a third job.
-  const overdue = [jobAt(0, TTL_MS + 300), jobAt(PAST_LEASE_MS, 600), jobAt(TTL_MS + 400, 100)];
-  if (renewal !== "auto") yield { ...schedule, workers: 1, concurrency: 3, renewEveryMs: undefined, jobs: overdue };
+  if (renewal !== "auto") yield withOverdueJob(schedule, TTL_MS);
+  // A lock may round the lease up to whole seconds, or choose it by itself. Then none of the above outlasts it.
+  const { longestTtlMs: leaseMs } = holder;
+  if (renewal !== "auto" && leaseMs > PAST_LEASE_MS && leaseMs <= LONGEST_WAIT_MS)
+    yield { ...withOverdueJob(schedule, leaseMs), roundMs: leaseMs + ROUND_MS };
   if (fencing === "none") return;
   // The counter of the fencing tokens must not expire while nobody uses the lock.
   const idleMs = Math.min(Math.max(IDLE_MS, holder.longestTtlMs + 5_000), LONGEST_IDLE_MS);
   yield { ...schedule, roundMs: idleMs + 1_000, jobs: [0, 200, idleMs].map((atMs) => jobAt(atMs, 50)) };
+}
+
+/** A job outlives its lease, and another job of the same worker gets the key. The late release must not free the key for a third job. */
+function withOverdueJob(schedule: Schedule, leaseMs: number): Schedule {
+  const jobs = [jobAt(0, leaseMs + 300), jobAt(leaseMs + 100, 600), jobAt(leaseMs + 400, 100)];
+  return { ...schedule, workers: 1, concurrency: 3, renewEveryMs: undefined, jobs };
 }
 
 /** Node has no timer of more than 24 days. */

@@ -27,6 +27,8 @@ export const RENEW_EVERY_MS = 300;
 export const MAX_WORKERS = 3;
 /** A command that is this late comes after the lease of its sender, ms. */
 export const PAST_LEASE_MS = TTL_MS + 100;
+/** Refused jobs come again and again, so a schedule that waits longer for a lease takes too long to play. */
+export const LONGEST_WAIT_MS = 10 * 60_000;
 /** A lock is left unused this long, so that keys with a TTL of up to a minute expire. */
 export const IDLE_MS = 65_000;
 
