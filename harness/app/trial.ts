@@ -91,6 +91,18 @@ async function offerUntil(stage: TrialStage, end: Promise<unknown>, needsMore = 
   await ending;
 }
 
+/** A worker that shuts down may still take a job. A batch is often done by then, so another one comes. */
+async function offerBatchWhile(stage: TrialStage, fault: Promise<void>): Promise<void> {
+  if (stage.plan.work.from !== "command" || stage.profile.reusesNames) return;
+  let isOver = false;
+  const note = () => {
+    isOver = true;
+  };
+  fault.then(note, note);
+  await until(stage.signal, () => isOver || stage.load.pending() === 0, Number.POSITIVE_INFINITY);
+  if (!isOver && stage.canAdd()) await stage.load.add(1);
+}
+
 /** A fault of Redis or of the connections, or one of a worker that needs no aim. */
 async function strikeUnaimed(stage: TrialStage, { text = "", timing }: PlannedTrial, trial: number): Promise<void> {
   const { plan, live, load, journal, signal, profile } = stage;
@@ -139,6 +151,7 @@ export function trialStep(trials: readonly PlannedTrial[]): Step {
             stage.mark("missed", { trial: index, why: `${what}. Give the program more jobs` });
             again.push({ ...trial, aims: isMissed ? own : writes });
           }
+          if (first.graceful && left.length === 0) await offerBatchWhile(stage, over);
           await Promise.all(unaimed.map(([index, { text = "" }]) => inject(stage, planned(stage, text), index).over));
         });
         await offerUntil(stage, Promise.all([over, others]), () => isAiming);

@@ -51,6 +51,13 @@ test.concurrent("the same worker passes them with idempotency keys, if it connec
   );
 });
 
+test.concurrent("a worker that shuts down is offered another batch", async ({ expect }) => {
+  const program = ["node", fixture("drains.mjs")];
+  const options = ["--workers", "1", "--start", `${program.join(" ")} add`, "--only-faults", "worker-terminate"];
+  const { states, why } = await runApp([...sent, ...options], program);
+  expect(states["exactly once"], why).toBe("violated");
+});
+
 test.concurrent("a kill between SETNX and EXPIRE stops periodic work for ever", async ({ expect }) => {
   const options = ["--never", "impossible", "--only-faults", "worker-kill", "--recover-within", "8s"];
   expect((await runApp(options, ["node", fixture("two-commands.mjs")])).classes).toEqual(["locked for ever"]);
