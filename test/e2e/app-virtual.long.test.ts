@@ -99,6 +99,39 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect(exitCode, stdout).toBe(0);
   });
 
+  test("the check waits for writes that a client holds back, and one that cannot load is bad input", async () => {
+    const { cwd, app } = project();
+    const client = `import { Redis } from "ioredis";
+      const redis = new Redis({ maxRetriesPerRequest: null, retryStrategy: () => 20_000 }).on("error", () => {});`;
+    writeFileSync(
+      join(cwd, "behind.mjs"),
+      `${client} import { createServer } from "node:http";
+      createServer(({ url }, response) => { redis.sadd("orders", url); console.log("stored", url); response.end(); }).listen(process.env.PORT);`,
+    );
+    writeFileSync(
+      join(cwd, "all.mjs"),
+      `${client} import { readFileSync } from "node:fs";
+      const effects = readFileSync(process.env.EFFECTS_FILE, "utf8").trim().split("\\n");
+      process.exit((await redis.scard("orders")) === effects.length ? 0 : 1);`,
+    );
+    writeFileSync(join(cwd, "typo.mjs"), "const = 1;");
+    const checked = (file: string) =>
+      app(
+        ...orders,
+        "--effect",
+        "stored (\\S+)",
+        "--only-faults",
+        "reset",
+        "--check",
+        `node ${file}`,
+        "--",
+        "node behind.mjs",
+      );
+    const { exitCode, stdout } = await checked("all.mjs");
+    expect(exitCode, stdout).toBe(0);
+    expect(await checked("typo.mjs")).toMatchObject({ exitCode: 64, stderr: expect.stringContaining("typo.mjs") });
+  });
+
   test("tests nothing if requests are refused without a fault", async () => {
     const refused = await project().app(...orders, "--workers", "3", "--env", "TOKEN=wanted-token", "--", "npm start");
     expect(refused.exitCode).toBe(64);

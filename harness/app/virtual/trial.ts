@@ -7,7 +7,7 @@ import type { Healing, Probe, Unit } from "../judge/record.ts";
 import { isServed } from "../judge/recovery.ts";
 import { type Batch, readBatch, readLedger } from "../ledger.ts";
 import { type AppPlan, jobsOf, servesHttp } from "../plan.ts";
-import { quotedLines } from "../shell.ts";
+import { type CommandEnd, quotedLines } from "../shell.ts";
 import { notVirtual } from "./refusal.ts";
 import { Service } from "./service.ts";
 import { conclude, findHarmWhenCalm } from "./verdict.ts";
@@ -59,8 +59,15 @@ class VirtualTrial {
     await sim.run(() => this.workUnderFaults());
     await sim.settle();
     const { healing, ledger } = await this.heal();
-    const check = plan.check === undefined ? undefined : await service.check(plan.check);
+    const check = plan.check === undefined ? undefined : await this.check(plan.check, healing);
     conclude(service, { calm, ledger, healing, check });
+  }
+
+  /** A client may hold back its writes until it has connected again, so the check waits for that. */
+  private async check(command: string, { healedNs }: Healing): Promise<CommandEnd> {
+    const waitMs = this.scene.traffic.struck.length > 0 ? (this.plan.recoverWithinMs ?? RECONNECT_MS) : 0;
+    await this.sim.sleep(Math.max(0, healedNs / 1e6 + waitMs - this.sim.nowMs));
+    return await this.service.check(command);
   }
 
   private async awaitStart(): Promise<void> {

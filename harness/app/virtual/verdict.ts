@@ -172,14 +172,23 @@ function makeRecord(
 
 function describeHarm(
   { workers }: Service,
-  { ledger }: AppRecord,
+  { ledger, guarantee }: AppRecord,
   { kind, units, incidents, trial }: JudgedHarm<SaidIncident>,
 ): string {
   if (incidents) return incidents[0]!.text;
   const [unit] = units;
   const named = unit?.name === undefined ? "A job" : `Job ${unit.name}`;
-  const others = units.length > 1 ? ` The same goes for ${count(units.length - 1, "other job")}.` : "";
-  if (kind === "lost") return `${named} was accepted, and had no effect.${others}`;
+  const isAllowedAfterFault = guarantee === (kind === "lost" ? "at-most-once" : "at-least-once");
+  const others = [
+    units.length > 1 ? ` The same goes for ${count(units.length - 1, "other job")}.` : "",
+    isAllowedAfterFault
+      ? ` The guarantee excuses this only after a fault${trial.graceful ? ", and every deployment sends SIGTERM: finish the jobs in hand before you exit" : ""}.`
+      : "",
+  ].join("");
+  if (kind === "lost") {
+    const keys = trial.healing?.attempts[0]?.waiting ?? [];
+    return `${named} was accepted, and had no effect.${others}${keys.length > 0 ? ` Work still waits in ${keys.join(", ")}.` : ""}`;
+  }
   if (kind === "twice") {
     const effects = realEffects(unit!).map(
       ({ worker, atNs, text }) => `${workers[worker - 1]?.name ?? "A process"} at ${duration(atNs)}: ${text}`,

@@ -114,7 +114,7 @@ export class Scene {
       this.exits.push(exit);
       actor.onEnd?.(exit);
       if (exit.signal !== "SIGKILL" && !actor.isSpared) this.note(actor.name, "life", endOf(exit), error);
-      if (exit.code && !actor.isSpared) this.crashed(actor, exit, error);
+      if (exit.code && (!actor.isSpared || error instanceof HarnessError)) this.crashed(actor, exit, error);
       this.tellListening();
     },
   };

@@ -41,7 +41,7 @@ export async function makeVirtualAppRequest(
     config: { ...request.config, program: [...command] },
     replay: request.replay + (command.length > 0 ? ` -- ${shellCommand(command)}` : ""),
     simulation: findSimulation({ app }, context.cwd),
-    leftOut: ONLY_REAL,
+    leftOut: values.postgres === undefined ? ONLY_REAL : [...ONLY_REAL, "postgres-restart (a simulation has it)"],
     plan,
     search: {
       seed,
