@@ -204,7 +204,12 @@ export async function runApp(given: AppRunOptions): Promise<AppResult | Simulati
  * Merges the shards of a convergence run, a matrix or simulations into one result, as `harness merge` does.
  * @param shards results that this process made, or the folders of their runs
  */
-export function merge(shards: readonly SimulationResult[], given?: RunOptions): Promise<SimulationResult>;
+export function merge(
+  shards: readonly (ConvergeResult | MatrixResult | string)[],
+  given?: RunOptions,
+): Promise<ConvergeResult | MatrixResult>;
+export function merge(shards: readonly (SimulationResult | string)[], given?: RunOptions): Promise<SimulationResult>;
+// An argument of type `any` picks the first signature, and `ReturnType` the last. Both must stay as they were released.
 export function merge(
   shards: readonly (ConvergeResult | MatrixResult | string)[],
   given?: RunOptions,

@@ -59,7 +59,8 @@ export const commandIndex: readonly CommandEntry[] = [
   },
   {
     name: "agent",
-    summary: "Takes parts of convergence runs and of simulations from a queue, and runs them. Any number of machines can help",
+    summary:
+      "Takes parts of convergence runs and of simulations from a queue, and runs them. Any number of machines can help",
     group: "Run",
     load: () => loaded(import("./agent.ts")),
   },
