@@ -67,7 +67,8 @@ export const appOptions = {
     group: effects,
     type: text("COMMAND"),
     examples: ["psql -Atc 'SELECT order_id FROM payouts'"],
-    summary: "Command that prints one line for each effect so far. The run calls it again and again",
+    summary:
+      "Command that prints one line for each effect so far. The run calls it again and again. Not with --virtual",
   }),
   effectHttp: option({
     group: effects,

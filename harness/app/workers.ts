@@ -194,7 +194,9 @@ function refusal(
   const advice =
     code === 0
       ? "A worker has to stay: if it goes into the background, start it in the foreground."
-      : "Start it by hand to see whether it works without the harness.";
+      : lines.some((line) => /EADDRINUSE|address already in use/i.test(line))
+        ? "Each worker must listen at its own PORT. For a program with a fixed port, add --workers 1 --env PORT=THAT_PORT."
+        : "Start it by hand to see whether it works without the harness.";
   return new UsageError(
     `${name} ${how} after ${(livedMs / 1000).toFixed(1)} s, before it had done any work. ${advice}${quotedLines(lines)}`,
     { code: "PROGRAM_ENDED" },

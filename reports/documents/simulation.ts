@@ -48,14 +48,17 @@ export function simulationVerdict(result: SimulationResult): SpokenVerdict {
 /** How deep a search looked. It also names a depth that no schedule had. */
 export function describeDepth({ schedulesByFaults = [] }: SimulationResult): string | undefined {
   if (schedulesByFaults.length < 2) return undefined;
-  const [, one = 0, two = 0, three = 0, ...deeper] = schedulesByFaults;
+  const [none = 0, one = 0, two = 0, three = 0, ...deeper] = schedulesByFaults;
   const more = deeper.reduce((all, count) => all + count, 0);
   const counts = [
     `${plural(one, "schedule")} had one fault`,
     `${formatNumber(two)} had two`,
     `${formatNumber(three)} had three`,
   ];
-  return `${enumerate(more > 0 ? [...counts, `${formatNumber(more)} had more`] : counts)}.`;
+  if (more > 0) counts.push(`${formatNumber(more)} had more`);
+  // The first schedule never has a fault. Further ones vary the start and the random numbers.
+  if (none > 1) counts.push(`${formatNumber(none)} had none`);
+  return `${enumerate(counts)}.`;
 }
 
 export function counterexampleBlocks(

@@ -1,6 +1,6 @@
 import { existsSync, readFileSync, realpathSync } from "node:fs";
 import Module, { createRequire, isBuiltin } from "node:module";
-import { dirname, join, resolve as resolvePath } from "node:path";
+import { delimiter, dirname, join, resolve as resolvePath } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { compileFunction } from "node:vm";
 import { createJiti, type Jiti, type TransformOptions } from "jiti";
@@ -242,6 +242,23 @@ const viewAsObject = (map: Map<string, unknown>): object =>
     },
   );
 
+/** Node also looks for a package in the folders of the NODE_PATH of the present process. */
+function resolveInProcess(name: string, from: string, way: "import" | "require"): string {
+  try {
+    return resolveFile(name, from, way);
+  } catch (error) {
+    const folders = /^[./]/.test(name) ? [] : (process.env.NODE_PATH?.split(delimiter).filter(Boolean) ?? []);
+    for (const folder of folders) {
+      try {
+        return resolveFile(resolvePath(folder, name), from, "require");
+      } catch {
+        // The next folder may have it.
+      }
+    }
+    throw error;
+  }
+}
+
 /** The modules of one process. */
 export class Loader {
   private readonly modules: Map<string, LoadedModule>;
@@ -311,7 +328,7 @@ export class Loader {
   private find(name: string, from: string, way: "import" | "require"): string {
     let file: string | undefined;
     try {
-      file = resolveFile(name, from, way);
+      file = resolveInProcess(name, from, way);
       return file;
     } finally {
       this.host.willLoad?.(file ?? resolvePath(dirname(from), name));

@@ -151,6 +151,13 @@ describe("a file as a process", () => {
     await expect(printedBy(file, text, { files })).rejects.toThrow(message);
   });
 
+  test("a process finds modules in its NODE_PATH", async () => {
+    const env = '{ NODE_PATH: new URL("built", import.meta.url).pathname }';
+    const files = { "a.cjs": 'console.log(require("src/users"))', "built/src/users.js": 'module.exports = "found"' };
+    const { lines } = await run(`sim.spawn("./a.cjs", { env: ${env} }); await sim.run("1s");`, files);
+    expect(lines).toEqual(["found"]);
+  });
+
   test("the timeline has a SELECT of the handshake only if it fails", async () => {
     const program =
       'const { Redis } = require("ioredis"); for (const db of [1, 99]) new Redis({ db }).on("error", () => {});';

@@ -23,7 +23,7 @@ test.each([
 
 test.each([
   [[1, 1], "1 schedule had one fault, 0 had two and 0 had three."],
-  [[9, 1_200, 30, 20, 4, 1], "1,200 schedules had one fault, 30 had two, 20 had three and 5 had more."],
+  [[9, 1_200, 30, 20, 4, 1], "1,200 schedules had one fault, 30 had two, 20 had three, 5 had more and 9 had none."],
 ])("a verdict says how deep the search looked: %j", (schedulesByFaults, sentence) => {
   const failed = { ...simulationResult(), schedulesByFaults };
   for (const result of [failed, { ...failed, status: "passed", counterexample: undefined }]) {
