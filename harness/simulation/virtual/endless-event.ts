@@ -5,6 +5,7 @@ import { Worker } from "node:worker_threads";
 import { onDisk } from "../disk.ts";
 import { LAST_WORDS } from "../last-words.ts";
 import { STACKS, showStack, takeStack, violateBusyLoop } from "./busy-loop.ts";
+import { trueExit } from "./process-globals.ts";
 import type { VirtualStage } from "./stage.ts";
 
 // A loop of promises, or a synchronous one, is one event that never ends. To count within events is slow, and nothing can stop such a loop
@@ -34,8 +35,6 @@ interface WatchedEvent {
 }
 
 const beginEvent = (number: number, atNs: number): WatchedEvent => ({ number, atNs, steps: 0, stacks: [] });
-
-const trueExit = (process as unknown as { reallyExit(code: number): never }).reallyExit.bind(process);
 
 function readCpuMs(): number {
   const { user, system } = process.cpuUsage();

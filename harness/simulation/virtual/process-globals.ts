@@ -17,6 +17,9 @@ const LISTENING = "on once off addListener prependListener prependOnceListener r
   " ",
 );
 
+/** Ends the thread itself. Within a program, `process.reallyExit` ends only that program. */
+export const trueExit = (process as unknown as { reallyExit(code: number): never }).reallyExit.bind(process);
+
 /** Node emits these for the thread, whichever program ran last. */
 const EMITTED_BY_NODE =
   /^(uncaughtException(Monitor)?|unhandledRejection|rejectionHandled|multipleResolves|warning|(before)?exit|(internal)?message|disconnect|(new|remove)Listener)$/i;
