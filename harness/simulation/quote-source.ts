@@ -1,6 +1,7 @@
 import { existsSync } from "node:fs";
 import { dirname, join, relative, sep } from "node:path";
 import { groupBy } from "../core/collections.ts";
+import { isSecretName } from "../core/secret-shapes.ts";
 import { blankSecrets } from "../core/secrets.ts";
 import type { SourceExcerpt } from "../results/common-schema.ts";
 import { readLines, splitPlace } from "./places.ts";
@@ -63,16 +64,20 @@ function findPathInRepository(file: string, cwd: string): string | undefined {
   return steps[0] === ".." || steps.includes("node_modules") ? undefined : steps.join("/");
 }
 
-/** A text that code gives to a name such as `password`, also as a default: `password: env.PW ?? "hunter2"`. */
-const SECRET_LITERAL =
-  /((?:pass(?:word|wd|phrase)?|pwd|secret|token|api_?key|private_?key|credentials?)\w*["']?\s*(?::\s*string\s*)?(?:[:=]|\?\?|\|\|)\s*(?:[\w.]+\s*(?:\?\?|\|\|)\s*)?(["'`]))(?:\\.|(?!\2).)+/gi;
+/** A text that code gives to a name, also as a default: `password: env.PW ?? "hunter2"`. */
+const NAMED_LITERAL =
+  /\b((\w+)["']?\s*(?::\s*string\s*)?(?:[:=]|\?\?|\|\|)\s*(?:([\w.]+)\s*(?:\?\?|\|\|)\s*)?(["'`]))(?:\\.|(?!\4).)+/g;
+/** In code, a bare `key` is one of Redis. */
+const namesSecret = (name = ""): boolean => name !== "key" && isSecretName(name);
 /** A line within a key or a certificate. */
 const BASE64_LINE = /^\s*[A-Za-z\d+/=]{40,}\s*$/;
 
 function showLine(line: string): string {
   if (BASE64_LINE.test(line)) return "***";
   const text = blankSecrets(line.slice(0, 10 * LONGEST_LINE))
-    .replace(SECRET_LITERAL, "$1***")
+    .replace(NAMED_LITERAL, (whole, before: string, name: string, source?: string) =>
+      namesSecret(name) || namesSecret(source) ? `${before}***` : whole,
+    )
     .replaceAll("\t", "  ");
   return text.length > LONGEST_LINE ? `${text.slice(0, LONGEST_LINE - 1)}…` : text;
 }

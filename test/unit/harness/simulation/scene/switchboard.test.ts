@@ -21,7 +21,7 @@ function fateOf(bytes) {
 test.each([
   ["*1\r\n$4\r\nPING\r\n", /^Redis$/],
   ["GET / HTTP/1.1\r\n\r\n", /connects to some\.example:7000.*sim\.service\("some\.example", handler\)/],
-  ["\0\0\0\b", /connects to some\.example:7000.*Only Redis and HTTP are simulated/],
+  ["\0\0\0\b", /connects to some\.example:7000.*Only Redis, PostgreSQL and HTTP are simulated/],
 ])("%j decides where a connection leads", (bytes, fate) => {
   expect(fateOf(bytes)).toEqual([expect.stringMatching(fate)]);
 });
