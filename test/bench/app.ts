@@ -3,7 +3,7 @@ import type { Benchmark, Figure } from "./figure.ts";
 import { harness } from "./simulation.ts";
 
 const PROGRAMS = resolve("test/bench/programs/simulations");
-const SERVICE = ["--seed", "1", "--listen", "0", "--effect", "sent (\\S+)", "--bullmq", "mail"];
+const SERVICE = ["--listen", "0", "--effect", "sent (\\S+)", "--bullmq", "mail"];
 
 /** How much sooner `harness app --virtual` has its verdict. */
 export const app: Benchmark = {

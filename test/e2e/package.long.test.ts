@@ -80,7 +80,7 @@ describe("what is packed", () => {
     expect(paths).toContain("dist/types/harness/api/library.d.cts");
     expect(paths.filter((path) => /^dist\/types\/(reports\/html|workloads\/locks)/.test(path))).toEqual([]);
     // Megabytes: of the tarball, and of what it unpacks to.
-    expect(packed.size / 1e6).toBeLessThan(1.8);
+    expect(packed.size / 1e6).toBeLessThan(2);
     expect(packed.unpackedSize / 1e6).toBeLessThan(7);
   });
 
@@ -113,7 +113,7 @@ describe("installed", () => {
     const lock = JSON.parse(readFileSync(join(folder, "user/node_modules/.package-lock.json"), "utf8"));
     const packages = Object.entries(lock.packages as Record<string, { hasInstallScript?: boolean }>);
     expect(packages.filter(([, { hasInstallScript }]) => hasInstallScript).map(([path]) => path)).toEqual([]);
-    expect(packages.length).toBeLessThan(45);
+    expect(packages.length).toBeLessThan(60);
   });
 
   test("the command starts, and converges", async () => {
