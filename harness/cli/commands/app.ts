@@ -17,7 +17,7 @@ export const command = defineCommand({
   examples: [
     {
       command: "app --virtual --request 'POST /orders/{id}' -- node server.js",
-      does: "tests a Node service in virtual time, in seconds",
+      does: "tests a Node service in virtual time",
     },
     {
       command: "app --effect 'sent invoice (\\S+)' --start 'node enqueue.js' -- node worker.js",
