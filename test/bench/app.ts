@@ -3,26 +3,32 @@ import type { Benchmark, Figure } from "./figure.ts";
 import { harness } from "./simulation.ts";
 
 const PROGRAMS = resolve("test/bench/programs/simulations");
-const SERVICE = ["--listen", "0", "--effect", "sent (\\S+)", "--bullmq", "mail"];
 
 /** How much sooner `harness app --virtual` has its verdict. */
 export const app: Benchmark = {
   name: "app",
-  method: "By the clock, with the start. One BullMQ worker with default options, which repeats a job after a kill",
-  run: async () => [await compare("at-least-once", "passed", 10), await compare("exactly-once", "failed", 25)],
+  method:
+    "By the clock, with the start. One BullMQ worker with default options and jobs of 500 ms, which repeats a job after a kill. The two real runs mostly wait, and run side by side",
+  async run() {
+    const passing = await runService("at-least-once", "passed", "--virtual");
+    const failing = await runService("exactly-once", "failed", "--virtual");
+    const real = await Promise.all([runService("at-least-once", "passed"), runService("exactly-once", "failed")]);
+    return [compare("passed", passing, real[0], 10), compare("failed", failing, real[1], 25)];
+  },
 };
 
-async function compare(guarantee: string, status: string, atLeast: number): Promise<Figure> {
-  const args = [...SERVICE, "--guarantee", guarantee, "--", "node", "worker.mjs"];
-  const virtual = await harness(PROGRAMS, ["app", "--virtual", ...args]);
-  const real = await harness(PROGRAMS, ["app", ...args]);
-  if (virtual.result.status !== status || real.result.status !== status)
-    throw new Error(`Not both runs have ${status}: ${virtual.result.statusReason} ${real.result.statusReason}`);
-  return {
-    name: `--virtual, a BullMQ service that has ${status}`,
-    measured: `${virtual.seconds.toFixed(1)} s`,
-    peer: `the real run: ${real.seconds.toFixed(0)} s`,
-    ratio: real.seconds / virtual.seconds,
-    goal: { atLeast },
-  };
+/** Resolves with the seconds until the verdict. */
+async function runService(guarantee: string, status: string, ...flags: string[]): Promise<number> {
+  const service = ["--listen", "0", "--effect", "sent (\\S+)", "--bullmq", "mail", "--guarantee", guarantee];
+  const { result, seconds } = await harness(PROGRAMS, ["app", ...flags, ...service, "--", "node", "worker.mjs"]);
+  if (result.status !== status) throw new Error(`The run should have ${status}: ${result.statusReason}`);
+  return seconds;
 }
+
+const compare = (status: string, virtualS: number, realS: number, atLeast: number): Figure => ({
+  name: `--virtual, a BullMQ service that has ${status}`,
+  measured: `${virtualS.toFixed(1)} s`,
+  peer: `the real run: ${realS.toFixed(0)} s`,
+  ratio: realS / virtualS,
+  goal: { atLeast },
+});
