@@ -7,9 +7,9 @@ export const GRACE_MS = 10_000;
 
 /**
  * What a command is: one for Redis, a write, a write that needs memory, a call of a script by its hash, a write to a server that has
- * replicas, or a statement for PostgreSQL.
+ * replicas, a statement for PostgreSQL, or a request to the receiver of `--effect-http`.
  */
-export type CommandTrait = "redis" | "write" | "memory" | "hash" | "replicated" | "postgres";
+export type CommandTrait = "redis" | "write" | "memory" | "hash" | "replicated" | "postgres" | "effect";
 
 /** A fault of a simulation's search. */
 export interface SearchFault {
@@ -17,6 +17,8 @@ export interface SearchFault {
   varies?: "length" | "extremes" | "direction" | "side";
   /** The search aims it only at such commands. Absent: at all, also at HTTP requests. */
   needs?: CommandTrait;
+  /** It does not strike at such commands. */
+  spares?: CommandTrait;
   /** What becomes of the command. In each case its connection breaks. Absent: it passes. */
   command?: "lost" | "lost if for Redis" | "unanswered";
   /** True: Redis loses a write that it has acknowledged. No code can prevent that, so a violation is only a limit. */
@@ -50,6 +52,8 @@ const table = {
     written: { name: "reset-after-apply" },
   },
   reset: {
+    // The receiver takes every request, as in a real run. Whether a failed job runs again is up to its producer, which may be the run.
+    spares: "effect",
     command: "lost",
     effect: () => "the connection broke before the command arrived",
     written: { parameters: ["for=1ms"] },

@@ -62,6 +62,57 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     expect((await app(...once, ...worker)).exitCode).toBe(0);
   });
 
+  test("a job that waits in a sorted set is stuck, unless it comes back within an hour", async () => {
+    const { cwd, app } = project();
+    const source = readFileSync("test/fixtures/app/hour.mjs", "utf8").replace("sleep(40)", "sleep(2_000)");
+    writeFileSync(join(cwd, "hour.mjs"), source.replaceAll('"waiting"', '"jobs"'));
+    writeFileSync(join(cwd, "never.mjs"), source.replaceAll('"waiting"', '"jobs"').replace("3_600", "1e9"));
+    const killed = [...queue, "--guarantee", "at-most-once", "--only-faults", "worker-kill", "--", "node"];
+    const stuck = await app(...killed, "never.mjs");
+    expect(stuck.violated).toEqual(["recovery"]);
+    expect(stuck.result.counterexample.message).toContain("work still waited in unacked_index");
+    const late = await app(...killed, "hour.mjs");
+    expect([late.exitCode, late.stdout]).toEqual([2, expect.stringContaining("for a timeout of the program")]);
+  });
+
+  test("the receiver of effects gets every request, but its answer may be lost", async () => {
+    const { cwd, app } = project();
+    const source = readFileSync(join(cwd, "worker.mjs"), "utf8");
+    const sends = (send) => source.replace(/console\.log\(.*\);/, send);
+    const post = 'fetch(process.env.EFFECTS_URL + "/" + job, { method: "POST"';
+    writeFileSync(
+      join(cwd, "once.mjs"),
+      sends(`await ${post}, headers: { "Idempotency-Key": job } }).catch(() => {});`),
+    );
+    writeFileSync(join(cwd, "again.mjs"), sends(`await ${post} }).catch(() => ${post} }));`));
+    const mail = [
+      "--effect-http",
+      "path",
+      ...queue.slice(2),
+      "--env",
+      "SAFE=1",
+      "--only-faults",
+      "reset",
+      "--",
+      "node",
+    ];
+    const once = await app(...mail, "once.mjs");
+    expect(once.exitCode, once.stdout).toBe(0);
+    expect((await app(...mail, "again.mjs")).result.counterexample.message).toMatch(/was done twice/);
+  });
+
+  test("SIGTERM excuses no repeat, unless the worker outlasts its grace and is killed", async () => {
+    const { cwd, app } = project();
+    const afterEffect = 'await redis.get("tax"); while (globalThis.isTold) await sleep(1_000); if (SAFE) await';
+    const source = readFileSync(join(cwd, "worker.mjs"), "utf8").replace("if (SAFE) await", afterEffect);
+    writeFileSync(join(cwd, "ends.mjs"), source);
+    writeFileSync(join(cwd, "stays.mjs"), `process.on("SIGTERM", () => (globalThis.isTold = true));\n${source}`);
+    const told = [...queue, "--env", "SAFE=1", "--guarantee", "at-least-once", "--only-faults", "worker-terminate"];
+    expect((await app(...told, "--", "node", "ends.mjs")).result.counterexample.message).toContain("sends SIGTERM");
+    const killed = await app(...told, "--", "node", "stays.mjs");
+    expect(killed.exitCode, killed.stdout).toBe(0);
+  });
+
   test("counts the jobs of a batch that repeats its names", async () => {
     const { app } = project();
     const batch = ["--effect", "sent invoice (\\S+)", "--start", "node enqueue.mjs", "--only-faults", "worker-kill"];

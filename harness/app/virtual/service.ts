@@ -86,6 +86,10 @@ export class Service {
         record({ op: "effect", phase: "ok", job, worker, outcome, detail: { text } });
       },
     });
+    for (let worker = 1; worker <= plan.workers; worker++) {
+      const url = this.effects.urlOf(worker);
+      if (url) scene.switchboard.receiverPorts.add(Number(new URL(url).port));
+    }
     if (plan.http) this.balancer = await this.startBalancer();
     const never = (plan.never ?? []).map((pattern) => new RegExp(pattern));
     for (const { name, command, workers: numbers } of listRoles(plan))

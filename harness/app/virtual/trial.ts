@@ -2,6 +2,7 @@ import type { Sim } from "../../contracts/simulation.ts";
 import { UsageError } from "../../core/errors.ts";
 import { duration } from "../../core/words.ts";
 import type { AppPlace } from "../../simulation/scene/app-driver.ts";
+import { TEST } from "../../simulation/scene/traffic.ts";
 import { isUndone } from "../judge/guarantee.ts";
 import type { Healing, Probe, Unit } from "../judge/record.ts";
 import { isServed } from "../judge/recovery.ts";
@@ -178,10 +179,14 @@ class VirtualTrial {
     const ledger = this.readLedger();
     // A job that is done, and not acknowledged, is no stuck work.
     if (ledger.some(({ owesEffect }) => owesEffect) && !ledger.some(isUndone) && load.pending() === 0) return [];
-    const [kept] = plan.recoverWithinMs === undefined ? await stored.keptUntilLater(left) : [];
-    if (kept)
+    const kept = plan.recoverWithinMs === undefined ? await stored.keptUntilLater(left) : [];
+    if (kept.length === 0) return left;
+    // Some queues wait for an hour until they give the job of a dead worker to another.
+    scene.note(TEST, "life", `lets an hour pass in ${kept.join(", ")}`);
+    await stored.letAnHourPass(kept);
+    if (await this.until(isOver, PATIENCE_MS, 1_000))
       scene.giveUp(
-        `Jobs still waited in ${kept} after ${duration(PATIENCE_MS * 1e6)}, perhaps for a timeout of the program. Say how long they may, with --recover-within.`,
+        `Jobs waited in ${kept[0]} for a timeout of the program, which is longer than ${duration(PATIENCE_MS * 1e6)}. Say how long they may, with --recover-within.`,
       );
     return left;
   }

@@ -85,7 +85,9 @@ export interface Explored {
 }
 
 /** Without `--time`, the first pass may take this much processor time. */
-const LONGEST_FIRST_PASS_MS = 120_000;
+const LONGEST_FIRST_PASS_MS = 300_000;
+/** And one schedule with faults may take this much. */
+const LONGEST_SCHEDULE_MS = 120_000;
 /** A search that is over sooner gains nothing from further processes. */
 const MORE_CORES_AFTER_MS = 300;
 /** Even a short `--time` gives one schedule this much. */
@@ -179,7 +181,7 @@ class Search {
   /** One schedule may not take longer than the whole search. */
   private get mostCpuMs(): number | undefined {
     const { timeMs, isTimeGiven } = this.options;
-    return isTimeGiven ? Math.max(LEAST_FOR_A_SCHEDULE_MS, timeMs) : this.budget && LONGEST_FIRST_PASS_MS;
+    return isTimeGiven ? Math.max(LEAST_FOR_A_SCHEDULE_MS, timeMs) : this.budget && LONGEST_SCHEDULE_MS;
   }
 
   private runIn(process: SimulationProcess, schedule: FaultSchedule, order?: Omit<RunOrder, "schedule">) {

@@ -51,6 +51,7 @@ export interface LinkEnds {
   server?: number;
   isToPostgres?: boolean;
   isToItself?: boolean;
+  isToReceiver?: boolean;
 }
 
 /** What a link asks and tells. */
@@ -78,6 +79,8 @@ export class Link implements Wire {
   readonly redisServer: number;
   /** True: the process talks to its own port, with no network between. */
   readonly isToItself: boolean;
+  /** True: its requests are the effects of `harness app`. */
+  readonly isToReceiver: boolean;
   /** Called once, in place of passing on what the client sends next. */
   onFirstBytes: (() => void) | undefined;
   readonly up = new Gate();
@@ -109,6 +112,7 @@ export class Link implements Wire {
     this.host = to.host;
     this.redisServer = to.server ?? 0;
     this.isToItself = to.isToItself === true;
+    this.isToReceiver = to.isToReceiver === true;
     this.batcher = to.isToPostgres ? new Batcher() : undefined;
     this.statements = this.batcher && watcher.record && new StatementLog((...entry) => watcher.record!(this, ...entry));
     this.client = client;

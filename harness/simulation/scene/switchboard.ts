@@ -14,6 +14,8 @@ export class Switchboard {
   readonly actors: Actor[] = [];
   /** The ports on which the simulation itself listens. */
   readonly ownPorts = new Map<number, Accept>();
+  /** Those of them that are the receiver of `--effect-http`. */
+  readonly receiverPorts = new Set<number>();
   /** The stand-ins for other services, by their host. */
   readonly services = new Map<string, Accept>();
   /** The hosts that were dialled, and can only mean Redis. */
@@ -48,8 +50,8 @@ export class Switchboard {
    * @param isNoRedis true: the client does not mean Redis, so a closed port can refuse it before it has said anything
    */
   route(from: Actor | undefined, host: string, port: number, isNoRedis = false): Accept | undefined {
-    const to = (accept: Accept | undefined, isToItself = false): Accept | undefined =>
-      accept && ((client) => this.link(client, accept, { actor: from, host, isToItself }));
+    const to = (accept: Accept | undefined, more?: Partial<LinkEnds>): Accept | undefined =>
+      accept && ((client) => this.link(client, accept, { actor: from, host, ...more }));
     const service = this.services.get(`${host}:${port}`) ?? this.services.get(host);
     if (service) return to(service);
     const { servers, aliases } = this.stage.layout;
@@ -70,7 +72,8 @@ export class Switchboard {
     if (named.length > 0) return to(this.inTurn(host, named, port));
     const isLocal = LOCAL.test(host);
     const local = isLocal ? this.listenerAt(port, from) : undefined;
-    if (local || (isLocal && isNoRedis)) return to(local, from?.ports.has(port));
+    if (local || (isLocal && isNoRedis))
+      return to(local, { isToItself: from?.ports.has(port) === true, isToReceiver: this.receiverPorts.has(port) });
     this.redisHosts.add(host);
     if (REDIS_PORTS.has(port)) return toRedis();
     return (client) => this.byFirstBytes(client, from, isLocal ? undefined : `${host}:${port}`, port, toRedis);

@@ -11,7 +11,7 @@ import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import { commandHasFlag } from "../redis/commands/command.ts";
 import type { CommandLine } from "../redis/model.ts";
 import { remembered } from "../remembered.ts";
-import type { SeenCommand } from "../search/strategy.ts";
+import { canStrike, type SeenCommand } from "../search/strategy.ts";
 import type { Actor } from "./actor.ts";
 import type { Link, LinkWatcher } from "./link.ts";
 import { RequestLog } from "./request-log.ts";
@@ -30,8 +30,7 @@ interface Sent {
   actor: Actor;
   /** The name of the command as it was sent. An HTTP request has none. */
   name: string | undefined;
-  server: number;
-  isToPostgres: boolean;
+  link: Link;
   before: Sent | undefined;
   /** The names of the commands that its script sent. */
   inner: string;
@@ -101,8 +100,7 @@ export class Traffic implements LinkWatcher {
       atMs: nowMs(),
       actor,
       name,
-      server: link.redisServer,
-      isToPostgres: link.isToPostgres,
+      link,
       before: this.lastOf.get(actor),
       inner: "",
     };
@@ -111,7 +109,9 @@ export class Traffic implements LinkWatcher {
     const fault = faults.find(
       (one) => one.at.nth === nth && one.at.process === at.process && isCommand(one.at.command, command),
     );
-    if (fault) this.strike(fault, link, actor);
+    // The shrinker tries other faults at a command without knowing its traits.
+    if (!fault || (link.isToReceiver && !canStrike(fault, { traits: OF_AN_EFFECT }))) return undefined;
+    this.strike(fault, link, actor);
     return fault;
   }
 
@@ -150,7 +150,7 @@ export class Traffic implements LinkWatcher {
   commands(all: boolean): SeenCommand[] {
     const counts = new Map<string, number>();
     const seen: SeenCommand[] = [];
-    for (const { at, atMs, actor, name, server, isToPostgres, before, inner } of this.sent) {
+    for (const { at, atMs, actor, name, link, before, inner } of this.sent) {
       const kind = `${actor.group} ${at.command}`;
       const branch = `${kind}${inner} after ${before?.at.command}${before?.inner}`;
       const count = (counts.get(branch) ?? 0) + 1;
@@ -158,10 +158,8 @@ export class Traffic implements LinkWatcher {
       if (!all && count > PLACES_OF_A_BRANCH) continue;
       const traits =
         name === undefined
-          ? isToPostgres
-            ? OF_A_STATEMENT
-            : []
-          : findTraits(name, inner, this.options.hasReplicas(server));
+          ? findTraitsOfLink(link)
+          : findTraits(name, inner, this.options.hasReplicas(link.redisServer));
       seen.push({ at, kind, branch, traits, atMs, timeZone: actor.timeZone });
     }
     return seen;
@@ -169,6 +167,13 @@ export class Traffic implements LinkWatcher {
 }
 
 const OF_A_STATEMENT: readonly CommandTrait[] = ["postgres"];
+const OF_AN_EFFECT: readonly CommandTrait[] = ["effect"];
+
+function findTraitsOfLink({ isToPostgres, isToReceiver }: Link): readonly CommandTrait[] {
+  if (isToPostgres) return OF_A_STATEMENT;
+  return isToReceiver ? OF_AN_EFFECT : [];
+}
+
 const knownTraits = new Map<string, CommandTrait[]>();
 
 /** A script has the traits of the commands that it sent. */
@@ -179,6 +184,7 @@ function findTraits(name: string, inner: string, hasReplicas: boolean): CommandT
     const traits: Record<CommandTrait, boolean> = {
       redis: true,
       postgres: false,
+      effect: false,
       write: has("write"),
       memory: has("denyoom"),
       hash: names[0]!.startsWith("evalsha"),

@@ -96,9 +96,9 @@ export function variantsOf(names: readonly CommandFaultName[], lengthsMs: readon
 }
 
 /** Whether a fault means something at this command. */
-export function canStrike({ name }: FaultVariant, { traits }: SeenCommand): boolean {
-  const { needs } = SEARCH_FAULTS[name];
-  return needs === undefined || traits?.includes(needs) === true;
+export function canStrike({ name }: FaultVariant, { traits = [] }: Pick<SeenCommand, "traits">): boolean {
+  const { needs, spares } = SEARCH_FAULTS[name];
+  return (needs === undefined || traits.includes(needs)) && !(spares && traits.includes(spares));
 }
 
 /** The first item of each kind, then the second of each kind, and so on. */
