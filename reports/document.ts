@@ -75,6 +75,8 @@ export interface Table {
   /** A letter for each column. l: a name or a word; r: a figure; t: a longer text, which may take several lines. */
   align: string;
   rows: readonly (readonly Cell[])[];
+  /** The same with fewer columns, for a terminal on which these do not stand side by side. */
+  narrow?: Table;
 }
 
 export type Cell =

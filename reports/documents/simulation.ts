@@ -11,7 +11,7 @@ import type {
   SimulationResult,
   TimelineEntry,
 } from "../../harness/results/simulation-schema.ts";
-import type { Block, Cell, ReportDocument, SpokenVerdict, Table, Tone } from "../document.ts";
+import type { Block, ReportDocument, SpokenVerdict, Table, Tone } from "../document.ts";
 import { formatFrame, showPlace } from "../evidence/source.ts";
 import { enumerate, formatLength, formatNumber, interruptedHeadline, plural, visible } from "../format.ts";
 import { drawSources } from "../html/source.ts";
@@ -155,18 +155,25 @@ function lanesOf(timeline: readonly TimelineEntry[], place: string | undefined):
   const acting = timeline.filter(({ kind }) => kind !== "violation");
   const lanes = [...new Set((acting.length > 0 ? acting : timeline).map(({ process }) => process))];
   lanes.sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
-  const rows = timeline.map((entry): Cell[] => {
+  const rows = timeline.map((entry) => {
     const isViolation = entry.kind === "violation";
-    const lane = isViolation && !lanes.includes(entry.process) ? acting.at(-1)?.process : entry.process;
-    const text = isViolation ? "✗ violated" : textOf(entry);
-    const line = showPlace(isViolation ? place : entry.place);
-    const time = `${entry.skipped ? "… " : ""}${timeOf(entry)}`;
-    return [time, ...lanes.map((name) => (name === lane ? { text, tone: findMark(entry).tone } : "")), line];
+    return {
+      time: `${entry.skipped ? "… " : ""}${timeOf(entry)}`,
+      lane: isViolation && !lanes.includes(entry.process) ? acting.at(-1)?.process : entry.process,
+      process: visible(entry.process, 40),
+      cell: { text: isViolation ? "✗ violated" : textOf(entry), tone: findMark(entry).tone },
+      line: showPlace(isViolation ? place : entry.place),
+    };
   });
   return {
     head: ["", ...lanes.map((name) => visible(name, 40)), "line"],
     align: `r${"t".repeat(lanes.length)}l`,
-    rows,
+    rows: rows.map(({ time, lane, cell, line }) => [time, ...lanes.map((name) => (name === lane ? cell : "")), line]),
+    narrow: {
+      head: ["", "process", "event", "line"],
+      align: "rltl",
+      rows: rows.map(({ time, process, cell, line }) => [time, process, cell, line]),
+    },
   };
 }
 

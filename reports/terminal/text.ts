@@ -71,13 +71,15 @@ const narrowestText = 16;
  * In a table that is wider than the terminal, the longer texts take several lines. Columns for which there is still no room follow below,
  * again beside the first one.
  */
-export function renderTable({ head, align, rows }: Table, paint: Paint, width: number): string {
+export function renderTable({ head, align, rows, narrow }: Table, paint: Paint, width: number): string {
   // Some headings have a second line above them.
   const above = head.map((cell) => (typeof cell === "object" && cell.small ? cell.small : ""));
   const lines = [above, head, ...rows];
   const widths = head.map((_, index) => Math.max(...lines.map((row) => columns(cellText(row[index])))));
   shrinkTexts(widths, align, width);
-  return splitColumns(widths, width)
+  const parts = splitColumns(widths, width);
+  if (narrow && parts.length > 1) return renderTable(narrow, paint, width);
+  return parts
     .map((part) => {
       const line = (row: readonly Cell[]) => renderRow(row, part, widths, align, paint);
       const rule = "─".repeat(part.reduce((sum, index) => sum + widths[index]! + gap, -gap));

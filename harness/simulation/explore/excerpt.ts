@@ -17,13 +17,13 @@ const LEAST_POLLS = 3;
 const OTHER_WRITES = /^(exec|eval|fcall|s?publish|post|put|patch|delete|insert|update|merge|commit|rollback)$/;
 const NOTHING = /^(nil|0|\[[0 ]*\]|\[0 0( \d+)+…?\]|no rows|\w+ 0|PONG)?$/;
 
-function isWrite({ kind, text }: RecordedEntry): boolean {
+export function isWrite({ kind, text }: Pick<RecordedEntry, "kind" | "text">): boolean {
   const name = text.split(" ", 1)[0]!.toLowerCase();
   return kind === "command" && (OTHER_WRITES.test(name) || (exists(name) && hasFlag(name, "write")));
 }
 
 const isFault = ({ kind, fault }: RecordedEntry): boolean => kind === "fault" || fault !== undefined;
-const isOfLibrary = ({ place = "" }: RecordedEntry): boolean => findPackage(place) !== undefined;
+export const isOfLibrary = ({ place = "" }: RecordedEntry): boolean => findPackage(place) !== undefined;
 
 const WEIGHT: Record<RecordedEntry["kind"], number> = {
   violation: 100,

@@ -7,6 +7,7 @@ import type { Violation } from "../scene/properties.ts";
 import type { RecordedEntry } from "../scene/timeline.ts";
 import { excerptOf } from "./excerpt.ts";
 import { joinEntries } from "./join-entries.ts";
+import { findOvertakers } from "./meanwhile.ts";
 
 /** A whole timeline, as a reader gets it. */
 export const listEntries = ({ entries }: RecordedTimeline, cwd: string): TimelineEntry[] =>
@@ -19,8 +20,15 @@ export function explainViolation(
   cwd: string,
 ): Pick<SimulationCounterexample, "steps" | "timeline" | "sources"> {
   const excerpt = excerptOf(joinEntries(timeline.entries));
+  const faults = timeline.faults.map((struck) => ({ ...struck, overtakers: findOvertakers(struck, timeline.entries) }));
   const mentions = [
-    ...timeline.faults.flatMap(({ fault, ...where }) => mentionCall(where, `Fault: ${describeFault(fault)}`, cwd)),
+    ...faults.flatMap(({ fault, overtakers, ...where }) => [
+      ...mentionCall(where, `Fault: ${describeFault(fault)}`, cwd),
+      ...overtakers.map((one) => ({
+        place: one.place,
+        note: `${one.process} sent this while a fault held ${fault.at.process} back.`,
+      })),
+    ]),
     ...excerpt.flatMap(({ kind, place, process, text }) =>
       kind === "life" ? { place, note: `${process} ${text}` } : [],
     ),
@@ -28,10 +36,18 @@ export function explainViolation(
     ...excerpt,
   ];
   return {
-    steps: timeline.faults.map(({ fault, ...where }) => describeFault(fault, nameCall(where, cwd))),
+    steps: faults.map(
+      ({ fault, overtakers, ...where }) =>
+        describeFault(fault, nameCall(where, cwd)) + describeOvertakers(overtakers, cwd),
+    ),
     timeline: excerpt.map((entry) => toStored(entry, cwd)),
     sources: quoteSource(mentions, cwd),
   };
+}
+
+function describeOvertakers(entries: readonly RecordedEntry[], cwd: string): string {
+  const sent = entries.map((one) => `${one.process} sent ${one.text.split(" ", 1)[0]} at ${nameCall(one, cwd)}`);
+  return sent.length === 0 ? "" : ` Meanwhile, ${sent.join(", and ")}.`;
 }
 
 const toStored = ({ touches: _, place, stack, ...entry }: RecordedEntry, cwd: string): TimelineEntry => ({

@@ -64,6 +64,9 @@ export interface Observed {
 
 export interface StruckFault {
   fault: CommandFault;
+  atMs: number;
+  /** The keys, channels, tables or hosts of its command. */
+  touches: readonly string[];
   /** The line that sent its command, and the line that called that function. */
   place: string | undefined;
   caller: string | undefined;

@@ -30,6 +30,8 @@ export class RequestLog {
   listFaults(): StruckFault[] {
     return [...this.struck].map(([{ sent }, { fault, entry }]) => ({
       fault: { ...fault, at: { ...fault.at, command: withTitles(fault.at.command) } },
+      atMs: entry.atMs,
+      touches: entry.touches ?? [],
       place: entry.place,
       caller: sent?.origin?.caller,
       stop: sent?.origin?.stop,

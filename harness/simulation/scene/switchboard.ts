@@ -128,12 +128,12 @@ export class Switchboard {
     port: number,
     toRedis: () => Accept | undefined,
   ): Wire {
+    const address = remote ?? (port ? `localhost:${port}` : "a Unix socket");
     let server: Wire | undefined;
     const refuse = (bytes?: Buffer) => {
       // Nobody listens there at the moment, as after a kill.
       const isDown = bytes && (isResp(bytes) || isPostgres(bytes) || (isHttp(bytes) && remote === undefined));
-      if (!isDown)
-        this.escaped(notSimulated(from, remote ?? `localhost:${port}`, bytes !== undefined && isHttp(bytes)));
+      if (!isDown) this.escaped(notSimulated(from, address, bytes !== undefined && isHttp(bytes)));
       server = CLOSED;
       client.lost();
     };
@@ -143,7 +143,7 @@ export class Switchboard {
       receive: (bytes) => {
         cancel();
         if (!server && isResp(bytes)) server = toRedis()?.(client);
-        if (!server && isPostgres(bytes)) server = this.toPostgres(client, from, remote ?? `localhost:${port}`);
+        if (!server && isPostgres(bytes)) server = this.toPostgres(client, from, address);
         if (!server) refuse(bytes);
         server!.receive(bytes);
       },

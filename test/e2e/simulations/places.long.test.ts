@@ -112,6 +112,22 @@ await client.query("insert into orders values ($1)", ["@"]);`);
   expectOwnLines(read("timeline.txt"), "app.mjs", 10);
 });
 
+test("a fault that holds a process back names the conflicting line of another, and no other line", async () => {
+  const files = {
+    "app.mjs": `${IOREDIS}\nawait redis.get("price");`,
+    "other.mjs": numbered(`${IOREDIS}
+await new Promise((resolve) => setTimeout(resolve, 100));
+await redis.get("price");
+await redis.set("stock", "@");
+await redis.set("price", "@");
+await new Promise((resolve) => setTimeout(resolve, 1_000));
+await redis.del("price");`),
+    "app.sim.mjs": FAILS.replace('sim.spawn("./app.mjs");', 'sim.spawn("./app.mjs"); sim.spawn("./other.mjs");'),
+  };
+  const { steps } = await replay(files, [{ name: "delay-reply", ms: 500, at: at("GET price") }]);
+  expect(steps).toEqual([expect.stringMatching(/late\. Meanwhile, other-1 sent SET at other\.mjs:6\.$/)]);
+});
+
 test("a fault in a wrapper names its caller", async () => {
   const fault = { name: "delay-reply", ms: 30, at: at("GET one:*") };
   const { steps } = await replay({ "app.mjs": numbered(`${IOREDIS}\n${CALLS}`) }, [fault]);
@@ -238,6 +254,8 @@ test.each([
   ["bullmq", /await send\(id, \{\}\)|redis\.sadd\("sent"/],
   ["queue-after-commit", /if \(isBroken\) await redis\.rpush|db\.query\("commit"/],
   ["cache-and-row", /if \(isBroken\) await redis\.del|db\.query\("commit"/],
+  // Its fault meets a correct process.
+  ["outbox", /from outbox where id >/],
   // Its mistake is a line that is missing. It shows where a message is sent, or where a replica begins to listen.
   ["pubsub-replicas", /publisher\.publish\(|subscriber\.subscribe\(/],
 ])("the faults of broken/%s name its wrong line", { timeout: 240_000 }, async (name, wrong) => {
@@ -250,11 +268,4 @@ test.each([
     return isNamed && notes.length > 0 ? [lines[line - firstLine]] : [];
   });
   expect(named).toContainEqual(expect.stringMatching(wrong));
-});
-
-test("broken/outbox needs a fault in a correct process, so its wrong line is in the excerpt", async () => {
-  const args = ["explore", "broken/outbox", "--seed", "1", "--cores", "1", "--json"];
-  const { timeline } = JSON.parse((await startHarness(args, project({}, ["pg"]))).stdout).counterexample;
-  const reads = timeline.filter(({ kind, text }) => kind === "command" && text.includes("from outbox where id >"));
-  expect(reads).toContainEqual(expect.objectContaining({ place: expect.stringMatching(/relay\.ts:12$/) }));
 });

@@ -83,6 +83,17 @@ COPY public.users (id, name) FROM stdin;\n7\to'neil;\n\\.\n\nSELECT pg_catalog.s
     expect((await run()).gap).toMatch(/connects to PostgreSQL at db.example:5432.*\{ postgres: true \}/);
   });
 
+  test("also serves a client that names a Unix socket", async () => {
+    const body = 'print(await query("select 1 n", "postgres:///shop?host=/nowhere"))';
+    const [served, asked] = await Promise.all(
+      ["{ postgres: true }", "{}"].map(async (options) =>
+        (await startSimulation({ "a.sim.mjs": simulationWith(options, body) }))(),
+      ),
+    );
+    expect(served.lines).toEqual(['[{"n":1}]']);
+    expect(asked.gap).toContain("connects to PostgreSQL at a Unix socket");
+  });
+
   test("may be in a file that needs the server while it loads", async () => {
     const text = simulationWith("{ postgres: true }", "print(early)");
     const run = await startSimulation({

@@ -57,4 +57,11 @@ describe("a table", () => {
   it("goes on below, beside its first column, where that is not enough", () => {
     expect(lines(20).filter((line) => line.startsWith("Lock"))).toEqual(["Lock      Runs", "Lock     What happened"]);
   });
+
+  it("gives way to its narrow form only there", () => {
+    const both = { ...table, narrow: { head: ["Lock"], align: "l", rows: [["short"]] } };
+    const render = (width: number) => renderTable(both, createPaint(false), width).split("\n");
+    expect(render(50)).toEqual(lines(50));
+    expect(render(20)).toEqual(["Lock", "─────", "short"]);
+  });
 });

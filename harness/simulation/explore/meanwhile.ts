@@ -1,0 +1,40 @@
+import type { CommandFaultName } from "../../contracts/command-fault.ts";
+import { groupBy } from "../../core/collections.ts";
+import type { StruckFault } from "../scene/observed.ts";
+import type { RecordedEntry } from "../scene/timeline.ts";
+import { TEST } from "../scene/traffic.ts";
+import { isOfLibrary, isWrite } from "./excerpt.ts";
+
+/** The faults that keep one process waiting while the others go on. */
+const HOLD_BACK: readonly CommandFaultName[] = ["worker-stop", "delay-request", "delay-reply", "partition"];
+const MOST_LINES = 2;
+
+/**
+ * The commands of other processes that conflict with the one that a fault has held back, one for each line of code. A race has two
+ * sides, and the mistake may be on the side that met no fault.
+ */
+export function findOvertakers(
+  { fault, atMs, place, touches }: StruckFault,
+  entries: readonly RecordedEntry[],
+): RecordedEntry[] {
+  if (!HOLD_BACK.includes(fault.name)) return [];
+  const { process, command } = fault.at;
+  const commands = entries.filter(({ kind }) => kind === "command");
+  // A COMMIT or an EXEC is about what its process sent before.
+  const before = commands.findLast((one) => one.process === process && one.atMs <= atMs && one.touches?.length);
+  const subjects = touches.length > 0 ? touches : (before?.touches ?? []);
+  const isStruckWrite = isWrite({ kind: "command", text: command });
+  const conflicts = commands.filter(
+    (one) =>
+      one.atMs >= atMs &&
+      one.atMs < atMs + (fault.ms ?? 0) &&
+      one.process !== process &&
+      one.process !== TEST &&
+      one.place !== undefined &&
+      one.place !== place &&
+      !isOfLibrary(one) &&
+      (isStruckWrite || isWrite(one)) &&
+      one.touches?.some((subject) => subjects.includes(subject)),
+  );
+  return [...groupBy(conflicts, (one) => one.place).values()].slice(0, MOST_LINES).map((same) => same[0]!);
+}
