@@ -67,15 +67,26 @@ export function planDefaultTrials(circumstances: Circumstances): { rounds: Plann
     profile.timeoutsMs > LATE_MS && wanted.some(({ aims, graceful }) => aims && !graceful)
       ? wanted.filter(takesJobs)
       : [];
+  const alone = (trial: PlannedTrial) => [trial.fault === sharedPause ? aimAtLease(trial, circumstances) : trial];
   const reasons = new Set(clocks.filter((clock) => typeof clock === "string"));
   return {
-    rounds: wanted.flatMap((trial) => (trial === together[0] ? [together] : together.includes(trial) ? [] : [[trial]])),
+    rounds: wanted.flatMap((trial) =>
+      trial === together[0] ? [together] : together.includes(trial) ? [] : [alone(trial)],
+    ),
     leftOut: [
       ...(skipped.length > 0 ? [`${skipped.join(", ")} (--skip-faults)`] : []),
       ...(only.length > 0 ? ["the other default faults (--only-faults)"] : []),
       ...(isWanted("worker-clock") ? [...reasons].map((reason) => `worker-clock (${reason})`) : []),
     ],
   };
+}
+
+/** A pause of Redis does harm only to a job in hand, which chance alone would often miss. */
+function aimAtLease(trial: PlannedTrial, { plan, profile }: Circumstances): PlannedTrial {
+  const { text, ...rest } = trial;
+  if (text === undefined || !profile.jobLocks.some(({ ofLeader }) => !ofLeader)) return trial;
+  const workers = Array.from({ length: plan.workers }, (_, index) => index + 1);
+  return { ...rest, aimed: true, aims: [{ at: "take", workers, fault: () => text }] };
 }
 
 const clientsOf = ({ workers }: AppPlan): string =>

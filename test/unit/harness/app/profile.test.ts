@@ -114,6 +114,13 @@ test("faults share a round only if each would wait for a long timeout", () => {
   expect(lockedFor(5_000).join()).not.toContain("+");
 });
 
+test("a pause of Redis alone waits until a worker has the lock of a job", () => {
+  const planPause = (job: string) => planFaults({ job, only: ["redis-pause"] }).rounds[0][0];
+  const { aims } = planPause("0 locks lock:J 30000;; 1 does J;; 2 unlocks lock:J");
+  expect(aims.map(({ at, fault }) => [at, fault(1)])).toEqual([["take", "redis-pause(for=31s)"]]);
+  expect(planPause("1 does J")).toMatchObject({ text: "redis-pause(for=11s)", timing: "amid" });
+});
+
 test("the pause of Redis has its own round with Sentinel, whose failover would excuse the harm of the others", () => {
   const { faults } = planFaults({ topology: "sentinel", job: "0 locks lock:J 30000;; 1 does J;; 2 unlocks lock:J" });
   expect(faults).toEqual(expect.arrayContaining(["worker-stop+worker-kill+reset+partition", "redis-pause"]));
