@@ -10,7 +10,7 @@ export type JudgedHarm<Seen> = Harm & { incidents?: readonly Seen[] };
 export interface Judgement<Seen> {
   /** The state of each is final. Explanations add only words. */
   properties: Property[];
-  /** Violations and limits, the gravest first. */
+  /** Violations and limits, the gravest first. Of one kind, that with the most work comes first: it is the likeliest to come again. */
   harms: JudgedHarm<Seen>[];
   /** True: faults would show nothing, because something is wrong without them. */
   isWrongWhenCalm: boolean;
@@ -45,7 +45,7 @@ export function judgeApp<Seen extends Incident>(record: AppRecord<Seen>): Judgem
   ];
   const harms = rulings
     .flatMap((ruling) => ruling.harms)
-    .sort((a, b) => GRAVEST_FIRST.indexOf(a.kind) - GRAVEST_FIRST.indexOf(b.kind));
+    .sort((a, b) => GRAVEST_FIRST.indexOf(a.kind) - GRAVEST_FIRST.indexOf(b.kind) || b.units.length - a.units.length);
   return {
     properties: rulings.map((ruling) => decide(ruling, refusals)),
     harms,

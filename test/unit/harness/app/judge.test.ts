@@ -435,4 +435,11 @@ describe("the other properties", () => {
       "stuck process,stuck data,stuck,lost,twice,incident,slow",
     );
   });
+
+  test("of two trials with one kind of harm, that with more work comes first", () => {
+    const trials = [calm, { ...kill, id: 1 }, { ...kill, id: 2 }];
+    const ledger = [1, 2, 2].map((trial) => unit(50, [], { trial }));
+    const record = { guarantee: "exactly-once", hasOwnBound: false, ledger, trials, watched: [], incidents: [] };
+    expect(judgeApp(record).harms.map(({ trial }) => trial.id)).toEqual([2, 1]);
+  });
 });
