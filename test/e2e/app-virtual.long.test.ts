@@ -34,6 +34,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     const found = await app(...queue, "--only-faults", "worker-kill", ...worker);
     expect(found.violated).toEqual(["exactly once"]);
     expect(found.result.counterexample.message).toMatch(/^Job \d+ was accepted, and had no effect/);
+    expect(found.result.counterexample.message).toContain("only the line is lost");
     expect(found.result.counterexample.steps[0]).toMatch(/worker\.mjs:1[46]/);
     cpSync(join(latestRun(cwd), "counterexample.json"), join(cwd, "lost.json"));
     const testFile = readdirSync(latestRun(cwd)).find((name) => name.includes(".regression."))!;

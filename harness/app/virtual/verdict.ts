@@ -22,6 +22,9 @@ type SaidIncident = Incident & { text: string };
 
 const CALM: Trial = { id: 0, round: 1, fault: null, isComplete: true, stalls: [] };
 
+const ONLY_THE_LINE =
+  "If its line follows a write, the job may be done, and only the line is lost. Then print the line at each try, allow that with --guarantee at-least-once, and count the rows with --check.";
+
 /** Judges the work before the first fault. True: the schedule is over. */
 export function findHarmWhenCalm(service: Service, ledger: readonly Unit[]): boolean {
   const record = makeRecord(service, [CALM], ledger, undefined);
@@ -171,7 +174,7 @@ function makeRecord(
 }
 
 function describeHarm(
-  { workers }: Service,
+  { workers, plan }: Service,
   { ledger, guarantee }: AppRecord,
   { kind, units, incidents, trial }: JudgedHarm<SaidIncident>,
 ): string {
@@ -187,7 +190,10 @@ function describeHarm(
   ].join("");
   if (kind === "lost") {
     const keys = trial.healing?.attempts[0]?.waiting ?? [];
-    return `${named} was accepted, and had no effect.${others}${keys.length > 0 ? ` Work still waits in ${keys.join(", ")}.` : ""}`;
+    const mayBeUnseen = plan.effects?.in !== "requests" && trial.startNs !== undefined;
+    const where =
+      keys.length > 0 ? ` Work still waits in ${keys.join(", ")}.` : mayBeUnseen ? `\n${ONLY_THE_LINE}` : "";
+    return `${named} was accepted, and had no effect.${others}${where}`;
   }
   if (kind === "twice") {
     const effects = realEffects(unit!).map(

@@ -5,7 +5,7 @@ import { type EscapeOptions, refuseCall, replace } from "../escapes.ts";
 /** What the programs of a simulation may call, in virtual time and with `replay --real`. */
 export const PROGRAM_ESCAPES: EscapeOptions = {
   allowed: /^(fetch|tls\.connect|https?\.(request|get)|http\.createServer)$/,
-  advice: "Leave it out of the simulation, or test the program with `harness app`.",
+  advice: "Leave it out of the simulation, or test the program with `harness app`, without --virtual.",
 };
 
 /** Addons that load only when they are needed, as Prisma's engine. The program would take the refusal for an outage of its database. */

@@ -178,6 +178,6 @@ const lacksPostgres = (from: Actor | undefined, address: string): string =>
 function notSimulated(from: Actor | undefined, address: string, speaksHttp: boolean): string {
   const advice = speaksHttp
     ? `Give it a stand-in: sim.service(${JSON.stringify(address.replace(/:\d+$/, ""))}, handler).`
-    : "Only Redis, PostgreSQL and HTTP are simulated. Replace that client, or test the program with `harness app`.";
+    : "Only Redis, PostgreSQL and HTTP are simulated. Replace that client, or test the program with `harness app`, without --virtual.";
   return `${from?.name ?? "The simulation"} connects to ${address}, which the simulation does not have. ${advice}`;
 }
