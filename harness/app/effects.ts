@@ -192,6 +192,8 @@ async function followFile(path: string, onLine: (line: string) => void): Promise
 }
 
 const LONGEST_BODY = 1 << 20;
+/** A connection that the receiver closes may have a request on its way, which would look like a lost job. */
+const NO_TIMEOUTS = { keepAliveTimeout: 0, headersTimeout: 0, requestTimeout: 0 };
 
 /**
  * Web servers for the requests of the program, one for each worker. They accept every request. Two requests with the same
@@ -219,7 +221,7 @@ async function startReceiver(
   const servers = await Promise.all(
     Array.from({ length: workers + 1 }, (_, worker) =>
       serve(
-        createServer((request, response) => {
+        createServer(NO_TIMEOUTS, (request, response) => {
           receive(request, worker).then(
             () => response.writeHead(200, { "content-type": "application/json" }).end("{}"),
             () => response.destroy(),

@@ -93,7 +93,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
       "--env",
       "SAFE=1",
       "--only-faults",
-      "reset",
+      "reset,delay-request",
       "--",
       "node",
     ];
