@@ -76,10 +76,10 @@ describe("the first pass, here of six schedules", () => {
     expect([verdict, leftOut]).toEqual(["passed", [expect.stringMatching(/6 schedules, 1 of 3 kinds/)]]);
   });
 
-  test("outlasts a default time, but not two minutes", async () => {
+  test("outlasts a default time, but not five minutes", async () => {
     const options = { faults, timeMs: 1, isTimeGiven: false };
-    expect(await searched(() => ({ cpuMs: 23_999 }), options)).toMatchObject({ verdict: "passed", schedules: 7 });
-    expect(await searched(() => ({ cpuMs: 24_000 }), options)).toMatchObject({ verdict: "unknown", schedules: 6 });
+    expect(await searched(() => ({ cpuMs: 59_999 }), options)).toMatchObject({ verdict: "passed", schedules: 7 });
+    expect(await searched(() => ({ cpuMs: 60_000 }), options)).toMatchObject({ verdict: "unknown", schedules: 6 });
     expect(await searched(undefined, { ...options, timeMs: 20 })).toMatchObject({ schedules: 21 });
     expect(await searched(undefined, { ...options, schedules: 30 })).toMatchObject({ schedules: 30 });
   });
