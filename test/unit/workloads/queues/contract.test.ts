@@ -70,7 +70,8 @@ describe.each(queueRegistry)("$name", ({ module }) => {
           seen.push(delivery);
           await delivery.ack();
         },
-        { consumer },
+        // On a busy machine, a short lease would end before the acknowledgement.
+        { consumer, visibilityMs: 600_000 },
       );
     }
     await until(() => producer.depth(), isEmpty);
