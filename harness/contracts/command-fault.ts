@@ -52,7 +52,7 @@ const table = {
     written: { name: "reset-after-apply" },
   },
   reset: {
-    // The receiver takes every request, as in a real run. Whether a failed job runs again is up to its producer, which may be the run.
+    // As in a real run, every request reaches the receiver. The jobs of --bullmq get one attempt, so a lost request would always lose a job.
     spares: "effect",
     command: "lost",
     effect: () => "the connection broke before the command arrived",

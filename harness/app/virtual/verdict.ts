@@ -23,7 +23,7 @@ type SaidIncident = Incident & { text: string };
 const CALM: Trial = { id: 0, round: 1, fault: null, isComplete: true, stalls: [] };
 
 const ONLY_THE_LINE =
-  "If its line follows a write, the job may be done, and only the line is lost. Then print the line at each try, allow that with --guarantee at-least-once, and count the rows with --check.";
+  "If the program writes first and prints afterwards, the job may be done, and only the line is lost. To find out, print the line at each try, set --guarantee at-least-once, and count the stored rows with --check.";
 
 /** Judges the work before the first fault. True: the schedule is over. */
 export function findHarmWhenCalm(service: Service, ledger: readonly Unit[]): boolean {
