@@ -74,6 +74,11 @@ function explainIncidents(incidents: readonly SeenIncident[], { events }: ReadTr
   };
 }
 
+const OF_NEW_WORKERS: Partial<Record<Harm["kind"], string>> = {
+  "stuck data": "New workers did not go on either.",
+  "keeps losing": "New workers lost jobs too.",
+};
+
 function explainRecovery({ kind, units }: Harm, trial: ReadTrial, { ledger, trials }: ReadRecord) {
   const { events: round } = trial;
   const healing = trial.healing as Healing;
@@ -130,7 +135,7 @@ function explainRecovery({ kind, units }: Harm, trial: ReadTrial, { ledger, tria
       ? [ofProcess, "New workers went on, so the processes were stuck."]
       : endless
         ? ["locked for ever", `${capital(who(endless.grant))} ended with the lock ${endless.key}, which has no TTL.`]
-        : [kind, kind === "stuck data" && "New workers did not go on either."];
+        : [kind, OF_NEW_WORKERS[kind]];
   return {
     class: name,
     message: [

@@ -126,6 +126,10 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     title: "Work did not resume",
     why: "New workers got no work, so it is open whether the processes or the data were stuck.",
   },
+  "keeps losing": {
+    title: "Jobs were still lost long after a fault",
+    why: "The workers went on, and new workers lost jobs too. So the fault may not be the cause: look for a race.",
+  },
   "slow recovery": {
     title: "Work resumed too late",
     why: "It took longer than the recovery bound, which --recover-within sets.",

@@ -156,8 +156,9 @@ export function appHeadline(result: AppResult): string {
     return own.length > 0 && jobs > 0 && `${formatNumber(jobs)} of ${all} jobs ${jobs === 1 ? "was" : "were"}`;
   };
   const [undone, repeated] = [share("lost work", lost), share("duplicates", twice)];
+  const isStuck = findings.some((one) => one.check === "recovery" && !(undone && one.class === "keeps losing"));
   const wrong = [
-    (has("recovery") || (has("lost work") && !undone)) && "work did not resume",
+    (isStuck || (has("lost work") && !undone)) && "work did not resume",
     undone && `${undone} never done`,
     repeated && `${repeated} done twice`,
     has("cluster") && "Redis Cluster refused a command",

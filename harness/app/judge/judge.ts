@@ -21,6 +21,7 @@ const GRAVEST_FIRST: readonly Harm["kind"][] = [
   "stuck data",
   "stuck",
   "lost",
+  "keeps losing",
   "twice",
   "incident",
   "slow",

@@ -115,7 +115,7 @@ export interface AppRecord<Seen extends Incident = Incident> {
 export interface Harm {
   property: string;
   trial: Trial;
-  kind: "lost" | "twice" | "stuck process" | "stuck data" | "stuck" | "slow" | "incident";
+  kind: "lost" | "twice" | "stuck process" | "stuck data" | "stuck" | "keeps losing" | "slow" | "incident";
   /** The work that it happened to. */
   units: readonly Unit[];
   /** Why it is a limit. Absent: it is a violation. */

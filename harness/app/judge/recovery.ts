@@ -1,4 +1,5 @@
 import { duration } from "../../core/words.ts";
+import { isUndone } from "./guarantee.ts";
 import type { AppRecord, Attempt, Harm, Healing, Probe, Ruling, Trial, Unit } from "./record.ts";
 
 export const unitsOfProbe = ({ offeredNs, endNs }: Probe, ledger: readonly Unit[]): Unit[] =>
@@ -40,6 +41,15 @@ export function judgeRecovery(record: AppRecord): Ruling {
   return { name: "recovery", harms, doubts, tested: { probes } };
 }
 
+/** All old workers worked and lost some jobs, and the new ones lost some too. Then a probe that these served was luck, and no cure. */
+function keepsLosing({ attempts: [first, second] }: Healing, ledger: readonly Unit[]): boolean {
+  const [old, fresh] = [first?.probe, second?.probe];
+  if (old?.resumedNs === undefined || !fresh || old.silentWorkers.length + first!.waiting.length > 0) return false;
+  const failed = failedUnits(old, ledger);
+  const ofNewWorkers = ledger.filter(({ offeredNs }) => offeredNs > old.endNs && offeredNs < fresh.offeredNs);
+  return failed.length > 0 && failed.every(isUndone) && ofNewWorkers.some(isUndone);
+}
+
 /** The harm of a trial, or a doubt. */
 function judgeHealing({ ledger, hasOwnBound }: AppRecord, trial: Trial, healing: Healing): Harm | string | undefined {
   const [first, ...later] = healing.attempts;
@@ -62,7 +72,8 @@ function judgeHealing({ ledger, hasOwnBound }: AppRecord, trial: Trial, healing:
   const cures = failed.map((holds) => later.find(holds)?.after);
   // A worker that gets no work may be as healthy as a new one that gets none.
   const isOneStuck = works(first) && !reachesAll(first) && later.some(reachesAll);
-  if (cures.includes("new workers") || isOneStuck) return harm("stuck process");
+  if (cures.includes("new workers") || isOneStuck)
+    return harm(keepsLosing(healing, ledger) ? "keeps losing" : "stuck process");
   if (cures.includes(undefined)) {
     if (healing.longTimeoutMs && !hasOwnBound && !failed.includes(works))
       return `Jobs were still waiting, and the program has a timeout of ${duration(healing.longTimeoutMs * 1e6)}. Use a shorter one for the test, or wait for it with --recover-within.`;

@@ -332,6 +332,18 @@ describe("recovery", () => {
     expect(judgeAttempts(attempts, { hasOwnBound: true }).harms).toEqual(harm ? [harm.split(":")[0]] : []);
   });
 
+  test("new workers that lose jobs too do not show that the old ones were stuck", () => {
+    const some = [unit(300, [350]), unit(310, [])];
+    const harmsWith = (units, first = attempt("healing")) =>
+      judgeAttempts([first, attempt("new workers", later)], { units }).harms;
+    expect(harmsWith([...some, unit(450, [])])).toEqual(["keeps losing"]);
+    for (const other of [unit(450, [460]), unit(450, [], refused), unit(400, []), unit(601, [])])
+      expect(harmsWith([...some, other])).toEqual(["stuck process"]);
+    expect(harmsWith([...some, unit(320, [], refused), unit(450, [])])).toEqual(["stuck process"]);
+    for (const first of [dead, backlog, attempt("healing", oneSilent)])
+      expect(harmsWith([...some, unit(450, [])], first)).toEqual(["stuck process"]);
+  });
+
   test("lost writes excuse no program that stays stuck", () => {
     expect(judgeAttempts([dead], { trial: { losesWrites: true } }).harms).toEqual(["stuck"]);
   });
