@@ -174,6 +174,8 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
         await replies.open();
         const limitMs = (2 * profile.jobMs + OUTPUT_MS) * slowdown();
         if (await until(stage.signal, () => live.workedNs(worker) > sinceNs, limitMs, STEP_MS)) break;
+        // An effect that names no worker may be of this one, as when the address came with the job. Another trip would acknowledge it.
+        if (live.workedNs(0) > sinceNs) break;
       }
       heldSinceNs = journal.now();
     }

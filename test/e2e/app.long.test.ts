@@ -76,6 +76,24 @@ test.concurrent("a worker that acknowledges before its work loses a job, and pas
   expect(last.exitCode, last.why).toBe(0);
 });
 
+test.concurrent("a kill comes before the acknowledgement, also if the effect does not name its worker", async ({
+  expect,
+}) => {
+  const program = ["node", fixture("acknowledges.mjs")];
+  const options = ["--effect-http", "path", "--start", `${program.join(" ")} add`, "--only-faults", "worker-kill"];
+  const { states, why } = await runApp([...options, "--env", "ACK=last", "--env", "WEBHOOK=1"], program);
+  expect(states["exactly once"], why).toBe("violated");
+});
+
+test.concurrent("a role that does not connect in time is named", async ({ expect }) => {
+  const roles = ["--role", `api=node ${fixture("api.mjs")}`, "--role", "mailer=sleep 600"];
+  const { exitCode, stderr } = await runApp([...roles, ...sent, "--request", "POST /invoices/{id}"], []);
+  expect([exitCode, stderr]).toEqual([
+    64,
+    expect.stringMatching(/Mailer 2 has not connected to Redis.*--start-within/),
+  ]);
+});
+
 test.concurrent("faults hit a program that only publishes and subscribes", async ({ expect }) => {
   const options = ["--effect", "got (\\S+)", "--workers", "1", "--only-faults", "worker-kill,reset"];
   const { result, exitCode, why } = await runApp(options, ["node", fixture("subscriber.mjs")]);
