@@ -38,6 +38,7 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
     return {
       ...explained,
       ...{ arm: "app", property: harm.property, trial: harm.trial.id, fault: harm.trial.fault },
+      ...(suspects.length > 1 && { isOfOverlap: true }),
       replay: commandOfTrials(suspects, record, meta),
       evidence: evidence.map((event) => ({ ...event })),
     };

@@ -1,8 +1,10 @@
 import { existsSync } from "node:fs";
 import { UsageError } from "../core/errors.ts";
+import { capital } from "../results/causes.ts";
+import { who } from "./evidence.ts";
 import { isAtWork, isQuiet, openWork, sum } from "./healing.ts";
 import { isUndone } from "./judge/guarantee.ts";
-import { servesHttp } from "./plan.ts";
+import { listRoles, servesHttp } from "./plan.ts";
 import { quotedLines } from "./shell.ts";
 import { type Stage, type Step, slowdown, until } from "./stage.ts";
 
@@ -107,6 +109,14 @@ function silence({ plan, servers, workers, observation }: Stage, depth: number):
     " The program wrote nothing. Perhaps it collects its output, as most languages do when it does not go to a terminal. Let it write each line at once (in Ruby: $stdout.sync = true).";
   const failed = observation.lastFailedAnswer();
   const refused = observation.lastError();
+  const away = servers.connected.has(0)
+    ? []
+    : listRoles(plan).filter((role) => !role.workers.some((one) => servers.connected.has(one)));
+  const names = away.flatMap(({ name, workers }) => workers.map((worker) => who({ worker, role: name })));
+  const absent =
+    names.length > 0
+      ? ` ${capital(names.join(" and "))} ${names.length === 1 ? "has" : "have"} not connected to Redis. If a start takes longer: --start-within.`
+      : "";
   const why =
     failed !== undefined
       ? ` The last request that failed was ${failed.request}: ${failed.status === 0 ? "no answer" : `status ${failed.status}`}.`
@@ -118,7 +128,7 @@ function silence({ plan, servers, workers, observation }: Stage, depth: number):
             ? ` Jobs wait in Redis (${depth}), but no worker takes them. Check that the program uses this queue.`
             : " No jobs wait in Redis: either the program did them, or none were added.";
   const output = lines.length > 0 ? quotedLines(lines) : effects?.in === "output" && !failed ? heldBack : "";
-  return new UsageError(`${whatIsMissing(plan)}${why}${output}`, { code: "NO_EFFECTS" });
+  return new UsageError(`${whatIsMissing(plan)}${plan.roles ? absent : ""}${why}${output}`, { code: "NO_EFFECTS" });
 }
 
 function whatIsMissing({ effects, http }: Stage["plan"]): string {

@@ -57,7 +57,7 @@ function diagnoseRepeat(round: ReadRound, effects: readonly HistoryEvent[]): Dia
     ({ next, release, worker }) => next && next.grant.atNs <= second.atNs && release?.worker !== worker,
   );
   const taken = lost ? lostLock(round, lost) : takenFrom(round, [first, second], commands);
-  const mistakes = [addedTwice(commands), newKey(first, second), checkedThenActed([first, second], commands)];
+  const mistakes = [addedTwice(commands, holds), newKey(first, second), checkedThenActed([first, second], commands)];
   const causes = [...mistakes, taken].filter((cause) => cause !== undefined);
   const again =
     first.worker === second.worker && first.worker > 0
@@ -144,7 +144,7 @@ function takenFrom(
 }
 
 /** Two commands of one kind that each add a job to a queue. A worker that pushes a job may also be giving it back, so only a script's name tells. */
-function addedTwice(commands: readonly HistoryEvent[]): Cause | undefined {
+function addedTwice(commands: readonly HistoryEvent[], holds: readonly SeenHold[]): Cause | undefined {
   const adds = commands.filter((one) => {
     const { command, args, reply } = jobCommandOf(one);
     return (
@@ -155,10 +155,17 @@ function addedTwice(commands: readonly HistoryEvent[]): Cause | undefined {
   const second = adds.find((one, index) => adds.slice(0, index).some((other) => placeOf(other) === placeOf(one)));
   const first = adds.find((one) => second && placeOf(one) === placeOf(second));
   if (!first || !second) return undefined;
+  // An API also adds twice, when a request comes again. Only a process that had the job's lock has run it.
+  const isFromJob = [first, second].every((add) =>
+    holds.some(({ grant }) => processOf(grant) === processOf(add) && grant.atNs < add.atNs),
+  );
+  const adders = first.worker === second.worker ? who(first) : `${who(first)} and ${who(second)}`;
   const by =
     first.worker === 0
       ? "The producer added the job twice"
-      : `So the job ran again: ${who(first)} and ${who(second)} each added a second job for it`;
+      : isFromJob
+        ? `So the job ran again: ${who(first)} and ${who(second)} each added a second job for it`
+        : `${capital(adders)} added the job twice`;
   return { class: "added twice", message: `${by} (${textOf(second)}).` };
 }
 
@@ -191,7 +198,8 @@ function diagnoseLoss(round: ReadRound, job: string): Diagnosis {
   const commands = round.commands.get(job) ?? [];
   const evidence = storyOf(round, commands, holdsOfJob(round, job, []));
   const ofWorkers = commands.filter(({ worker }) => worker > 0);
-  const healedNs = round.marks("healed")[0]?.atNs ?? Number.POSITIVE_INFINITY;
+  // Workers that the run ends after the faults, to try new ones, are not the cause.
+  const healedNs = (round.marks("healing")[0] ?? round.marks("healed")[0])?.atNs ?? Number.POSITIVE_INFINITY;
   for (const command of ofWorkers.toReversed()) {
     const process = processOf(command);
     const end = round.endOf(process);

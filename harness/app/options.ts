@@ -29,7 +29,7 @@ export const appOptions = {
     group: program,
     type: duration(),
     whenAbsent: "30 s, and up to 60 s on a busy machine",
-    summary: "How long a process may take to listen, or to connect to Redis",
+    summary: "How long the run waits for the processes to listen, or to connect to Redis",
   }),
   env: listOption({
     group: program,

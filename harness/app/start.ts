@@ -40,7 +40,7 @@ export async function untilStarted(
   const waitMs = plan.http || profile ? limitMs(stage) : soonMs;
   if (servesHttp(plan) && !(await until(signal, areListening, waitMs)) && plan.http) {
     throw new UsageError(
-      `${nameOf(stage)} did not listen at the port in the variable PORT within ${duration(waitMs * 1e6)}. If it needs longer: --start-within. ` +
+      `${plan.roles && listeners.length === 0 ? "No role listened" : `${nameOf(stage)} did not listen`} at the port in the variable PORT within ${duration(waitMs * 1e6)}. If it needs longer: --start-within. ` +
         `If it reads another variable: --env 'NAME={http}'.${quotedLines(workers.lastLines())}`,
       { code: "NEVER_CONNECTED" },
     );

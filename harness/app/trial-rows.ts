@@ -15,13 +15,15 @@ export function makeTrialRow(trial: ReadTrial, { ledger, trials }: ReadRecord, h
   const units = ledger.filter((unit) => unit.trial === id);
   const ofRound = ledger.filter((unit) => trials[unit.trial]!.round === round);
   const own = harms.filter((harm) => harm.trial.id === id);
+  const isStuck = harms.some((harm) => harm.trial.id === lead.id && harm.kind === "stuck process");
   return {
     ...{ id, round, fault, role, struck: missed === undefined, missed, sharesWith },
     offered: ofRound.filter(({ accepted }) => accepted !== undefined).length || ofRound.length,
     refused: ofRound.filter(({ accepted }) => accepted === false).length,
     lost: trial.isComplete ? units.filter(isUndone).length : 0,
     twice: units.filter(isRepeated).length,
-    recoveredAfterMs: lead.healing && measureRecovery(lead.healing, ledger),
+    // The others may serve the probe while one process stays stuck.
+    recoveredAfterMs: isStuck ? null : lead.healing && measureRecovery(lead.healing, ledger),
     harm: own.some(({ excuse }) => !excuse) ? "violation" : own.length > 0 ? "limit" : undefined,
   };
 }

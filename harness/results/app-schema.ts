@@ -59,6 +59,8 @@ export const appResultSchema = z.object({
     findingSchema.extend({
       trial: z.int().optional(),
       fault: z.string().nullable().optional(),
+      /** True: the faults of several trials overlapped, and the events do not tell which did it. `trial` is the first of them. */
+      isOfOverlap: z.boolean().optional(),
       replay: z.string().optional(),
     }),
   ),

@@ -62,7 +62,13 @@ const nameOfTrial = ({ fault, role }: TrialRow): string =>
 function causesWithTrials({ findings, trials = [] }: AppResult): ShownCause[] {
   return [...groupBy(findings, tagOf).values()].map((same) => {
     const [cause] = causesOf(same.slice(0, 1)) as [ShownCause];
-    const names = new Set(trials.filter(({ id }) => same.some(({ trial }) => trial === id)).map(nameOfTrial));
+    const names = new Set(
+      trials.flatMap((row) =>
+        same
+          .filter(({ trial }) => trial === row.id)
+          .map(({ isOfOverlap }) => (isOfOverlap ? "overlapping faults" : nameOfTrial(row))),
+      ),
+    );
     const replay = same[0]?.replay;
     const title = names.size === 0 ? cause.title : `${cause.title} (${[...names].join("; ")})`;
     return { ...cause, title, ...(replay !== undefined && { replay }) };
@@ -84,8 +90,12 @@ function trialTable({ outcomes = [] }: AppResult, trials: readonly TrialRow[]): 
     ];
   });
   const head = ["Trial", "Offered", "Refused", "Lost", "Twice", "Recovered after", "Harm"];
+  const isShared = ({ id, harm }: TrialRow) => harm && trials.some(({ sharesWith }) => sharesWith === id);
+  const overlap = trials.some(isShared)
+    ? ["″ marks faults that overlapped. Harm that the events do not tie to one of them is in the row above the marks."]
+    : [];
   const details = { details: "What the program did during each fault", blocks: outcomeTable({ outcomes }) };
-  return [{ table: { head, align: "lrrrrrl", rows } }, ...(outcomes.length > 0 ? [details] : [])];
+  return [{ table: { head, align: "lrrrrrl", rows } }, ...overlap, ...(outcomes.length > 0 ? [details] : [])];
 }
 
 /** A long plan has more faults than a reader wants to see. All are in result.json. */

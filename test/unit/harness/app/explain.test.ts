@@ -99,7 +99,11 @@ describe("a job that ran twice", () => {
     const { first } = judge(story, {}, calm);
     expect(first?.class).toBe("added twice");
     expect(first?.message).toContain("The lock bull:orders:19:lock (1 s) of worker 1 ran out, and worker 2 got it.");
-    expect(first?.message).toContain("(EVALSHA addStandardJob bull:receipts:wait)");
+    expect(first?.message).toMatch(/So the job ran again.*\(EVALSHA addStandardJob bull:receipts:wait\)/);
+    const ofApi = judge(
+      `1240 1 ${add};; 1250 3 ${receipt};; 1260 3 does a7;; 3150 1 ${add};; 3160 3 ${receipt};; 3170 3 does a7;; 3200 2 does b8`,
+    );
+    expect(ofApi.first?.message).toContain("Worker 1 added the job twice");
   });
 
   test("the same Idempotency-Key makes it harmless", () => {
@@ -308,7 +312,20 @@ describe("trials", () => {
       `${rest};; 110 0 fault worker-stop worker:3 10;; 1 0 adds 7;; 150 1 does 7;; 160 2 does 7`,
     );
     expect(unexplained.first.replay).toContain("--only-faults worker-kill,worker-stop --");
+    expect([result.first.isOfOverlap, unexplained.first.isOfOverlap]).toEqual([undefined, true]);
     expect(judge(undefined, {}, `${calmStory};; 5 0 adds 2`).first.replay).toBe("npx harness app --faults none -- w");
+  });
+
+  test("the stop by which the run tries new workers is not blamed for a lost job", () => {
+    const taken = "1 0 adds 7;; 2 1 BRPOP waiting 1 -> waiting 7;; 100 0 fault refuse node:1 4000";
+    const { first } = judge(`${trials({ fault: "refuse" })};; ${taken};; ${served};; 7000 1 is stopping`);
+    expect(first.message).toMatch(/never done. The last command about job 7 came from worker 1/);
+  });
+
+  test("a trial has not recovered while one worker stays stuck", () => {
+    const oneSilent = served.replace('"silentWorkers":[]', '"silentWorkers":[2]');
+    const story = `${trials({ fault: "refuse" })};; 100 0 fault refuse node:1 4000;; ${oneSilent}`;
+    expect(judge(`${story};; ${attempt(40_000, "new workers", true)}`).trials[1].recoveredAfterMs).toBe(null);
   });
 
   test("the harm of a tolerated fault is a limit, whose fix fits the client library", () => {
