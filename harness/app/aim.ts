@@ -2,11 +2,11 @@ import { setMaxListeners } from "node:events";
 import { sleepUnlessAborted } from "../core/waiting.ts";
 import type { FaultWorker } from "../faults/fault.ts";
 import type { EarlyWrite } from "./early-writes.ts";
-import { isQuiet } from "./healing.ts";
 import { isUndone } from "./judge/guarantee.ts";
 import type { LiveHold } from "./live-state.ts";
 import { lockName } from "./locks.ts";
 import { kindWithReply } from "./profile.ts";
+import { isQuiet } from "./progress.ts";
 import { kindOf, onlyReads, type Request, wordsOf } from "./redis-commands.ts";
 import { type Injected, inject, planned, type Stage, slowdown, type TrialStage, until } from "./stage.ts";
 

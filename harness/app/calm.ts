@@ -2,9 +2,9 @@ import { existsSync } from "node:fs";
 import { UsageError } from "../core/errors.ts";
 import { capital } from "../results/causes.ts";
 import { who } from "./evidence.ts";
-import { isAtWork, isQuiet, openWork, sum } from "./healing.ts";
 import { isUndone } from "./judge/guarantee.ts";
 import { listRoles, servesHttp } from "./plan.ts";
+import { isAtWork, isQuiet, openWork, sum } from "./progress.ts";
 import { quotedLines } from "./shell.ts";
 import { type Stage, type Step, slowdown, until } from "./stage.ts";
 

@@ -108,7 +108,9 @@ function explainRecovery({ kind, units }: Harm, trial: ReadTrial, { ledger, tria
     waiting.length > 0 && `work was stuck in ${waiting.slice(0, 3).join(", ")}`,
   ];
   const failed = round.events.filter(({ op, phase }) => op === "deliver" && phase === "fail");
-  const said = [...round.ofWorkers("refused"), ...round.ofWorkers("error"), ...failed].filter(
+  // A consumer makes sure that its group exists, and expects this error.
+  const refusals = round.ofWorkers("refused").filter(({ detail }) => !/^BUSYGROUP/.test(`${detail?.text}`));
+  const said = [...refusals, ...round.ofWorkers("error"), ...failed].filter(
     ({ atNs }) => atNs > healing.healedNs && atNs < endNs,
   );
   const lastSaid = [...groupBy(said, ({ worker, outcome }) => `${worker} ${outcome}`).values()].map(

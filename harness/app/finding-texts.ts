@@ -119,7 +119,7 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     fix: "After NOSCRIPT, send the script again with EVAL or SCRIPT LOAD.",
   },
   "stuck data": {
-    title: "Work did not resume, even with new workers",
+    title: "Work was stuck, even with new workers",
     why: "The likely cause is in the data that the faults left. If the program has a timeout that its commands do not show, set --recover-within.",
   },
   stuck: {

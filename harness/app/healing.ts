@@ -3,48 +3,14 @@ import { isUndone } from "./judge/guarantee.ts";
 import type { Attempt, Healing, Probe } from "./judge/record.ts";
 import { isServed } from "./judge/recovery.ts";
 import { lockName } from "./locks.ts";
-import type { AppPlan } from "./plan.ts";
-import type { Profile } from "./profile.ts";
-import { type Stage, slowdown, type TrialStage, until } from "./stage.ts";
+import { probeUntilServed, recoveryBoundMs } from "./probe.ts";
+import { awaitWork, isQuiet, SETTLE_MS, UNSEEN_MS, unseenMs } from "./progress.ts";
+import { slowdown, type TrialStage, until } from "./stage.ts";
 
-/** Clients wait up to about this long between two tries to connect, and after an error, in ms. */
-const RECONNECT_MS = 30_000;
-/** How long a missing job may take if Redis shows no trace of it, in ms, beside the program's timeouts. */
-const UNSEEN_MS = 5_000;
 /** How long restarted workers may take to look for abandoned jobs, in ms. Celery first looks after 10 s. */
 const RESTARTED_MS = 15_000;
 const RESTART_GRACE_MS = 2_000;
-/** How long to wait for the last effects when no work is left, in ms. */
-const SETTLE_MS = 500;
-/** So many keys reach each of three shards, with a chance of 99 %. */
-const KEYS_FOR_ALL_SHARDS = 14;
-
-/** How long work may take to resume after a fault has healed, in ms. */
-export const recoveryBoundMs = (
-  { recoverWithinMs }: AppPlan,
-  { timeoutsMs, paceMs }: Pick<Profile, "timeoutsMs" | "paceMs">,
-): number => recoverWithinMs ?? Math.ceil((RECONNECT_MS + timeoutsMs + 2 * paceMs) / 1000) * 1000;
-
-/** If a server does not answer, there is no known work. */
-export const openWork = ({ servers }: Stage, areJobsMissing: boolean): Promise<ReadonlyMap<string, number>> =>
-  servers.stored.open({ areJobsMissing }).catch(() => new Map());
-
-export const sum = (numbers: Iterable<number>): number => [...numbers].reduce((all, one) => all + one, 0);
-
-/** Whether a running worker has the lock of a job. A leader has its lock all the time. */
-export function isAtWork({ live, workers, journal, profile }: Stage): boolean {
-  if (profile?.jobLocks.some(({ ofLeader }) => ofLeader)) return false;
-  const nowNs = journal.now();
-  return live.holds().some((hold) => hold.untilNs > nowNs && hold.incarnation === workers.incarnationOf(hold.worker));
-}
-
-/** Whether nothing has happened for so long that no job can be under way. Without locks, this takes longer. */
-export function isQuiet(stage: Stage, sinceNs: number, paceMs: number): boolean {
-  const { live, journal, profile } = stage;
-  const settleMs = SETTLE_MS + (profile?.jobLocks.length ? 0 : 2 * paceMs);
-  return journal.now() - Math.max(sinceNs, live.workedNs()) > settleMs * 1e6 && !isAtWork(stage);
-}
-
+const MAX_STOPPED = 20;
 /** The locks of jobs that nobody has touched since then. */
 function leftBehind({ live, workers, profile }: TrialStage, sinceNs: number) {
   const hasLeader = profile.jobLocks.some(({ ofLeader }) => ofLeader);
@@ -55,109 +21,17 @@ function leftBehind({ live, workers, profile }: TrialStage, sinceNs: number) {
     );
 }
 
-interface Wait {
-  /** Only work that was offered from then on is awaited, ns. */
-  offeredNs: number;
-  /** How long nothing may move, in ms: while there is work in Redis, and when there is none. */
-  stuckMs(): number;
-  goneMs: number;
-  /** Absent: it is enough that the ledger has no open work. Otherwise Redis must have none either, and this must hold. */
-  isOver?(): boolean;
-}
-
-/** Waits while work moves. Resolves with the places where work still waits. If there are none, all work is done or lost. */
-async function awaitWork(stage: TrialStage, wait: Wait): Promise<string[]> {
-  const { plan, servers, live, load, journal, observation, signal } = stage;
-  const stalledBeforeMs = stage.stalledMs();
-  let [movedNs, least, waiting] = [journal.now(), Number.POSITIVE_INFINITY, [] as string[]];
-  const countMissing = () => stage.ledger().filter((unit) => unit.offeredNs >= wait.offeredNs && isUndone(unit)).length;
-  const hasEnded = async () => {
-    const missing = countMissing();
-    const isOpen = missing + load.pending() > 0;
-    if (!isOpen && !wait.isOver) return true;
-    const stored = plan.work.from === "program" ? new Map<string, number>() : await openWork(stage, missing > 0);
-    const depth = sum(stored.values());
-    if (!isOpen && depth === 0) return wait.isOver?.() !== false;
-    // Workers that only put a job back again and again make no progress.
-    const open = missing + depth + load.pending();
-    if (open < least) movedNs = journal.now();
-    least = load.pending() > 0 ? open : Math.min(least, open);
-    const lastNs = Math.max(movedNs, plan.effects || stage.isClient() ? live.workedNs() : 0);
-    const idleMs = (journal.now() - lastNs) / 1e6 - (stage.stalledMs() - stalledBeforeMs);
-    const isLocked = live.holds().some(({ untilNs }) => untilNs > journal.now());
-    const isGone = servers.node.owned && depth + load.pending() === 0 && !isLocked;
-    if (idleMs < (isGone ? Math.min(wait.goneMs, wait.stuckMs()) : wait.stuckMs())) return false;
-    await observation.effects.caughtUp();
-    if (countMissing() < missing) return false;
-    waiting = [...stored.keys(), ...(load.pending() > 0 && stage.isClient() ? ["a request"] : [])];
-    return true;
+/** Gives the timers of the program a few of their periods, and notes those that stay silent. */
+async function noteStoppedHabits(stage: TrialStage, healedNs: number): Promise<void> {
+  const { profile, observation, journal, signal } = stage;
+  const findStopped = async () => {
+    await observation.noteBlocked();
+    return observation.habits.findStopped(profile.habits, healedNs);
   };
-  await until(signal, hasEnded, Number.POSITIVE_INFINITY);
-  return waiting;
-}
-
-const unseenMs = ({ profile }: TrialStage): number => (UNSEEN_MS + 2 * profile.paceMs) * slowdown();
-
-/** Offers enough fresh work to reach every worker and every shard, and waits for it. */
-async function offerProbe(stage: TrialStage, sinceNs: number, leftMs: number): Promise<Omit<Probe, "excusedMs">> {
-  const { plan, profile, servers, live, load, journal, observation, signal } = stage;
-  const offeredNs = journal.now();
-  const each =
-    servers.topology.cluster && plan.work.from === "requests" ? KEYS_FOR_ALL_SHARDS : profile.jobMs > 1_000 ? 1 : 2;
-  const [isEndless, hasWorked] = [plan.work.from === "program", () => live.workedNs() > offeredNs];
-  const stuckMs = () => Math.max(leftMs, unseenMs(stage));
-  // A retry would go to another worker, and hide the one that has failed.
-  await load.add(each * plan.workers, { tries: 1 });
-  await awaitWork(stage, { offeredNs, stuckMs, goneMs: unseenMs(stage) });
-  if (isEndless || !plan.effects || stage.isClient()) await until(signal, hasWorked, plan.http ? 0 : unseenMs(stage));
-  await observation.noteBlocked();
-  return {
-    offeredNs,
-    endNs: journal.now(),
-    resumedNs: live.firstWorkNs(offeredNs),
-    silentWorkers: profile.regulars.filter((worker) => live.activeNs(worker) <= sinceNs),
-    silentLocks: isEndless
-      ? profile.recurring.filter((key) => live.grantedNs(key) > 0 && live.grantedNs(key) <= sinceNs)
-      : [],
-  };
-}
-
-/** Offers probes until one is served, or the time is over. Resolves with the last. */
-async function probeUntilServed(
-  stage: TrialStage,
-  sinceNs: number,
-  boundMs: number,
-  excusedMs: number,
-): Promise<Probe> {
-  const { journal, signal } = stage;
-  const stalledBeforeMs = stage.stalledMs();
-  const excused = () => excusedMs + stage.stalledMs() - stalledBeforeMs;
-  const leftMs = () => boundMs + excused() - (journal.now() - sinceNs) / 1e6;
-  const openedNs = stage.plan.work.from === "program" ? journal.now() : sinceNs;
-  let served: Probe | undefined;
-  for (;;) {
-    const probe = { ...(await offerProbe(stage, openedNs, leftMs())), excusedMs: excused() };
-    const isGood = isServed(probe, stage.ledger());
-    // The probe is repeated until each worker has had a part. The time of recovery is that of the first one that was served.
-    served = isGood ? (served ?? probe) : undefined;
-    const excusedMs = served ? served.excusedMs + (probe.resumedNs! - served.resumedNs!) / 1e6 : probe.excusedMs;
-    if ((isGood && probe.silentWorkers.length === 0) || leftMs() <= 0 || !stage.canProbe())
-      return { ...probe, excusedMs };
-    await sleepUnlessAborted(Math.min(Math.max(300, (journal.now() - sinceNs) / 1e7), leftMs()), signal);
-  }
-}
-
-/** The first part of a trial: work flows, and is done. Resolves with how long the first work took, in ms, or with undefined if it fails. */
-export async function warmUp(stage: TrialStage): Promise<number | undefined> {
-  const { plan, profile, journal, startupMs } = stage;
-  // A batch that can be added only once is kept for the fault.
-  if (!profile.canRepeat) return profile.paceMs + 1_000;
-  const boundMs = recoveryBoundMs({ ...plan, recoverWithinMs: undefined }, profile) + startupMs;
-  const calm = { ...stage, profile: { ...profile, regulars: [] } };
-  const probe = await probeUntilServed(calm, journal.now(), boundMs, 0);
-  if (!isServed(probe, stage.ledger())) return undefined;
-  await until(stage.signal, () => plan.work.from === "program" || !isAtWork(stage), unseenMs(stage));
-  return (probe.resumedNs! - probe.offeredNs) / 1e6;
+  const periodMs = Math.max(0, ...(await findStopped()).map(({ kind }) => profile.habits.get(kind) ?? 0));
+  await until(signal, async () => (await findStopped()).length === 0, (UNSEEN_MS + 2 * periodMs) * slowdown(), 250);
+  const habits = (await findStopped()).slice(0, MAX_STOPPED);
+  if (habits.length > 0) stage.mark("stopped", { habits, silentMs: (journal.now() - healedNs) / 1e6 });
 }
 
 interface HealingOptions {
@@ -241,6 +115,7 @@ export async function heal(stage: TrialStage, { usualMs, isTolerated }: HealingO
 
   show("waiting for recovery");
   const first = await attempt("healing", 0, boundMs, bound(timeoutsMs));
+  if (!isTolerated) await noteStoppedHabits(stage, healedNs);
   if (!first.isWell) show("stuck: trying new workers");
   const last = first.isWell ? first : await retry("new workers", first);
   if (last.works && last.left.length === 0) return first.isWell;

@@ -4,6 +4,7 @@ import type { Exchange } from "../faults/proxy/connection/connection.ts";
 import type { Journal, JournalEntry } from "../history/journal.ts";
 import { crossSlot } from "../redis/cluster-slots.ts";
 import { type EffectWatch, type SeenEffect, watchEffects } from "./effects.ts";
+import { type Habits, watchHabits } from "./habits.ts";
 import type { Answer } from "./http.ts";
 import { createJobTrail } from "./job-trail.ts";
 import type { LiveState } from "./live-state.ts";
@@ -34,6 +35,7 @@ const OTHER_TOPOLOGY_MS = 3_000;
 /** What is seen of the workers from outside: their output, their effects, their answers, and their commands to Redis. */
 export interface Observation {
   effects: EffectWatch;
+  habits: Habits;
   readLine(worker: number, line: string): void;
   noteAnswer(answer: Answer): void;
   /** From now on, effects count. Before that, workers do jobs that an earlier run left in a database. */
@@ -91,6 +93,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
   const listeners = new Set<(request: Request) => void>();
   const seen: HistoryEvent[] = [];
   const idleKinds = new Set<string>();
+  const habits = watchHabits(plan, journal.now, incarnationOf);
   const foreign: (Request & { client: string })[] = [];
   /** The last blocking command of each client. */
   const blocking = new Map<string, readonly Command[]>();
@@ -148,6 +151,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
   /** Redis has accepted a request of a worker. */
   function noteAccepted(request: Pick<Request, "worker" | "commands">): void {
     const kind = kindOf(request);
+    habits.note(request.worker, kind);
     if (!isAdding) idleKinds.add(kind);
     else if (!idleKinds.has(kind)) hasReceived = true;
     // If it is not known how a worker asks for work, any request may be that. A service shows by its answers that it works.
@@ -245,6 +249,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
 
   return {
     effects,
+    habits,
     idleKinds,
     broken,
     readLine(worker, line) {

@@ -213,6 +213,7 @@ export async function playRound(options: RoundOptions, step: Step): Promise<Play
     const facts = {
       ...started,
       idleKinds: seen.idleKinds,
+      habits: seen.habits.measurePeriods(),
       producerUsesRedis,
       isProducerProxied: servers.connected.has(0),
     };

@@ -3,9 +3,11 @@ import type { PlannedFault } from "../contracts/fault.ts";
 import { UsageError } from "../core/errors.ts";
 import { sleepUnlessAborted } from "../core/waiting.ts";
 import { type Aim, aimFaults } from "./aim.ts";
-import { heal, isQuiet, openWork, warmUp } from "./healing.ts";
+import { heal } from "./healing.ts";
 import type { TrialKind } from "./judge/record.ts";
 import { GIVEN_STEP, jobsOf } from "./plan.ts";
+import { warmUp } from "./probe.ts";
+import { isQuiet, openWork } from "./progress.ts";
 import { quotedLines } from "./shell.ts";
 import { driverOf, inject, planned, type Step, type TrialStage, until } from "./stage.ts";
 

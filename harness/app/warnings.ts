@@ -1,5 +1,7 @@
 import type { ArmRound } from "../contracts/check.ts";
+import { duration } from "../core/words.ts";
 import { who } from "./evidence.ts";
+import type { StoppedHabit } from "./habits.ts";
 import type { SeenLock } from "./locks.ts";
 import type { Usage } from "./machine.ts";
 import type { ReadTrial } from "./read-record.ts";
@@ -13,6 +15,7 @@ export function findWarnings(
   const events = armRounds.flatMap((round) => round.events.filter(({ op }) => op === "round" || op === "worker"));
   const unguarded = locks.filter((lock) => lock.ofJobs && lock.unguarded).map(({ name }) => name);
   return [
+    ...findStoppedHabits(trials),
     ...findLeaks(trials),
     ...new Set(events.flatMap(({ outcome, detail }) => (outcome === "warning" ? `${detail?.text}` : []))),
     events.some(({ detail }) => detail?.ignoredSigterm === true) &&
@@ -20,6 +23,19 @@ export function findWarnings(
     unguarded.length > 0 &&
       `The program deletes the lock ${unguarded.join(", ")} without looking whose it is. If the lock has run out, this deletes the lock of another worker. Compare the token and delete the key in one script.`,
   ].filter((warning) => warning !== false);
+}
+
+/** The first trial after which a process no longer sent what it had sent regularly. One that was served comes before one that failed anyway. */
+function findStoppedHabits(trials: readonly ReadTrial[]): string[] {
+  const marked = trials.filter(({ healing, events }) => healing && events.marks("stopped").length > 0);
+  const trial = marked.find(({ healing }) => healing?.attempts.length === 1) ?? marked[0];
+  if (!trial) return [];
+  const { habits, silentMs } = trial.events.marks("stopped")[0]!.detail as { habits: StoppedHabit[]; silentMs: number };
+  const { kind } = habits[0]!;
+  const names = habits.filter((one) => one.kind === kind).map(({ worker }) => who(trial.events.named(worker)));
+  return [
+    `For ${duration(silentMs * 1e6)} after ${trial.fault}, ${names.sort().join(", ")} did not send ${kind}, which came regularly before. Look for a loop or a timer that ends at its first error.`,
+  ];
 }
 
 /** A pool or a heap grows by itself. So a figure must double, and grow by this much. */

@@ -138,6 +138,29 @@ test.concurrent("requests go to the role that listens, and a kill hits each role
   expect(why).toMatch(/The test killed mailer [23]/);
 });
 
+test.concurrent("a probe reaches each connection of a pool", async ({ expect }) => {
+  const options = ["--request", "POST /invoices/{id}", "--workers", "1", "--env", "POOL=1", "--recover-within", "10s"];
+  const { classes, why } = await runApp([...options, "--only-faults", "redis-restart"], ["node", fixture("api.mjs")]);
+  expect(classes, why).toEqual(["stuck process"]);
+});
+
+test.concurrent("a timer that ends in an outage is a warning, and one that goes on is none", async ({ expect }) => {
+  const roles = ["--role", `api=node ${fixture("api.mjs")}`, "--role", `cron=node ${fixture("ticks.mjs")}`];
+  const options = [...roles, "--request", "POST /invoices/{id}", "--jobs", "60", "--only-faults", "refuse"];
+  const warning = expect.stringMatching(/after refuse, cron 2 did not send INCR ticks/);
+  const ends = await runApp([...options, "--env", "ENDS=1"], []);
+  expect(ends.result?.warnings, ends.why).toContainEqual(warning);
+  const goesOn = await runApp(options, []);
+  expect(goesOn.exitCode, goesOn.why).toBe(0);
+  expect(goesOn.result?.warnings).not.toContainEqual(warning);
+});
+
+test.concurrent("a worker that does one last job after an outage has not recovered", async ({ expect }) => {
+  const options = [...sent, "--start", enqueue, "--env", "QUITS={worker}", "--only-faults", "refuse"];
+  const { classes, why } = await runApp(options, ["node", fixture("pops.mjs")]);
+  expect(classes, why).toContain("stuck process");
+});
+
 test.concurrent("a client that is left open after each error is a warning", async ({ expect }) => {
   const options = ["--request", "POST /invoices/{id}", "--workers", "1", "--rate", "5/s", "--env", "LEAKS=1"];
   const { result, why } = await runApp([...options, "--only-faults", "refuse"], ["node", fixture("api.mjs")]);

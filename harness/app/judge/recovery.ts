@@ -41,12 +41,17 @@ export function judgeRecovery(record: AppRecord): Ruling {
   return { name: "recovery", harms, doubts, tested: { probes } };
 }
 
-/** All old workers worked and lost some jobs, and the new ones lost some too. Then a probe that these served was luck, and no cure. */
+/** All old workers worked and lost some jobs, and the new ones lost some too. Then neither the processes nor the data are stuck. */
 function keepsLosing({ attempts: [first, second] }: Healing, ledger: readonly Unit[]): boolean {
   const [old, fresh] = [first?.probe, second?.probe];
-  if (old?.resumedNs === undefined || !fresh || old.silentWorkers.length + first!.waiting.length > 0) return false;
+  if (
+    old?.resumedNs === undefined ||
+    fresh?.resumedNs === undefined ||
+    old.silentWorkers.length + first!.waiting.length > 0
+  )
+    return false;
   const failed = failedUnits(old, ledger);
-  const ofNewWorkers = ledger.filter(({ offeredNs }) => offeredNs > old.endNs && offeredNs < fresh.offeredNs);
+  const ofNewWorkers = ledger.filter(({ offeredNs }) => offeredNs > old.endNs && offeredNs <= fresh.endNs);
   return failed.length > 0 && failed.every(isUndone) && ofNewWorkers.some(isUndone);
 }
 
@@ -72,8 +77,8 @@ function judgeHealing({ ledger, hasOwnBound }: AppRecord, trial: Trial, healing:
   const cures = failed.map((holds) => later.find(holds)?.after);
   // A worker that gets no work may be as healthy as a new one that gets none.
   const isOneStuck = works(first) && !reachesAll(first) && later.some(reachesAll);
-  if (cures.includes("new workers") || isOneStuck)
-    return harm(keepsLosing(healing, ledger) ? "keeps losing" : "stuck process");
+  if (!cures.includes("an hour") && keepsLosing(healing, ledger)) return harm("keeps losing");
+  if (cures.includes("new workers") || isOneStuck) return harm("stuck process");
   if (cures.includes(undefined)) {
     if (healing.longTimeoutMs && !hasOwnBound && !failed.includes(works))
       return `Jobs were still waiting, and the program has a timeout of ${duration(healing.longTimeoutMs * 1e6)}. Use a shorter one for the test, or wait for it with --recover-within.`;

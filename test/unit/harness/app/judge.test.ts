@@ -336,7 +336,12 @@ describe("recovery", () => {
     const some = [unit(300, [350]), unit(310, [])];
     const harmsWith = (units, first = attempt("healing")) =>
       judgeAttempts([first, attempt("new workers", later)], { units }).harms;
-    expect(harmsWith([...some, unit(450, [])])).toEqual(["keeps losing"]);
+    for (const offeredMs of [450, 600]) expect(harmsWith([...some, unit(offeredMs, [])])).toEqual(["keeps losing"]);
+    const units = [...some, unit(500, [])];
+    const idle = [attempt("healing"), attempt("new workers", { ...later, ...silent })];
+    expect(judgeAttempts(idle, { units }).harms).toEqual(["stuck data"]);
+    const cured = [attempt("healing"), attempt("new workers", later), attempt("an hour", { offeredNs: ns(700) })];
+    expect(judgeAttempts(cured, { units }).harms).toEqual(["stuck data: long timeout"]);
     for (const other of [unit(450, [460]), unit(450, [], refused), unit(400, []), unit(601, [])])
       expect(harmsWith([...some, other])).toEqual(["stuck process"]);
     expect(harmsWith([...some, unit(320, [], refused), unit(450, [])])).toEqual(["stuck process"]);

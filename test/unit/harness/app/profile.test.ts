@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { planDefaultTrials } from "../../../../harness/app/default-faults.ts";
-import { recoveryBoundMs } from "../../../../harness/app/healing.ts";
+import { recoveryBoundMs } from "../../../../harness/app/probe.ts";
 import { createStudy } from "../../../../harness/app/profile.ts";
 import { plan } from "../../../fixtures/results/app-result.ts";
 import { roundOf } from "./story.ts";
