@@ -108,7 +108,11 @@ function faultsOfConnections({ plan, profile, topology }: Circumstances): Planne
   return [
     trialOf("refuse", `for=${time(OUTAGE_MS)}${ofWorkers}`, OUTAGE_MS),
     trialOf("reset-handshake", `for=2s, ${target}`, 2_000),
-    topology !== "external" && trialOf("redis-restart", "emptied=no, target=node:1", 0, "idle"),
+    // A script that only a timer runs is missed long after the probe.
+    topology !== "external" && {
+      ...trialOf("redis-restart", "emptied=no, target=node:1", LATE_MS, "idle"),
+      watchMs: LATE_MS,
+    },
     trialOf("drop-idle", `idle=1s, for=2s, ${target}`, 2_000, "idle"),
     write !== undefined && trialOf("delay-request", `${write}, delay=700ms, for=5s, ${target}`, 5_000),
     plan.effects?.in === "requests" && trialOf(RECEIVER_HANG, "", LATE_MS),

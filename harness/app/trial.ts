@@ -20,6 +20,8 @@ export interface PlannedTrial extends TrialKind {
   text?: string;
   /** `idle`: no work comes while it lasts. `after`: work comes as soon as it has begun. `amid`: it begins while work flows. */
   timing?: "idle" | "after" | "amid";
+  /** The workers run for at least this long after the fault, in ms, so that their timers meet what it has left. */
+  watchMs?: number;
   /** Further environment of a worker. */
   environmentOf?(worker: number): Record<string, string>;
 }
@@ -30,7 +32,12 @@ const PARTS_MS = 3_000;
 const FULL_RATE_MS = 12_000;
 
 /** The four parts of a trial. `strike` is the second: it resolves when the faults have healed. */
-async function playTrials(stage: TrialStage, trials: readonly TrialKind[], strike: () => Promise<void>, warms = true) {
+async function playTrials(
+  stage: TrialStage,
+  trials: readonly (TrialKind & Pick<PlannedTrial, "watchMs">)[],
+  strike: () => Promise<void>,
+  warms = true,
+) {
   const kinds = trials.map(({ fault, role, aimed, graceful, tolerated, losesWrites }) => ({
     ...{ fault, role, aimed, graceful, tolerated, losesWrites },
   }));
@@ -42,8 +49,10 @@ async function playTrials(stage: TrialStage, trials: readonly TrialKind[], strik
   }
   const before = await stage.measureWorkers();
   await strike();
+  const watchedNs = stage.journal.now() + Math.max(0, ...trials.map(({ watchMs = 0 }) => watchMs)) * 1e6;
   const isWell = await heal(stage, { usualMs, isTolerated: trials.some(({ tolerated }) => tolerated) });
   await refuseKnownJobs(stage);
+  if (isWell) await until(stage.signal, () => stage.journal.now() >= watchedNs, Number.POSITIVE_INFINITY);
   stage.mark("usage", { before, after: await stage.measureWorkers() });
   return isWell;
 }

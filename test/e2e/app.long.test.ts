@@ -155,6 +155,12 @@ test.concurrent("a timer that ends in an outage is a warning, and one that goes 
   expect(goesOn.result?.warnings).not.toContainEqual(warning);
 });
 
+test.concurrent("a slow timer meets the scripts that a restart has removed", async ({ expect }) => {
+  const options = ["--never", "impossible", "--workers", "1", "--env", "SCRIPT=1", "--only-faults", "redis-restart"];
+  const { classes, why } = await runApp(options, ["node", fixture("ticks.mjs")]);
+  expect(classes, why).toEqual(["worker crashed"]);
+});
+
 test.concurrent("a worker that does one last job after an outage has not recovered", async ({ expect }) => {
   const options = [...sent, "--start", enqueue, "--env", "QUITS={worker}", "--only-faults", "refuse"];
   const { classes, why } = await runApp(options, ["node", fixture("pops.mjs")]);
