@@ -1,14 +1,15 @@
 import { type AppPlan, listRoles } from "./plan.ts";
+import { kindOf, type Request } from "./redis-commands.ts";
 
-/** A kind of request that a process sent before a fault, and not since. It is the detail of the mark `stopped`. */
+/** A kind of command that a process sent before a fault, and not since. It is the detail of the mark `stopped`. */
 export interface StoppedHabit {
   worker: number;
   kind: string;
 }
 
-/** When each process sent each kind of request. A probe does not reach a timer or a standby, but their commands show that they live. */
+/** When each process sent each kind of command. A probe does not reach a timer or a standby, but their commands show that they live. */
 export interface Habits {
-  note(worker: number, kind: string): void;
+  note(request: Pick<Request, "worker" | "commands">): void;
   /** The kinds that one process sent again and again, each with the longest time between two of them, in ms. */
   measurePeriods(): Map<string, number>;
   /** Those of these kinds that have not come since then. One process may leave a kind to others of its role, unless it sends nothing at all. */
@@ -30,24 +31,28 @@ const MAX_KINDS = 10_000;
 
 export function watchHabits(plan: AppPlan, now: () => number, incarnationOf: (worker: number) => number): Habits {
   const sent = new Map<string, Sent>();
+  function noteKind(worker: number, kind: string): void {
+    const [incarnation, atNs] = [incarnationOf(worker), now()];
+    const name = `${worker}.${incarnation} ${kind}`;
+    const known = sent.get(name) ?? {
+      worker,
+      kind,
+      incarnation,
+      times: 0,
+      firstNs: atNs,
+      lastNs: atNs,
+      longestGapNs: 0,
+    };
+    const longestGapNs = Math.max(known.longestGapNs, atNs - known.lastNs);
+    // The oldest entry is the one that was silent for longest.
+    sent.delete(name);
+    sent.set(name, { ...known, times: known.times + 1, lastNs: atNs, longestGapNs });
+    if (sent.size > MAX_KINDS) sent.delete(sent.keys().next().value!);
+  }
   return {
-    note(worker, kind) {
-      const [incarnation, atNs] = [incarnationOf(worker), now()];
-      const name = `${worker}.${incarnation} ${kind}`;
-      const known = sent.get(name) ?? {
-        worker,
-        kind,
-        incarnation,
-        times: 0,
-        firstNs: atNs,
-        lastNs: atNs,
-        longestGapNs: 0,
-      };
-      const longestGapNs = Math.max(known.longestGapNs, atNs - known.lastNs);
-      // The oldest entry is the one that was silent for longest.
-      sent.delete(name);
-      sent.set(name, { ...known, times: known.times + 1, lastNs: atNs, longestGapNs });
-      if (sent.size > MAX_KINDS) sent.delete(sent.keys().next().value!);
+    note({ worker, commands }) {
+      // A transaction may have another length each time, and a script a dozen keys.
+      for (const one of commands) noteKind(worker, kindOf({ commands: [{ ...one, keys: one.keys.slice(0, 1) }] }));
     },
     measurePeriods() {
       const periods = new Map<string, number>();

@@ -115,7 +115,8 @@ export async function heal(stage: TrialStage, { usualMs, isTolerated }: HealingO
 
   show("waiting for recovery");
   const first = await attempt("healing", 0, boundMs, bound(timeoutsMs));
-  if (!isTolerated) await noteStoppedHabits(stage, healedNs);
+  // If the probe has failed, this tells only which role has stopped.
+  if (!isTolerated && (first.isWell || plan.roles)) await noteStoppedHabits(stage, healedNs);
   if (!first.isWell) show("stuck: trying new workers");
   const last = first.isWell ? first : await retry("new workers", first);
   if (last.works && last.left.length === 0) return first.isWell;

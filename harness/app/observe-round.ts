@@ -151,7 +151,7 @@ export async function observeRound(observed: Observed): Promise<Observation> {
   /** Redis has accepted a request of a worker. */
   function noteAccepted(request: Pick<Request, "worker" | "commands">): void {
     const kind = kindOf(request);
-    habits.note(request.worker, kind);
+    habits.note(request);
     if (!isAdding) idleKinds.add(kind);
     else if (!idleKinds.has(kind)) hasReceived = true;
     // If it is not known how a worker asks for work, any request may be that. A service shows by its answers that it works.

@@ -64,7 +64,7 @@ export interface Profile extends CalmFacts {
 export interface CalmFacts {
   /** The kinds of requests that workers sent before there was work. */
   idleKinds: ReadonlySet<string>;
-  /** The kinds of requests that a process sent again and again, each with the longest time between two, in ms. */
+  /** The kinds of commands that a process sent again and again, each with the longest time between two, in ms. */
   habits: ReadonlyMap<string, number>;
   /** The workers that connected to Redis before there was work, and those that listen at their ports. */
   eager: readonly number[];

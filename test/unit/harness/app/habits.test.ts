@@ -17,7 +17,7 @@ function watch(requests, incarnations = {}) {
   );
   for (const [ms, worker, kind] of requests.split(", ").map((one) => one.split(" "))) {
     nowMs = Number(ms);
-    habits.note(Number(worker), kind);
+    habits.note({ worker: Number(worker), commands: kind.split("+").map((name) => ({ name, keys: [] })) });
   }
   Object.assign(current, incarnations);
   return habits;
@@ -39,6 +39,7 @@ test.for([
   ["a standby falls silent", "200 1 poll, 200 1 claim, 200 3 tick", {}, ["2 poll"]],
   ["a timer ends in all", "200 1 poll, 200 2 poll, 200 3 tick", {}, ["1 claim"]],
   ["another of the role takes it over", "200 1 poll, 200 2 claim, 200 3 tick", {}, []],
+  ["a transaction has other parts", "200 1 poll+claim, 200 2 poll+poll, 200 3 tick", {}, []],
   ["the process was replaced", "200 1 poll, 200 2 poll, 200 1 claim", { 3: 2 }, []],
 ])("after a fault, %s", ([, after, incarnations, stopped]) => {
   const kinds = new Map(["poll", "claim", "tick"].map((kind) => [kind, 1_000]));
