@@ -53,6 +53,8 @@ const AIM_LIMIT_MS = 15_000;
 const MAX_ROUND_TRIPS = 12;
 /** How long the output of an effect may be under way, in ms. */
 const OUTPUT_MS = 300;
+/** How long an effect in a file or a database may take beyond that, in ms. On a busy machine, a job may take many times its usual time. */
+const STORED_EFFECT_MS = 5_000;
 /** A job that takes this long may have to renew its lock, in ms. */
 const LONG_JOB_MS = 2_000;
 const IDLE_MS = 3_000;
@@ -126,11 +128,18 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
     );
   }
 
+  /** Whether a job that these replies name has had an effect since then. A bare number may be anything. */
+  const hasEffect = (held: readonly Request[], sinceNs: number) =>
+    held
+      .flatMap((one) => [...one.texts, ...keysOf(one)])
+      .flatMap(wordsOf)
+      .some((word) => !/^\d*$/.test(word) && (live.done.get(word) ?? 0) > sinceNs);
+
   /** Aborts when other workers have acquired these locks, have done their jobs, and have changed what this one is about to overwrite. */
   function takenOver(holds: readonly LiveHold[], held: readonly Request[]): AbortSignal {
     const taken = new AbortController();
     const sinceNs = journal.now();
-    const words = held.flatMap((one) => [...one.texts, ...keysOf(one)]).flatMap(wordsOf);
+    const given = [...held];
     const isDone = ({ key }: LiveHold) =>
       live.grantedNs(key) > sinceNs &&
       (leaders.has(lockName(key)) ? live.workedNs() > live.grantedNs(key) : live.releasedNs(key) > sinceNs);
@@ -142,10 +151,7 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
         (read) => read.worker !== one.worker && keysOf(read).some((key) => keysOf(one).includes(key)),
       );
     });
-    const isOver = () =>
-      holds.length > 0
-        ? isStale && holds.every(isDone)
-        : words.some((word) => !/^\d*$/.test(word) && (live.done.get(word) ?? 0) > sinceNs);
+    const isOver = () => (holds.length > 0 ? isStale && holds.every(isDone) : hasEffect(given, sinceNs));
     until(stage.signal, isOver, Number.POSITIVE_INFINITY)
       .then(() => taken.abort())
       .catch(() => {})
@@ -174,6 +180,7 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
         await replies.open();
         const limitMs = (2 * profile.jobMs + OUTPUT_MS) * slowdown();
         if (await until(stage.signal, () => live.workedNs(worker) > sinceNs, limitMs, STEP_MS)) break;
+        if (!isSeen) await until(stage.signal, () => hasEffect(held, sinceNs), STORED_EFFECT_MS * slowdown(), STEP_MS);
         // An effect that names no worker may be of this one, as when the address came with the job. Another trip would acknowledge it.
         if (live.workedNs(0) > sinceNs) break;
       }

@@ -85,6 +85,14 @@ test.concurrent("a kill comes before the acknowledgement, also if the effect doe
   expect(states["exactly once"], why).toBe("violated");
 });
 
+test.concurrent("a kill waits for the effect in a file, also if its job is slower than most", async ({ expect }) => {
+  const [program, log] = [["node", fixture("acknowledges.mjs")], join(home, "labels.log")];
+  const options = ["--effect-file", log, "--effect", "labelled (\\S+)", "--env", `LOG=${log}`, "--env", "ACK=last"];
+  const work = ["--start", `${program.join(" ")} add`, "--only-faults", "worker-kill"];
+  const { states, why } = await runApp([...options, ...work], program);
+  expect(states["exactly once"], why).toBe("violated");
+});
+
 test.concurrent("a role that does not connect in time is named", async ({ expect }) => {
   const roles = ["--role", `api=node ${fixture("api.mjs")}`, "--role", "mailer=sleep 600"];
   const { exitCode, stderr } = await runApp([...roles, ...sent, "--request", "POST /invoices/{id}"], []);
