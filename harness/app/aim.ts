@@ -59,6 +59,9 @@ const STORED_EFFECT_MS = 5_000;
 const LONG_JOB_MS = 2_000;
 const IDLE_MS = 3_000;
 
+/** A bare number in a reply may be anything. */
+const isJobName = (text: string): boolean => !/^\d*$/.test(text) && wordsOf(text).length === 1;
+
 const keysOf = ({ commands }: Request): string[] => commands.flatMap(({ keys }) => keys);
 
 /** Holds back the bytes between a worker and Redis in one direction. */
@@ -128,12 +131,12 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
     );
   }
 
-  /** Whether a job that these replies name has had an effect since then. A bare number may be anything. */
+  /** Whether a job that these replies name has had an effect since then. */
   const hasEffect = (held: readonly Request[], sinceNs: number) =>
     held
       .flatMap((one) => [...one.texts, ...keysOf(one)])
       .flatMap(wordsOf)
-      .some((word) => !/^\d*$/.test(word) && (live.done.get(word) ?? 0) > sinceNs);
+      .some((word) => isJobName(word) && (live.done.get(word) ?? 0) > sinceNs);
 
   /** Aborts when other workers have acquired these locks, have done their jobs, and have changed what this one is about to overwrite. */
   function takenOver(holds: readonly LiveHold[], held: readonly Request[]): AbortSignal {
@@ -175,14 +178,20 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
     async function untilEffect(): Promise<void> {
       const sinceNs = journal.now();
       const isSeen = plan.effects?.in === "output" || plan.effects?.in === "requests";
-      for (let trips = 0; trips < (isSeen ? MAX_ROUND_TRIPS : 1); trips++) {
+      // A file or a database names no worker. Then only the name of the job, in the reply that brought it, tells whose effect it is.
+      const isNamed = [...profile.takes.values()].includes(true) && [...live.done.keys()].some(isJobName);
+      for (let trips = 0; trips < (isSeen || isNamed ? MAX_ROUND_TRIPS : 1); trips++) {
         await requests.close();
         await replies.open();
         const limitMs = (2 * profile.jobMs + OUTPUT_MS) * slowdown();
         if (await until(stage.signal, () => live.workedNs(worker) > sinceNs, limitMs, STEP_MS)) break;
-        if (!isSeen) await until(stage.signal, () => hasEffect(held, sinceNs), STORED_EFFECT_MS * slowdown(), STEP_MS);
-        // An effect that names no worker may be of this one, as when the address came with the job. Another trip would acknowledge it.
-        if (live.workedNs(0) > sinceNs) break;
+        // An address that came with the job names no worker either, so any effect may be this one's. Another trip would acknowledge it.
+        if (isSeen && live.workedNs(0) > sinceNs) break;
+        if (isSeen) continue;
+        const isDone = () => hasEffect(held, sinceNs);
+        await until(stage.signal, isDone, trips === 0 ? STORED_EFFECT_MS * slowdown() : 0, STEP_MS);
+        await observation.effects.caughtUp();
+        if (isDone()) break;
       }
       heldSinceNs = journal.now();
     }

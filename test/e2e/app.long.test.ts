@@ -85,10 +85,13 @@ test.concurrent("a kill comes before the acknowledgement, also if the effect doe
   expect(states["exactly once"], why).toBe("violated");
 });
 
-test.concurrent("a kill waits for the effect in a file, also if its job is slower than most", async ({ expect }) => {
-  const [program, log] = [["node", fixture("acknowledges.mjs")], join(home, "labels.log")];
+test.concurrent.for([
+  { what: "is slower than most", env: "ASKS=" },
+  { what: "asks Redis first", env: "ASKS=1" },
+])("a kill waits for the effect in a file, also if its job $what", async ({ env }, { expect }) => {
+  const [program, log] = [["node", fixture("acknowledges.mjs")], join(home, `labels-${env}.log`)];
   const options = ["--effect-file", log, "--effect", "labelled (\\S+)", "--env", `LOG=${log}`, "--env", "ACK=last"];
-  const work = ["--start", `${program.join(" ")} add`, "--only-faults", "worker-kill"];
+  const work = ["--start", `${program.join(" ")} add`, "--env", env, "--only-faults", "worker-kill"];
   const { states, why } = await runApp([...options, ...work], program);
   expect(states["exactly once"], why).toBe("violated");
 });

@@ -337,6 +337,7 @@ describe("recovery", () => {
     const harmsWith = (units, first = attempt("healing")) =>
       judgeAttempts([first, attempt("new workers", later)], { units }).harms;
     for (const offeredMs of [450, 600]) expect(harmsWith([...some, unit(offeredMs, [])])).toEqual(["keeps losing"]);
+    expect(harmsWith([unit(300, [350]), unit(450, [])])).toEqual([]);
     const units = [...some, unit(500, [])];
     const idle = [attempt("healing"), attempt("new workers", { ...later, ...silent })];
     expect(judgeAttempts(idle, { units }).harms).toEqual(["stuck data"]);
