@@ -53,13 +53,13 @@ const AIM_LIMIT_MS = 15_000;
 const MAX_ROUND_TRIPS = 12;
 /** How long the output of an effect may be under way, in ms. */
 const OUTPUT_MS = 300;
-/** How long an effect in a file or a database may take beyond that, in ms. On a busy machine, a job may take many times its usual time. */
+/** The extra wait for an effect in a file or a database, in ms. On a busy machine, a job may take many times its usual time. */
 const STORED_EFFECT_MS = 5_000;
 /** A job that takes this long may have to renew its lock, in ms. */
 const LONG_JOB_MS = 2_000;
 const IDLE_MS = 3_000;
 
-/** A bare number in a reply may be anything. */
+/** Whether this name can be found in a reply. A number cannot, because replies have many other numbers. */
 const isJobName = (text: string): boolean => !/^\d*$/.test(text) && wordsOf(text).length === 1;
 
 const keysOf = ({ commands }: Request): string[] => commands.flatMap(({ keys }) => keys);
@@ -185,7 +185,7 @@ export async function aimFaults(stage: TrialStage, aims: readonly TrialAim[]): P
         await replies.open();
         const limitMs = (2 * profile.jobMs + OUTPUT_MS) * slowdown();
         if (await until(stage.signal, () => live.workedNs(worker) > sinceNs, limitMs, STEP_MS)) break;
-        // An address that came with the job names no worker either, so any effect may be this one's. Another trip would acknowledge it.
+        // An effect of an unknown worker may be from this worker. One more round trip would then acknowledge its job.
         if (isSeen && live.workedNs(0) > sinceNs) break;
         if (isSeen) continue;
         const isDone = () => hasEffect(held, sinceNs);

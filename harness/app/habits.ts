@@ -12,7 +12,7 @@ export interface Habits {
   note(request: Pick<Request, "worker" | "commands">): void;
   /** The kinds that one process sent again and again, each with the longest time between two of them, in ms. */
   measurePeriods(): Map<string, number>;
-  /** Those of these kinds that have not come since then. One process may leave a kind to others of its role, unless it sends nothing at all. */
+  /** The kinds that have stopped since this time: no process of a role sends them, or their process sends nothing at all. */
   findStopped(kinds: ReadonlyMap<string, number>, sinceNs: number): StoppedHabit[];
 }
 
@@ -24,7 +24,7 @@ interface Sent extends StoppedHabit {
   longestGapNs: number;
 }
 
-/** Fewer or denser requests may be those of a start. Rarer ones would take too long to wait for. */
+/** What counts as regular. A short burst may belong to the start of a process, and a long gap would take too long to wait for. */
 const REGULAR = { times: 3, overNs: 1e9, gapNs: 5e9 };
 /** Keys with random names make a new kind each time. */
 const MAX_KINDS = 10_000;
@@ -51,7 +51,7 @@ export function watchHabits(plan: AppPlan, now: () => number, incarnationOf: (wo
   }
   return {
     note({ worker, commands }) {
-      // A transaction may have another length each time, and a script a dozen keys.
+      // Each command counts alone, because transactions vary in length. Its first key is enough to name it.
       for (const one of commands) noteKind(worker, kindOf({ commands: [{ ...one, keys: one.keys.slice(0, 1) }] }));
     },
     measurePeriods() {

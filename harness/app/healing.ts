@@ -115,7 +115,7 @@ export async function heal(stage: TrialStage, { usualMs, isTolerated }: HealingO
 
   show("waiting for recovery");
   const first = await attempt("healing", 0, boundMs, bound(timeoutsMs));
-  // If the probe has failed, this tells only which role has stopped.
+  // After a failed probe, this is of use only to show which role has stopped.
   if (!isTolerated && (first.isWell || plan.roles)) await noteStoppedHabits(stage, healedNs);
   if (!first.isWell) show("stuck: trying new workers");
   const last = first.isWell ? first : await retry("new workers", first);
