@@ -128,7 +128,7 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   },
   "keeps losing": {
     title: "Jobs were still lost long after a fault",
-    why: "The workers went on, and new workers lost jobs too. So the fault may not be the cause: look for a race.",
+    why: "The workers went on, and new workers lost jobs too. So the fault may not be the cause.",
   },
   "slow recovery": {
     title: "Work resumed too late",
