@@ -322,6 +322,14 @@ describe("trials", () => {
     expect(first.message).toMatch(/never done. The last command about job 7 came from worker 1/);
   });
 
+  test("the error that a consumer expects for its group is not quoted, and another one is", () => {
+    const messageWith = (text: string) =>
+      judge(`${trials({ fault: "refuse" })};; 100 0 fault refuse node:1 4000
+        30000 1 is refused {"command":"XGROUP","text":"${text}"};; ${attempt(35_000, "healing", false)}`).first.message;
+    expect(messageWith("BUSYGROUP exists")).not.toContain("The last error");
+    expect(messageWith("NOGROUP missing")).toContain('The last error of Redis was "NOGROUP missing"');
+  });
+
   test("a trial has not recovered while one worker stays stuck", () => {
     const oneSilent = served.replace('"silentWorkers":[]', '"silentWorkers":[2]');
     const story = `${trials({ fault: "refuse" })};; 100 0 fault refuse node:1 4000;; ${oneSilent}`;
