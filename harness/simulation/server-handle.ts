@@ -1,7 +1,7 @@
 import { AsyncResource } from "node:async_hooks";
 import { currentSimulation } from "./current-simulation.ts";
+import { Handle } from "./handle.ts";
 import type { Listener, Side, VirtualNetwork } from "./network.ts";
-import { Opaque } from "./opaque.ts";
 import { remembered } from "./remembered.ts";
 import { findErrno, SocketHandle, toAddressInfo } from "./sockets.ts";
 import type { VirtualProcess } from "./virtual-time.ts";
@@ -11,7 +11,7 @@ const EVERY_ADDRESS = /^(0\.0\.0\.0|::)$/;
 const listeningIn = new WeakMap<VirtualProcess, Set<ServerHandle>>();
 
 /** Takes the place of the native handle of a `net.Server`. */
-export class ServerHandle extends Opaque implements Listener {
+export class ServerHandle extends Handle implements Listener {
   readonly process: VirtualProcess;
   /** Node sets it. It makes the socket, and emits `connection`. */
   onconnection!: (status: number, client: SocketHandle) => void;
@@ -22,8 +22,6 @@ export class ServerHandle extends Opaque implements Listener {
   private readonly address: string;
   private readonly port: number;
   private freePort: (() => void) | undefined;
-  private isReferenced = true;
-  private holdsOpen = false;
 
   /** @param port 0: any free one. -1: the address is the path of a Unix socket */
   constructor(address: string, port: number) {
@@ -73,23 +71,15 @@ export class ServerHandle extends Opaque implements Listener {
     this.noteActivity();
   }
 
-  ref(): void {
-    this.isReferenced = true;
-    this.noteActivity();
-  }
-
-  unref(): void {
-    this.isReferenced = false;
-    this.noteActivity();
-  }
-
   fchmod(): number {
     return 0;
   }
 
-  private noteActivity(): void {
-    const holdsOpen = this.isReferenced && this.freePort !== undefined;
-    this.process.servers += Number(holdsOpen) - Number(this.holdsOpen);
-    this.holdsOpen = holdsOpen;
+  protected isActive(): boolean {
+    return this.freePort !== undefined;
+  }
+
+  protected countOpen(change: number): void {
+    this.process.servers += change;
   }
 }

@@ -2,8 +2,8 @@ import { AsyncResource } from "node:async_hooks";
 import net, { type AddressInfo } from "node:net";
 import { getSystemErrorMap } from "node:util";
 import { currentSimulation } from "./current-simulation.ts";
+import { Handle } from "./handle.ts";
 import type { Side, VirtualNetwork, Way } from "./network.ts";
-import { Opaque } from "./opaque.ts";
 import type { VirtualProcess } from "./virtual-time.ts";
 
 // A socket of a simulation is Node's own `net.Socket`. Only its handle, which is native in Node, is ours. See `replace-net.ts`.
@@ -55,7 +55,7 @@ export function findHandle(socket: object): SocketHandle | undefined {
 }
 
 /** One end of a simulated connection. The other end calls the methods of `Side`, and Node calls those from `connect` on. */
-export class SocketHandle extends Opaque implements Side {
+export class SocketHandle extends Handle implements Side {
   readonly process: VirtualProcess;
   localPort: number | undefined;
   bytesRead = 0;
@@ -83,8 +83,6 @@ export class SocketHandle extends Opaque implements Side {
   private hasSentEnd = false;
   private hasReadEnd = false;
   private isClosed = false;
-  private isReferenced = true;
-  private holdsOpen = false;
 
   constructor() {
     super();
@@ -222,12 +220,12 @@ export class SocketHandle extends Opaque implements Side {
     this.send((peer) => peer.lost());
   };
 
-  /** As in Node, a socket keeps its process alive only while it connects or waits for data. */
-  private noteActivity(): void {
-    const isActive = this.isConnecting || (this.reading && !this.hasReadEnd);
-    const holdsOpen = isActive && this.isReferenced && !this.isClosed;
-    this.process.open.TCPSocketWrap += Number(holdsOpen) - Number(this.holdsOpen);
-    this.holdsOpen = holdsOpen;
+  protected isActive(): boolean {
+    return !this.isClosed && (this.isConnecting || (this.reading && !this.hasReadEnd));
+  }
+
+  protected countOpen(change: number): void {
+    this.process.open.TCPSocketWrap += change;
   }
 
   /** Node calls it some ticks after `dial`, when it has checked and looked up the address. A Unix socket has no port. */
@@ -308,20 +306,6 @@ export class SocketHandle extends Opaque implements Side {
 
   getProviderType(): number {
     return 0;
-  }
-
-  ref(): void {
-    this.isReferenced = true;
-    this.noteActivity();
-  }
-
-  unref(): void {
-    this.isReferenced = false;
-    this.noteActivity();
-  }
-
-  hasRef(): boolean {
-    return this.isReferenced;
   }
 
   setNoDelay(): number {
