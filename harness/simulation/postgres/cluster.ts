@@ -14,6 +14,7 @@ const TIDY_EVERY = 50;
 /** A program may log in with other settings in each schedule. */
 const MOST_IDLE = 100;
 const TOO_MANY_CONNECTIONS = "53300";
+const MAY_NOT_LOG_IN = "28000";
 
 const nameCopy = (database: string): string =>
   KEPT_PREFIX + createHash("sha1").update(database).digest("hex").slice(0, 12);
@@ -61,14 +62,31 @@ export class Cluster {
     const poolKey = JSON.stringify([database, startup, this.directory.settings]);
     const index = this.idle.findLastIndex((backend) => backend.poolKey === poolKey);
     if (index >= 0) return this.idle.splice(index, 1)[0]!;
+    return Object.assign(await this.logIn(database, startup), { poolKey });
+  }
+
+  private async logIn(database: string, startup: Readonly<Record<string, string>>): Promise<Backend> {
     const open = () => Backend.open(this.folder, database, startup);
-    const backend = await open().catch(async (error: unknown) => {
-      if (!(error instanceof LoginError) || readField(error.reply, "C") !== TOO_MANY_CONNECTIONS) throw error;
+    try {
+      return await open();
+    } catch (error) {
+      const code = error instanceof LoginError && readField(error.reply, "C");
+      if (code === MAY_NOT_LOG_IN) return await this.withLoginRight(startup.user!, open);
+      if (code !== TOO_MANY_CONNECTIONS) throw error;
       // Only the connections of this schedule may count.
       await this.closeIdle();
       return await open();
-    });
-    return Object.assign(backend, { poolKey });
+    }
+  }
+
+  /** Migrations often leave LOGIN and the password to whoever runs the server. A simulation asks for neither. */
+  private async withLoginRight(role: string, open: () => Promise<Backend>): Promise<Backend> {
+    await this.observer.query(`alter role ${quoteName(role)} login`);
+    try {
+      return await open();
+    } finally {
+      await this.observer.query(`alter role ${quoteName(role)} nologin`);
+    }
   }
 
   async giveBack(backend: Backend, isInTransaction: boolean): Promise<void> {

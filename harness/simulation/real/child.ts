@@ -7,7 +7,7 @@ import { type Supervisor, spawnForeign } from "../../core/supervisor/parent.ts";
 import type { ClockChange } from "../../faults/fault.ts";
 import { confinement } from "../confinement.ts";
 import type { Accept, Launch, ProcessEvents, StagedProcess } from "../scene/stage.ts";
-import { FILES, NOTICES, type Notice, type Order } from "./program/messages.ts";
+import { FILES, NOTICES, type Notice, type Order, type Preparation } from "./program/messages.ts";
 import { serveFiles } from "./shared-files.ts";
 
 /** A real process that waits for its file. */
@@ -17,7 +17,7 @@ export class RealProcess implements StagedProcess {
   private readonly child: ChildProcess;
   private onNotice: (notice: Notice) => void = () => {};
 
-  constructor(supervisor: Supervisor, gatewayPort: number, files: readonly string[]) {
+  constructor(supervisor: Supervisor, preparation: Preparation) {
     const entry = builtFile("harness/simulation/real/program/entry.js");
     this.child = spawnForeign(supervisor, process.execPath, ["--no-warnings", entry], {
       stdio: ["pipe", "pipe", "pipe", "pipe", "pipe", "ipc"],
@@ -33,7 +33,7 @@ export class RealProcess implements StagedProcess {
           this.onNotice(JSON.parse(line) as Notice);
         });
     });
-    this.order({ type: "prepare", gatewayPort, files });
+    this.order({ type: "prepare", ...preparation });
   }
 
   /** @param dial leads to a port of this machine */

@@ -2,19 +2,26 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { syncBuiltinESMExports } from "node:module";
 import { type Confinement, confine } from "../confinement.ts";
 import { closeEscapes, replace } from "../escapes.ts";
+import { neededAddons } from "../scene/addons.ts";
 import { closeProgramEscapes, PROGRAM_ESCAPES } from "../scene/program-escapes.ts";
 import { type FileCalls, simulateFiles } from "../virtual/files.ts";
 import { dialledHosts } from "./redirect.ts";
 
 /**
  * Refuses in this process what virtual time refuses, and keeps its files from the disk. Call it before any package of the user loads.
+ * @param addons those that the virtual run has needed
  * @param files does the calls of `node:fs`. Default: the memory of this process
  */
-export function confineProcess(own: Pick<Confinement, "isHarness" | "giveUp">, files?: FileCalls): void {
+export function confineProcess(
+  own: Pick<Confinement, "isHarness" | "giveUp">,
+  addons: readonly string[],
+  files?: FileCalls,
+): void {
   confine({ ...own, isLocalName: (host) => dialledHosts.has(host) });
   const { kill } = process;
   closeEscapes(PROGRAM_ESCAPES);
   closeProgramEscapes();
+  for (const addon of addons) neededAddons.add(addon);
   simulateFiles(files);
   replace(process, "kill", (args, refused) =>
     args[0] === process.pid ? Reflect.apply(kill, process, args) : refused(),

@@ -58,8 +58,8 @@ export async function runReal(
   const gateway = net.createServer({ noDelay: true, allowHalfOpen: true }).listen(0, LOOPBACK);
   await once(gateway, "listening");
   const gatewayPort = (gateway.address() as net.AddressInfo).port;
-  const files = virtual.files ?? [];
-  const startProcess = () => new RealProcess(supervisor, gatewayPort, files);
+  const { files = [], neededAddons = [] } = virtual;
+  const startProcess = () => new RealProcess(supervisor, { gatewayPort, files, neededAddons });
   const spares = Array.from({ length: Math.min(virtual.timeline!.starts, MOST_STARTED_EARLY) }, startProcess);
   const network = virtual.injects ? await startFaultProxy({ supervisor, seed: schedule.seed }) : undefined;
   const { redis: layout = ONE_SERVER, start } = virtual.options ?? {};
@@ -103,7 +103,7 @@ export async function runReal(
     listens: (port, actual) => (actual === undefined ? ownPorts.delete(port) : ownPorts.set(port, stage.dial(actual))),
   });
   gateway.on("connection", (socket) => takeCall(socket, scene));
-  confineProcess({ isHarness: isStageWork, giveUp: ({ message }) => scene.giveUp(message) });
+  confineProcess({ isHarness: isStageWork, giveUp: ({ message }) => scene.giveUp(message) }, neededAddons);
   Object.assign(process.env, listVariables(stage), { TZ: "UTC" });
   process
     .on("uncaughtException", (error) => scene.threw(error))

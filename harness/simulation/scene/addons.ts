@@ -1,7 +1,9 @@
+import { UnavailableError } from "../../core/errors.ts";
 import { confinement } from "../confinement.ts";
 import { refuseCall, replace } from "../escapes.ts";
 
-// A native addon has its own clocks, threads and sockets. Any addon may be loaded, but only one that just computes may be called.
+// A native addon has its own clocks, threads and sockets. So only one that just computes may be called. Any other fails to load, because many
+// packages then take their JavaScript. If a process fails over that, its run begins again, and the addon loads but refuses each call.
 
 type Call = (...args: unknown[]) => unknown;
 
@@ -12,15 +14,34 @@ const matchPackages = (names: string): RegExp =>
 const COMPUTING = matchPackages(
   "argon2 bcrypt sharp @img/sharp @node-rs/(argon2|bcrypt|crc32|xxhash) @napi-rs/snappy re2",
 );
-/** These only make a package faster. It has the same code in JavaScript, and takes that if the addon does not load. */
+/** These only make a package faster, so no process fails for lack of them. */
 const OPTIONAL = matchPackages(
   "(@msgpackr-extract/)?msgpackr-extract (@cbor-extract/)?cbor-extract bufferutil utf-8-validate cpu-features ssh2 hiredis",
 );
 
+/** Prisma loads its engine only for a query. The program would take a failed load for an outage of its database. */
+const WITHOUT_FALLBACK = /query_engine[^/\\]*$/;
+
+/** The files of the addons without which a process has failed. */
+export const neededAddons = new Set<string>();
+let leftOut: string | undefined;
+
+/** The last addon that has failed to load since the previous call, if a process may need it. */
+export function takeLeftOutAddon(): string | undefined {
+  const file = leftOut;
+  leftOut = undefined;
+  return file;
+}
+
 export function confineAddons(): void {
   replace(process, "dlopen", ([module, path], load) => {
     const file = String(path);
-    if (OPTIONAL.test(file)) throw new Error(`The native addon ${file} is left out of a simulation.`);
+    if (!COMPUTING.test(file) && !WITHOUT_FALLBACK.test(file) && !neededAddons.has(file)) {
+      if (!OPTIONAL.test(file)) leftOut = file;
+      throw new UnavailableError(
+        `The native addon ${file} cannot be simulated, because it has its own clocks, threads and sockets.`,
+      );
+    }
     load();
     const loaded = module as { exports: unknown };
     loaded.exports = guardAddon(file, loaded.exports);

@@ -6,6 +6,7 @@ import { compileFunction } from "node:vm";
 import { createJiti, type Jiti, type TransformOptions } from "jiti";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { refuseStandardDecorators, typeScriptLoader } from "../../core/load-module.ts";
+import { readTextFile } from "../../core/text-file.ts";
 import { onDisk } from "../disk.ts";
 import { remembered } from "../remembered.ts";
 import { classFieldsPlugin } from "./class-fields.ts";
@@ -87,12 +88,25 @@ export function resolveFile(name: string, from: string, way: "import" | "require
         }
       }
     }
+    const builtin = name.startsWith("#") && onDisk(() => findImportedBuiltin(name, from, way));
+    if (builtin) return builtin;
     const advice = onDisk(() => adviseOnMissing(name, from));
     const error = new UsageError(`Cannot find module '${name}', which ${from} imports.${advice}`);
     return Object.assign(error, { code: way === "import" ? "ERR_MODULE_NOT_FOUND" : "MODULE_NOT_FOUND" });
   });
   if (file instanceof Error) throw file;
   return file;
+}
+
+/** The `imports` of a package.json may lead to a module of Node. The resolvers fail at that, because it is no file. */
+function findImportedBuiltin(name: string, from: string, way: "import" | "require"): string | undefined {
+  const folder = dirname(from);
+  const manifest = join(folder, "package.json");
+  if (!existsSync(manifest)) return folder === from ? undefined : findImportedBuiltin(name, folder, way);
+  let target: unknown = JSON.parse(readTextFile(manifest)).imports?.[name];
+  while (target instanceof Object)
+    target = Object.entries(target).find(([condition]) => ["node", way, "default"].includes(condition))?.[1];
+  return isBuiltin(String(target)) ? String(target) : undefined;
 }
 
 function adviseOnMissing(name: string, from: string): string {
@@ -305,6 +319,7 @@ export class Loader {
     const known = this.withoutFile(name);
     if (known !== undefined) return known;
     const file = this.find(name, from, "require");
+    if (isBuiltin(file)) return this.withoutFile(file);
     if (this.isNodes(file)) return this.fromNode(file);
     return (this.modules.get(file) ?? this.evaluate(file, false, [], this.modules.get(from))).exports;
   }
@@ -315,6 +330,7 @@ export class Loader {
     const known = this.withoutFile(name);
     if (known !== undefined) return namespaceOf(known, from);
     const file = this.find(name, from, importsByRequire(from) ? "require" : "import");
+    if (isBuiltin(file)) return namespaceOf(this.withoutFile(file), from);
     if (this.isNodes(file)) {
       try {
         return namespaceOf(this.fromNode(file), from);

@@ -200,6 +200,11 @@ export class Scene {
     this.isOver = true;
   }
 
+  /** True: the run has ended before the simulation did. */
+  get hasFailed(): boolean {
+    return this.violation !== undefined || this.gap !== undefined || this.error !== undefined;
+  }
+
   /** Checks the properties that hold at all times. */
   check(): void {
     this.isChecking = true;

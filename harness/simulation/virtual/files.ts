@@ -105,7 +105,13 @@ function inMemory(name: string, args: unknown[]): unknown {
   overlay ??= new Overlay();
   const { memory } = overlay;
   // `cp` calls a filter.
-  return offDisk(() => Reflect.apply(Reflect.get(memory, `${name}Sync`), memory, args));
+  return offDisk(() => Reflect.apply(Reflect.get(memory, `${name}Sync`), memory, args.map(withoutUnsetOptions)));
+}
+
+/** Node takes the default for an option such as `{ mode: undefined }`, and memfs throws. */
+function withoutUnsetOptions(argument: unknown): unknown {
+  if (argument?.constructor !== Object) return argument;
+  return Object.fromEntries(Object.entries(argument).filter(([, value]) => value !== undefined));
 }
 
 function toDescriptor(name: string, args: unknown[]): number | undefined {

@@ -23,6 +23,8 @@ export class Program extends VirtualProcess implements StagedProcess {
   readonly numbers: Random;
   readonly bytes: Random;
   readonly events: ProcessEvents;
+  /** The number of the last event in which it had an uncaught error, or exited with a code other than 0. */
+  failedInEvent: number | undefined;
   private exitCode: number | undefined;
   private turns = 0;
   private isWatched = false;
@@ -51,6 +53,7 @@ export class Program extends VirtualProcess implements StagedProcess {
 
   override crash(error: unknown, rejected?: Promise<unknown>): void {
     if (this.state === "ended") return;
+    this.failedInEvent = this.time.eventsRun;
     const origin = rejected ? "unhandledRejection" : "uncaughtException";
     let uncaught = error;
     try {
@@ -64,6 +67,7 @@ export class Program extends VirtualProcess implements StagedProcess {
   }
 
   exit(code = this.exitCode ?? 0): void {
+    if (code !== 0) this.failedInEvent = this.time.eventsRun;
     const listeners = this.listeners.listeners("exit");
     this.listeners.removeAllListeners("exit");
     for (const listener of listeners) listener(code);

@@ -5,6 +5,7 @@ import { debuggee, stopAt } from "../debugger.ts";
 import { backendCpu } from "../postgres/backend.ts";
 import { Cluster } from "../postgres/cluster.ts";
 import { NEEDS_POSTGRES, type PostgresSetup } from "../postgres/setup.ts";
+import { neededAddons } from "../scene/addons.ts";
 import { type CheckedOptions, loadDefinition, optionsOf, type SimulationRef } from "../scene/definition.ts";
 import { filesLoaded } from "../scene/loader.ts";
 import type { Observed, RunOrder } from "../scene/observed.ts";
@@ -20,9 +21,10 @@ export interface VirtualRun extends Observed {
   cpuMs: number;
   /** The part of it that PostgreSQL used. */
   serverCpuMs?: number;
-  /** Only a run that keeps more than usual has these two. */
+  /** Only a run that keeps more than usual has these three. */
   options?: CheckedOptions | undefined;
   files?: string[] | undefined;
+  neededAddons?: string[] | undefined;
   /** True: the simulation injects faults itself. */
   injects: boolean;
   /** True: `closesHttp` may make another run of it. */
@@ -144,6 +146,7 @@ async function attempt(setup: Setup, simulation: SimulationRef, order: RunOrder,
   };
   const describeRun = (): Run => ({
     files: order.keeps && filesLoaded(),
+    neededAddons: order.keeps && [...neededAddons],
     options,
     injects,
     hasKeptHttpAlive: hasKeptHttpAlive(),

@@ -9,6 +9,7 @@ import { enterTunnel, leaveTunnel } from "../postgres/tunnel.ts";
 import { NotSimulatedError, type Trouble } from "../redis/commands/server.ts";
 import type { CommandTable } from "../redis/commands/table.ts";
 import type { ReplicatingNode } from "../replication.ts";
+import { neededAddons, takeLeftOutAddon } from "../scene/addons.ts";
 import { type CheckedOptions, LIBRARY } from "../scene/definition.ts";
 import { Loader, type LoaderHost, SLOW_TO_LOAD } from "../scene/loader.ts";
 import type { RunOrder } from "../scene/observed.ts";
@@ -176,6 +177,7 @@ export class VirtualStage implements Stage {
     try {
       await time.run(() => {
         const { current } = time;
+        if (this.lacksAddon()) return true;
         if (current instanceof Program && current !== test) {
           current.afterEvent();
           this.counter.count(current);
@@ -189,6 +191,18 @@ export class VirtualStage implements Stage {
         scene.giveUp((error as Error).message);
       else throw error;
     }
+  }
+
+  /** True: the last event has left an addon out, and has failed. Then the run must begin again with that addon. */
+  private lacksAddon(): boolean {
+    const { time, scene } = this;
+    const addon = takeLeftOutAddon();
+    if (addon === undefined) return false;
+    const hasProcessFailed = time.current instanceof Program && time.current.failedInEvent === time.eventsRun;
+    if (!hasProcessFailed && !scene.hasFailed) return false;
+    neededAddons.add(addon);
+    time.fail(new SetupNeeded({}));
+    return true;
   }
 
   /** Gives a function that ends a run which takes too long. The time counts from its first call, so that loading packages is free. */

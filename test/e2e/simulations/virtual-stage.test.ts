@@ -3,6 +3,7 @@ import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join, resolve } from "node:path";
 import { runInNewContext } from "node:vm";
+import { globSync } from "tinyglobby";
 import ts from "typescript";
 import { afterAll, describe, expect, test } from "vitest";
 import { COMMAND_FAULTS, SEARCH_FAULTS, writeFault } from "../../../harness/contracts/command-fault.ts";
@@ -60,6 +61,17 @@ describe("a file as a process", () => {
       enum Kind { A = 3 } export const name = process.argv[2];
       console.log(greet(), Kind.A, old.isMain, (await old.later()).default);`;
     expect(await printedBy("main.ts", main, { files, options: { args: ["ada"] } })).toEqual(["hello ada 3 false 7"]);
+  });
+
+  test("the imports of a package may lead to a module of Node", async () => {
+    const files = { "package.json": '{ "imports": { "#path": { "node": "path", "default": "./stub.js" } } }' };
+    expect(await printedBy("a.mjs", 'import { sep } from "#path"; console.log(sep)', { files })).toEqual(["/"]);
+  });
+
+  test("an option of node:fs may be undefined", async () => {
+    const code = `const fs = require("node:fs"); fs.writeFileSync(__dirname + "/made", "x", { mode: undefined });
+      console.log(fs.readFileSync(__dirname + "/made", "utf8"))`;
+    expect(await printedBy("a.cjs", code)).toEqual(["x"]);
   });
 
   test.each([{ target: "ES2022" }, { target: "ES2021" }, { target: "ESNext", useDefineForClassFields: false }])(
@@ -510,6 +522,26 @@ describe("nothing escapes", () => {
     const code = `require("node:net").connect(${server.port}, "127.0.0.1").on("error", () => {}).write("hello")`;
     const { gap } = await run('sim.spawn("./a.cjs"); await sim.run("1s");', { "a.cjs": code });
     expect([gap, server.connections]).toEqual([expect.stringContaining(`a-1 connects to localhost:${server.port}`), 0]);
+  });
+});
+
+describe("a native addon that Holdfast does not know", () => {
+  const ADDON = readFileSync(globSync("node_modules/@parcel/watcher-*/watcher.node")[0]);
+  const WITH_FALLBACK = 'try { module.exports = require("./optional.node") } catch { module.exports = "JavaScript" }';
+
+  test("is left out where its package has a fallback", async () => {
+    const files = { "optional.node": ADDON, "fast.cjs": WITH_FALLBACK };
+    expect(await printedBy("a.cjs", 'console.log(require("./fast.cjs"))', { files })).toEqual(["JavaScript"]);
+  });
+
+  test.each([
+    ["crash", 'require("./needed.node")'],
+    ["throw its own error", 'try { require("./needed.node") } catch { throw new Error("no build") }'],
+    ["exit", 'try { require("./needed.node") } catch { console.log("no build"); process.exit(1) }'],
+  ])("loads where the process would %s, and an optional one beside it does not", async (_, load) => {
+    const files = { "optional.node": ADDON, "needed.node": ADDON, "fast.cjs": WITH_FALLBACK };
+    const code = `const fast = require("./fast.cjs"); ${load}; console.log(fast)`;
+    expect(await printedBy("a.cjs", code, { files })).toEqual(["JavaScript"]);
   });
 });
 

@@ -108,7 +108,7 @@ COPY public.users (id, name) FROM stdin;\n7\to'neil;\n\\.\n\nSELECT pg_catalog.s
 
 test("any host, user, password and name lead to the private server, and the setup's own names to their databases", async () => {
   const files = {
-    "a.sql": `create table t as select 'main' v; create database billing; create role clerk login;
+    "a.sql": `create table t as select 'main' v; create database billing; create role clerk;
       alter role clerk set search_path = books;\n\\connect billing
       create schema books authorization clerk; create table books.t as select 'billing' v; grant all on books.t to clerk`,
   };
@@ -119,6 +119,13 @@ test("any host, user, password and name lead to the private server, and the setu
     [{ v: "main!", current_user: "postgres" }],
     [{ v: "main!!", current_user: "postgres" }],
     [{ v: "billing!", current_user: "clerk" }],
+  ]);
+});
+
+test("a role without LOGIN is let in, and stays without it", async () => {
+  const body = `print(await query("select current_user, rolcanlogin from pg_roles where rolname = user", { user: "clerk" }));`;
+  expect(await printedBy('{ postgres: "./a.sql" }', body, { "a.sql": "create role clerk" })).toEqual([
+    [{ current_user: "clerk", rolcanlogin: false }],
   ]);
 });
 

@@ -50,7 +50,7 @@ createInterface({ input: process.stdin }).on("line", async (line) => {
   else {
     const listens = (port: number, actual?: number) => tell({ type: "listens", port, actual });
     const giveUp = ({ message }: Error) => tell({ type: "refused", message });
-    confineProcess({ isHarness: () => name === "", giveUp }, filesOfStage(FILES));
+    confineProcess({ isHarness: () => name === "", giveUp }, order.neededAddons, filesOfStage(FILES));
     redirectSockets({ gatewayPort: order.gatewayPort, name: () => name, isDirect: () => false, listens });
     await warmUp(order.files);
     tell({ type: "ready" });

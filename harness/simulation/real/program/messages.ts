@@ -3,9 +3,17 @@ import type { Launch } from "../../scene/stage.ts";
 
 // Lines of JSON between the stage and a real process. Node's IPC channel is left to the program.
 
+/** What a process must know before it is told its file. */
+export interface Preparation {
+  gatewayPort: number;
+  /** What the virtual run has loaded. */
+  files: readonly string[];
+  neededAddons: readonly string[];
+}
+
 /** On stdin. */
 export type Order =
-  | { type: "prepare"; gatewayPort: number; files: readonly string[] }
+  | ({ type: "prepare" } & Preparation)
   | { type: "launch"; launch: Launch }
   | { type: "clock"; change: ClockChange };
 
